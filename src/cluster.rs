@@ -126,6 +126,9 @@ impl Cluster {
     /// Whether this node may carry out a request for a partition of a keyspace that was planned in the epoch `planned`.
     pub fn admits(&self, keyspace: KeyspaceId, partition: Partition, planned: Epoch) -> bool {
         let view = self.view.load();
+        if view.topology.is_dropped_since(keyspace, planned) {
+            return false;
+        }
         let mut sealed_keyspace = None;
         if view.topology.has_changed_factors() {
             sealed_keyspace = self.seals.keyspaces.since(keyspace);

@@ -39,6 +39,10 @@ counters! {
     Gets = "gets", Count, "atoll.coordinator.gets" "{get}";
     /// Replicas that missed a put.
     ReplicasMissed = "replicas_missed", Count, "atoll.coordinator.replicas_missed" "{replica}";
+    /// Pages of scans that it answered.
+    ScanPages = "scan_pages", Count, "atoll.coordinator.scan_pages" "{page}";
+    /// Stored keys that were looked at for these pages: deleted ones and those of other keyspaces, too.
+    ScanKeysExamined = "scan_keys_examined", Count, "atoll.coordinator.scan_keys_examined" "{key}";
     /// Stale replicas that gets repaired.
     ReadRepairs = "read_repairs", Count, "atoll.coordinator.read_repairs" "{replica}";
     /// Speculative reads, paid from the budget.

@@ -39,6 +39,8 @@ pub(super) enum Command {
     /// Write a value beside what is there, or over what a context covers
     #[command(disable_help_flag = true)]
     Put(data::PutArgs),
+    /// Have a key live longer
+    Touch(data::TouchArgs),
     /// Find keys: a group, a range, a prefix, or all of a keyspace
     Scan(data::ScanArgs),
     /// Write keys and values as rows that `atoll load` reads back, siblings and expiry included
@@ -55,7 +57,7 @@ pub(super) enum Command {
     Scale(scale::ScaleArgs),
     /// Show the versions of one key at every replica
     Explain(explain::ExplainArgs),
-    /// Create, list and show keyspaces
+    /// Create, show, change and drop keyspaces, and say who may use them
     Keyspace(keyspace::KeyspaceArgs),
     /// Show, deliver and drop hints: writes that a node missed while it was away. They are delivered automatically
     Hints(hints::HintsArgs),

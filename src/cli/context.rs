@@ -4,10 +4,25 @@
 //! 2. Put what the command line says on top of it.
 //! 3. Connect as the client, or as the admin where a command changes the cluster.
 
-use atoll_client::{Client, ProfileFile, Role, find_profile};
+use atoll_client::{Client, ErrorKind, ProfileError, ProfileFile, Role, find_profile};
 
 use super::common::ConnectArgs;
 use super::exit::Error;
+
+/// Connects as the admin if the profile has one, else as the client: what that may do is for the cluster to say.
+///
+/// # Errors
+/// As [`connect`].
+pub(super) async fn connect_as_admin_if_possible(args: &ConnectArgs) -> Result<Client, Error> {
+    match connect(args, Role::Admin).await {
+        Err(Error::Profile(ProfileError::NoAdmin)) => connect(args, Role::Client).await,
+        // Profiles are copied without the admin's key.
+        Err(Error::Client { error, .. }) if error.kind() == ErrorKind::Auth => {
+            connect(args, Role::Client).await
+        }
+        client => client,
+    }
+}
 
 /// Connects to the cluster that `args` and the profile name.
 ///

@@ -3,7 +3,7 @@
 //! A key with one value, both text, needs none of it. Then a row is what every store writes: `{"key": "u:1", "value": "Ada"}`.
 //!
 //! Invariants
-//! - What `atoll export` writes, `atoll load` reads back: keys and values to the byte, siblings, and expiry to the second.
+//! - What `atoll export` writes, `atoll load` reads back: keys and values to the byte, siblings, and expiry to the microsecond.
 //! - Equal keys give equal rows, whatever cluster they are in.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -75,12 +75,12 @@ impl ExportedRow {
         let (key, key_base64) = text(key);
         let (value, value_base64) = text(first.bytes());
         let sibling = |value: &&Value| {
-            let expires_at = value.expires_at().map(second);
+            let expires_at = value.expires_at().map(timestamp);
             let (value, value_base64) = text(value.bytes());
             Sibling { value, value_base64, expires_at }
         };
         let siblings = others.iter().map(sibling).collect();
-        let expires_at = first.expires_at().map(second);
+        let expires_at = first.expires_at().map(timestamp);
         let rest = Rest { key_base64, value_base64, expires_at, siblings };
         let rest = Some(rest).filter(|rest| *rest != Rest::default());
         Some(Self { key: key.unwrap_or_default(), value: value.unwrap_or_default(), rest })
@@ -135,13 +135,11 @@ fn bytes(text: &str) -> Result<Bytes, String> {
     decoded.map(Bytes::from).map_err(|error| format!("`{REST}` has no base64: {error}"))
 }
 
-/// The nearest second: what was loaded from an export expires some milliseconds later, and is exported alike.
-fn second(at: SystemTime) -> String {
-    let nearest = at + Duration::from_millis(500);
-    let seconds = nearest.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+/// A moment as exactly as nodes keep it.
+fn timestamp(at: SystemTime) -> String {
     // The formatter knows years up to 9999.
-    let seconds = seconds.min(253_402_300_799);
-    humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(seconds)).to_string()
+    let last = UNIX_EPOCH + Duration::from_secs(253_402_300_799);
+    humantime::format_rfc3339_micros(at.min(last)).to_string()
 }
 
 fn moment(text: Option<String>) -> Result<Option<SystemTime>, String> {
@@ -158,12 +156,12 @@ mod tests {
 
     #[test]
     fn what_was_written_is_read_back() {
-        let text = r#"{"key_base64":"/w==","expires_at":"2030-01-02T03:04:05Z","siblings":[{"value":"b"},{"value_base64":"/g=="}]}"#;
+        let text = r#"{"key_base64":"/w==","expires_at":"2030-01-02T03:04:05.000006Z","siblings":[{"value":"b"},{"value_base64":"/g=="}]}"#;
         let rest = Rest::read(text).unwrap().unwrap();
         assert_eq!(serde_json::to_string(&rest).unwrap(), text);
         let (key, first, siblings) = rest.restore(Bytes::new(), "a".into()).unwrap();
         assert_eq!((&key[..], &first.value[..]), (&[0xFF][..], &b"a"[..]));
-        assert_eq!(first.expires_at.map(second).as_deref(), Some("2030-01-02T03:04:05Z"));
+        assert_eq!(first.expires_at.map(timestamp).as_deref(), Some("2030-01-02T03:04:05.000006Z"));
         let siblings: Vec<&[u8]> = siblings.iter().map(|of| &of.value[..]).collect();
         assert_eq!(siblings, [&b"b"[..], &[0xFE]]);
     }
@@ -175,14 +173,5 @@ mod tests {
         assert!(Rest::read(r#"{"lagoon":1}"#).unwrap_err().contains("rename it"));
         let wrong = Rest::read(r#"{"expires_at":"soon"}"#).unwrap().unwrap();
         assert!(wrong.restore(Bytes::new(), Bytes::new()).unwrap_err().contains("soon"));
-    }
-
-    #[test]
-    fn a_moment_is_the_nearest_second() {
-        let at = |millis| second(UNIX_EPOCH + Duration::from_millis(millis));
-        assert_eq!(
-            [at(1_499), at(1_500), at(2_030)].map(|text| text[17..19].to_owned()),
-            ["01", "02", "02"]
-        );
     }
 }

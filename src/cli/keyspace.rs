@@ -1,13 +1,14 @@
-//! `atoll keyspace create|list|show`.
+//! `atoll keyspace …`: create, list and show; `change.rs` has settings and grants, `drop.rs` what takes keyspaces away and back.
 //!
 //! Creating needs the admin certificate of the profile; the node checks the definition against the topology and reports
-//! every problem. A definition never changes once it stands. If a name was defined twice, `list` shows the other definition under its
-//! own name and says of which keyspace it is.
+//! every problem. If a name was defined twice, `list` shows the other definition under its own name and says of which keyspace it is.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use atoll_client::{
-    Conflict, Error as ClientError, Invalid, KeyspaceDefinition, KeyspaceRequest, Role,
+    Client, Conflict, Error as ClientError, Invalid, KeyspaceDefinition, KeyspaceReport,
+    KeyspaceRequest, Role,
 };
 use atoll_protocol::ids::Name;
 use atoll_protocol::token::{GROUP_BYTES_MAX, Grouping};
@@ -16,14 +17,21 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use super::common::{ConnectArgs, ReportArg};
-use super::context::connect;
+use super::context::{connect, connect_as_admin_if_possible};
 use super::exit::Error;
-use super::output::{Align, Columns, Console, NOTHING, ReportFormat};
+use super::output::{Align, Columns, Console, NOTHING, ReportFormat, wall_moment};
 
+mod change;
+mod drop;
+mod usage;
 #[cfg(test)]
 mod tests;
 
-/// Create, list and show keyspaces
+use change::{AlterArgs, GrantArgs, OpenArgs, RevokeArgs};
+use drop::{DropArgs, EraseArgs, RestoreArgs};
+use usage::UsageArgs;
+
+/// Create, show, change and drop keyspaces, and say who may use them
 #[derive(Debug, Args)]
 pub(super) struct KeyspaceArgs {
     #[command(subcommand)]
@@ -39,6 +47,22 @@ enum KeyspaceCommand {
     List(ListArgs),
     /// Show one keyspace
     Show(ShowArgs),
+    /// Count the keys and bytes of keyspaces, and name their largest groups
+    Usage(UsageArgs),
+    /// Change the settings or the replicas of a keyspace
+    Alter(AlterArgs),
+    /// Let a client use a keyspace; with the first grant, all others are kept out
+    Grant(GrantArgs),
+    /// Take the grant of a client back
+    Revoke(RevokeArgs),
+    /// Let every client use a keyspace, as before its first grant
+    Open(OpenArgs),
+    /// Take a keyspace away from clients; for a week it can be restored
+    Drop(DropArgs),
+    /// Have a dropped keyspace back, with its data
+    Restore(RestoreArgs),
+    /// Delete the data of a dropped keyspace now, for good
+    Erase(EraseArgs),
 }
 
 /// Create a keyspace; needs the profile's admin certificate
@@ -88,6 +112,9 @@ impl GroupingArgs {
 /// List all keyspaces
 #[derive(Debug, Args)]
 struct ListArgs {
+    /// Those that were dropped and can be restored; needs the profile's admin certificate
+    #[arg(long)]
+    dropped: bool,
     #[command(flatten)]
     output: ReportArg,
     #[command(flatten)]
@@ -110,7 +137,7 @@ struct ShowArgs {
 struct KeyspaceJson<'a> {
     name: &'a Name,
     id: String,
-    replication_factor: &'a std::collections::BTreeMap<Name, u8>,
+    replication_factor: &'a BTreeMap<Name, u8>,
     conflict: &'static str,
     ttl_seconds: Option<u64>,
     record_bytes_max: u32,
@@ -120,6 +147,19 @@ struct KeyspaceJson<'a> {
     /// Keys that share so many first bytes lie together.
     #[serde(skip_serializing_if = "Option::is_none")]
     group_bytes: Option<u8>,
+}
+
+/// A keyspace as JSON, with what only nodes tell that know it.
+#[derive(Serialize)]
+struct ReportJson<'a> {
+    #[serde(flatten)]
+    keyspace: KeyspaceJson<'a>,
+    /// What each client may do; all may read and write if it is missing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    clients: Option<BTreeMap<&'a Name, &'static str>>,
+    /// How long it can be restored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    dropped_until: Option<String>,
 }
 
 /// A row of the list as JSON.
@@ -135,14 +175,23 @@ struct ListedJson<'a> {
 pub(super) async fn keyspace(args: KeyspaceArgs, console: &mut Console) -> Result<(), Error> {
     match args.command {
         KeyspaceCommand::Create(args) => create(args, console).await,
+        KeyspaceCommand::List(args) if args.dropped => drop::list(&args, console).await,
         KeyspaceCommand::List(args) => {
-            let client = connect(&args.connect, Role::Client).await?;
+            let client = connect_as_admin_if_possible(&args.connect).await?;
             let keyspaces = client.keyspaces().await.map_err(Error::read)?;
             client.close().await;
             let all: Vec<&KeyspaceDefinition> = keyspaces.iter().map(AsRef::as_ref).collect();
             list(&all, args.output.output, console)
         }
         KeyspaceCommand::Show(args) => show(&args.name, &args.output, &args.connect, console).await,
+        KeyspaceCommand::Usage(args) => usage::usage(args, console).await,
+        KeyspaceCommand::Alter(args) => change::alter(args, console).await,
+        KeyspaceCommand::Grant(args) => change::grant(args, console).await,
+        KeyspaceCommand::Revoke(args) => change::revoke(args, console).await,
+        KeyspaceCommand::Open(args) => change::open(args, console).await,
+        KeyspaceCommand::Drop(args) => drop::drop(args, console).await,
+        KeyspaceCommand::Erase(args) => drop::erase(args, console).await,
+        KeyspaceCommand::Restore(args) => drop::restore(args, console).await,
     }
 }
 
@@ -215,14 +264,52 @@ async fn show(
     connection: &ConnectArgs,
     console: &mut Console,
 ) -> Result<(), Error> {
-    let client = connect(connection, Role::Client).await?;
-    let keyspaces = client.keyspaces().await.map_err(Error::read)?;
+    let client = connect_as_admin_if_possible(connection).await?;
+    let keyspace = find(&client, name).await?;
     client.close().await;
-    let Some(keyspace) = keyspaces.iter().find(|keyspace| keyspace.name == *name) else {
+    print_report(&keyspace, output.output, console)
+}
+
+/// The keyspace `name`, which is in use.
+async fn find(client: &Client, name: &Name) -> Result<KeyspaceReport, Error> {
+    let keyspaces = client.keyspace_reports().await.map_err(Error::read)?;
+    let is_meant =
+        |report: &KeyspaceReport| report.definition.name == *name && report.dropped_until.is_none();
+    keyspaces.into_iter().find(is_meant).ok_or_else(|| {
         let invalid = Invalid::UnknownKeyspace { name: name.clone() };
-        return Err(Error::read(ClientError::Invalid(invalid)));
-    };
-    print(keyspace, output.output, console)
+        Error::read(ClientError::Invalid(invalid))
+    })
+}
+
+/// Prints a keyspace and who may use it.
+fn print_report(
+    report: &KeyspaceReport,
+    format: ReportFormat,
+    console: &mut Console,
+) -> Result<(), Error> {
+    if format == ReportFormat::Json {
+        return console.json(&report_json(report));
+    }
+    console.data(table(&[&report.definition]).render(0))?;
+    let Some(grants) = &report.grants else { return Ok(()) };
+    let mut clients = Columns::new(&[("CLIENT", Align::Left), ("MAY", Align::Left)]);
+    for (client, right) in grants {
+        clients.row([client.as_str(), right.as_str()]);
+    }
+    if grants.is_empty() {
+        console.talk("no client may use it; `atoll keyspace grant` lets one in");
+    }
+    console.data("")?;
+    console.data(clients.render(0))
+}
+
+fn report_json(report: &KeyspaceReport) -> ReportJson<'_> {
+    let clients = report
+        .grants
+        .as_ref()
+        .map(|grants| grants.iter().map(|(client, right)| (client, right.as_str())).collect());
+    let until = report.dropped_until.map(wall_moment);
+    ReportJson { keyspace: json(&report.definition), clients, dropped_until: until }
 }
 
 /// Prints one definition.

@@ -121,6 +121,7 @@ fn carry_out(command: Command, console: &mut Console) -> Result<(), Error> {
             Command::Put(args) => data::put(args, console).await,
             Command::Get(args) => data::get(args, console).await,
             Command::Delete(args) => data::delete(args, console).await,
+            Command::Touch(args) => data::touch(args, console).await,
             Command::Scan(args) => data::scan(args, console).await,
             Command::Export(args) => data::export(args, console).await,
             Command::Load(args) => load::load(args, console).await,

@@ -15,6 +15,7 @@ use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use atoll_protocol::time::WallTime;
 use clap::ValueEnum;
 use comfy_table::{Cell, CellAlignment, Table, presets};
 use serde::Serialize;
@@ -300,6 +301,11 @@ pub(super) fn millis(span: Duration) -> u64 {
 /// A span in microseconds, for JSON.
 pub(super) fn micros(span: Duration) -> u64 {
     u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
+}
+
+/// The same of a node's clock.
+pub(super) fn wall_moment(at: WallTime) -> String {
+    moment(UNIX_EPOCH + Duration::from_micros(at.as_micros()))
 }
 
 /// A moment as RFC 3339 in UTC with milliseconds.

@@ -26,6 +26,7 @@ mod tests;
 
 use datacenter::{AddDcArgs, RemoveDcArgs};
 use factor::FactorArgs;
+pub(super) use factor::set_factors;
 use plan::PlanArgs;
 use show::print;
 

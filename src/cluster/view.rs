@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use atoll_protocol::ids::{DcIndex, KeyspaceId, Name, NodeIndex};
-use atoll_protocol::keyspace::{Keyspace, KeyspaceMap};
+use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace, KeyspaceMap};
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::topology::{Placement, Topology};
 use atoll_protocol::wire::{Gossip, PeerNotice};
@@ -17,8 +17,10 @@ use xxhash_rust::xxh3::xxh3_64;
 pub struct View {
     /// The topology.
     pub topology: Arc<Topology>,
-    /// The keyspaces.
+    /// All keyspaces that were ever defined, as they were: what stored keys belong to.
     pub keyspaces: KeyspaceMap,
+    /// Those that clients reach, as they are now.
+    pub in_use: KeyspaceMap,
     pub(super) placement: Placement,
     sets: BTreeMap<KeyspaceId, PlacementGroup>,
     sets_digest: u64,
@@ -36,7 +38,8 @@ impl View {
         let all = sets.iter().flat_map(|(id, sets)| [id.0, sets.0]);
         let bytes: Vec<u8> = all.flat_map(u64::to_le_bytes).collect();
         let sets_digest = xxh3_64(&bytes) ^ keyspaces.digest();
-        Self { topology, keyspaces, placement, sets, sets_digest }
+        let in_use = keyspaces.as_changed(&topology);
+        Self { topology, keyspaces, in_use, placement, sets, sets_digest }
     }
 
     /// The same keyspaces on another topology. Cost: computes every placement if other nodes hold data than before.
@@ -45,6 +48,10 @@ impl View {
             return Self::new(topology, self.keyspaces.clone());
         }
         Self {
+            in_use: match topology.has_same_keyspaces(&self.topology) {
+                true => self.in_use.clone(),
+                false => self.keyspaces.as_changed(&topology),
+            },
             topology,
             keyspaces: self.keyspaces.clone(),
             placement: self.placement.clone(),
@@ -53,9 +60,19 @@ impl View {
         }
     }
 
-    /// The keyspace of that name.
+    /// The keyspace that clients reach under that name.
     pub fn keyspace(&self, name: &Name) -> Option<&Arc<Keyspace>> {
-        self.keyspaces.by_name(name)
+        self.in_use.by_name(name)
+    }
+
+    /// The keyspace that was dropped last under that name, and can be restored.
+    pub fn dropped_keyspace(&self, name: &Name) -> Option<KeyspaceId> {
+        let dropped = self.topology.dropped_keyspaces();
+        let dropped = dropped.filter_map(|(id, of)| Some((self.keyspaces.by_id(id)?, of)));
+        let called = dropped.filter(|(keyspace, _)| {
+            self.topology.name_of(keyspace.id).unwrap_or(&keyspace.name) == name
+        });
+        called.max_by_key(|(_, dropped)| dropped.since).map(|(keyspace, _)| keyspace.id)
     }
 
     /// Which nodes replicate `keyspace`, as a number that keyspaces with the same replicas share.
@@ -113,7 +130,7 @@ impl View {
 
     /// Share of its datacenter's partitions that `node` replicates in the default keyspace, in thousandths.
     pub fn owns_per_mille(&self, node: NodeIndex) -> u16 {
-        let Some(keyspace) = self.keyspaces.iter().next() else {
+        let Some(keyspace) = self.keyspaces.by_id(DEFAULT_KEYSPACE_ID) else {
             return 0;
         };
         let partitions = self.topology.partitions();

@@ -1,6 +1,6 @@
 //! Answers gets from memory where one record is enough, and admits the others; `running_get.rs` has what follows.
 
-use atoll_protocol::get::{GetInput, GetMachine, GetPlan};
+use atoll_protocol::get::{Extension, GetInput, GetMachine, GetPlan};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
 use atoll_protocol::wire::Failure;
@@ -69,7 +69,7 @@ impl Coordinator {
             _ => false,
         };
         // A get with a trace takes the way that records one.
-        let is_plain = get.at_least.is_none() && get.arrival.trace.is_none();
+        let is_plain = get.at_least.is_none() && get.ttl.is_none() && get.arrival.trace.is_none();
         let replicas = &get.target.replicas;
         let is_replica = replicas.is_settled(own.0);
         if !is_enough || !is_plain || !is_replica {
@@ -91,6 +91,10 @@ impl Coordinator {
             empty: Record::empty(get.target.keyspace.conflict),
             at_least: get.at_least.clone(),
             deadline: get.deadline,
+            extension: get.ttl.map(|ttl| {
+                let now = self.inner.env.wall();
+                Extension { now, until: now.after(ttl) }
+            }),
         };
         let machine = GetMachine::admit(plan).map_err(|error| get_failure(error, get))?;
         self.inner.hedges.earn();

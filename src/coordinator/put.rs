@@ -60,11 +60,11 @@ impl Coordinator {
         slot: OperationSlot,
         answer: Answer<Acknowledged>,
     ) {
-        let Put { target, level, body, context, ttl, deadline, arrival, .. } = put;
+        let Put { target, level, body, context, expiry, deadline, arrival, .. } = put;
         let conflict = target.keyspace.conflict;
         let id = self.inner.operations.next_id();
         let operation = PutOperation::new(id, target, (level, arrival), context.clone(), &body);
-        let request = MintRequest { conflict, body, context, ttl, deadline };
+        let request = MintRequest { conflict, body, context, expiry, deadline };
         RunningPut::new(self.clone(), slot, operation, machine, answer).begin(request);
     }
 

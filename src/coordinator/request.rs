@@ -11,6 +11,7 @@ use atoll_protocol::wire::QuorumKind;
 
 use super::Target;
 use super::report::Subject;
+use crate::replica::Expiry;
 use crate::telemetry::Arrival;
 
 /// A put or delete of a key that this node replicates.
@@ -29,8 +30,8 @@ pub struct Put {
     pub context: Context,
     /// What this replica must have seen at least before it writes.
     pub at_least: Option<Context>,
-    /// Time until the value expires.
-    pub ttl: Option<Duration>,
+    /// When the value expires.
+    pub expiry: Option<Expiry>,
     /// When the client stops waiting.
     pub deadline: MonoTime,
     /// When it came, and its trace.
@@ -47,6 +48,8 @@ pub struct Get {
     pub local: DcIndex,
     /// What the answer must have seen at least.
     pub at_least: Option<Context>,
+    /// How long the values that are found live from now on at least, if that is to change.
+    pub ttl: Option<Duration>,
     /// When the client stops waiting.
     pub deadline: MonoTime,
     /// When it came, and its trace.

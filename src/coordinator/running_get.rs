@@ -17,7 +17,7 @@ use atoll_protocol::get::{GetEffect, GetInput, GetMachine, GetOutcome, ReadReaso
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::record::{PIECE_BYTES_MIN, Record};
-use atoll_protocol::time::MonoTime;
+use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::{Failure, Known, PeerReply, PeerRequest};
 use bytes::Bytes;
 
@@ -119,9 +119,13 @@ impl Operation for Get {
             }
             GetEffect::Repair { to } => {
                 run.timeline.ask(Asked::Repair, to, None);
-                coordinator.inner.counters.increment(Counter::ReadRepairs);
+                let before = run.machine.extended_before();
+                if before.is_none() {
+                    coordinator.inner.counters.increment(Counter::ReadRepairs);
+                }
                 let pieces = run.machine.joined().pieces();
-                get.repair(to, pieces.iter().map(Record::encode).collect());
+                let pieces = pieces.iter().map(Record::encode).collect();
+                get.repair(to, pieces, before);
             }
             GetEffect::WakeAt(at) => run.wake_at(at),
             GetEffect::Finish(Ok(GetOutcome { answered, won, .. })) => {
@@ -134,8 +138,9 @@ impl Operation for Get {
         }
     }
 
-    fn on_closed(_: &RunningGet, run: &mut Run<Self>) {
+    fn on_closed(get: &RunningGet, run: &mut Run<Self>) {
         run.state.reads.clear();
+        get.hint_missed_extension(&run.machine);
     }
 }
 
@@ -236,24 +241,55 @@ impl RunningGet {
         }
     }
 
-    fn repair(self: &Arc<Self>, to: NodeIndex, pieces: Vec<Bytes>) {
+    /// Leaves hints for the replicas that missed a touch. Unless the own replica has the record, the hint has it.
+    fn hint_missed_extension(&self, machine: &GetMachine) {
+        let (inner, target) = (&self.coordinator.inner, &self.operation.target);
+        let (own, missed) = (inner.cluster.own(), machine.missed_extension());
+        for &owner in missed.iter().filter(|owner| **owner != own) {
+            if target.replicas.is_complete(own) && !missed.contains(&own) {
+                inner.handoff.miss(owner, &target.stored);
+                continue;
+            }
+            let (handoff, stored) = (inner.handoff.clone(), target.stored.clone());
+            let record = machine.joined().piece(None).encode();
+            // Without room for the hint, anti-entropy brings the record.
+            inner
+                .tasks
+                .spawn("touch-hint", async move { _ = handoff.hold(owner, &stored, record).await });
+        }
+    }
+
+    fn repair(self: &Arc<Self>, to: NodeIndex, pieces: Vec<Bytes>, before: Option<WallTime>) {
         let this = self.clone();
         self.coordinator.inner.tasks.spawn("read-repair", async move {
-            let repaired = this.send_pieces(to, pieces).await;
+            let repaired = this.send_pieces(to, pieces, before).await;
             this.take(repaired);
         });
     }
 
     /// Sends a stale replica the joined record. Each piece is durable there before the next one leaves: see
-    /// `protocol::record`, pieces.
-    async fn send_pieces(&self, to: NodeIndex, pieces: Vec<Bytes>) -> GetInput {
+    /// `protocol::record`, pieces. Longer lives count only `before` the values would have expired.
+    async fn send_pieces(
+        &self,
+        to: NodeIndex,
+        pieces: Vec<Bytes>,
+        before: Option<WallTime>,
+    ) -> GetInput {
         let inner = &self.coordinator.inner;
         let Get { target, deadline, .. } = &self.operation;
         let (keyspace, key) = (target.keyspace.id, target.key.clone());
-        let request = PeerRequest::Repair { keyspace, key };
+        let request = match before {
+            None => PeerRequest::Repair { keyspace, key },
+            Some(before) => PeerRequest::Extend { keyspace, key, before },
+        };
         for piece in pieces {
             if to == inner.cluster.own() {
-                match inner.replica.apply(target.stored.clone(), piece).await {
+                let stored = target.stored.clone();
+                let applied = match before {
+                    None => inner.replica.apply(stored, piece).await,
+                    Some(before) => inner.replica.extend(stored, piece, before).await,
+                };
+                match applied {
                     Ok(_) if self.coordinator.admits_own(target) => continue,
                     Ok(_) => return GetInput::Failed { from: to },
                     Err(ReplicaError::Overloaded(_)) => return GetInput::Full { from: to },

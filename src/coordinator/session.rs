@@ -92,6 +92,7 @@ impl Coordinator {
             level: Level::One,
             local: put.local,
             at_least: Some(session.clone()),
+            ttl: None,
             deadline: put.deadline,
             arrival: Arrival { at: self.inner.env.mono(), trace: put.arrival.trace },
         };

@@ -41,7 +41,8 @@ fn requests(deps: &Deps, trace: Option<TraceContext>) -> (Get, Put) {
     let (name, key) = (Name::new("default").unwrap(), Bytes::from_static(b"k"));
     let target = Target::locate(&deps.cluster, &name, key).unwrap();
     let (local, level) = (deps.cluster.own_dc(), Level::All);
-    let get = Get { target: target.clone(), level, local, at_least: None, deadline, arrival };
+    let get =
+        Get { target: target.clone(), level, local, at_least: None, ttl: None, deadline, arrival };
     let put = Put {
         context: Context::new(target.stored.token().0),
         target,
@@ -50,7 +51,7 @@ fn requests(deps: &Deps, trace: Option<TraceContext>) -> (Get, Put) {
         quorum: QuorumKind::Strict,
         body: CellBody::Value(Bytes::from_static(b"v")),
         at_least: None,
-        ttl: None,
+        expiry: None,
         deadline,
         arrival,
     };

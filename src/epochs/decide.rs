@@ -38,6 +38,9 @@ pub enum ChangeError {
         /// Votes that are needed.
         needed: usize,
     },
+    /// Another change came first, and this one may be wrong after it.
+    #[error("another change came first; repeat this one")]
+    Overtaken,
     /// This node cannot store it, and no other one was told.
     #[error(transparent)]
     NotStored(#[from] MetaError),
@@ -47,8 +50,8 @@ impl From<ChangeError> for Failure {
     fn from(error: ChangeError) -> Self {
         let count = |voters| u16::try_from(voters).unwrap_or(u16::MAX);
         match error {
-            ChangeError::Refused(refusal) => {
-                Invalid::Message { detail: refusal.to_string() }.into()
+            ChangeError::Refused(_) | ChangeError::Overtaken => {
+                Invalid::Message { detail: error.to_string() }.into()
             }
             ChangeError::Undecided { answered, needed } => Self::Unknown {
                 level: Level::Quorum,
@@ -95,6 +98,11 @@ fn was_decided((epoch, digest): (Epoch, u64), topology: &Topology) -> Option<boo
     }
 }
 
+/// Whether the voters are asked even if `edits` change nothing here. This node may have missed the grant that is to be revoked.
+fn always_needs_vote(edits: &[Edit]) -> bool {
+    edits.iter().any(Edit::changes_keyspace) && !seeded_bug(Mutant::StaleNodeSkipsChange)
+}
+
 impl Epochs {
     /// Makes `edits` to the topology; returns the one that has them. The voters keep what they have decided: if this node cannot store
     /// it, the answer is the same, and this node fetches it later.
@@ -122,10 +130,26 @@ impl Epochs {
         let is_present = |topology: &Topology| {
             topology.epoch() == planned.epoch() || seeded_bug(Mutant::OldPlanCounts)
         };
-        self.decide(edits, deadline, is_present).await.map(drop)
+        match self.decide(edits, deadline, is_present).await {
+            Ok(_) | Err(ChangeError::Overtaken) => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 
-    /// Makes `edits` to a topology of which `may_change` is true; returns the one that came last.
+    /// Makes `edits`, which follow from what `planned` says of keyspaces.
+    ///
+    /// # Errors
+    /// [`ChangeError::Overtaken`] if another change of keyspaces came first, and the other [`ChangeError`]s.
+    pub async fn change_keyspaces(
+        &self,
+        planned: &Topology,
+        edits: Vec<Edit>,
+        deadline: MonoTime,
+    ) -> Result<Arc<Topology>, ChangeError> {
+        self.decide(edits, deadline, |topology| topology.has_same_keyspaces(planned)).await
+    }
+
+    /// Makes `edits` to a topology of which `may_change` is true; returns the one that has them.
     async fn decide(
         &self,
         edits: Vec<Edit>,
@@ -148,7 +172,7 @@ impl Epochs {
                 }
             }
             if !may_change(&topology) {
-                return Ok(topology);
+                return Err(ChangeError::Overtaken);
             }
             let mut edits = asked.clone();
             if !topology.has_known_voters()
@@ -157,7 +181,7 @@ impl Epochs {
                 edits.insert(0, Edit::Directories(directories));
             }
             let wanted = self.after(&topology, edits.clone()).await?;
-            if wanted.has_same_nodes(&topology) {
+            if wanted.has_same_nodes(&topology) && !always_needs_vote(&edits) {
                 return Ok(topology);
             }
             round += 1;

@@ -20,6 +20,7 @@
 //!
 //! Source: `docs/decisions/0022`.
 
+mod erase;
 mod factors;
 mod leftovers;
 mod mover;
@@ -91,6 +92,7 @@ impl Moves {
         workers.start(tasks, "move-release", release::Releaser::new(moves.clone()));
         workers.start(tasks, REPLICAS_COPY, factors::KeyspaceCopier::new(moves.clone()));
         workers.start(tasks, "replicas-decide", factors::FactorDecider::new(moves.clone()));
+        workers.start(tasks, "keyspace-erase", erase::Eraser::new(moves.clone()));
         moves
     }
 

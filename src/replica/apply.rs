@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use atoll_protocol::time::MonoTime;
+use atoll_protocol::time::{MonoTime, WallTime};
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
@@ -26,7 +26,7 @@ impl Replica {
             inner.throttle.note(now, now.since(since));
             then(applied);
         });
-        self.submit(key, record, then);
+        self.submit((key, record), None, then);
     }
 
     /// [`apply_then`](Replica::apply_then) as a future.
@@ -43,9 +43,30 @@ impl Replica {
         applied.await
     }
 
+    /// [Applies](Replica::apply) a record whose values live longer than before, unless this clock is past `before`: then one of them has
+    /// expired here, and this replica may have agreed with the others to forget it.
+    ///
+    /// # Errors
+    /// As [`apply`](Replica::apply), and when it comes too late.
+    pub async fn extend(
+        &self,
+        key: StoredKey,
+        record: Bytes,
+        before: WallTime,
+    ) -> Result<Applied, ReplicaError> {
+        let (then, applied) = awaited();
+        self.submit((key, record), Some(before), then);
+        applied.await
+    }
+
     /// Hands a record from another node to its stripe; `then` is also called if the stripe's queue is full.
-    pub(super) fn submit(&self, key: StoredKey, record: Bytes, then: Then) {
-        let refused = self.enqueue(Job::Apply { key, record, then }).err();
+    pub(super) fn submit(
+        &self,
+        (key, record): (StoredKey, Bytes),
+        before: Option<WallTime>,
+        then: Then,
+    ) {
+        let refused = self.enqueue(Job::Apply { key, record, before, then }).err();
         if let Some(Job::Apply { then, .. }) = refused.map(|job| *job) {
             then(Err(overloaded()));
         }

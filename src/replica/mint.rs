@@ -29,10 +29,29 @@ pub struct MintRequest {
     pub body: CellBody,
     /// What the client has seen; empty for a blind put.
     pub context: Context,
-    /// Time until the value expires.
-    pub ttl: Option<Duration>,
+    /// When the value expires.
+    pub expiry: Option<Expiry>,
     /// When the client stops waiting; a request that is dequeued later is dropped.
     pub deadline: MonoTime,
+}
+
+/// When a value expires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expiry {
+    /// So long after it is minted.
+    After(Duration),
+    /// At this moment, which may have passed.
+    At(WallTime),
+}
+
+impl Expiry {
+    fn moment(self, now: WallTime) -> WallTime {
+        match self {
+            Self::After(ttl) => now.after(ttl),
+            // In a record, 0 means never.
+            Self::At(at) => at.max(WallTime::from_micros(1)),
+        }
+    }
 }
 
 /// Why nothing was minted. Nothing was written.
@@ -102,7 +121,7 @@ pub(super) fn mint(
     *counter += 1;
     let cell = Cell {
         timestamp: Timestamp::next(time.now, seen_timestamp),
-        expires_at: request.ttl.map(|ttl| time.now.after(ttl)),
+        expires_at: request.expiry.map(|expiry| expiry.moment(time.now)),
         body: request.body.clone(),
     };
     record.apply_put(Dot { incarnation, counter: *counter }, cell, &request.context);

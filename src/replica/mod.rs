@@ -79,7 +79,7 @@ pub use frontiers::Frontiers;
 pub use incarnation::ReplicaStart;
 pub use keys::{BINDING, StoredKey};
 pub use merge::JoinRecords;
-pub use mint::{CLOCK_AHEAD_MAX, MintError, MintRequest};
+pub use mint::{CLOCK_AHEAD_MAX, Expiry, MintError, MintRequest};
 pub use read::Reach;
 pub use signal::WriteSignal;
 pub use stripe::Applied;
@@ -254,7 +254,7 @@ impl Replica {
     /// [`ReplicaError`]; the record is not stored, or storage failed and the node is about to stop.
     pub async fn apply(&self, key: StoredKey, record: Bytes) -> Result<Applied, ReplicaError> {
         let (then, applied) = apply::awaited();
-        self.submit(key, record, then);
+        self.submit((key, record), None, then);
         applied.await
     }
 

@@ -13,7 +13,7 @@ use atoll_protocol::record::{PIECE_BYTES_MIN, Record};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::{Pace, RangeEntry, RangeReply, RangeRequest, Told};
 use atoll_storage::ScanLimit;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::{Inner, Replica, ReplicaError, StoredKey};
 
@@ -30,7 +30,7 @@ const BYTES_MAX: u32 = 768 * 1_024;
 const REST_MAX: Duration = Duration::from_millis(200);
 
 impl Replica {
-    /// Lists the keys of a range. The payload has the records, if they are asked for.
+    /// Lists the keys of a range. The records come beside the list, if they are asked for.
     ///
     /// # Errors
     /// As [`read_anywhere`](Replica::read_anywhere), for any key of the list.
@@ -38,7 +38,7 @@ impl Replica {
         &self,
         request: RangeRequest,
         deadline: MonoTime,
-    ) -> Result<(RangeReply, Bytes), ReplicaError> {
+    ) -> Result<(RangeReply, Vec<Bytes>), ReplicaError> {
         self.decided(deadline).await;
         self.check_standing(super::Reach::Disk)?;
         let (inner, env, pace) = (self.inner.clone(), &self.inner.env, request.pace);
@@ -65,11 +65,11 @@ impl Inner {
         &self,
         request: &RangeRequest,
         now: WallTime,
-    ) -> Result<(RangeReply, Bytes), ReplicaError> {
+    ) -> Result<(RangeReply, Vec<Bytes>), ReplicaError> {
         let RangeRequest { keyspace, start, end, keys, told, keys_max, bytes_max, .. } = request;
         let begin = StoredKey::head(start).map(|token| self.partitions.partition_of(token));
         let tokens = begin.and_then(|partition| self.partitions.token_range(partition));
-        let Some(tokens) = tokens else { return Ok((RangeReply::default(), Bytes::new())) };
+        let Some(tokens) = tokens else { return Ok((RangeReply::default(), Vec::new())) };
         let within = StoredKey::range(tokens);
         let range = start.as_ref()..within.end.as_slice().min(&end[..]);
         let limit = ScanLimit {
@@ -82,37 +82,38 @@ impl Inner {
             StoredKey::keyspace_in(stored) == Some(*keyspace)
                 && StoredKey::key_in(stored).is_some_and(|key| keys.takes(key))
         };
-        let mut records = BytesMut::new();
+        let mut records = Vec::new();
         let (entries, next) = if *told == Told::Digests {
             let page = self.engine.scan_some_digests(range, limit, &takes);
             let page = page.map_err(|error| self.unread(&error))?;
-            let entry = |(key, digest)| RangeEntry { key, digest, told: 0 };
+            let entry = |(key, digest)| RangeEntry { key, digest, bytes: None };
             (page.entries.into_iter().map(entry).collect(), page.next)
         } else {
             let page = self.engine.scan_some(range, limit, &takes);
             let page = page.map_err(|error| self.unread(&error))?;
             let entry = |(key, record): (Bytes, Bytes)| {
                 let digest = record_digest(&record);
-                let told = match told {
-                    Told::Liveness => u32::from(is_alive(record, now)?),
-                    _ if record.len() > PIECE_BYTES_MIN => 0,
+                let bytes = match told {
+                    Told::Sizes => value_bytes(record, now)?,
+                    _ if record.len() > PIECE_BYTES_MIN => None,
                     _ => {
-                        records.extend_from_slice(&record);
-                        u32::try_from(record.len()).unwrap_or(0)
+                        let length = u32::try_from(record.len()).ok();
+                        records.push(record);
+                        length
                     }
                 };
-                Ok(RangeEntry { key, digest, told })
+                Ok(RangeEntry { key, digest, bytes })
             };
             (page.entries.into_iter().map(entry).collect::<Result<_, _>>()?, page.next)
         };
         let (next, examined) = (next.map(Bytes::from), examined.get());
-        Ok((RangeReply { entries, next, examined }, records.freeze()))
+        Ok((RangeReply { entries, next, examined }, records))
     }
 }
 
-/// Whether a record has a value that can be read.
-fn is_alive(record: Bytes, now: WallTime) -> Result<bool, ReplicaError> {
+/// Bytes of the values of a record that can be read; `None` if there is none.
+fn value_bytes(record: Bytes, now: WallTime) -> Result<Option<u32>, ReplicaError> {
     let record =
         Record::decode(record).map_err(|error| ReplicaError::Storage(error.to_string()))?;
-    Ok(!record.distinct_values(now).is_empty())
+    Ok(record.value_bytes(now))
 }

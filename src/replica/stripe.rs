@@ -138,11 +138,17 @@ impl Stripe {
                     }
                 }
             }
-            Job::Apply { key, record, then } => {
+            Job::Apply { key, record, before, then } => {
+                // Asked here, so that a cut of a purge comes before or after it (`src/purge`).
+                let is_late = before.is_some_and(|before| self.inner.env.wall() >= before);
+                if is_late && !seeded_bug(Mutant::ExtendedTooLate) {
+                    then(Err(ReplicaError::Storage("the value has expired".to_owned())));
+                    return None;
+                }
                 match self.apply(draft, key.clone(), record.clone()) {
                     Ok(applied) => draft.waiters.push(Waiter::Apply(applied, then)),
                     Err(ReplicaError::NotInMemory) => {
-                        return Some(Job::Apply { key, record, then });
+                        return Some(Job::Apply { key, record, before, then });
                     }
                     Err(error) => then(Err(error)),
                 }

@@ -57,8 +57,13 @@ impl Bench {
     }
 
     async fn write(&self, key: &StoredKey, body: CellBody, context: Context) -> Minted {
-        let request =
-            MintRequest { conflict: Conflict::Siblings, body, context, ttl: None, deadline: FAR };
+        let request = MintRequest {
+            conflict: Conflict::Siblings,
+            body,
+            context,
+            expiry: None,
+            deadline: FAR,
+        };
         let (minter, mut told) = told();
         self.replica.mint(key.clone(), request, minter).unwrap();
         let minted = told.recv().await;
@@ -203,7 +208,7 @@ fn minting_continues_above_whatever_was_seen_of_us() {
         conflict: Conflict::Siblings,
         body: CellBody::Tombstone,
         context,
-        ttl: None,
+        expiry: None,
         deadline: FAR,
     };
     let mut counter = 3;
@@ -223,7 +228,7 @@ fn minting_continues_above_what_was_seen_of_a_derived_incarnation() {
         conflict: Conflict::Siblings,
         body: CellBody::Tombstone,
         context: Context::new(0),
-        ttl: None,
+        expiry: None,
         deadline: FAR,
     };
     for expected in 1..=3 {
@@ -253,7 +258,7 @@ fn a_made_up_context_cannot_exhaust_counters_or_clocks() {
             conflict: Conflict::Lww,
             body: CellBody::Tombstone,
             context,
-            ttl: None,
+            expiry: None,
             deadline: FAR,
         };
         let (mut record, mut counter) = (Record::empty(Conflict::Lww), 5);
@@ -272,8 +277,8 @@ fn a_write_from_the_future_can_be_followed() {
     for conflict in [Conflict::Siblings, Conflict::Lww] {
         let mut record = foreign_record(conflict, 1, future.0);
         let context = record.context(0);
-        let (body, ttl) = (CellBody::Tombstone, None);
-        let request = MintRequest { conflict, body, context, ttl, deadline: FAR };
+        let (body, expiry) = (CellBody::Tombstone, None);
+        let request = MintRequest { conflict, body, context, expiry, deadline: FAR };
         let now = WallTime::from_micros(1_000_000);
         let minted = mint(
             &mut record,
@@ -298,7 +303,7 @@ async fn an_expired_put_is_dropped_at_dequeue() {
         conflict: Conflict::Siblings,
         body: CellBody::Tombstone,
         context: blind(&key),
-        ttl: None,
+        expiry: None,
         deadline: MonoTime::ZERO,
     };
     let (minter, mut told) = told();
@@ -317,7 +322,7 @@ fn the_sibling_limit_refuses_blind_puts_and_lets_merges_through() {
         conflict: Conflict::Siblings,
         body: CellBody::Tombstone,
         context: Context::new(0),
-        ttl: None,
+        expiry: None,
         deadline: FAR,
     };
     for _ in 0..64 {
@@ -378,7 +383,7 @@ async fn a_key_that_outgrew_a_frame_can_be_merged_and_never_grows() {
         conflict: Conflict::Siblings,
         body: CellBody::Value(Bytes::from_static(b"blind")),
         context: blind(&key),
-        ttl: None,
+        expiry: None,
         deadline: FAR,
     };
     let (minter, mut told) = told();

@@ -68,7 +68,11 @@ pub(super) fn authorize(identity: &Identity, request: &Request) -> Result<(), Fa
         | Request::Listeners
         | Request::Scaling
         | Request::Scan(_)
+        | Request::Keyspaces
+        | Request::Touch(..)
         | Request::Explain { .. } => return Ok(()),
+        // Who may do this is a matter of grants.
+        Request::ChangeKeyspace { .. } | Request::DropKeyspace { .. } => return Ok(()),
         Request::Revocations { lists } if lists.is_empty() => return Ok(()),
         Request::Revocations { .. } => "revoking certificates",
         Request::EditTopology(edits) | Request::EditTopologyWithScaling(edits)

@@ -4,6 +4,7 @@
 //! coordinator, also when another node brought it.
 
 use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex, OperationId};
+use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::wire::{ApplyOutcome, PeerNotice};
@@ -164,6 +165,18 @@ impl Service {
     ) -> Result<(), ReplicaError> {
         let (key, request) = self.admitted_key(keyspace, key, planned)?;
         self.parts.deps.replica.apply_for_request(key, record).await?;
+        self.check_admitted(request)
+    }
+
+    /// Applies a record whose values live longer than before, if it comes in time.
+    pub(super) async fn extend(
+        &self,
+        (keyspace, key): (KeyspaceId, &Bytes),
+        record: Bytes,
+        (before, planned): (WallTime, Epoch),
+    ) -> Result<(), ReplicaError> {
+        let (key, request) = self.admitted_key(keyspace, key, planned)?;
+        self.parts.deps.replica.extend(key, record, before).await?;
         self.check_admitted(request)
     }
 }

@@ -1,32 +1,34 @@
-//! Requests of clients.
+//! Requests of clients: where each goes, and the checks of gets and puts.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use atoll_protocol::directory::Standing;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
 use atoll_protocol::limits::Limit;
 use atoll_protocol::put::Liveness;
-use atoll_protocol::quorum::Level;
 use atoll_protocol::record::CellBody;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Grouping;
-use atoll_protocol::topology::Topology;
+use atoll_protocol::topology::KeyspaceEdit;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::wire::{
-    self, Acknowledged, ClusterView, Failure, Features, GetRequest, Invalid, KeyspaceRequest,
-    PutBody, PutRequest, QuorumKind, Reply, Request,
+    self, Acknowledged, Failure, Feature, Features, GetRequest, Invalid, PutBody, PutRequest,
+    QuorumKind, Reply, Request,
 };
 use bytes::Bytes;
 
 use super::Service;
 use super::admit::authorize;
 use super::check::{check_context, check_key, check_session, check_size};
+use super::grants::check_grants;
 use super::reply::ReplyTo;
 use super::topology::Form;
 use crate::coordinator::{Answer, Get, Put, Target, overloaded};
 use crate::durations::Asked;
 use crate::net::ClientLink;
+use crate::replica::Expiry;
 use crate::telemetry::Arrival;
 
 /// Who sent a put. One that was forwarded is forwarded again only if the owners have changed since: each time by a later epoch.
@@ -75,7 +77,12 @@ impl Service {
         let request = (request, frame.payload);
         let is_data = matches!(
             request.0,
-            Request::Get(_) | Request::Put(_) | Request::TracedGet(..) | Request::TracedPut(..)
+            Request::Get(_)
+                | Request::Put(_)
+                | Request::Touch(..)
+                | Request::Scan(_)
+                | Request::TracedGet(..)
+                | Request::TracedPut(..)
         );
         if is_data && let Some(refused) = self.beyond_cap(&request.0, terms.arrival.at) {
             return reply_to.fail(refused);
@@ -98,7 +105,9 @@ impl Service {
         let refused = overloaded(Limit::OperationsInflight);
         let asked = match request {
             Request::Put(put) | Request::TracedPut(_, put) => Asked::Put(put.level),
-            Request::Get(get) | Request::TracedGet(_, get) => Asked::Get(get.level),
+            Request::Get(get) | Request::TracedGet(_, get) | Request::Touch(get, _) => {
+                Asked::Get(get.level)
+            }
             _ => return None,
         };
         self.took(asked, at, Some(&refused));
@@ -107,24 +116,21 @@ impl Service {
 
     fn carry_out(&self, (request, payload): (Request, Bytes), terms: Terms, reply_to: ReplyTo) {
         let deadline = terms.deadline;
-        let or_failed = |result: Result<Reply, Failure>| result.unwrap_or_else(Reply::Failed);
+        let view = self.parts.deps.cluster.view();
+        if let Err(failure) = check_grants(&view, reply_to.client(), &request) {
+            return reply_to.fail(failure);
+        }
         match request {
-            Request::Get(get) => self.get(get, terms, reply_to),
-            Request::TracedGet(trace, get) => self.get(get, terms.traced(trace), reply_to),
-            Request::Put(put) => {
-                let answer = reply_to.into_put_answer(put.level, terms.arrival.at);
-                self.put((put, payload), terms, Origin::Client, answer);
-            }
+            Request::Get(get) => self.get(get, None, terms, reply_to),
+            Request::TracedGet(trace, get) => self.get(get, None, terms.traced(trace), reply_to),
+            Request::Touch(get, ttl) => self.touch(get, ttl, terms, reply_to),
+            Request::Put(put) => self.put_for((put, payload), terms, reply_to),
             Request::TracedPut(trace, put) => {
-                let answer = reply_to.into_put_answer(put.level, terms.arrival.at);
-                self.put((put, payload), terms.traced(trace), Origin::Client, answer);
+                self.put_for((put, payload), terms.traced(trace), reply_to)
             }
             Request::Scan(scan) => self.scan(scan, terms, reply_to),
             Request::Features => reply_to.send(&Reply::Features(Features::OWN), Bytes::new()),
-            Request::Cluster => {
-                let (reply, owners) = self.cluster_view();
-                reply_to.send(&reply, owners);
-            }
+            Request::Cluster => self.send_cluster(reply_to),
             Request::Topology => {
                 self.change_topology(Vec::new(), deadline, (reply_to, Form::Nodes))
             }
@@ -135,7 +141,7 @@ impl Service {
                 self.change_topology(edits, deadline, (reply_to, Form::WithoutScaling));
             }
             Request::EditTopologyWithScaling(edits) => {
-                self.change_topology(edits, deadline, (reply_to, Form::Whole));
+                self.change_topology(edits, deadline, (reply_to, Form::WithScaling));
             }
             Request::ReplaceVoters { lost } => self.replace_voters(lost, deadline, reply_to),
             request @ (Request::Status
@@ -147,46 +153,24 @@ impl Service {
             | Request::Listeners
             | Request::Revocations { .. }
             | Request::Scaling
-            | Request::Storage) => {
-                let ask = move |service: Service| async move {
-                    service.reports.gather(request, deadline).await
-                };
-                reply_to.ask_all(ask, deadline, late());
+            | Request::Storage) => self.report(request, deadline, reply_to),
+            Request::Keyspaces => self.send_keyspace_reports(reply_to),
+            Request::ChangeKeyspace { keyspace, edit } => {
+                self.alter((keyspace, edit), deadline, reply_to)
             }
-            Request::Explain { keyspace, key } => {
-                let ask = move |service: Service| async move {
-                    or_failed(service.reports.explain(&keyspace, key, deadline).await)
-                };
-                reply_to.ask_all(ask, deadline, late());
+            Request::DropKeyspace { keyspace, keep } => {
+                let edit = KeyspaceEdit::Drop(self.parts.deps.env.wall().after(keep));
+                self.alter((keyspace, edit), deadline, reply_to);
             }
+            Request::Explain { keyspace, key } => self.explain((keyspace, key), deadline, reply_to),
             Request::CreateKeyspace(request) => {
                 self.create(request, Grouping::WholeKey, (deadline, reply_to));
             }
             Request::CreateGroupedKeyspace(request, grouping) => {
                 self.create(request, grouping, (deadline, reply_to));
             }
-            Request::Fault(command) => {
-                tracing::warn!(client = %reply_to.identity(), ?command, "fault command");
-                let reply = match self.parts.faults.command(&command) {
-                    Ok(lines) => Reply::Faults(lines),
-                    Err(detail) => Reply::Failed(Invalid::Fault { detail }.into()),
-                };
-                reply_to.send(&reply, Bytes::new());
-            }
+            Request::Fault(command) => self.fault(&command, reply_to),
         }
-    }
-
-    fn create(
-        &self,
-        request: KeyspaceRequest,
-        grouping: Grouping,
-        (deadline, reply_to): (MonoTime, ReplyTo),
-    ) {
-        let ask = move |service: Service| async move {
-            let created = service.create_keyspace(request, grouping, deadline).await;
-            created.unwrap_or_else(Reply::Failed)
-        };
-        reply_to.ask_all(ask, deadline, unknown());
     }
 
     /// Counts how long a request of a client took that began at `begun`.
@@ -198,8 +182,16 @@ impl Service {
         );
     }
 
-    /// Checks a get, then has the coordinator run it.
-    fn get(&self, get: GetRequest, terms: Terms, reply_to: ReplyTo) {
+    /// Has the values of a key live longer.
+    fn touch(&self, get: GetRequest, ttl: Duration, terms: Terms, reply_to: ReplyTo) {
+        if let Err(failure) = self.check_versions(Feature::Keyspaces) {
+            return reply_to.fail(failure);
+        }
+        self.get(get, Some(ttl), terms, reply_to);
+    }
+
+    /// Checks a get, then has the coordinator run it. With `ttl` the values that it finds live so long at least.
+    fn get(&self, get: GetRequest, ttl: Option<Duration>, terms: Terms, reply_to: ReplyTo) {
         let Terms { local, deadline, arrival } = terms;
         let target = check_key(&get.key)
             .and_then(|()| Target::locate(&self.parts.deps.cluster, &get.keyspace, get.key))
@@ -213,7 +205,7 @@ impl Service {
         };
         let token = target.stored.binding();
         let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
-        let get = Get { target, level: get.level, local, at_least, deadline, arrival };
+        let get = Get { target, level: get.level, local, at_least, ttl, deadline, arrival };
         let (asked, service) = (Asked::Get(get.level), self.clone());
         self.parts.coordinator.get(get, move |result| {
             service.took(asked, arrival.at, result.as_ref().err());
@@ -222,6 +214,17 @@ impl Service {
                 Err(failure) => reply_to.fail(failure),
             }
         });
+    }
+
+    /// Begins the put of a client.
+    fn put_for(&self, put: (PutRequest, Bytes), terms: Terms, reply_to: ReplyTo) {
+        if matches!(put.0.body, PutBody::ValueUntil(_))
+            && let Err(failure) = self.check_versions(Feature::Keyspaces)
+        {
+            return reply_to.fail(failure);
+        }
+        let answer = reply_to.into_put_answer(put.0.level, terms.arrival.at);
+        self.put(put, terms, Origin::Client, answer);
     }
 
     /// Checks a put, then begins it here or at a replica.
@@ -272,16 +275,24 @@ impl Service {
         {
             return answer(Err(failure));
         }
-        let body = match put.body {
-            PutBody::Value => CellBody::Value(value),
-            PutBody::Tombstone => CellBody::Tombstone,
+        let after = put.ttl.or(target.keyspace.ttl).map(Expiry::After);
+        let (body, expiry) = match put.body {
+            PutBody::Value => (CellBody::Value(value), after),
+            PutBody::ValueUntil(at) => (CellBody::Value(value), Some(Expiry::At(at))),
+            PutBody::Tombstone => (CellBody::Tombstone, None),
         };
-        let ttl = match put.body {
-            PutBody::Value => put.ttl.or(target.keyspace.ttl),
-            PutBody::Tombstone => None,
+        let put = Put {
+            target,
+            level,
+            local,
+            quorum,
+            body,
+            context,
+            at_least,
+            expiry,
+            deadline,
+            arrival,
         };
-        let put =
-            Put { target, level, local, quorum, body, context, at_least, ttl, deadline, arrival };
         self.parts.coordinator.put(put, answer);
     }
 
@@ -291,28 +302,6 @@ impl Service {
         let lives = |(node, _): &(NodeIndex, DcIndex)| peers.liveness(*node) == Liveness::Alive;
         self.parts.deps.replica.is_refusing() && target.replicas.nodes.iter().any(lives)
     }
-
-    /// The cluster for a client. Once data has moved, or nodes or datacenters have come, the shorter form does not tell who has a key:
-    /// then the whole topology comes behind it.
-    fn cluster_view(&self) -> (Reply, Bytes) {
-        let view = self.parts.deps.cluster.view();
-        let reply = Reply::Cluster(ClusterView {
-            topology: view.topology.as_ref().clone(),
-            keyspaces: view.keyspaces.as_changed(&view.topology),
-            answered_by: self.parts.facts.node.clone(),
-        });
-        let is_enough = |topology: &Topology| {
-            let is_founder = |node| topology.member(node).added.is_none();
-            let has_nodes = |dc| topology.holders_in(dc).next().is_some();
-            !topology.has_moved()
-                && topology.holders().all(is_founder)
-                && topology.dc_indices().all(has_nodes)
-        };
-        let topology = Some(&view.topology).filter(|topology| !is_enough(topology));
-        // Without it a client asks a node that forwards.
-        let document = topology.and_then(|topology| topology.to_client_document().ok());
-        (reply, document.unwrap_or_default())
-    }
 }
 
 impl Terms {
@@ -321,14 +310,4 @@ impl Terms {
         self.arrival.trace = Some(trace).filter(|trace| trace.is_sampled());
         self
     }
-}
-
-/// The failure of a question to all nodes whose deadline has passed.
-fn late() -> Failure {
-    Failure::Deadline { level: Level::One, dc: None, needed: 1, answered: 0 }
-}
-
-/// The same of one that changes something.
-fn unknown() -> Failure {
-    Failure::Unknown { level: Level::One, dc: None, needed: 1, acked: 0 }
 }

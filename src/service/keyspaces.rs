@@ -5,6 +5,8 @@
 //!    what came of it. Equal definitions of one name are one keyspace. Of different ones the earliest has the name, and each
 //!    stays under a name of its own: the client that asked for another one is told which.
 //! 3. Where a full disk leaves it open whether a change was stored, a task asks until the metadata can be read again.
+//!
+//! Other settings, grants, and keyspaces that were dropped are changes of the topology (`service/alterations.rs`).
 
 use std::time::Duration;
 
@@ -45,15 +47,20 @@ impl Service {
         if grouping != Grouping::WholeKey {
             self.check_versions(Feature::Scans)?;
         }
-        let wanted = self.define(request, grouping)?;
-        let (id, name) = (wanted.id, wanted.name.clone());
-        let own_name = wanted.own_name();
-        let cluster = self.parts.deps.cluster.clone();
+        let name = request.name.clone();
+        let wanted = self.definable(self.define(request, grouping)?, grouping)?;
+        let (id, defined_as, own_name) = (wanted.id, wanted.name.clone(), wanted.own_name());
+        let (cluster, called) = (self.parts.deps.cluster.clone(), name.clone());
         let changed = self.parts.deps.env.blocking(move || {
             cluster.change_keyspaces(|keyspaces| {
                 let topology = cluster.view().topology.clone();
                 keyspaces.check(&wanted, &topology).map_err(|error| error.to_string())?;
-                keyspaces.insert_new(wanted).map_err(|error| error.to_string())
+                let is_known = wanted.name != called
+                    && keyspaces.by_name(&wanted.name).is_some_and(|known| known.id == wanted.id);
+                match is_known {
+                    true => Ok(()),
+                    false => keyspaces.insert_new(wanted).map_err(|error| error.to_string()),
+                }
             })
         });
         match changed.await {
@@ -63,6 +70,10 @@ impl Service {
         }
         tracing::info!(keyspace = %name, "keyspace created");
         let told = self.push_keyspaces(deadline).await;
+        if defined_as != name {
+            self.name_keyspace(id, &name, deadline).await?;
+            return Ok(Reply::KeyspaceCreated { known_by: 1 + told });
+        }
         // Another client may have defined it otherwise earlier, elsewhere; then the caller is told where the own one is.
         let stands = self.parts.deps.cluster.view().keyspace(&name).map(|keyspace| keyspace.id);
         if stands != Some(id) {

@@ -8,7 +8,8 @@
 //! 1. What memory can answer is answered where its frame arrives. Every other request runs in a task of its own, which owns
 //!    it: a client that goes away loses only its answer.
 //! 2. The remaining time budget in the frame becomes a deadline the moment the frame is read.
-//! 3. One function authorises every request, after decoding and before anything else.
+//! 3. Two functions authorise every request, after decoding and before anything else: by the role of the client (`admit.rs`), and by its
+//!    grants for the keyspace that is asked (`grants.rs`).
 //!
 //! Invariants
 //! - Every request gets exactly one reply (`reply.rs`), unless its link is gone or its sender cancelled it.
@@ -16,11 +17,14 @@
 //! - A malformed message is answered with the reason; a malformed frame never gets here.
 
 mod admit;
+mod alterations;
 mod availability;
 mod cancelled;
 mod check;
 mod client;
+mod control;
 mod forward;
+mod grants;
 mod health;
 mod introductions;
 mod keyspaces;

@@ -188,8 +188,14 @@ impl Service {
                 answer_read(self.traced(trace, read).await, known.as_ref())
             }
             PeerRequest::Repair { keyspace, key } => {
-                let applied = self.apply((keyspace, &key), payload, planned).await;
-                (applied.map_or_else(|e| storage_failure(&e), |()| PeerReply::Repaired), nothing)
+                repaired(self.apply((keyspace, &key), payload, planned).await)
+            }
+            PeerRequest::Extend { keyspace, key, before } => {
+                repaired(self.extend((keyspace, &key), payload, (before, planned)).await)
+            }
+            PeerRequest::FetchTopology => {
+                self.catch_up_with(from, planned, deadline).await;
+                (PeerReply::Noted, nothing)
             }
             PeerRequest::Forward { request, local } => {
                 let put = (request, payload);
@@ -199,12 +205,7 @@ impl Service {
                 let (put, trace) = ((request, payload), Some(trace));
                 (self.put_for_peer(put, (local, deadline), trace, (from, planned)).await, nothing)
             }
-            PeerRequest::Tree(request) => {
-                match self.parts.repair.answer(from.peer, request, payload).await {
-                    Ok((reply, payload)) => (PeerReply::Tree(reply), payload),
-                    Err(failure) => (PeerReply::Failed(failure), nothing),
-                }
-            }
+            PeerRequest::Tree(request) => self.answer_on_trees(from, request, payload).await,
             PeerRequest::Repairs(command) => {
                 (PeerReply::Repairs(self.parts.repair.command(command)), nothing)
             }
@@ -240,6 +241,18 @@ impl Service {
             PeerRequest::Keyspaces(theirs) => {
                 (PeerReply::Keyspaces(self.merge_keyspaces(theirs).await), nothing)
             }
+        }
+    }
+
+    async fn answer_on_trees(
+        &self,
+        from: &PeerLink,
+        request: wire::RepairRequest,
+        payload: Bytes,
+    ) -> (PeerReply, Bytes) {
+        match self.parts.repair.answer(from.peer, request, payload).await {
+            Ok((reply, payload)) => (PeerReply::Tree(reply), payload),
+            Err(failure) => (PeerReply::Failed(failure), Bytes::new()),
         }
     }
 
@@ -366,4 +379,9 @@ pub(super) fn storage_failure(error: &ReplicaError) -> PeerReply {
         ReplicaError::Overloaded(limit) => overloaded(*limit),
         error => Failure::Storage { detail: error.to_string() },
     })
+}
+
+/// The answer to a record that was sent to be joined.
+fn repaired(applied: Result<(), ReplicaError>) -> (PeerReply, Bytes) {
+    (applied.map_or_else(|error| storage_failure(&error), |()| PeerReply::Repaired), Bytes::new())
 }

@@ -40,9 +40,8 @@ impl ReplyTo {
     }
 
     /// Who asked.
-    pub(super) fn identity(&self) -> String {
-        let identity = self.place.as_ref().map(|place| place.link().identity());
-        identity.map(Identity::to_string).unwrap_or_default()
+    pub(super) fn client(&self) -> &Identity {
+        self.place.as_ref().expect("sending the answer consumes it").link().identity()
     }
 
     pub(super) fn send(mut self, reply: &Reply, payload: Bytes) {
@@ -116,7 +115,9 @@ impl ReplyTo {
         let sent = link.send(frame);
         if sent == Err(SendFailure::Full) {
             let again = match reply {
-                Reply::Get { .. } | Reply::Cluster(_) => failed(overloaded(Limit::OutboxFrames)),
+                Reply::Get { .. } | Reply::Page { .. } | Reply::Cluster(_) => {
+                    failed(overloaded(Limit::OutboxFrames))
+                }
                 // Only what was read has a payload.
                 _ => wire::to_frame(reply, Bytes::new(), envelope),
             };

@@ -1,12 +1,14 @@
 //! Scans: pages for clients, and lists of keys for other nodes.
 
 use atoll_protocol::ids::Epoch;
+use atoll_protocol::record::PIECE_BYTES_MAX;
 use atoll_protocol::scan::Cursor;
-use atoll_protocol::time::MonoTime;
+use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Token;
 use atoll_protocol::wire::{
     Failure, Feature, Invalid, Pace, PeerReply, RangeRequest, Reply, ScanItem, ScanRequest,
 };
+use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::{Bytes, BytesMut};
 
 use super::Service;
@@ -42,18 +44,11 @@ impl Service {
             false => ScanPage::default(),
         };
         let now = self.parts.deps.env.wall();
-        let mut values = BytesMut::new();
-        let item = |found: &Found| {
-            let (mut context, mut cells) = (Bytes::new(), Vec::new());
-            if let Some(record) = &found.record {
-                context = record.context(found.stored.binding()).encode();
-                let (visible, bytes) = visible_cells(record, now);
-                cells = visible;
-                values.extend_from_slice(&bytes);
-            }
-            ScanItem { key: found.stored.user_key(), context, cells }
-        };
-        let items = page.items.iter().map(item).collect();
+        let with_values = page.items.iter().filter(|found| found.record.is_some());
+        let bytes: usize = with_values.map(|found| found.value_bytes as usize).sum();
+        let mut values = BytesMut::with_capacity(bytes.min(PIECE_BYTES_MAX));
+        let items =
+            page.items.into_iter().filter_map(|found| item(found, now, &mut values)).collect();
         let cursor = page.next.map(|next| beginning.at(next.into()).encode());
         Ok((Reply::Page { items, cursor, examined: page.examined }, values.freeze()))
     }
@@ -100,7 +95,7 @@ impl Service {
             local: terms.local,
             items_max: items_max as usize,
             pace,
-            deadline: terms.deadline,
+            deadline: terms.deadline.min(terms.arrival.at.after(self.parts.purge.get_max())),
         };
         Ok((scan, beginning))
     }
@@ -127,10 +122,35 @@ impl Service {
         let token = StoredKey::head(&request.start).ok_or_else(malformed)?;
         let partition = replica.partitions().partition_of(token);
         let request_for = Planned { keyspace: request.keyspace, partition, epoch };
-        self.check_admitted(request_for)?;
+        let check_admitted = || {
+            let admitted = self.check_admitted(request_for);
+            if admitted.is_err() && seeded_bug(Mutant::GivenAwayIsEmpty) {
+                Ok(())
+            } else {
+                admitted
+            }
+        };
+        check_admitted()?;
         let (reply, records) = replica.list(request, deadline).await?;
         // The partition may have been handed over and dropped meanwhile.
-        self.check_admitted(request_for)?;
-        Ok((PeerReply::Range(reply), records))
+        check_admitted()?;
+        Ok((PeerReply::Range(reply), records.concat().into()))
     }
+}
+
+/// What a client is told of a key; its values are appended to `values`. `None` if they have expired since it was read.
+fn item(found: Found, now: WallTime, values: &mut BytesMut) -> Option<ScanItem> {
+    let Found { stored, record, value_bytes } = found;
+    let key = stored.user_key();
+    let Some(mut record) = record else {
+        return Some(ScanItem { key, context: Bytes::new(), cells: Vec::new(), value_bytes });
+    };
+    let value_bytes = record.value_bytes(now)?;
+    if record.encoded_len() > PIECE_BYTES_MAX {
+        // As a get does.
+        record = record.piece(None);
+    }
+    let (cells, bytes) = visible_cells(&record, now);
+    values.extend_from_slice(&bytes);
+    Some(ScanItem { key, context: record.context(stored.binding()).encode(), cells, value_bytes })
 }

@@ -50,23 +50,27 @@ impl Service {
         if edits.is_empty() {
             return form.answer(&self.parts.deps.cluster.view().topology, reply_to);
         }
-        let feature = match edits.iter().any(Edit::moves_data) {
-            _ if edits.iter().any(Edit::scales) => Feature::Scaling,
-            true => Feature::Moves,
-            false => Feature::Epochs,
-        };
-        let checked = self.check_versions(feature).and_then(|()| self.check_factors(&edits));
+        let needed = [
+            (edits.iter().any(Edit::changes_keyspace), Feature::Keyspaces),
+            (edits.iter().any(Edit::scales), Feature::Scaling),
+            (edits.iter().any(Edit::moves_data), Feature::Moves),
+            (true, Feature::Epochs),
+        ];
+        let mut needed = needed.into_iter().filter(|(is_needed, _)| *is_needed);
+        let checked = needed
+            .try_for_each(|(_, feature)| self.check_versions(feature))
+            .and_then(|()| self.check_factors(&edits));
         if let Err(failure) = checked {
             return reply_to.fail(failure);
         }
-        tracing::warn!(client = %reply_to.identity(), ?edits, "the topology is to be changed");
+        tracing::warn!(client = %reply_to.client(), ?edits, "the topology is to be changed");
         let epochs = self.parts.epochs.clone();
         self.answer_with((reply_to, form), async move { epochs.change(edits, deadline).await });
     }
 
     /// Has other nodes vote in place of `lost` ones.
     pub(super) fn replace_voters(&self, lost: Vec<Name>, deadline: MonoTime, reply_to: ReplyTo) {
-        tracing::warn!(client = %reply_to.identity(), ?lost, "voters are to be replaced without a vote");
+        tracing::warn!(client = %reply_to.client(), ?lost, "voters are to be replaced without a vote");
         let epochs = self.parts.epochs.clone();
         let change = async move { epochs.replace_voters(&lost, deadline).await };
         self.answer_with((reply_to, Form::Nodes), change);
@@ -98,10 +102,16 @@ impl Service {
                     (view.topology.candidates(dc).len(), next.candidates(dc).len());
                 if left < before && left < usize::from(factor) {
                     let dc = view.dc_name(dc).map_or("?", Name::as_str);
+                    let name = view.topology.name_of(keyspace.id).unwrap_or(&keyspace.name);
+                    let fix = match view.topology.is_in_use(keyspace.id) {
+                        true => "add another node first".to_owned(),
+                        false => format!(
+                            "it was dropped, and can be restored: give its data up with `atoll keyspace erase {name}` first"
+                        ),
+                    };
                     let detail = format!(
-                        "datacenter `{dc}` would have {left} nodes with data, and keyspace `{}` has {factor} replicas there; add \
-                         another node first",
-                        keyspace.name
+                        "datacenter `{dc}` would have {left} nodes with data, and keyspace `{name}` has {factor} replicas there; \
+                         {fix}"
                     );
                     return Err(Invalid::Message { detail }.into());
                 }
@@ -113,6 +123,9 @@ impl Service {
     /// Checks that every node understands later epochs, and `feature` in them.
     pub(super) fn check_versions(&self, feature: Feature) -> Result<(), Failure> {
         let (cluster, directory) = (&self.parts.deps.cluster, &self.parts.directory);
+        if cluster.all_know(feature) {
+            return Ok(());
+        }
         let view = cluster.view();
         let others = view.topology.node_indices().filter(|node| *node != cluster.own());
         // Who was added and never came cannot join with a release that does not read the topology.
@@ -138,6 +151,8 @@ impl Service {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Form {
     Whole,
+    /// What operators read: all but what has changed about keyspaces.
+    WithScaling,
     /// What clients of releases read whose datacenters never scale.
     WithoutScaling,
     /// What clients of releases read that never move data.
@@ -148,6 +163,7 @@ impl Form {
     fn of(self, topology: &Topology) -> Result<Bytes, Failure> {
         let document = match self {
             Self::Whole => topology.to_document(),
+            Self::WithScaling => topology.to_operator_document(),
             Self::WithoutScaling => topology.to_client_document(),
             Self::Nodes => topology.to_document_of_nodes(),
         };

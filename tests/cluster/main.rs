@@ -12,6 +12,10 @@
 //! | `long_siblings` | a key can always be read, merged and deleted |
 //! | `keyspaces` | made anywhere, known everywhere, never twice |
 //! | `keyspaces_apart` | created on both sides of a cut, nothing is lost; refused by a disk, nothing is there |
+//! | `altered` | keyspaces are altered, dropped and restored, and stay so |
+//! | `grants` | a client without a grant gets nothing of a keyspace, not even its name |
+//! | `scans` | keys are found, exported and loaded again |
+//! | `batches` | each item has its result; a touch reaches all replicas |
 //! | `faults` | only on nodes that allow them, only for admins |
 //! | `certificates` | renewed ones are taken, and revoked ones refused, without another failed request |
 //! | `topology` | nodes join, move and leave while the others serve |
@@ -69,6 +73,9 @@ mod metrics;
 mod dev;
 mod scaling;
 mod scans;
+mod batches;
+mod altered;
+mod grants;
 
 mod bursts;
 

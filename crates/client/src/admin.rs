@@ -6,13 +6,13 @@ pub use atoll_protocol::scale::{
     Scaling, Signals, Stage as ServerStage,
 };
 pub use atoll_protocol::token::Grouping;
-pub use atoll_protocol::topology::{Edit as TopologyEdit, Topology};
+pub use atoll_protocol::topology::{Edit as TopologyEdit, KeyspaceEdit, Right, Topology};
 pub use atoll_protocol::wire::{
     Activity, ActivityReport, ClusterView, Condition, ConditionsReport, CounterStatus, Explanation,
-    FaultCommand, HintsCommand, HintsReport, HintsStatus, HintsWaiting, KeyspaceRequest, LinkFault,
-    ListenerStatus, ListenersReport, NodeReport, NodeState, NodeStatus, PathStatus, PeerStatus,
-    PurgeObstacle, RepairCommand, RepairReport, RepairStatus, ReplicaReport, ReplicaState,
-    Revocations, RevocationsReport, ScalingStatus, Severity, StorageReport, StorageStatus,
-    SuspicionState, SuspicionStatus, TombstonesReport, TombstonesStatus, Unit, VersionSummary,
-    WorkerError, WorkerStatus,
+    FaultCommand, HintsCommand, HintsReport, HintsStatus, HintsWaiting, KeyspaceReport,
+    KeyspaceRequest, LinkFault, ListenerStatus, ListenersReport, NodeReport, NodeState, NodeStatus,
+    PathStatus, PeerStatus, PurgeObstacle, RepairCommand, RepairReport, RepairStatus,
+    ReplicaReport, ReplicaState, Revocations, RevocationsReport, ScalingStatus, Severity,
+    StorageReport, StorageStatus, SuspicionState, SuspicionStatus, TombstonesReport,
+    TombstonesStatus, Unit, VersionSummary, WorkerError, WorkerStatus,
 };

@@ -7,7 +7,7 @@
 //! 3. Keep the peers, and with them the connections, of nodes that stand where they stood.
 //!
 //! Invariants
-//! - A snapshot never goes back: its epoch never decreases and it never forgets a keyspace.
+//! - A snapshot never goes back: its epoch never decreases and it never forgets the name of a keyspace.
 //! - `peers[i]` is the node at index `i` of the topology.
 //!
 //! While data moves, the snapshot may name a node that is no replica any more; that node forwards, which costs one hop.
@@ -32,6 +32,15 @@ pub(crate) struct Snapshot {
     own_dc: Option<DcIndex>,
 }
 
+/// The key that a request is about.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Key<'a> {
+    pub(crate) keyspace: &'a Name,
+    pub(crate) key: &'a [u8],
+    /// Where a scan goes on; it counts instead of the token of `key`.
+    pub(crate) token: Option<Token>,
+}
+
 impl Snapshot {
     /// Joins `view` into `previous`; `own` is the datacenter that this client belongs to.
     ///
@@ -41,13 +50,16 @@ impl Snapshot {
         let ClusterView { mut topology, mut keyspaces, .. } = view;
         if let Some(known) = previous {
             let mut earlier = known.keyspaces.clone();
+            let is_same_epoch = known.epoch() == topology.epoch();
             if known.topology.epoch() > topology.epoch() {
                 topology = known.topology.clone();
                 std::mem::swap(&mut keyspaces, &mut earlier);
             }
-            // Of one keyspace the later replication factors count. Which of two definitions has a name does not depend on the order.
+            // Of one keyspace the later replication factors count. Within an epoch, which of two definitions has a name does not
+            // depend on the order. In a later epoch the name may have passed from a dropped keyspace to a new one.
             let is_other = |keyspace: &&Arc<Keyspace>| {
-                keyspaces.by_name(&keyspace.name).is_none_or(|known| known.id != keyspace.id)
+                let named = keyspaces.by_name(&keyspace.name);
+                named.is_none_or(|named| is_same_epoch && named.id != keyspace.id)
             };
             let others: Vec<_> = earlier.iter().filter(is_other).cloned().collect();
             keyspaces.merge(&KeyspaceMap::from(others));
@@ -107,9 +119,10 @@ impl Snapshot {
     }
 
     /// The replicas of a key in one datacenter; none if the keyspace is unknown or has none there.
-    pub(crate) fn replicas(&self, keyspace: &Name, key: &[u8], dc: DcIndex) -> &[NodeIndex] {
+    pub(crate) fn replicas(&self, key: Key<'_>, dc: DcIndex) -> &[NodeIndex] {
+        let Key { keyspace, key, token } = key;
         let Some(keyspace) = self.keyspaces.by_name(keyspace) else { return &[] };
-        let token = Token::of(keyspace.id, key);
+        let token = token.unwrap_or_else(|| Token::of(keyspace.id, key));
         let partition = self.topology.partitions().partition_of(token);
         let replication_factor = keyspace.replicas_in(&self.topology, dc);
         self.placement.replicas(partition, dc, replication_factor).unwrap_or_default()

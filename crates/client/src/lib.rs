@@ -73,8 +73,9 @@ pub use profile::{
     AdminFiles, DcFailover, Profile, ProfileError, ProfileFile, ProfileProblem, Role, find_profile,
 };
 pub use request::{
-    Cursor, CursorParseError, Delete, Get, Item, Items, Keyspace, Page, Put, RequestFuture,
-    Resolution, Scan, Set, Update, Updated,
+    Batch, BatchError, BatchRequest, BatchResult, BatchResults, Cursor, CursorParseError, Delete,
+    Get, GetMany, Item, Items, Keyspace, Page, Put, RequestFuture, Resolution, Scan, Set, Touch,
+    Update, Updated,
 };
 pub use session::{SessionParseError, SessionToken};
 pub use versions::{Deleted, Siblings, Value, Versions, Written};

@@ -18,10 +18,10 @@
 
 use std::time::{Duration, Instant};
 
-use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
+use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::quorum::Level;
 
-use crate::cluster::Snapshot;
+use crate::cluster::{Key, Snapshot};
 use crate::link::Condition;
 use crate::profile::DcFailover;
 
@@ -63,13 +63,6 @@ pub(crate) struct Candidate {
     pub(crate) condition: Condition,
 }
 
-/// The key that a request is about.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Key<'a> {
-    pub(crate) keyspace: &'a Name,
-    pub(crate) key: &'a [u8],
-}
-
 /// Whether a request at `level` may leave the own datacenter.
 pub(crate) fn reach(level: Level, failover: DcFailover) -> Reach {
     let counts_local = level.is_local() || matches!(level, Level::LocalQuorumPlus(_));
@@ -100,7 +93,7 @@ pub(crate) fn own_replicas(snapshot: &Snapshot, key: Key<'_>, now: Instant) -> V
         let condition = snapshot.peer(node)?.condition(now);
         Some(Candidate { node, location: Location::Own(Holds::Replica), condition })
     };
-    snapshot.replicas(key.keyspace, key.key, own).iter().filter_map(candidate).collect()
+    snapshot.replicas(key, own).iter().filter_map(candidate).collect()
 }
 
 /// Every node that may be asked. Cost: reads all nodes; the shortcut for a healthy cluster is [`own_replicas`].
@@ -117,7 +110,7 @@ pub(crate) fn everyone(
         .filter(|(_, dc, _)| reach == Reach::AllDcs || own.is_none() || own == Some(*dc))
         .collect();
     let candidate = |&(node, dc, condition): &(NodeIndex, DcIndex, Condition)| {
-        let replicas = key.map(|Key { keyspace, key }| snapshot.replicas(keyspace, key, dc));
+        let replicas = key.map(|key| snapshot.replicas(key, dc));
         let holds = match replicas {
             Some(replicas) if replicas.contains(&node) => Holds::Replica,
             Some(_) | None => Holds::Nothing,

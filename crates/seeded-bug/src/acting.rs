@@ -51,6 +51,21 @@ macro_rules! acting {
             EmptyPageIsTheEnd = "empty-page-is-the-end", "scans riak_cs#781", "P3", Cluster,
                 "a scan takes an empty page for its end";
 
+            /// A node acknowledges a change of a keyspace without a vote if its own topology has it (`src/epochs`).
+            /// Circumstance: a setting is changed, and changed back at a node that has missed the first change.
+            StaleNodeSkipsChange = "stale-node-skips-change", "Atoll 2026-12", "P10", Cluster,
+                "a node that was away acknowledges a change of a keyspace, and does not make it";
+
+            /// A replica takes a longer life for a value that has expired by its clock (`src/replica/stripe`).
+            /// Circumstance: an extension that arrives late, while the owners agree that the value is dead.
+            ExtendedTooLate = "extended-too-late", "Atoll 2026-12", "P2", OwnTests,
+                "one owner keeps a value that the others have agreed to forget";
+
+            /// A replica lists a partition that it has handed over (`src/service/scan`).
+            /// Circumstance: a scan at a node that has missed a move, after a write to the new owners.
+            GivenAwayIsEmpty = "given-away-is-empty", "Riak riak#305", "P3", Cluster,
+                "a scan misses keys of a partition that has moved";
+
             /// A context is bound to the token of its key, which all keys of a group share (`src/replica/keys`).
             /// Circumstance: a put with the context of another key of its group, while the key has siblings that no client has read.
             ContextBoundToGroup = "context-bound-to-group", "Atoll 2026-12", "P2", OwnTests,

@@ -6,6 +6,21 @@ macro_rules! deciding {
         $next! { [$($later)*] {
             $($rows)*
 
+            /// Of one write, cells with different expiries are both kept (`protocol::record`).
+            /// Circumstance: a value whose life is extended.
+            ExtensionMakesSibling = "extension-makes-sibling", "Atoll 2026-12", "P2", Cluster,
+                "a value whose life was extended stands beside itself";
+
+            /// Of two expiries of one write, a join keeps the earlier one (`protocol::record`).
+            /// Circumstance: a touch, and a get after it.
+            TouchShortens = "touch-shortens", "Atoll 2026-12", "P1", Cluster,
+                "a value expires sooner than a touch has acknowledged";
+
+            /// A touch takes no expiry for the earliest one (`protocol::record`).
+            /// Circumstance: a touch of a value that lives for ever.
+            NeverIsSoonest = "never-is-soonest", "Atoll 2026-12", "P1", Cluster,
+                "a touch makes a value expire that lived for ever";
+
             /// Each replica's list counts to its own end (`protocol::scan`).
             /// Circumstance: a scan whose replicas have not the same keys, and several pages.
             PagesNotCut = "pages-not-cut", "scans CASSANDRA-2643", "P3", OwnTests,

@@ -4,6 +4,8 @@
 //! - Rows go out page by page: memory does not grow with the keyspace.
 //! - If a page fails, what was printed is whole, and the error says how to go on.
 
+use std::time::Duration;
+
 use atoll_client::{Cursor, Item, Role};
 use clap::{Args, ValueEnum};
 
@@ -12,10 +14,13 @@ use crate::cli::common::ConnectArgs;
 use crate::cli::context::connect;
 use crate::cli::exit::Error;
 use crate::cli::exported::ExportedRow;
-use crate::cli::output::Console;
+use crate::cli::output::{Console, brief};
 
 /// Attempts at one page: a node may be restarted meanwhile.
 const ATTEMPTS_MAX: u32 = 5;
+
+/// Pause before the second attempt; all pauses together are ten times as long.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Write keys and values as rows that `atoll load` reads back, siblings and expiry included
 #[derive(Debug, Args)]
@@ -58,7 +63,7 @@ pub(in crate::cli) async fn export(args: ExportArgs, console: &mut Console) -> R
         let page = match scan.page().await {
             Ok(page) => page,
             Err(error) if error.is_retryable() && attempt < ATTEMPTS_MAX => {
-                tokio::time::sleep(error.retry_after().unwrap_or_default()).await;
+                tokio::time::sleep(error.retry_after().unwrap_or(RETRY_PAUSE * attempt)).await;
                 attempt += 1;
                 continue;
             }
@@ -86,6 +91,14 @@ pub(in crate::cli) async fn export(args: ExportArgs, console: &mut Console) -> R
 
 /// Prints the row of a key; whether it has one.
 fn print(item: &Item, format: ExportFormat, console: &mut Console) -> Result<bool, Error> {
+    let values = item.versions().values().iter();
+    if values.map(|value| value.bytes().len() as u64).sum::<u64>() < item.value_bytes() {
+        let what = format!("the siblings of `{}` are too long for one answer", brief(item.key()));
+        return Err(Error::usage(
+            what,
+            "merge them with `atoll get` and `atoll put --context`, and export again",
+        ));
+    }
     let Some(row) = ExportedRow::of(item.key(), item.versions()) else { return Ok(false) };
     match format {
         ExportFormat::Jsonl => console.line(&row)?,

@@ -1,4 +1,5 @@
-//! `atoll set`, `get`, `delete` and `put`; `scan.rs` finds keys, `export.rs` writes them as rows.
+//! `atoll set`, `get`, `delete`, `put` and `touch`; `many.rs` reads and deletes several keys, `scan.rs` finds keys, `export.rs` writes them
+//! as rows.
 //!
 //! | | stdout, table | stdout, raw | exit code |
 //! |---|---|---|---|
@@ -33,6 +34,7 @@ use super::exit::Error;
 use super::output::{Console, Format};
 
 mod export;
+mod many;
 mod print;
 mod scan;
 mod session;
@@ -40,6 +42,7 @@ mod session;
 #[cfg(test)]
 mod tests;
 
+use many::{PrefixArgs, delete_many, delete_prefix, get_many};
 use print::{print_deleted, print_found, print_set, print_written, warn_of_siblings};
 use session::{RequestTarget, SessionFile};
 
@@ -51,6 +54,13 @@ pub(super) use scan::{ScanArgs, scan};
 struct KeyArgs {
     /// The key, 1 to 1024 bytes
     key: OsString,
+    #[command(flatten)]
+    how: RequestArgs,
+}
+
+/// How a request is carried out and its answer printed.
+#[derive(Debug, Args)]
+struct RequestArgs {
     #[command(flatten)]
     keyspace: KeyspaceArg,
     /// ONE, TWO, THREE, LOCAL_ONE, LOCAL_QUORUM, QUORUM, EACH_QUORUM, ALL or LOCAL_QUORUM+k; else the profile's
@@ -117,18 +127,26 @@ struct SloppyArg {
     sloppy: bool,
 }
 
-/// Read a value, or all siblings
+/// Read a value, or all siblings; of several keys a row for each value
 #[derive(Debug, Args)]
 pub(super) struct GetArgs {
+    /// The key, 1 to 1024 bytes, or several
+    #[arg(value_name = "KEY", required = true)]
+    keys: Vec<OsString>,
     #[command(flatten)]
-    at: KeyArgs,
+    how: RequestArgs,
 }
 
 /// Delete what a read sees, or what a context covers
 #[derive(Debug, Args)]
 pub(super) struct DeleteArgs {
+    /// The key, 1 to 1024 bytes, or several
+    #[arg(value_name = "KEY", required_unless_present = "prefix")]
+    keys: Vec<OsString>,
     #[command(flatten)]
-    at: KeyArgs,
+    all: PrefixArgs,
+    #[command(flatten)]
+    how: RequestArgs,
     /// Delete what this context covers; without one, what a read at the level sees
     #[arg(long, value_name = "CONTEXT")]
     context: Option<Context>,
@@ -136,14 +154,27 @@ pub(super) struct DeleteArgs {
     sloppy: SloppyArg,
 }
 
+/// Have a key live longer
+///
+/// It only extends: a value that lives longer, or for ever, stays as it is.
+#[derive(Debug, Args)]
+pub(super) struct TouchArgs {
+    #[command(flatten)]
+    at: KeyArgs,
+    /// How long it lives from now on at least, such as 30m
+    #[arg(long, value_name = "SPAN", value_parser = parse_positive_span)]
+    ttl: Duration,
+}
+
 /// `atoll set`.
 pub(super) async fn set(args: SetArgs, console: &mut Console) -> Result<(), Error> {
     let SetArgs { at, value: ValueArgs { value, file, ttl, sloppy, .. } } = args;
     let value = take_value(value.as_deref(), file, console)?;
+    let KeyArgs { key, how: at } = at;
     let session = at.session.map(SessionFile::open).transpose()?;
     let client = connect(&at.connect, Role::Client).await?;
     let target = RequestTarget::new(&client, &at.keyspace.keyspace, session);
-    let mut set = target.keyspace.set(key_bytes(at.key), value);
+    let mut set = target.keyspace.set(key_bytes(key), value);
     if let Some(ttl) = ttl {
         set = set.ttl(ttl);
     }
@@ -167,10 +198,11 @@ pub(super) async fn set(args: SetArgs, console: &mut Console) -> Result<(), Erro
 pub(super) async fn put(args: PutArgs, console: &mut Console) -> Result<(), Error> {
     let PutArgs { at, value: ValueArgs { value, file, ttl, sloppy, .. }, context } = args;
     let value = take_value(value.as_deref(), file, console)?;
+    let KeyArgs { key, how: at } = at;
     let session = at.session.map(SessionFile::open).transpose()?;
     let client = connect(&at.connect, Role::Client).await?;
     let target = RequestTarget::new(&client, &at.keyspace.keyspace, session);
-    let mut put = target.keyspace.put(key_bytes(at.key), value);
+    let mut put = target.keyspace.put(key_bytes(key), value);
     if let Some(context) = &context {
         put = put.after(context);
     }
@@ -195,8 +227,12 @@ pub(super) async fn put(args: PutArgs, console: &mut Console) -> Result<(), Erro
 
 /// `atoll get`.
 pub(super) async fn get(args: GetArgs, console: &mut Console) -> Result<(), Error> {
-    let KeyArgs { key, keyspace, level, output, session, trace: traced, connect: connection } =
-        args.at;
+    let GetArgs { mut keys, how } = args;
+    if keys.len() > 1 {
+        return get_many(keys, how, console).await;
+    }
+    let key = keys.pop().unwrap_or_default();
+    let RequestArgs { keyspace, level, output, session, trace: traced, connect: connection } = how;
     let session = session.map(SessionFile::open).transpose()?;
     let client = connect(&connection, Role::Client).await?;
     let (keyspace, key) = (keyspace.keyspace, key_bytes(key));
@@ -216,11 +252,18 @@ pub(super) async fn get(args: GetArgs, console: &mut Console) -> Result<(), Erro
 
 /// `atoll delete`.
 pub(super) async fn delete(args: DeleteArgs, console: &mut Console) -> Result<(), Error> {
-    let DeleteArgs { at, context, sloppy } = args;
+    let DeleteArgs { mut keys, all, how: at, context, sloppy } = args;
+    if all.is_given() {
+        return delete_prefix(all, (at, sloppy), console).await;
+    }
+    if keys.len() > 1 {
+        return delete_many(keys, (at, context, sloppy), console).await;
+    }
+    let key = keys.pop().unwrap_or_default();
     let session = at.session.map(SessionFile::open).transpose()?;
     let client = connect(&at.connect, Role::Client).await?;
     let target = RequestTarget::new(&client, &at.keyspace.keyspace, session);
-    let mut delete = target.keyspace.delete(key_bytes(at.key));
+    let mut delete = target.keyspace.delete(key_bytes(key));
     if let Some(context) = &context {
         delete = delete.after(context);
     }
@@ -240,6 +283,26 @@ pub(super) async fn delete(args: DeleteArgs, console: &mut Console) -> Result<()
         console.talk("nothing to delete: the key has no value; nothing was written");
     }
     print_deleted(&deleted, at.output, console)
+}
+
+/// `atoll touch`.
+pub(super) async fn touch(args: TouchArgs, console: &mut Console) -> Result<(), Error> {
+    let TouchArgs { at: KeyArgs { key, how: at }, ttl } = args;
+    let session = at.session.map(SessionFile::open).transpose()?;
+    let client = connect(&at.connect, Role::Client).await?;
+    let target = RequestTarget::new(&client, &at.keyspace.keyspace, session);
+    let key = key_bytes(key);
+    let mut touch = target.keyspace.touch(&key, ttl);
+    if let Some(level) = at.level {
+        touch = touch.level(level);
+    }
+    if let Some(trace) = trace(at.trace, &client, console) {
+        touch = touch.trace(trace);
+    }
+    let found = touch.await.map_err(Error::read)?;
+    target.save()?;
+    client.close().await;
+    print_found(&at.keyspace.keyspace, &key, &found, at.output, console)
 }
 
 /// The trace of a command, if it was asked for one: the given one, or a new one. Says which, whatever becomes of the request.

@@ -5,7 +5,7 @@
 //!   `value_base64`); nothing is ever replaced or cut.
 //! - A table may cut a value; then stderr says so.
 
-use atoll_client::{Context, Deleted, Item, Value, Versions, Written};
+use atoll_client::{Context, Deleted, Value, Versions, Written};
 use atoll_protocol::ids::Name;
 use atoll_protocol::limits::{SIBLINGS_MAX, SIBLINGS_WARN};
 use base64::Engine;
@@ -57,7 +57,7 @@ struct FoundJson<'a> {
     context: &'a Context,
 }
 
-/// A key that a scan has found, as JSON.
+/// One of several keys as JSON.
 #[derive(Serialize)]
 pub(super) struct ItemJson<'a> {
     keyspace: &'a Name,
@@ -211,21 +211,28 @@ pub(super) fn print_found(
     Ok(())
 }
 
-/// A key that a scan has found, as a get would print it.
-pub(super) fn item_json<'a>(keyspace: &'a Name, item: &Item, shown: Shown) -> ItemJson<'a> {
-    let versions = Some(item.versions()).filter(|_| shown == Shown::Values);
+/// A key with what is there, as a get of it alone would print it.
+pub(super) fn item_json<'a>(
+    keyspace: &'a Name,
+    (key, versions): (&[u8], &Versions),
+    shown: Shown,
+) -> ItemJson<'a> {
+    let versions = Some(versions).filter(|_| shown == Shown::Values);
     ItemJson {
         keyspace,
-        key: key_text(item.key()),
+        key: key_text(key),
         values: versions.map(|versions| versions.values().iter().map(value_json).collect()),
         context: versions.map(|versions| versions.context().to_base64url()),
     }
 }
 
-/// Keys that a scan has found: a row for each value.
-pub(super) fn items_table(items: &[Item], shown: Shown) -> String {
+/// Several keys with what is there: a row for each value.
+pub(super) fn items_table<'a>(
+    items: impl Iterator<Item = (&'a [u8], &'a Versions)>,
+    shown: Shown,
+) -> String {
     if shown != Shown::Values {
-        return items.iter().map(|item| brief(item.key())).collect::<Vec<_>>().join("\n");
+        return items.map(|(key, _)| brief(key)).collect::<Vec<_>>().join("\n");
     }
     let mut table = Columns::new(&[
         ("KEY", Align::Left),
@@ -233,11 +240,11 @@ pub(super) fn items_table(items: &[Item], shown: Shown) -> String {
         ("BYTES", Align::Right),
         ("EXPIRES", Align::Left),
     ]);
-    for item in items {
-        for value in item.versions().values() {
+    for (key, versions) in items {
+        for value in versions.values() {
             let expires = value.expires_at().map_or_else(|| NOTHING.to_owned(), moment);
             let bytes = value.bytes().len().to_string();
-            table.row([brief(item.key()), brief(value.bytes()), bytes, expires]);
+            table.row([brief(key), brief(value.bytes()), bytes, expires]);
         }
     }
     table.render(0)

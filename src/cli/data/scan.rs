@@ -152,11 +152,12 @@ fn print(
 ) -> Result<(), Error> {
     if format == ReportFormat::Json {
         for item in items {
-            console.line(&item_json(keyspace, item, shown))?;
+            console.line(&item_json(keyspace, (item.key(), item.versions()), shown))?;
         }
         return Ok(());
     }
     if !items.is_empty() {
+        let items = items.iter().map(|item| (&item.key()[..], item.versions()));
         console.data(items_table(items, shown))?;
     }
     Ok(())

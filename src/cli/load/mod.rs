@@ -48,7 +48,6 @@ use super::common::{ConnectArgs, KeyspaceArg};
 use super::context::connect;
 use super::exit::Error;
 use super::output::{Console, span};
-use crate::env::RealEnv;
 use input::{Lasting, is_stdin};
 use layout::{FileFormat, Hint, Wanted};
 use names::Names;
@@ -145,8 +144,7 @@ pub(super) async fn load(args: LoadArgs, console: &mut Console) -> Result<(), Er
     let total = source.found.rows;
     let bar = progress_bar(total)?;
     let rows = source.rows().map_err(Error::io(format!("read {}", file.display())))?;
-    let (concurrency, env) = (usize::from(concurrency), RealEnv::create());
-    let loader = Loader { keyspace, level, concurrency, env };
+    let loader = Loader { keyspace, level, concurrency: usize::from(concurrency) };
     let loaded = loader.run(read_ahead(rows, first), first, progress.as_ref(), &bar).await;
     bar.finish_and_clear();
     client.close().await;

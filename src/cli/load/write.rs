@@ -9,7 +9,7 @@
 //! Invariants
 //! - A row counts as done only when a put of it, or of a later row of its key, was acknowledged at its level.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use atoll_client::{Context, Error as ClientError, Keyspace, Level, Put, Written};
 use futures_util::StreamExt;
@@ -23,7 +23,6 @@ use super::progress::{Prefix, ProgressFile};
 use super::row::{Row, RowResult};
 use crate::cli::exit::Error;
 use crate::cli::output::brief;
-use crate::env::Env;
 
 /// Attempts at one row: with the pauses between them about six seconds of overload or of a node's restart.
 const ATTEMPTS_MAX: u32 = 8;
@@ -33,9 +32,6 @@ const PAUSE_FIRST: Duration = Duration::from_millis(100);
 
 /// Longest pause between two attempts.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-
-/// Life of a value that has expired since it was exported.
-const LIFE_MIN: Duration = Duration::from_millis(1);
 
 /// Rows that a thread reads before it hands them over.
 const BATCH_ROWS: usize = 256;
@@ -65,8 +61,6 @@ pub(super) struct Loader {
     pub(super) level: Option<Level>,
     /// Rows under way at once.
     pub(super) concurrency: usize,
-    /// Tells how long a value still lives.
-    pub(super) env: Env,
 }
 
 /// What a load has done, and what it is doing.
@@ -227,11 +221,8 @@ impl Loader {
             Some(level) => put.level(level),
             None => put,
         };
-        let now = Duration::from_micros(self.env.wall().as_micros());
-        let left =
-            |at: SystemTime| at.duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(now);
         match expires_at {
-            Some(at) => put.ttl(left(at).max(LIFE_MIN)).await,
+            Some(at) => put.expires_at(at).await,
             None => put.await,
         }
     }

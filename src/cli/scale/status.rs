@@ -2,18 +2,17 @@
 //!
 //! Invariant: member names of the document are stable: scripts depend on them.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use atoll_client::{
     DcScaling, ScaleChange, ScaleEvent, Scaling, ScalingStatus, ServerStage, Signals,
 };
 use atoll_protocol::ids::Name;
-use atoll_protocol::time::WallTime;
 use serde::Serialize;
 
 use crate::cli::exit::Error;
 use crate::cli::output::{
-    Align, Columns, Console, NOTHING, ReportFormat, micros, moment, round_trip,
+    Align, Columns, Console, NOTHING, ReportFormat, micros, round_trip, wall_moment,
 };
 
 /// Changes that people are shown.
@@ -126,7 +125,7 @@ impl DcJson {
                 ServerStage::Leaving(_) => "leaving",
                 ServerStage::Unwanted => "ending",
             },
-            since: at(of.since),
+            since: wall_moment(of.since),
         };
         Self {
             dc: dc.clone(),
@@ -144,7 +143,11 @@ impl DcJson {
             announced: agreed
                 .peaks
                 .iter()
-                .map(|of| PeakJson { from: at(of.from), to: at(of.to), demand: of.demand })
+                .map(|of| PeakJson {
+                    from: wall_moment(of.from),
+                    to: wall_moment(of.to),
+                    demand: of.demand,
+                })
                 .collect(),
             changes: agreed.events.iter().map(ChangeJson::of).collect(),
         }
@@ -216,11 +219,6 @@ impl ChangeJson {
             ScaleChange::Failed => ("failed", 1),
             ScaleChange::Paused => ("paused", 0),
         };
-        Self { at: at(event.at), change, servers, why: event.why.clone() }
+        Self { at: wall_moment(event.at), change, servers, why: event.why.clone() }
     }
-}
-
-fn at(wall: WallTime) -> String {
-    let at: SystemTime = UNIX_EPOCH + Duration::from_micros(wall.as_micros());
-    moment(at)
 }

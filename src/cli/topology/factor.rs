@@ -41,18 +41,28 @@ pub(super) struct FactorArgs {
 pub(super) async fn change(args: FactorArgs, console: &mut Console) -> Result<(), Error> {
     let FactorArgs { keyspace: name, factors, reach: ReachArgs { output, connect: reach } } = args;
     let client = connect(&reach, Role::Admin).await?;
+    let changed = set_factors(&client, &name, factors, console).await?;
+    client.close().await;
+    changed.map_or(Ok(()), |keyspace| print(&keyspace, output.output, console))
+}
+
+/// Has keyspace `name` get other replicas in some datacenters, and waits until they count. The keyspace as it is then.
+pub(in crate::cli) async fn set_factors(
+    client: &Client,
+    name: &Name,
+    factors: Vec<(Name, u8)>,
+    console: &mut Console,
+) -> Result<Option<Arc<KeyspaceDefinition>>, Error> {
     let keyspaces = client.keyspaces().await.map_err(Error::read)?;
-    let keyspace = named(&keyspaces, &name)?.clone();
+    let keyspace = named(&keyspaces, name)?.clone();
     let id = keyspace.id;
     let edits = [replication(&keyspace, &factors)];
-    refuse_full_disks(&client, &edits).await.map_err(explained)?;
+    refuse_full_disks(client, &edits).await.map_err(explained)?;
     let mut tell = |news: &str| console.talk(news);
-    let changed = replicate(&client, vec![(keyspace, factors)], &mut tell).await;
+    let changed = replicate(client, vec![(keyspace, factors)], &mut tell).await;
     changed.map_err(explained)?;
     let keyspaces = client.keyspaces().await.map_err(Error::read)?;
-    client.close().await;
-    let changed = keyspaces.iter().find(|keyspace| keyspace.id == id);
-    changed.map_or(Ok(()), |keyspace| print(keyspace, output.output, console))
+    Ok(keyspaces.into_iter().find(|keyspace| keyspace.id == id))
 }
 
 /// The keyspace `name`.

@@ -1,15 +1,17 @@
 //! Scans: a page of the keys of a keyspace, in the order in which they are stored.
 //!
 //! ```text
-//! range ─▶ partitions, several at once ─▶ partition.rs: replicas list their keys ─▶ merged ─▶ answered, or read like any key
+//! range ─▶ partitions, several at once ─▶ listing.rs: replicas list keys ─▶ partition.rs: answered, or read like any key
 //! ```
 //!
 //! 1. A page ends when it is full, when everything was looked at, or after [`WORK_MAX`]. It may be empty.
 //! 2. While partitions have little to show, more of them are asked at once.
-//! 3. If one cannot be read after others were, the page ends before it: the next one says why.
+//! 3. A page that is well filled ends with a partition: the client asks a replica of the next one, and values travel once.
+//! 4. If a partition cannot be read after others were, the page ends before it: the next one says why.
 //!
 //! Invariant: what a page has passed over is in it, or no get at its level would find it.
 
+mod listing;
 mod partition;
 
 use std::ops::Range;
@@ -19,7 +21,7 @@ use std::time::Duration;
 use atoll_protocol::ids::DcIndex;
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::record::Record;
+use atoll_protocol::record::{PIECE_BYTES_MIN, Record};
 use atoll_protocol::scan::KeyFilter;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
@@ -28,6 +30,7 @@ use atoll_seeded_bug::{Mutant, seeded_bug};
 use futures_util::future::join_all;
 
 use super::Coordinator;
+use crate::counters::Counter;
 use crate::replica::StoredKey;
 
 /// Work for one page: a client that waits hears of it soon.
@@ -35,6 +38,9 @@ const WORK_MAX: Duration = Duration::from_millis(50);
 
 /// Bytes of keys and records after which a page ends.
 const BYTES_MAX: usize = 768 * 1_024;
+
+/// Bytes after which a page ends with its partition: sending them takes several times as long as asking for another page.
+const BYTES_ENOUGH: usize = 192 * 1_024;
 
 /// What an item takes in the answer beside its key and record.
 const ITEM_BYTES: usize = 64;
@@ -72,6 +78,8 @@ pub struct Found {
     pub stored: StoredKey,
     /// What a get would return; `None` if only keys are wanted.
     pub record: Option<Record>,
+    /// Bytes of its values.
+    pub value_bytes: u32,
 }
 
 /// A page of a scan.
@@ -97,11 +105,67 @@ impl Room {
         self.items == 0 || self.bytes == 0
     }
 
-    fn take(&mut self, found: &Found) {
-        let record = found.record.as_ref().map_or(0, Record::encoded_len);
-        self.items = self.items.saturating_sub(1);
-        let bytes = ITEM_BYTES + found.stored.as_bytes().len() + record;
-        self.bytes = self.bytes.saturating_sub(bytes);
+    /// How often `used` fits in.
+    fn holds(self, used: Self) -> usize {
+        let often = |room: usize, used| room.checked_div(used).unwrap_or(usize::MAX);
+        often(self.items, used.items).min(often(self.bytes, used.bytes))
+    }
+}
+
+/// A page that is being filled.
+struct Filling {
+    page: ScanPage,
+    /// What an empty page may take.
+    whole: Room,
+    used: Room,
+    /// Partitions that were read to their end.
+    partitions: usize,
+    /// Lists that ended within a partition.
+    short_lists: u32,
+}
+
+impl Filling {
+    fn room(&self) -> Room {
+        let Self { whole, used, .. } = self;
+        Room { items: whole.items - used.items, bytes: whole.bytes.saturating_sub(used.bytes) }
+    }
+
+    /// What the replicas of each of `at_once` partitions are asked for. Deleted keys make lists end early: then they get longer.
+    fn limit(&self, at_once: usize) -> Room {
+        let room = self.room();
+        let share = |all: usize| all.min(2 * all.div_ceil(at_once));
+        let items = share(room.items).saturating_mul(1 << (2 * self.short_lists).min(12));
+        Room { items, bytes: share(room.bytes) }
+    }
+
+    /// How many further partitions are likely to fit, if they have as much as those before. Their number doubles at most.
+    fn partitions_that_fit(&self) -> usize {
+        let each = |used: usize| used.div_ceil(self.partitions.max(1));
+        let each = Room { items: each(self.used.items), bytes: each(self.used.bytes) };
+        self.room().holds(each).min(self.partitions + 1).min(PARTITIONS_AT_ONCE)
+    }
+
+    /// Adds what one partition had; `behind` is where the scan goes on after it. Whether the page has all of the partition.
+    fn add(&mut self, part: ScanPage, behind: Option<Vec<u8>>) -> bool {
+        self.page.examined += part.examined;
+        self.page.items.reserve(part.items.len());
+        for found in part.items {
+            let record = found.record.as_ref().map_or(0, Record::encoded_len);
+            // A record that may fill a frame gets a page of its own.
+            if record > PIECE_BYTES_MIN && self.used.items > 0 || self.room().is_used_up() {
+                self.used = self.whole;
+                self.page.next = Some(found.stored.as_bytes().to_vec());
+                return false;
+            }
+            self.used.items += 1;
+            self.used.bytes += ITEM_BYTES + found.stored.as_bytes().len() + record;
+            self.page.items.push(found);
+        }
+        let is_whole = part.next.is_none();
+        self.partitions += usize::from(is_whole);
+        self.short_lists += u32::from(!is_whole);
+        self.page.next = part.next.or(behind);
+        is_whole
     }
 }
 
@@ -111,49 +175,52 @@ impl Coordinator {
     /// # Errors
     /// Those of a get, if nothing could be read.
     pub async fn scan(&self, scan: Scan) -> Result<ScanPage, Failure> {
+        let _slot = self.enter()?;
+        let page = self.fill_page(&scan).await?;
+        debug_assert!(page.next.as_ref().is_none_or(|next| *next > scan.range.start));
+        self.inner.counters.increment(Counter::ScanPages);
+        self.inner.counters.add(Counter::ScanKeysExamined, page.examined);
+        Ok(page)
+    }
+
+    async fn fill_page(&self, scan: &Scan) -> Result<ScanPage, Failure> {
         let env = &self.inner.env;
         let began = env.mono();
-        let mut room = Room { items: scan.items_max.max(1), bytes: BYTES_MAX };
-        let mut page = ScanPage { next: Some(scan.range.start.clone()), ..ScanPage::default() };
+        let mut filling = Filling {
+            page: ScanPage { next: Some(scan.range.start.clone()), ..ScanPage::default() },
+            whole: Room { items: scan.items_max.max(1), bytes: BYTES_MAX },
+            used: Room { items: 0, bytes: 0 },
+            partitions: 0,
+            short_lists: 0,
+        };
         let mut at_once = 1;
-        while let Some(start) = page.next.clone()
-            && !room.is_used_up()
-            && (at_once == 1 || env.mono().since(began) < WORK_MAX)
-        {
+        while let Some(start) = filling.page.next.clone() {
             let ranges = self.next_ranges(start..scan.range.end.clone(), at_once);
-            let parts = ranges.iter().map(|range| self.scan_partition(&scan, range.clone(), room));
-            let mut ends = ranges.iter().map(|range| range.end.clone());
-            for part in join_all(parts).await {
+            let limit = filling.limit(at_once);
+            let parts = ranges.iter().map(|range| self.scan_partition(scan, range, limit));
+            let mut is_whole = true;
+            for (part, range) in join_all(parts).await.into_iter().zip(&ranges) {
                 let part = match part {
                     Ok(part) => part,
-                    Err(failure) if page.examined == 0 && page.items.is_empty() => {
-                        return Err(failure);
-                    }
-                    Err(_) => return Ok(page),
+                    Err(failure) if range.start == scan.range.start => return Err(failure),
+                    Err(_) => return Ok(filling.page),
                 };
-                page.examined += part.examined;
                 if part.items.is_empty() && seeded_bug(Mutant::EmptyPageIsTheEnd) {
-                    return Ok(ScanPage { next: None, ..page });
+                    return Ok(ScanPage { next: None, ..filling.page });
                 }
-                let end = ends.next().filter(|end| *end < scan.range.end);
-                // Nothing is left of this partition: the next one is next.
-                page.next = part.next.clone().or(end);
-                for found in part.items {
-                    if room.is_used_up() {
-                        page.next = Some(found.stored.as_bytes().to_vec());
-                        return Ok(page);
-                    }
-                    room.take(&found);
-                    page.items.push(found);
-                }
-                if part.next.is_some() {
+                let behind = (range.end < scan.range.end).then(|| range.end.clone());
+                is_whole = filling.add(part, behind);
+                if !is_whole {
                     break;
                 }
             }
-            at_once = (at_once * 2).min(PARTITIONS_AT_ONCE);
+            at_once = if is_whole { filling.partitions_that_fit().max(1) } else { 1 };
+            let is_enough = is_whole && filling.used.bytes >= BYTES_ENOUGH;
+            if is_enough || filling.room().is_used_up() || env.mono().since(began) >= WORK_MAX {
+                break;
+            }
         }
-        debug_assert!(page.next.as_ref().is_none_or(|next| *next >= scan.range.start));
-        Ok(page)
+        Ok(filling.page)
     }
 
     /// The first parts of `range` that lie in one partition each, `count` at most.

@@ -28,7 +28,13 @@ pub(in crate::replica) enum Job {
         since: MonoTime,
     },
     /// A record from another node.
-    Apply { key: StoredKey, record: Bytes, then: Then },
+    Apply {
+        key: StoredKey,
+        record: Bytes,
+        /// It is refused once the clock is past this.
+        before: Option<WallTime>,
+        then: Then,
+    },
     /// The last counter minted in a partition, once it is durable.
     Cut { partition: Partition, cut: oneshot::Sender<u64> },
     /// Forget something of the record of a key, as far as the frontier allows.

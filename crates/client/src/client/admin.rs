@@ -4,15 +4,17 @@
 //! Requests that read are repeated elsewhere like a get; those that change something are not once they were sent.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::Keyspace as KeyspaceDefinition;
 use atoll_protocol::token::Grouping;
-use atoll_protocol::topology::{Edit as TopologyEdit, Topology};
+use atoll_protocol::topology::{Edit as TopologyEdit, KeyspaceEdit, Topology};
 use atoll_protocol::wire::{
     ActivityReport, ClusterView, ConditionsReport, Explanation, FaultCommand, HintsCommand,
-    HintsReport, Invalid, KeyspaceRequest, ListenersReport, NodeReport, RepairCommand,
-    RepairReport, Reply, Request, Revocations, ScalingStatus, StorageReport, TombstonesReport,
+    HintsReport, Invalid, KeyspaceReport, KeyspaceRequest, ListenersReport, NodeReport,
+    RepairCommand, RepairReport, Reply, Request, Revocations, ScalingStatus, StorageReport,
+    TombstonesReport,
 };
 use bytes::Bytes;
 
@@ -62,6 +64,68 @@ impl Client {
     /// Those of any read.
     pub async fn keyspaces(&self) -> Result<Vec<Arc<KeyspaceDefinition>>, Error> {
         Ok(self.cluster().await?.keyspaces.into())
+    }
+
+    /// The keyspaces that this client may see, with who else may use them; for admins also those that were dropped and can be restored.
+    /// Nodes of a version without grants tell the definitions alone.
+    ///
+    /// # Errors
+    /// Those of any read.
+    pub async fn keyspace_reports(&self) -> Result<Vec<KeyspaceReport>, Error> {
+        let job = self.control(Request::Keyspaces, Operation::Read);
+        let answer = match self.dispatcher.run(&job).await {
+            Err(error) if error.is_not_understood() => {
+                let report = |keyspace: Arc<KeyspaceDefinition>| {
+                    let definition = KeyspaceDefinition::clone(&keyspace);
+                    KeyspaceReport { definition, grants: None, dropped_until: None }
+                };
+                return Ok(self.keyspaces().await?.into_iter().map(report).collect());
+            }
+            answer => answer?,
+        };
+        match answer.reply {
+            Reply::Keyspaces(reports) => Ok(reports),
+            _ => Err(answer.unexpected()),
+        }
+    }
+
+    /// Changes a keyspace, or restores a dropped one with [`KeyspaceEdit::Name`]; returns it as it is then. A repeated change changes
+    /// nothing. Needs an admin certificate, or a grant to administer it.
+    ///
+    /// # Errors
+    /// As [`change_topology`](Self::change_topology).
+    pub async fn change_keyspace(
+        &self,
+        keyspace: &str,
+        edit: KeyspaceEdit,
+    ) -> Result<KeyspaceReport, Error> {
+        let keyspace = Name::new(keyspace).map_err(|error| Error::message(&error))?;
+        self.changed_keyspace(Request::ChangeKeyspace { keyspace, edit }).await
+    }
+
+    /// Takes a keyspace away from all clients. For `keep` it can be restored with its data; dropped once more, only that time changes.
+    /// Needs an admin certificate, or a grant to administer it.
+    ///
+    /// # Errors
+    /// As [`change_keyspace`](Self::change_keyspace).
+    pub async fn drop_keyspace(
+        &self,
+        keyspace: &str,
+        keep: Duration,
+    ) -> Result<KeyspaceReport, Error> {
+        let keyspace = Name::new(keyspace).map_err(|error| Error::message(&error))?;
+        self.changed_keyspace(Request::DropKeyspace { keyspace, keep }).await
+    }
+
+    async fn changed_keyspace(&self, request: Request) -> Result<KeyspaceReport, Error> {
+        let answer = self.dispatcher.run(&self.control(request, Operation::Write)).await?;
+        match &answer.reply {
+            Reply::Keyspaces(reports) => reports
+                .first()
+                .cloned()
+                .ok_or_else(|| answer.malformed("there is no keyspace in it")),
+            _ => Err(answer.unexpected()),
+        }
     }
 
     /// Topology and keyspaces, as the node that is asked knows them.

@@ -18,6 +18,10 @@ use crate::runtime;
 
 /// What came of an attempt.
 #[derive(Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "the large one is the usual one; a box would be an allocation"
+)]
 pub(super) enum Attempt {
     /// An answer.
     Answered(Answer, Epoch),

@@ -3,13 +3,15 @@
 use std::time::{Duration, Instant};
 
 use atoll_protocol::ids::Name;
+use atoll_protocol::token::Token;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::wire::{Reply, Request};
 use bytes::Bytes;
 
+use crate::cluster::Key;
 use crate::error::{Error, Operation};
 use crate::profile::Profile;
-use crate::routing::{Key, Reach};
+use crate::routing::Reach;
 use crate::runtime;
 
 /// Time that an operator's request may take at least: the node asks all others for some of them, and waits for those
@@ -31,8 +33,8 @@ pub(crate) struct Job {
 /// Which nodes may answer.
 #[derive(Clone, Debug)]
 pub(crate) enum Aim {
-    /// Best a replica of the key.
-    Key { keyspace: Name, key: Bytes, reach: Reach },
+    /// Best a replica of the key, or of the token if there is one.
+    Key { keyspace: Name, key: Bytes, token: Option<Token>, reach: Reach },
     /// Any node.
     Anyone,
     /// Exactly this node.
@@ -99,7 +101,7 @@ impl Aim {
     /// The key that it is about.
     pub(crate) fn key(&self) -> Option<Key<'_>> {
         match self {
-            Self::Key { keyspace, key, .. } => Some(Key { keyspace, key }),
+            Self::Key { keyspace, key, token, .. } => Some(Key { keyspace, key, token: *token }),
             Self::Anyone | Self::Node(_) => None,
         }
     }

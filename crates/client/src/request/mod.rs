@@ -1,7 +1,7 @@
 //! Requests: a keyspace handle, and one builder per verb that runs when it is awaited.
 //!
-//! `get.rs`, `set.rs`, `put.rs`, `delete.rs` and `update.rs` have the builders. Here is the handle, and what they share: the key
-//! with its level and deadline, and the two requests on the wire that all of them are made of.
+//! Each verb has its builder in a file of its name; `batch.rs` runs many of them at once. Here is the handle, and what they share: the
+//! key with its level and deadline, and the requests on the wire that they are made of.
 //!
 //! Invariants
 //! - Building a request does nothing; awaiting it runs it once.
@@ -46,18 +46,22 @@ macro_rules! limits {
     };
 }
 
+mod batch;
 mod delete;
 mod get;
 mod put;
 mod scan;
 mod set;
+mod touch;
 mod update;
 
+pub use batch::{Batch, BatchError, BatchRequest, BatchResult, BatchResults, GetMany};
 pub use delete::Delete;
 pub use get::Get;
 pub use put::Put;
 pub use scan::{Cursor, CursorParseError, Item, Items, Page, Scan};
 pub use set::Set;
+pub use touch::Touch;
 pub use update::{Resolution, Update, Updated};
 
 /// What a builder becomes when it is awaited.
@@ -96,6 +100,21 @@ impl Keyspace {
     /// Writes a value beside what is there, or over what its context covers.
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl Into<Bytes>) -> Put {
         Put::new(self.target(key.as_ref(), self.profile.write_level), value.into())
+    }
+
+    /// Reads several keys at once.
+    pub fn get_many<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> GetMany {
+        GetMany::new(keys.into_iter().map(|key| self.get(key)).collect())
+    }
+
+    /// Several requests that run at once.
+    pub fn batch(&self) -> Batch {
+        Batch::new(self.clone())
+    }
+
+    /// Lets what is there live for `ttl` from now on at least.
+    pub fn touch(&self, key: impl AsRef<[u8]>, ttl: Duration) -> Touch {
+        Touch::new(self.target(key.as_ref(), self.profile.write_level), ttl)
     }
 
     /// Finds keys.
@@ -186,9 +205,19 @@ impl Target {
 
     /// Runs one get at `level`.
     async fn get(&self, level: Level, limits: Limits) -> Result<Versions, Error> {
+        self.find(level, limits, Request::Get).await
+    }
+
+    /// Runs what answers like a get.
+    async fn find(
+        &self,
+        level: Level,
+        limits: Limits,
+        request: impl FnOnce(GetRequest) -> Request,
+    ) -> Result<Versions, Error> {
         let (keyspace, key) = (self.name()?, self.key.clone());
         let at_least = self.at_least(&keyspace)?;
-        let request = Request::Get(GetRequest { keyspace, key, level, at_least });
+        let request = request(GetRequest { keyspace, key, level, at_least });
         let answer = self.ask(request, Bytes::new(), (Operation::Read, level), limits).await?;
         let Reply::Get { context, cells, .. } = &answer.reply else {
             return Err(answer.unexpected());
@@ -251,7 +280,7 @@ impl Target {
             return Err(Error::Invalid(Invalid::KeyTooLong { got }));
         }
         let reach = routing::reach(level, self.keyspace.profile.dc_failover);
-        let aim = Aim::Key { keyspace, key, reach };
+        let aim = Aim::Key { keyspace, key, token: None, reach };
         let job = Job { request, payload, operation, aim, limits, trace: self.trace };
         self.keyspace.dispatcher.run(&job).await
     }

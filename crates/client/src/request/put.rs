@@ -1,9 +1,10 @@
 //! Writing a key.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use atoll_protocol::quorum::Level;
-use atoll_protocol::wire::QuorumKind;
+use atoll_protocol::time::WallTime;
+use atoll_protocol::wire::{PutBody, QuorumKind};
 use bytes::Bytes;
 
 use super::{RequestFuture, Target, Write};
@@ -64,6 +65,14 @@ impl Put {
     /// Time until the value expires; the keyspace's default otherwise.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.write.ttl = Some(ttl);
+        self
+    }
+
+    /// When the value expires, by the clocks of the nodes; it goes before [`ttl`](Self::ttl). While any node runs a version that does
+    /// not know this, the put fails as [`ErrorKind::Invalid`](crate::ErrorKind::Invalid).
+    pub fn expires_at(mut self, at: SystemTime) -> Self {
+        let since_epoch = at.duration_since(UNIX_EPOCH).unwrap_or_default();
+        self.write.body = PutBody::ValueUntil(WallTime::default().after(since_epoch));
         self
     }
 

@@ -10,11 +10,12 @@ use std::time::Duration;
 
 use atoll_protocol::quorum::Level;
 use atoll_protocol::scan::{KeyFilter, Segment};
-use atoll_protocol::trace::TraceContext;
+use atoll_protocol::token::Token;
 use atoll_protocol::wire::{Reply, Request, ScanItem, ScanRequest, Wanted};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use futures_util::stream::{self, Stream};
 
 use super::Keyspace;
 use crate::dispatch::{Aim, Job, Limits};
@@ -53,7 +54,6 @@ pub struct Scan {
     items_max: u32,
     cursor: Option<Cursor>,
     deadline: Duration,
-    trace: Option<TraceContext>,
 }
 
 /// The place where a scan goes on. It is good at every node, for as long as one likes, and as text.
@@ -83,6 +83,7 @@ pub struct Page {
 pub struct Item {
     key: Bytes,
     versions: Versions,
+    value_bytes: u32,
 }
 
 /// The items of a scan, one after the other.
@@ -96,7 +97,6 @@ pub struct Items {
 impl Scan {
     pub(super) fn new(keyspace: Keyspace, level: Level) -> Self {
         let deadline = keyspace.profile.deadline.max(DEADLINE_MIN);
-        let trace = keyspace.dispatcher.sample();
         Self {
             keyspace,
             keys: KeyFilter::default(),
@@ -106,7 +106,6 @@ impl Scan {
             items_max: 0,
             cursor: None,
             deadline,
-            trace,
         }
     }
 
@@ -164,12 +163,6 @@ impl Scan {
         self
     }
 
-    /// Makes it a part of a trace.
-    pub fn trace(mut self, trace: TraceContext) -> Self {
-        self.trace = Some(trace);
-        self
-    }
-
     /// The next page. The one after it begins [`after`](Self::after) its cursor.
     ///
     /// # Errors
@@ -187,14 +180,12 @@ impl Scan {
             wanted: self.wanted,
         });
         let reach = routing::reach(self.level, profile.dc_failover);
-        // The replicas of a group have its keys. Anything else every node can scan: by chance another one for each page.
-        let place = self.cursor.as_ref().map(|cursor| &cursor.0);
-        let key = place.filter(|_| self.keys.prefix.is_empty()).unwrap_or(&self.keys.prefix);
-        let aim = Aim::Key { keyspace, key: key.clone(), reach };
+        let token = self.cursor.as_ref().and_then(Cursor::token);
+        let aim = Aim::Key { keyspace, key: self.keys.prefix.clone(), token, reach };
         let limits = Limits::begin(profile, self.deadline);
-        let limits = Limits { attempt_timeout: self.deadline, ..limits };
+        let limits = Limits { attempt_timeout: self.deadline / 2, ..limits };
         let operation = Operation::Read;
-        let job = Job { request, payload: Bytes::new(), operation, aim, limits, trace: self.trace };
+        let job = Job { request, payload: Bytes::new(), operation, aim, limits, trace: None };
         let answer = self.keyspace.dispatcher.run(&job).await?;
         let Reply::Page { items, cursor, examined } = &answer.reply else {
             return Err(answer.unexpected());
@@ -211,6 +202,13 @@ impl Scan {
     /// All items, one after the other.
     pub fn items(self) -> Items {
         Items { scan: Some(self), page: Vec::new().into_iter() }
+    }
+
+    /// All items as a [`Stream`]. It ends behind the first error.
+    pub fn stream(self) -> impl Stream<Item = Result<Item, Error>> + Send + Unpin + 'static {
+        Box::pin(stream::try_unfold(self.items(), |mut items| async move {
+            Ok(items.next().await?.map(|item| (item, items)))
+        }))
     }
 }
 
@@ -245,7 +243,7 @@ impl Item {
         }
         let own = values.split_to(length);
         let versions = Versions::from_reply(item.context.clone(), &item.cells, own)?;
-        Some(Self { key: item.key.clone(), versions })
+        Some(Self { key: item.key.clone(), versions, value_bytes: item.value_bytes })
     }
 
     /// The key.
@@ -257,6 +255,12 @@ impl Item {
     /// asked for.
     pub fn versions(&self) -> &Versions {
         &self.versions
+    }
+
+    /// Bytes of all its values, also if only keys were asked for. Of siblings with more than 16 MiB together,
+    /// [`versions`](Self::versions) has only a part.
+    pub fn value_bytes(&self) -> u64 {
+        self.value_bytes.into()
     }
 
     /// Key and values, taken out.
@@ -286,6 +290,17 @@ impl Items {
             }
             self.page = page.items.into_iter();
         }
+    }
+}
+
+impl Cursor {
+    /// The share of the keyspace that lies before it, from 0 to 1: how far a scan of everything is.
+    pub fn progress(&self) -> f64 {
+        self.token().map_or(0.0, |token| token.0 as f64 / u64::MAX as f64)
+    }
+
+    fn token(&self) -> Option<Token> {
+        atoll_protocol::scan::Cursor::token_in(&self.0)
     }
 }
 

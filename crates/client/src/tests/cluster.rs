@@ -6,6 +6,7 @@ use atoll_protocol::keyspace::{Conflict, Keyspace};
 use super::fake::{CLUSTER, FakeCluster, nowhere, up};
 use super::pki::Authority;
 use super::{is_cluster, is_get, name, within};
+use crate::cluster::Key;
 use crate::{Client, CredentialPaths, Error, ErrorKind};
 
 const NODES: [super::fake::FakeNode; 6] = [
@@ -26,7 +27,8 @@ async fn requests_go_to_a_replica_of_the_own_datacenter() {
     for number in 0..30 {
         let key = format!("k{number}");
         within(users.get(&key).into_future()).await.unwrap();
-        let replicas = snapshot.replicas(&name("default"), key.as_bytes(), DcIndex(1));
+        let key = Key { keyspace: &name("default"), key: key.as_bytes(), token: None };
+        let replicas = snapshot.replicas(key, DcIndex(1));
         let [replica] = replicas else { panic!("{replicas:?}") };
         let expected = &snapshot.topology().node(*replica).unwrap().name;
         assert_eq!(&cluster.data_requests().last().unwrap().0, expected);

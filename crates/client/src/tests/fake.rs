@@ -241,13 +241,24 @@ impl Shared {
                 self.keyspaces.lock().insert_new(keyspace).unwrap();
                 return Ok((Reply::KeyspaceCreated { known_by: 1 }, empty));
             }
-            Request::Get(_) | Request::Put(_) | Request::TracedGet(..) | Request::TracedPut(..) => {
+            Request::Keyspaces | Request::ChangeKeyspace { .. } | Request::DropKeyspace { .. } => {
+                return Ok((Reply::Keyspaces(Vec::new()), empty));
             }
+            Request::Get(_)
+            | Request::Put(_)
+            | Request::Touch(..)
+            | Request::TracedGet(..)
+            | Request::TracedPut(..) => {}
         }
+        self.follow_script(request, payload)
+    }
+
+    /// Does with a request for a key what the test has asked for.
+    fn follow_script(&self, request: &Request, payload: &Bytes) -> Result<(Reply, Bytes), Act> {
         let act = self.script.lock().pop_front();
         let act = act.unwrap_or_else(|| self.otherwise.lock().clone());
         match (act, request) {
-            (Act::Fail(failure), _) => Ok((Reply::Failed(failure), empty)),
+            (Act::Fail(failure), _) => Ok((Reply::Failed(failure), Bytes::new())),
             (Act::Overtake(value), Request::Put(put)) => {
                 let blind = PutRequest { context: None, body: PutBody::Value, ..put.clone() };
                 self.put(&blind, &value);
@@ -256,7 +267,10 @@ impl Shared {
             (Act::Serve, Request::Put(put) | Request::TracedPut(_, put)) => {
                 Ok(self.put(put, payload))
             }
-            (Act::Serve, Request::Get(get) | Request::TracedGet(_, get)) => Ok(self.get(get)),
+            (
+                Act::Serve,
+                Request::Get(get) | Request::TracedGet(_, get) | Request::Touch(get, _),
+            ) => Ok(self.get(get)),
             (act, _) => Err(act),
         }
     }
@@ -284,7 +298,7 @@ impl Shared {
         let seen = record.counters().chain(context.entries()).map(|(_, counter)| counter);
         let counter = seen.max().unwrap_or(0) + 1;
         let body = match put.body {
-            PutBody::Value => CellBody::Value(value.clone()),
+            PutBody::Value | PutBody::ValueUntil(_) => CellBody::Value(value.clone()),
             PutBody::Tombstone => CellBody::Tombstone,
         };
         let cell = Cell { timestamp: Timestamp(counter), expires_at: None, body };

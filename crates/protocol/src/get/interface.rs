@@ -7,7 +7,7 @@ use crate::ids::NodeIndex;
 use crate::put::{Liveness, Replica, count_replicas};
 use crate::quorum::{QuorumSpec, Shortfall, Tally};
 use crate::record::Record;
-use crate::time::MonoTime;
+use crate::time::{MonoTime, WallTime};
 use crate::version::Context;
 
 /// Everything that a get needs to know at its start.
@@ -27,6 +27,17 @@ pub struct GetPlan {
     pub deadline: MonoTime,
     /// How long to wait before speculative reads are asked for beside the replicas that have not answered.
     pub hedge_after: Duration,
+    /// Longer lives for the values that are found, if that is what the get is for.
+    pub extension: Option<Extension>,
+}
+
+/// Longer lives for the values of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Extension {
+    /// What has expired by then is dead.
+    pub now: WallTime,
+    /// How long the others live at least.
+    pub until: WallTime,
 }
 
 /// The replicas that a get asks before anything goes wrong, of `replicas` in this order.
@@ -147,7 +158,8 @@ pub enum GetEffect {
         /// The replica.
         to: NodeIndex,
     },
-    /// Send [`joined`](super::GetMachine::joined), as it is when this effect is handed out, to `to` and report `Repaired` or `Failed`.
+    /// Send [`joined`](super::GetMachine::joined), as it is when this effect is handed out, to `to` and report `Repaired` or `Failed`. A
+    /// replica takes longer lives only [before](super::GetMachine::extended_before) the values would have expired.
     Repair {
         /// The stale replica; may be the coordinator itself.
         to: NodeIndex,

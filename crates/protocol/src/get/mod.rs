@@ -15,7 +15,8 @@
 //! 4. With a session, the answer must have seen what the session saw (promise P4), at ONE too. If the replicas of the level
 //!    have not, read the others of the own datacenter, and then all others, at any level. If that does not help, the get
 //!    fails as `Behind` and returns nothing older.
-//! 5. With the answer, cancel the reads that are still under way. After a successful answer, go on repairing stale replicas
+//! 5. A touch is a get that gives the values a later expiry before it answers (`extend.rs`).
+//! 6. With the answer, cancel the reads that are still under way. After a successful answer, go on repairing stale replicas
 //!    until the deadline.
 //!
 //! Invariants
@@ -31,6 +32,7 @@
 //! place of digests are Atoll's.
 
 mod full;
+mod extend;
 mod interface;
 mod session;
 mod speculate;
@@ -46,12 +48,12 @@ use crate::ids::NodeIndex;
 use crate::put::{Liveness, Replica, down};
 use crate::quorum::Tally;
 use crate::record::Record;
-use crate::time::MonoTime;
+use crate::time::{MonoTime, WallTime};
 
 use speculate::Hedge;
 
 pub use interface::{
-    GetEffect, GetError, GetInput, GetOutcome, GetPlan, ReadReason, enough, first_asked,
+    Extension, GetEffect, GetError, GetInput, GetOutcome, GetPlan, ReadReason, enough, first_asked,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,6 +106,8 @@ pub struct GetMachine {
     speculative: BTreeSet<NodeIndex>,
     /// When a session that is behind is told so.
     seek_until: MonoTime,
+    /// When the first value would have expired whose life was extended.
+    extended_before: Option<WallTime>,
     stage: Stage,
 }
 
@@ -135,6 +139,7 @@ impl GetMachine {
             stale: BTreeSet::new(),
             speculative: BTreeSet::new(),
             seek_until: MonoTime::ZERO,
+            extended_before: None,
             stage: Stage::Pending,
         })
     }
@@ -246,6 +251,7 @@ impl GetMachine {
         let answered = self.tally(ReplicaState::has_answered);
         let has_answers = self.plan.spec.shortfall(&answered).is_none();
         if has_answers {
+            self.extend();
             self.repair_stale(out);
         }
         if has_answers && self.is_behind() {
@@ -332,6 +338,7 @@ impl GetMachine {
                 out.push(GetEffect::Cancel { to: replica.node });
             }
         }
+        self.spread_extension(out);
     }
 
     fn outcome(&self, answered: &Tally) -> GetOutcome {
@@ -349,7 +356,7 @@ impl GetMachine {
     /// The replicas on which an answer given now would stand.
     fn standing(&self) -> Tally {
         let digest = self.digest;
-        if self.plan.spec.demands_write_back() {
+        if self.plan.spec.demands_write_back() || self.extended_before.is_some() {
             let hedged = self.hedge == Hedge::Spent && seeded_bug(Mutant::OverdueReadCounts);
             let counts = |s: &ReplicaState| hedged && matches!(s, ReplicaState::Reading { .. });
             self.tally(|state| *state == ReplicaState::Holds { digest } || counts(state))

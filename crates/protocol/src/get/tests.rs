@@ -6,7 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use super::{GetEffect, GetError, GetInput, GetMachine, GetOutcome, GetPlan, ReadReason};
+use super::{
+    Extension, GetEffect, GetError, GetInput, GetMachine, GetOutcome, GetPlan, ReadReason,
+};
 use crate::ids::{DcIndex, Incarnation, NodeIndex};
 use crate::keyspace::Conflict;
 use crate::put::Liveness;
@@ -14,7 +16,7 @@ use crate::put::tests::{Cluster, cluster_part, in_millis, millis, replay, settin
 use crate::quorum::tests::{distance, is_met};
 use crate::quorum::{Level, QuorumSpec};
 use crate::record::{Cell, CellBody, Record};
-use crate::time::MonoTime;
+use crate::time::{MonoTime, WallTime};
 use crate::version::{Context, Dot, Timestamp};
 
 const DEADLINE: MonoTime = MonoTime::from_nanos(1_000_000_000);
@@ -141,6 +143,7 @@ impl Scenario {
 
 fn plan(cluster: &Cluster, level: Level, local: DcIndex) -> GetPlan {
     GetPlan {
+        extension: None,
         spec: QuorumSpec::new(level, &cluster.counts(), local).unwrap(),
         coordinator: NodeIndex(0),
         replicas: cluster.replicas.clone(),
@@ -478,5 +481,48 @@ fn a_quorum_get_sees_every_quorum_put() {
             assert!(standing >= 2);
             world.end();
         }
+    }
+}
+
+/// At ONE, too, a longer life counts only once a replica holds it.
+#[test]
+fn a_longer_life_is_written_back_before_the_answer() {
+    let at = WallTime::from_micros;
+    let cluster = Cluster::parse("eu=(n1 n2 n3)");
+    let mut held = Record::empty(Conflict::Siblings);
+    let (dot, body) =
+        (Dot { incarnation: Incarnation(1), counter: 1 }, CellBody::Value("a".into()));
+    let cell = Cell { timestamp: Timestamp(1), expires_at: Some(at(100)), body };
+    held.apply_put(dot, cell, &Context::new(0));
+    for (level, needed) in [(Level::One, 1), (Level::Quorum, 2), (Level::All, 3)] {
+        let extension = Some(Extension { now: at(50), until: at(900) });
+        let plan = GetPlan { extension, ..plan(&cluster, level, DcIndex(0)) };
+        let mut machine = GetMachine::admit(plan).unwrap();
+        let (mut inputs, mut repaired, mut is_over) = (vec![GetInput::Start], 0, false);
+        while let Some(input) = inputs.pop() {
+            let mut effects = Vec::new();
+            machine.handle(MonoTime::ZERO, input, &mut effects);
+            for effect in effects {
+                match effect {
+                    GetEffect::Read { to, .. } => {
+                        inputs.push(GetInput::Record { from: to, record: held.clone() });
+                    }
+                    GetEffect::Repair { to } => {
+                        repaired += 1;
+                        inputs.push(GetInput::Repaired { from: to });
+                    }
+                    GetEffect::Finish(answer) => {
+                        assert!(answer.is_ok());
+                        is_over = true;
+                        assert!(repaired >= needed, "{level}: {repaired}");
+                    }
+                    _ => {}
+                }
+            }
+        }
+        assert!(is_over, "{level}");
+        assert_eq!((repaired, machine.missed_extension()), (3, vec![]), "{level}: all get it");
+        assert_eq!(machine.extended_before(), Some(at(100)));
+        assert!(machine.joined().cells().all(|(_, cell)| cell.expires_at == Some(at(900))));
     }
 }

@@ -19,9 +19,10 @@ impl KeyspaceMap {
     /// [`KeyspaceErrors`] holds all that is wrong.
     pub fn check(&self, wanted: &Keyspace, topology: &Topology) -> Result<(), KeyspaceErrors> {
         let mut problems = Problems::default();
-        if self.len() >= KEYSPACES_MAX && self.by_name(&wanted.name).is_none() {
-            let found = format!("{} keyspaces, the limit is {KEYSPACES_MAX}", self.len());
-            problems.add("keyspace", found, "put the keys into an existing keyspace");
+        let present = self.iter().filter(|known| !topology.is_erased(known.id)).count();
+        if present >= KEYSPACES_MAX && self.by_name(&wanted.name).is_none() {
+            let found = format!("{present} keyspaces, the limit is {KEYSPACES_MAX}");
+            problems.add("keyspace", found, "put the keys into an existing keyspace, or drop one");
         }
         if wanted.replication_factor.is_empty() {
             let fix = "give a replication factor for at least one datacenter";

@@ -15,7 +15,7 @@ use crate::limits::NAME_BYTES_MAX;
 use crate::token::Grouping;
 use crate::topology::digest::Canonical;
 
-/// Part of every derived id. A keyspace that is dropped and created again will be of the next generation.
+/// Part of every derived id.
 const GENERATION: u64 = 0;
 
 /// Bytes that an own name adds: a dot and eight hexadecimal digits.
@@ -56,6 +56,22 @@ impl Keyspace {
         debug_assert_eq!(suffix.len(), SUFFIX_BYTES, "the suffix has a fixed length");
         let stem = name.get(..NAME_BYTES_MAX - SUFFIX_BYTES).unwrap_or(name);
         Name::new(&format!("{stem}{suffix}")).expect("a legal name with digits behind it")
+    }
+
+    /// The same definition with a number behind its name: for one that takes the name of a keyspace that was dropped. Its id is that of
+    /// the longer name.
+    ///
+    /// # Panics
+    /// Never: as [`own_name`](Self::own_name).
+    #[must_use]
+    pub fn numbered(&self, number: u16, grouping: Grouping) -> Self {
+        let (name, suffix) = (self.name.as_str(), format!(".{number}"));
+        let stem = name.get(..NAME_BYTES_MAX - suffix.len()).unwrap_or(name);
+        let name =
+            Name::new(&format!("{stem}{suffix}")).expect("a legal name with digits behind it");
+        let mut numbered = Self { name, ..self.clone() };
+        numbered.id = numbered.derive_grouped_id(grouping);
+        numbered
     }
 
     /// The same definition under its own name.

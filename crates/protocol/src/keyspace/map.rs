@@ -143,14 +143,22 @@ impl KeyspaceMap {
         self.iter().flat_map(pairs).collect()
     }
 
-    /// All definitions, with the replication factors that count now: for those who do not know the whole topology.
+    /// The keyspaces that are in use, with what counts of each now.
     #[must_use]
     pub fn as_changed(&self, topology: &Topology) -> Self {
-        if !topology.has_changed_factors() {
+        if !topology.has_changed_factors() && !topology.has_changed_keyspaces() {
             return self.clone();
         }
-        let all = self.iter().map(|keyspace| Arc::new(keyspace.as_changed(topology)));
+        let in_use = self.iter().filter(|keyspace| topology.is_in_use(keyspace.id));
+        let all = in_use.map(|keyspace| Arc::new(keyspace.as_changed(topology)));
         Self::from(all.collect::<Vec<_>>())
+    }
+
+    /// Those keyspaces that `is_shown` names.
+    #[must_use]
+    pub fn only(&self, is_shown: impl Fn(&Keyspace) -> bool) -> Self {
+        let shown = self.iter().filter(|keyspace| is_shown(keyspace)).cloned();
+        Self::from(shown.collect::<Vec<_>>())
     }
 
     /// Hash of all definitions; equal maps have equal digests on every node.

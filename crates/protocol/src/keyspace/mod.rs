@@ -13,6 +13,9 @@
 //!   the one with the lesser (created, id) has the name, everywhere; each of them has a name of its own besides.
 //! - The `default` keyspace has id 1 and time 0, so no other definition of that name can displace it.
 //!
+//! What can change later is a part of the topology (`topology/keyspaces.rs`, `topology/factors.rs`): clients and requests see
+//! [definitions with it](KeyspaceMap::as_changed).
+//!
 //! Units: `created` is a hybrid timestamp in microseconds; sizes are bytes.
 
 use std::collections::BTreeMap;
@@ -116,13 +119,16 @@ impl Keyspace {
         self.pairs(topology).find(|(of, _)| *of == dc).map_or(0, |(_, factor)| factor)
     }
 
-    /// Each datacenter where the keyspace has replicas, with their number: as defined, or as they were changed to.
+    /// Each datacenter where the keyspace has replicas, with their number: as defined, or as they were changed to. One that was erased
+    /// has none.
     pub fn pairs(&self, topology: &Topology) -> impl Iterator<Item = (DcIndex, u8)> {
         let changed = topology.factors_of(self.id);
         let defined = self.replication_factor.iter().filter(move |_| changed.is_none());
         let pair = |(dc, replicas): (&Name, &u8)| Some((topology.dc_by_name(dc)?.0, *replicas));
         let defined = defined.filter(|(_, replicas)| **replicas > 0).filter_map(pair);
-        changed.into_iter().flatten().map(|(dc, factor)| (*dc, *factor)).chain(defined)
+        let changed = changed.into_iter().flatten().map(|(dc, factor)| (*dc, *factor));
+        let is_erased = topology.is_erased(self.id);
+        changed.chain(defined).filter(move |_| !is_erased)
     }
 
     /// The same of the replicas that it is to have; none if that does not change.
@@ -131,14 +137,20 @@ impl Keyspace {
         next.into_iter().flat_map(|next| &next.factors).map(|(dc, factor)| (*dc, *factor))
     }
 
-    /// The definition, with the replication factors that count now.
+    /// The definition, with the name, the settings and the replication factors that count now.
     pub fn as_changed(&self, topology: &Topology) -> Self {
         let name = |(dc, factor)| Some((topology.dc(dc)?.name.clone(), factor));
         let replication_factor = match topology.factors_of(self.id) {
             None => self.replication_factor.clone(),
             Some(_) => self.pairs(topology).filter_map(name).collect(),
         };
-        Self { replication_factor, ..self.clone() }
+        Self {
+            name: topology.name_of(self.id).unwrap_or(&self.name).clone(),
+            replication_factor,
+            ttl: topology.ttl_of(self.id, self.ttl),
+            record_bytes_max: topology.record_bytes_max_of(self.id, self.record_bytes_max),
+            ..self.clone()
+        }
     }
 
     /// Whether this definition stands against `other` of the same name: the lesser one does. After (created, id) the

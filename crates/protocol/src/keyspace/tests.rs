@@ -220,7 +220,7 @@ fn too_many_keyspaces() {
         map.insert_new(keyspace(&format!("k{id}"), id, 1)).unwrap();
     }
     let problems = map.check(&keyspace("one-more", 9_999, 1), &topology).unwrap_err().to_string();
-    let expected = "keyspace: 1024 keyspaces, the limit is 1024\n  fix: put the keys into an existing keyspace";
+    let expected = "keyspace: 1024 keyspaces, the limit is 1024\n  fix: put the keys into an existing keyspace, or drop one";
     assert_eq!(problems, expected);
 }
 

@@ -15,6 +15,8 @@
 //! - Two different cells under one dot are both kept ([`Record::duplicate_dots`]): a dot was minted twice, which
 //!   is an alarm, never a reason to drop an acked write. (`lww` keeps one of them, as of any two writes.)
 //! - A tombstone never expires, and nothing expires at the epoch itself (its bytes would mean never).
+//! - Of one write there is one cell, with the latest expiry that it was ever given ([`Record::extend`]): a longer life is no write, and
+//!   conflicts with none.
 //!
 //! Source: Preguiça et al., "Dotted Version Vectors", 2010; the explicit form (floor plus live counters) follows
 //! Garage's K2V; keeping both cells of a reused dot follows Riak.
@@ -119,6 +121,28 @@ impl Record {
         }
         self.drop_empty_entries();
         self.assert_invariants();
+    }
+
+    /// Lets the values that a reader sees at `now` live until `until`, unless they live longer. When the first of them would have
+    /// expired; `None` if nothing has changed.
+    pub fn extend(&mut self, now: WallTime, until: WallTime) -> Option<WallTime> {
+        let mut first: Option<WallTime> = None;
+        for (_, entry) in self.entries.iter_mut() {
+            for (_, cell) in &mut entry.cells {
+                let expires_at = cell.expires_at.filter(|at| *at < until);
+                let expires_at = expires_at.or_else(|| {
+                    (cell.expires_at.is_none() && seeded_bug(Mutant::NeverIsSoonest))
+                        .then_some(until)
+                });
+                if let Some(at) = expires_at.filter(|_| cell.is_visible(now)) {
+                    cell.expires_at = Some(until);
+                    first = Some(first.map_or(at, |first| first.min(at)));
+                }
+            }
+            entry.cells.sort();
+        }
+        self.assert_invariants();
+        first
     }
 
     /// Joins `other` into this record: the least state that holds what either holds.
@@ -243,6 +267,15 @@ impl Record {
         distinct
     }
 
+    /// Bytes of the [values that a reader gets](Self::distinct_values) at `now`; `None` if it gets none.
+    pub fn value_bytes(&self, now: WallTime) -> Option<u32> {
+        let lengths = self.distinct_values(now).into_iter().map(|(_, cell)| match &cell.body {
+            CellBody::Value(value) => u32::try_from(value.len()).unwrap_or(u32::MAX),
+            CellBody::Tombstone => 0,
+        });
+        lengths.reduce(u32::saturating_add)
+    }
+
     /// Live cells, tombstones included: what counts against the sibling limits.
     pub fn sibling_count(&self) -> usize {
         self.entries.values().map(|entry| entry.cells.len()).sum()
@@ -300,13 +333,14 @@ impl Record {
         duplicates
     }
 
-    /// `lww`: keeps the cell with the greatest (timestamp, dot, bytes) and forgets everything else.
+    /// `lww`: keeps the cell with the greatest (timestamp, dot, body) and forgets everything else.
     fn keep_last_write(&mut self) {
         let untimed = seeded_bug(Mutant::LwwIgnoresTimestamp) && self.sibling_count() > 1;
         let time = |cell: &Cell| if untimed { Timestamp::default() } else { cell.timestamp };
-        let last = self.cells().map(|(dot, cell)| (time(cell), dot, cell.clone())).max();
+        let rank = |(dot, cell): &(Dot, &Cell)| (time(cell), *dot, cell.body.clone());
+        let last = self.cells().max_by_key(rank).map(|(dot, cell)| (dot, cell.clone()));
         self.entries.clear();
-        if let Some((_, dot, cell)) = last {
+        if let Some((dot, cell)) = last {
             self.entries.of(dot.incarnation).cells.push((dot.counter, cell));
         }
     }
@@ -325,6 +359,19 @@ impl Record {
 }
 
 impl Cell {
+    /// Whether both are of one write, and this one lives longer.
+    fn outlives(&self, other: &Self) -> bool {
+        let is_same = self.timestamp == other.timestamp && self.body == other.body;
+        if !is_same
+            || self.expires_at == other.expires_at
+            || seeded_bug(Mutant::ExtensionMakesSibling)
+        {
+            return false;
+        }
+        let life = |cell: &Self| (cell.expires_at.is_none(), cell.expires_at);
+        (life(self) > life(other)) != seeded_bug(Mutant::TouchShortens)
+    }
+
     /// True if a reader at `now` sees a value here.
     pub fn is_visible(&self, now: WallTime) -> bool {
         let expired = self.expires_at.is_some_and(|at| at <= now);
@@ -356,12 +403,31 @@ impl Entry {
         if self.cells.len() > count_before {
             self.cells.sort();
             self.cells.dedup();
+            self.keep_longest_lives();
         }
+    }
+
+    /// Of one write that has two cells keeps the one that lives longer.
+    fn keep_longest_lives(&mut self) {
+        let is_twice = |pair: &[(u64, Cell)]| matches!(pair, [a, b] if a.0 == b.0);
+        // Hardly ever: nothing is copied then.
+        if !self.cells.windows(2).any(is_twice) {
+            return;
+        }
+        let all = self.cells.clone();
+        let is_outlived = |(counter, cell): &(u64, Cell)| {
+            all.iter().any(|(other, longer)| other == counter && longer.outlives(cell))
+        };
+        self.cells.retain(|of| !is_outlived(of));
     }
 
     /// True if a join with `other` would change nothing.
     fn absorbs(&self, other: &Self) -> bool {
-        let is_known = |pair: &(u64, Cell)| pair.0 <= self.floor || self.cells.contains(pair);
+        let holds = |(counter, theirs): &(u64, Cell)| {
+            let mut ours = self.cells.iter().filter(|(own, _)| own == counter);
+            ours.any(|(_, ours)| ours == theirs || ours.outlives(theirs))
+        };
+        let is_known = |pair: &(u64, Cell)| pair.0 <= self.floor || holds(pair);
         self.floor >= other.floor && other.cells.iter().all(is_known)
     }
 

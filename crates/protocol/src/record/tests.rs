@@ -417,7 +417,15 @@ fn check_laws(a: &Record, b: &Record, c: &Record) {
             theirs.cells().any(|(other, its)| other == dot && its != cell)
         };
         let is_undecided = ours.conflict() == Conflict::Lww && ours.cells().any(is_twin);
-        assert!(is_covered || !adds_nothing || is_undecided, "{ours:?} in {theirs:?}");
+        // A version does not say which of two lives is the longer one.
+        let is_outlived = |(dot, cell): (Dot, &Cell)| {
+            theirs.cells().any(|(other, its)| other == dot && its.outlives(cell))
+        };
+        let is_extended = ours.cells().any(is_outlived);
+        assert!(
+            is_covered || !adds_nothing || is_undecided || is_extended,
+            "{ours:?} in {theirs:?}"
+        );
         let is_absorbed = theirs.absorbs(ours);
         assert!(adds_nothing || !is_absorbed, "{ours:?} in {theirs:?}");
         assert!(is_absorbed || !adds_nothing || is_undecided, "{ours:?} in {theirs:?}");
@@ -624,6 +632,30 @@ fn a_dot_minted_twice_keeps_both_values() {
     resolved.apply_put(dot(2, 1), value(2, "third"), &both.context(TOKEN));
     assert_eq!(resolved.sibling_count(), 1, "a context covers both");
     assert!(join(&resolved, &both).duplicate_dots().is_empty());
+}
+
+#[test]
+fn a_longer_life_conflicts_with_no_write() {
+    let at = WallTime::from_micros;
+    for conflict in [Conflict::Siblings, Conflict::Lww] {
+        let expiring = Cell { expires_at: Some(at(100)), ..value(1, "first") };
+        let first = put(conflict, &[(dot(1, 1), expiring)]);
+        let mut longer = first.clone();
+        assert_eq!(longer.extend(at(50), at(200)), Some(at(100)));
+        let mut longest = first.clone();
+        longest.extend(at(99), at(300));
+        check_laws(&first, &longer, &longest);
+        let joined = join(&join(&longest, &first), &longer);
+        assert_eq!(joined, longest, "the longest life counts, and there is one value");
+        assert_eq!(longest.extend(at(250), at(280)), None, "nothing is shortened");
+
+        let mut late = first.clone();
+        assert_eq!(late.extend(at(100), at(200)), None, "it has expired");
+        assert_eq!(late, first);
+        let mut forever = put(conflict, &[(dot(1, 1), value(1, "first"))]);
+        assert_eq!(forever.extend(at(50), at(200)), None);
+        assert_eq!(join(&forever, &longest), forever, "for ever is the longest");
+    }
 }
 
 /// The last write wins: by timestamp, then by dot, then by bytes; contexts do not matter.

@@ -5,7 +5,8 @@
 //!
 //! Invariants
 //! - A record that is covered by a version adds nothing to the record of that version, but for a collision of 64-bit
-//!   digests under one dot; and one that adds nothing is covered, but for two `lww` cells under one dot.
+//!   digests under one dot; and one that adds nothing is covered, but for two `lww` cells under one dot, and for a value whose life
+//!   was extended.
 //! - What a peer claims here decides only whether a record travels, never what is stored.
 
 use atoll_seeded_bug::{Mutant, seeded_bug};

@@ -14,6 +14,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{KeyFilter, Segment};
 use crate::ids::KeyspaceId;
 use crate::limits::KEY_BYTES_MAX;
+use crate::token::Token;
 use crate::topology::digest::Canonical;
 
 const VERSION: u8 = 1;
@@ -91,6 +92,12 @@ impl Cursor {
             return Err(CursorError::OtherScan);
         }
         Ok(cursor)
+    }
+
+    /// The token at which an encoded cursor goes on. Nothing is checked: it serves to choose a node, and to show progress.
+    pub fn token_in(encoded: &[u8]) -> Option<Token> {
+        let token = encoded.get(HEAD_BYTES..)?.first_chunk()?;
+        Some(Token(u64::from_be_bytes(*token)))
     }
 
     fn checksum(&self) -> u64 {

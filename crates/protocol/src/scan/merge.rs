@@ -5,11 +5,11 @@ use bytes::Bytes;
 
 /// What one replica lists: the stored keys, in order, with the digests of their records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Listing {
+pub struct Listing<'a> {
     /// The keys that were asked for.
-    pub keys: Vec<(Bytes, u64)>,
+    pub keys: Vec<(&'a [u8], u64)>,
     /// Where it would go on; `None` if nothing is left.
-    pub next: Option<Bytes>,
+    pub next: Option<&'a [u8]>,
 }
 
 /// A key that at least one replica has listed.
@@ -22,19 +22,18 @@ pub enum Listed {
 }
 
 /// The keys of all `listings`, in order, up to the nearest place that all of them have reached; and that place, if anything is left.
-pub fn merge(listings: &[Listing]) -> (Vec<Listed>, Option<Bytes>) {
-    let ends = listings.iter().filter_map(|listing| listing.next.as_ref());
-    let next = if seeded_bug(Mutant::PagesNotCut) { ends.max() } else { ends.min() }.cloned();
-    let is_reached = |key: &Bytes| next.as_ref().is_none_or(|next| key < next);
-    let mut rest: Vec<&[(Bytes, u64)]> =
+pub fn merge(listings: &[Listing<'_>]) -> (Vec<Listed>, Option<Vec<u8>>) {
+    let ends = listings.iter().filter_map(|listing| listing.next);
+    let next = if seeded_bug(Mutant::PagesNotCut) { ends.max() } else { ends.min() };
+    let is_reached = |key: &[u8]| next.is_none_or(|next| key < next);
+    let mut rest: Vec<&[(&[u8], u64)]> =
         listings.iter().map(|listing| listing.keys.as_slice()).collect();
     let mut listed = Vec::with_capacity(rest.first().map_or(0, |keys| keys.len()));
     let mut place = 0;
-    while let Some(key) = rest.iter().filter_map(|keys| Some(&keys.first()?.0)).min() {
+    while let Some(key) = rest.iter().filter_map(|keys| Some(keys.first()?.0)).min() {
         if !is_reached(key) {
             break;
         }
-        let key = key.clone();
         let (mut digest, mut is_same) = (None, true);
         for (index, keys) in rest.iter_mut().enumerate() {
             let Some(((_, own), behind)) = keys.split_first().filter(|((of, _), _)| *of == key)
@@ -50,10 +49,10 @@ pub fn merge(listings: &[Listing]) -> (Vec<Listed>, Option<Bytes>) {
         match is_same {
             true => listed.push(Listed::Same(place - 1)),
             false if seeded_bug(Mutant::LoneKeyLeftOut) => {}
-            false => listed.push(Listed::Different(key)),
+            false => listed.push(Listed::Different(Bytes::copy_from_slice(key))),
         }
     }
     let most: usize = listings.iter().map(|listing| listing.keys.len()).sum();
     assert!(listed.len() <= most, "a key that is listed twice counts once");
-    (listed, next)
+    (listed, next.map(<[u8]>::to_vec))
 }

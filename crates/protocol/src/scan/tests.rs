@@ -11,9 +11,9 @@ fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
-fn listing(keys: &[(&str, u64)], next: Option<&str>) -> Listing {
-    let keys = keys.iter().map(|(key, digest)| (bytes(key), *digest)).collect();
-    Listing { keys, next: next.map(bytes) }
+fn listing<'a>(keys: &[(&'a str, u64)], next: Option<&'a str>) -> Listing<'a> {
+    let keys = keys.iter().map(|(key, digest)| (key.as_bytes(), *digest)).collect();
+    Listing { keys, next: next.map(str::as_bytes) }
 }
 
 #[test]
@@ -23,13 +23,13 @@ fn a_page_ends_where_the_first_replica_stopped() {
     let (listed, next) = merge(&[first, second]);
     let different = |key| Listed::Different(bytes(key));
     assert_eq!(listed, [Listed::Same(0), different("b"), different("c")]);
-    assert_eq!(next, Some(bytes("d")));
+    assert_eq!(next, Some(b"d".to_vec()));
 }
 
 #[test]
 fn an_empty_page_goes_on() {
     let (listed, next) = merge(&[listing(&[], Some("k")), listing(&[("m", 1)], None)]);
-    assert_eq!((listed, next), (Vec::new(), Some(bytes("k"))));
+    assert_eq!((listed, next), (Vec::new(), Some(b"k".to_vec())));
     assert_eq!(merge(&[listing(&[], None)]), (Vec::new(), None));
 }
 
@@ -83,6 +83,12 @@ fn a_cursor_belongs_to_its_scan() {
     }
 }
 
+/// What a replica with `keys` lists.
+fn list(keys: &BTreeMap<u8, u64>, from: u8, size: usize) -> Listing<'_> {
+    let mut left = keys.range(from..).map(|(key, digest)| (std::slice::from_ref(key), *digest));
+    Listing { keys: left.by_ref().take(size).collect(), next: left.next().map(|(key, _)| key) }
+}
+
 proptest! {
     /// Whatever each replica has, and however far it gets: pages together have every key once, in order, and none is said to be the
     /// same that is not.
@@ -92,14 +98,9 @@ proptest! {
         sizes in prop::collection::vec(1_usize..6, 3),
     ) {
         let all: BTreeSet<u8> = replicas.iter().flat_map(|keys| keys.keys().copied()).collect();
-        let list = |keys: &BTreeMap<u8, u64>, from: u8, size: usize| {
-            let mut left = keys.range(from..);
-            let page: Vec<_> = left.by_ref().take(size).map(|(key, digest)| (Bytes::from(vec![*key]), *digest)).collect();
-            Listing { keys: page, next: left.next().map(|(key, _)| Bytes::from(vec![*key])) }
-        };
         let (mut found, mut from) = (Vec::new(), Some(0));
         while let Some(place) = from {
-            let listings: Vec<Listing> =
+            let listings: Vec<Listing<'_>> =
                 replicas.iter().zip(&sizes).map(|(keys, size)| list(keys, place, *size)).collect();
             let (listed, next) = merge(&listings);
             for of in listed {

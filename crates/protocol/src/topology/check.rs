@@ -68,6 +68,7 @@ impl TopologyFile {
                 factors: Arc::default(),
                 aims: Arc::default(),
                 scaling: Arc::default(),
+                keyspaces: Arc::default(),
             };
             topology.dcs.sort_by(|a, b| a.name.cmp(&b.name));
             topology.nodes = nodes

@@ -3,17 +3,18 @@
 //! ```text
 //! offset size
 //!      0    1 version          1, or 2 if owners were written down, or replication factors or shares changed, or 3 if datacenters
-//!                              scale by themselves
+//!                              scale by themselves, or 4 if keyspaces were changed
 //!      1    8 xxh3_64 of the rest
 //!      9    4 length of the next part; not in version 1
 //!      …    … the topology, as the control-plane codec writes it; from version 2 on with the changed factors
-//!                              and the earlier shares of nodes (`aims.rs`), in version 3 with what was agreed about
-//!                              scaling (`scale/agreed.rs`) behind them
+//!                              and the earlier shares of nodes (`aims.rs`), from version 3 on with what was agreed about
+//!                              scaling (`scale/agreed.rs`) behind them, and in version 4 with what was changed about
+//!                              keyspaces (`keyspaces.rs`)
 //!      …    … the owners (`owners/encoding.rs`); not in version 1
 //! ```
 //!
 //! Releases never see a version that they do not know: a cluster makes no such change before all nodes understand it, and clients get no
-//! version 3.
+//! version 3 or 4.
 //!
 //! A decoded one is believed after the same checks as one from a client's view (`raw.rs`).
 
@@ -28,6 +29,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::aims::Aims;
 use super::factors::FactorChanges;
+use super::keyspaces::KeyspaceChanges;
 use super::member::{Member, Membership};
 use super::owners::Owners;
 use super::raw::{RawTopology, TopologyInvalid, broken_rule};
@@ -35,10 +37,12 @@ use super::{Node, Topology};
 use crate::codec::{self, CodecError};
 use crate::scale::Scaling;
 
-/// The first byte of a document of nodes alone, of one that also says where data is, and of one that says how datacenters scale.
+/// The first byte of a document of nodes alone, of one that also says where data is, of one that says how datacenters scale, and of one
+/// that says what has changed about keyspaces.
 const VERSION: u8 = 1;
 const VERSION_WITH_OWNERS: u8 = 2;
 const VERSION_WITH_SCALING: u8 = 3;
+const VERSION_WITH_KEYSPACES: u8 = 4;
 
 /// What stands before everything else.
 const HEADER_BYTES: usize = 9;
@@ -48,7 +52,7 @@ const HEADER_BYTES: usize = 9;
 pub enum DocumentError {
     /// A later release has written it.
     #[error(
-        "version {0} of a topology document is unknown; this release reads {VERSION} to {VERSION_WITH_SCALING}"
+        "version {0} of a topology document is unknown; this release reads {VERSION} to {VERSION_WITH_KEYSPACES}"
     )]
     Version(u8),
     /// They have changed since they were written.
@@ -79,16 +83,21 @@ impl Topology {
             Document { topology: RawTopology::whole(self), membership: (*self.membership).clone() };
         let mut rest = BytesMut::new();
         let scales = *self.scaling != Scaling::default();
-        let version = if scales || self.has_moved() || *self.aims != Aims::default() {
+        let changes = self.has_changed_keyspaces();
+        let version = if changes || scales || self.has_moved() || *self.aims != Aims::default() {
             let with_owners = (nodes, &*self.factors, &*self.aims);
-            let encoded = match scales {
-                true => codec::encode(&(with_owners, &*self.scaling))?,
-                false => codec::encode(&with_owners)?,
+            let (encoded, version) = if changes {
+                let all = ((with_owners, &*self.scaling), &*self.keyspaces);
+                (codec::encode(&all)?, VERSION_WITH_KEYSPACES)
+            } else if scales {
+                (codec::encode(&(with_owners, &*self.scaling))?, VERSION_WITH_SCALING)
+            } else {
+                (codec::encode(&with_owners)?, VERSION_WITH_OWNERS)
             };
             rest.put_u32_le(u32::try_from(encoded.len()).unwrap_or(u32::MAX));
             rest.extend_from_slice(&encoded);
             self.owners.encode(&mut rest);
-            if scales { VERSION_WITH_SCALING } else { VERSION_WITH_OWNERS }
+            version
         } else {
             rest.extend_from_slice(&codec::encode(&nodes)?);
             VERSION
@@ -100,15 +109,25 @@ impl Topology {
         Ok(document.freeze())
     }
 
-    /// The whole topology but for what was agreed about scaling, which clients of earlier releases do not read.
+    /// The whole topology but for what was agreed about scaling, and what has changed about keyspaces: clients of earlier releases do not
+    /// read that, and who may use a keyspace is no business of others.
     ///
     /// # Errors
     /// As [`to_document`](Self::to_document).
     pub fn to_client_document(&self) -> Result<Bytes, DocumentError> {
-        if *self.scaling == Scaling::default() {
+        if *self.scaling == Scaling::default() && !self.has_changed_keyspaces() {
             return self.to_document();
         }
-        Self { scaling: Arc::default(), ..self.clone() }.to_document()
+        let (scaling, keyspaces) = (Arc::default(), Arc::default());
+        Self { scaling, keyspaces, ..self.clone() }.to_document()
+    }
+
+    /// The whole topology but for what has changed about keyspaces, for operators: earlier releases do not read that.
+    ///
+    /// # Errors
+    /// As [`to_document`](Self::to_document).
+    pub fn to_operator_document(&self) -> Result<Bytes, DocumentError> {
+        Self { keyspaces: Arc::default(), ..self.clone() }.to_document()
     }
 
     /// The nodes alone, in version 1, for clients of releases that never move data. These know no datacenter without a node and a
@@ -119,7 +138,7 @@ impl Topology {
     pub fn to_document_of_nodes(&self) -> Result<Bytes, DocumentError> {
         let mut nodes = self.clone();
         (nodes.owners, nodes.factors, nodes.aims) = Default::default();
-        nodes.scaling = Arc::default();
+        (nodes.scaling, nodes.keyspaces) = Default::default();
         for (index, dc) in self.dc_indices().zip(&mut nodes.dcs) {
             let mut holders = self.candidates(index).len();
             if holders == 0 {
@@ -140,7 +159,7 @@ impl Topology {
     /// [`DocumentError`].
     pub fn from_document(document: &[u8]) -> Result<Self, DocumentError> {
         let (&version, rest) = document.split_first().ok_or(DocumentError::Damaged)?;
-        if !(VERSION..=VERSION_WITH_SCALING).contains(&version) {
+        if !(VERSION..=VERSION_WITH_KEYSPACES).contains(&version) {
             return Err(DocumentError::Version(version));
         }
         let (sum, rest) = rest.split_first_chunk().ok_or(DocumentError::Damaged)?;
@@ -152,15 +171,18 @@ impl Topology {
             topology.with(membership)
         } else {
             let (encoded, owners) = split(rest).ok_or(DocumentError::Damaged)?;
-            let (decoded, scaling): (WithOwners, Scaling) = match version {
-                VERSION_WITH_SCALING => codec::decode(encoded)?,
-                _ => (codec::decode(encoded)?, Scaling::default()),
+            let (decoded, keyspaces): ((WithOwners, Scaling), KeyspaceChanges) = match version {
+                VERSION_WITH_KEYSPACES => codec::decode(encoded)?,
+                VERSION_WITH_SCALING => (codec::decode(encoded)?, KeyspaceChanges::default()),
+                _ => ((codec::decode(encoded)?, Scaling::default()), KeyspaceChanges::default()),
             };
+            let (decoded, scaling) = decoded;
             let (Document { topology, membership }, factors, aims) = decoded;
             let owners = Owners::decode(owners, topology.partitions);
             let owners = Arc::new(owners.ok_or(DocumentError::Damaged)?);
-            let (factors, aims, scaling) = (Arc::new(factors), Arc::new(aims), Arc::new(scaling));
-            Topology { owners, factors, aims, scaling, ..topology.with(membership) }
+            let (factors, aims) = (Arc::new(factors), Arc::new(aims));
+            let (scaling, keyspaces) = (Arc::new(scaling), Arc::new(keyspaces));
+            Topology { owners, factors, aims, scaling, keyspaces, ..topology.with(membership) }
         };
         match broken_rule(&topology) {
             None => Ok(topology),

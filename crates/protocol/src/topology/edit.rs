@@ -9,6 +9,7 @@ mod tests;
 use serde::{Deserialize, Serialize};
 
 use super::aims::Copying;
+use super::keyspaces::KeyspaceEdit;
 use super::owners::MoveEnd;
 use super::problem::fix_for_unknown;
 use super::raw::broken_rule;
@@ -103,6 +104,13 @@ pub enum Edit {
         /// What changes.
         edit: ScaleEdit,
     },
+    /// Changes a keyspace that exists. Only for nodes with [`Feature::Keyspaces`](crate::wire::Feature::Keyspaces).
+    Keyspace {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// What changes.
+        edit: KeyspaceEdit,
+    },
 }
 
 impl Edit {
@@ -110,7 +118,10 @@ impl Edit {
     pub fn moves_data(&self) -> bool {
         match self {
             Self::Add { capacity, .. } => *capacity > 0,
-            Self::Remove { .. } | Self::Move { .. } | Self::Directories(_) => false,
+            Self::Remove { .. }
+            | Self::Move { .. }
+            | Self::Directories(_)
+            | Self::Keyspace { .. } => false,
             Self::Weigh { .. }
             | Self::Lose { .. }
             | Self::Join(_)
@@ -195,6 +206,7 @@ impl Topology {
             && self.factors == other.factors
             && self.is_paused() == other.is_paused()
             && self.scaling == other.scaling
+            && self.keyspaces == other.keyspaces
     }
 
     fn make(&mut self, edit: &Edit) -> Result<(), Refusal> {
@@ -254,6 +266,7 @@ impl Topology {
             }
             Edit::Revert { to } => self.revert(*to),
             Edit::Scale { dc, edit } => self.scale(dc, edit),
+            Edit::Keyspace { keyspace, edit } => self.change_keyspace(*keyspace, edit),
         }
     }
 

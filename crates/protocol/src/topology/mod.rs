@@ -16,7 +16,8 @@
 //! - Links join two different datacenters, lower index first, sorted, each pair once.
 //! - A node that was removed keeps its number. Its name may be given to another node.
 //!
-//! Also here: what was agreed about scaling ([`Scaling`]), because the node that decides on servers has to know it.
+//! Also here: what was agreed about scaling ([`Scaling`]), because the node that decides on servers has to know it; and what has changed
+//! about keyspaces (`keyspaces.rs`), because no node may go back behind it.
 //!
 //! Absent: liveness. A topology says who belongs to the cluster, not who answers.
 
@@ -37,6 +38,7 @@ mod edit;
 pub(crate) mod digest;
 mod factors;
 mod file;
+mod keyspaces;
 mod member;
 mod owners;
 pub(crate) mod problem;
@@ -50,6 +52,7 @@ mod voters;
 
 use aims::Aims;
 use factors::FactorChanges;
+use keyspaces::KeyspaceChanges;
 use member::Membership;
 use owners::Owners;
 
@@ -58,6 +61,7 @@ pub use document::DocumentError;
 pub use edit::{Edit, Refusal};
 pub use factors::{Factors, NextFactors};
 pub use file::{DcEntry, LinkEntry, NodeEntry, TopologyFile};
+pub use keyspaces::{Dropped, KeyspaceEdit, Right};
 pub use member::{DirectoryVersion, Member};
 pub use owners::{Handover, Move, Place};
 pub use problem::{Problem, Problems};
@@ -87,6 +91,7 @@ pub struct Topology {
     factors: Arc<FactorChanges>,
     aims: Arc<Aims>,
     scaling: Arc<Scaling>,
+    keyspaces: Arc<KeyspaceChanges>,
 }
 
 /// A datacenter.
@@ -274,6 +279,7 @@ impl Topology {
         self.factors.describe(&mut canonical);
         self.aims.describe(&mut canonical);
         self.describe_scaling(&mut canonical);
+        self.describe_keyspaces(&mut canonical);
         if self.epoch > Epoch(1) {
             let Membership { parent, members, voters } = &*self.membership;
             canonical.number(*parent).number(voters.len() as u64);

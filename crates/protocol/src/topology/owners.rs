@@ -148,7 +148,7 @@ impl Owners {
 impl Topology {
     /// Whether any owners differ from what the nodes of the topology and the definitions of keyspaces give by themselves, or may.
     pub fn has_moved(&self) -> bool {
-        !self.owners.is_empty() || self.has_changed_factors()
+        !self.owners.is_empty() || self.has_changed_factors() || self.has_erased()
     }
 
     /// The owners of `dc` at a replication factor, if they were written down.

@@ -91,7 +91,7 @@ impl RawTopology {
         let Self { cluster, epoch, partitions, dcs, nodes, links } = self;
         let membership = Box::new(membership);
         let (owners, factors, aims) = (Arc::default(), Arc::default(), Arc::default());
-        let scaling = Arc::default();
+        let (scaling, keyspaces) = (Arc::default(), Arc::default());
         Topology {
             cluster,
             epoch,
@@ -104,6 +104,7 @@ impl RawTopology {
             factors,
             aims,
             scaling,
+            keyspaces,
         }
     }
 }
@@ -164,6 +165,7 @@ pub(super) fn broken_rule(topology: &Topology) -> Option<&'static str> {
         (topology.has_legal_owners(), "owners are nodes of their datacenter"),
         (topology.has_legal_factors(), "replication factors of keyspaces are within bounds"),
         (nodes.iter().all(|node| node.capacity <= CAPACITY_MAX), "capacities are in range"),
+        (topology.has_legal_keyspaces(), "changes of keyspaces are within bounds"),
         (topology.scaling().is_legal(), "scaling has rules, and servers with numbers that ascend"),
         (
             topology.dc_indices().zip(dcs).all(legal_dc),

@@ -1,5 +1,6 @@
 //! Requests of clients and the replies to them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,11 +12,11 @@ use super::{
     ScalingStatus, ScanItem, ScanRequest, StorageReport, TombstonesReport,
 };
 use crate::ids::Name;
-use crate::keyspace::{Conflict, KeyspaceMap};
+use crate::keyspace::{Conflict, Keyspace, KeyspaceMap};
 use crate::quorum::Level;
 use crate::time::WallTime;
 use crate::token::Grouping;
-use crate::topology::{Edit, Topology};
+use crate::topology::{Edit, KeyspaceEdit, Right, Topology};
 use crate::trace::TraceContext;
 use crate::version::{Dot, Timestamp};
 
@@ -86,6 +87,27 @@ pub enum Request {
     /// [`CreateKeyspace`](Self::CreateKeyspace) where keys lie in groups. Only for nodes with
     /// [`Feature::Scans`](super::Feature::Scans).
     CreateGroupedKeyspace(KeyspaceRequest, Grouping),
+    /// Keyspaces with who may use them, and those that were dropped. This and what follows only for nodes with
+    /// [`Feature::Keyspaces`](super::Feature::Keyspaces).
+    Keyspaces,
+    /// Change a keyspace, or restore a dropped one with [`KeyspaceEdit::Name`]. Needs an admin certificate, or a grant to administer it.
+    ChangeKeyspace {
+        /// Its name.
+        keyspace: Name,
+        /// What changes.
+        edit: KeyspaceEdit,
+    },
+    /// Take a keyspace away from clients; answered like [`ChangeKeyspace`](Self::ChangeKeyspace). Repeated, it changes only how long the
+    /// data stays.
+    DropKeyspace {
+        /// Its name.
+        keyspace: Name,
+        /// How long it can be restored.
+        keep: Duration,
+    },
+    /// Read a key, and let its values live for so long from now on at least; answered like [`Get`](Self::Get). As many replicas as the level
+    /// names hold the longer life then.
+    Touch(GetRequest, Duration),
 }
 
 /// Read a key.
@@ -140,6 +162,9 @@ pub enum PutBody {
     Value,
     /// A deletion mark.
     Tombstone,
+    /// The frame's payload, which expires at this moment whatever `ttl` says. Only for nodes with
+    /// [`Feature::Keyspaces`](super::Feature::Keyspaces).
+    ValueUntil(WallTime),
 }
 
 /// Create a keyspace.
@@ -155,6 +180,17 @@ pub struct KeyspaceRequest {
     pub ttl: Option<Duration>,
     /// Cap on key plus value in bytes; `None` takes the default.
     pub record_bytes_max: Option<u32>,
+}
+
+/// A keyspace as it is now.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyspaceReport {
+    /// Its definition, with what was changed since.
+    pub definition: Keyspace,
+    /// Who may use it, by the name in a client's certificate. `None` if all may.
+    pub grants: Option<BTreeMap<Name, Right>>,
+    /// How long it can be restored, if it was dropped.
+    pub dropped_until: Option<WallTime>,
 }
 
 /// What a client is answered.
@@ -219,6 +255,8 @@ pub enum Reply {
         /// Stored keys that were looked at.
         examined: u64,
     },
+    /// Those that the client may see after [`Request::Keyspaces`], the changed one after [`Request::ChangeKeyspace`].
+    Keyspaces(Vec<KeyspaceReport>),
 }
 
 /// A put that reached its level.

@@ -29,6 +29,8 @@ pub enum Feature {
     CopiesNearby = 6,
     /// Keyspaces whose keys lie in groups, and scans.
     Scans = 7,
+    /// Keyspaces that change: topologies with other settings, grants and dropped keyspaces; and lifetimes that are extended.
+    Keyspaces = 8,
 }
 
 /// A set of [features](Feature).
@@ -62,7 +64,8 @@ impl Features {
         .with(Feature::Moves)
         .with(Feature::Scaling)
         .with(Feature::CopiesNearby)
-        .with(Feature::Scans);
+        .with(Feature::Scans)
+        .with(Feature::Keyspaces);
 
     /// These, and `feature`.
     #[must_use]
@@ -88,12 +91,12 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0b1111_1111));
+        assert_eq!(Features::OWN, Features(0b1_1111_1111));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");
         // A later version knows more.
-        assert_eq!(Features(0b1_1111_1111).common(Features::OWN), Features::OWN);
-        assert_eq!(Features(0b1_0000_0000).common(Features::OWN), Features::NONE);
+        assert_eq!(Features(0b11_1111_1111).common(Features::OWN), Features::OWN);
+        assert_eq!(Features(0b10_0000_0000).common(Features::OWN), Features::NONE);
     }
 }

@@ -49,8 +49,8 @@ use crate::limits::{META_BYTES_MAX, PAYLOAD_BYTES_MAX};
 
 pub use activity::{Activity, ActivityReport, CounterStatus, Unit, WorkerError, WorkerStatus};
 pub use client::{
-    Acknowledged, CellMeta, ClusterView, Explanation, GetRequest, KeyspaceRequest, PutBody,
-    PutRequest, QuorumKind, ReplicaReport, ReplicaState, Reply, Request, VersionSummary,
+    Acknowledged, CellMeta, ClusterView, Explanation, GetRequest, KeyspaceReport, KeyspaceRequest,
+    PutBody, PutRequest, QuorumKind, ReplicaReport, ReplicaState, Reply, Request, VersionSummary,
 };
 pub use condition::{CONDITIONS_MAX, Condition, ConditionsReport, Severity};
 pub use datagram::{DATAGRAM_HEADER_BYTES, DATAGRAM_VERSION, Datagram, DatagramError, Pool};

@@ -17,6 +17,7 @@ use crate::directory::Verdict;
 use crate::ids::{DcIndex, KeyspaceId, NodeIndex, OperationId};
 use crate::keyspace::KeyspaceMap;
 use crate::record::RecordVersion;
+use crate::time::WallTime;
 use crate::trace::TraceContext;
 
 /// What a node asks another.
@@ -114,6 +115,19 @@ pub enum PeerRequest {
     Scale(ScaleRequest),
     /// The keys of a range. Only for nodes with [`Feature::Scans`](super::Feature::Scans).
     Range(RangeRequest),
+    /// [`Repair`](PeerRequest::Repair) with values that live longer than before. Refused by a node whose clock is past `before`. Only for
+    /// nodes with [`Feature::Keyspaces`](super::Feature::Keyspaces).
+    Extend {
+        /// Keyspace.
+        keyspace: KeyspaceId,
+        /// Key.
+        key: Bytes,
+        /// When the first of these values would have expired.
+        before: WallTime,
+    },
+    /// Fetch the topology whose epoch this frame names from its sender; answered with [`PeerReply::Noted`] once it is stored. Only
+    /// for nodes with [`Feature::Keyspaces`](super::Feature::Keyspaces).
+    FetchTopology,
 }
 
 /// What a node answers another.

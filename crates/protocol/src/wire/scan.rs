@@ -33,7 +33,7 @@ pub enum Wanted {
     /// Its values, and the context of having seen them.
     #[default]
     Values,
-    /// Only itself.
+    /// Only itself, and the size of its values.
     Keys,
 }
 
@@ -46,6 +46,8 @@ pub struct ScanItem {
     pub context: Bytes,
     /// Its values, in order of dots.
     pub cells: Vec<CellMeta>,
+    /// Bytes of all its values. More than `cells` have if these were not asked for, or if they do not fit into one answer.
+    pub value_bytes: u32,
 }
 
 /// What a replica is asked to list.
@@ -74,8 +76,8 @@ pub struct RangeRequest {
 pub enum Told {
     /// Nothing else.
     Digests,
-    /// Whether it has a value that can be read.
-    Liveness,
+    /// The bytes of the values that can be read.
+    Sizes,
     /// The record.
     Records,
 }
@@ -96,8 +98,9 @@ pub struct RangeEntry {
     pub key: Bytes,
     /// Digest of its record.
     pub digest: u64,
-    /// What was asked for: the length of its record in the payload, where 0 is one that is too long for that; or 1 if it has a value.
-    pub told: u32,
+    /// With [`Told::Records`], the length of its record in the payload; `None` if it is too long for that. With [`Told::Sizes`], the
+    /// bytes of its values; `None` if it has none.
+    pub bytes: Option<u32>,
 }
 
 /// What a replica lists of a range. The payload has the records one after the other.

@@ -3,6 +3,7 @@
 mod activity;
 mod epochs;
 mod introduction;
+mod keyspaces;
 mod listeners;
 mod moves;
 mod purge;
@@ -83,6 +84,10 @@ fn requests() -> Vec<Request> {
     let mut all = vec![
         Request::Put(put_request()),
         Request::Put(blind),
+        Request::Put(PutRequest {
+            body: PutBody::ValueUntil(WallTime::from_micros(9)),
+            ..put_request()
+        }),
         Request::Cluster,
         Request::Status,
         Request::Storage,
@@ -116,6 +121,7 @@ fn requests() -> Vec<Request> {
     all.extend(commands.map(Request::Fault));
     all.extend(traces::requests());
     all.extend(scan::requests());
+    all.extend(keyspaces::requests());
     all
 }
 
@@ -350,6 +356,7 @@ fn replies() -> Vec<Reply> {
         Reply::Topology,
         Reply::Scaling(vec![scaling::status()]),
         scan::reply(),
+        keyspaces::reply(),
         Reply::Features(Features::OWN),
         Reply::Explain(Explanation {
             token: 1,
@@ -483,6 +490,7 @@ fn peer_requests() -> Vec<PeerRequest> {
         .chain(scaling)
         .chain(traces::peer_requests())
         .chain(scan::peer_requests())
+        .chain([keyspaces::peer_request(), PeerRequest::FetchTopology])
         .collect()
 }
 
@@ -617,7 +625,8 @@ fn messages_within_messages_are_complete() {
     check_variants(&handoff_replies());
     check_variants(&moves::requests());
     check_variants(&moves::replies());
-    check_variants(&epochs::edits());
+    check_variants(&[&epochs::edits()[..], &keyspaces::topology_edits()].concat());
+    check_variants(&keyspaces::edits());
     check_variants(&scaling::scale_edits());
     check_variants(&scaling::requests());
     check_variants(&scaling::replies());

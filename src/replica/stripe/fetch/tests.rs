@@ -59,7 +59,7 @@ async fn a_batch_does_what_is_in_memory_first_and_then_all() {
     for (name, key) in [("cold", &cold), ("hot", &hot), ("cold again", &cold)] {
         let body = CellBody::Value(Bytes::from_static(b"new"));
         let (conflict, context) = (Conflict::Siblings, blind(key));
-        let request = MintRequest { conflict, body, context, ttl: None, deadline: FAR };
+        let request = MintRequest { conflict, body, context, expiry: None, deadline: FAR };
         bench.replica.mint(key.clone(), request, Arc::new(Named(name, sender.clone()))).unwrap();
     }
     assert_eq!(minted.recv().await, Some(("hot", 1)));

@@ -37,7 +37,12 @@ pub(super) fn requests() -> [Request; 4] {
 }
 
 pub(super) fn reply() -> Reply {
-    let item = ScanItem { key: bytes("k"), context: bytes("c"), cells: vec![super::cell(None)] };
+    let item = ScanItem {
+        key: bytes("k"),
+        context: bytes("c"),
+        cells: vec![super::cell(None)],
+        value_bytes: 7,
+    };
     Reply::Page { items: vec![item], cursor: Some(bytes("next")), examined: 9 }
 }
 
@@ -56,12 +61,12 @@ pub(super) fn peer_requests() -> Vec<PeerRequest> {
     };
     vec![
         range(Told::Digests, Pace::Prompt),
-        range(Told::Liveness, Pace::Resting),
+        range(Told::Sizes, Pace::Resting),
         range(Told::Records, Pace::Prompt),
     ]
 }
 
 pub(super) fn peer_reply() -> PeerReply {
-    let entries = vec![RangeEntry { key: bytes("k"), digest: u64::MAX, told: 4 }];
+    let entries = vec![RangeEntry { key: bytes("k"), digest: u64::MAX, bytes: Some(4) }];
     PeerReply::Range(RangeReply { entries, next: None, examined: 3 })
 }

@@ -1,0 +1,52 @@
+//! A touch: a get that gives the values it finds a later expiry.
+//!
+//! 1. Once the replicas of the level have answered, the joined record gets the later expiry. That makes all of them stale.
+//! 2. The get answers when the level holds that record, at ONE too.
+//! 3. Then all other replicas are sent it, in every datacenter. Those that miss it get a hint.
+
+use super::{Extension, GetEffect, GetMachine, ReplicaState, Stage};
+use crate::ids::NodeIndex;
+use crate::put::Liveness;
+use crate::time::WallTime;
+
+impl GetMachine {
+    /// When the first value would have expired whose life was extended, if any was. A replica whose clock is past that must refuse
+    /// [`joined`](Self::joined): it may have agreed with others that the value is dead.
+    pub fn extended_before(&self) -> Option<WallTime> {
+        self.extended_before
+    }
+
+    /// The replicas that lack a later expiry which another replica has stored.
+    pub fn missed_extension(&self) -> Vec<NodeIndex> {
+        let holds = ReplicaState::Holds { digest: self.digest };
+        if self.extended_before.is_none() || !self.states.contains(&holds) {
+            return Vec::new();
+        }
+        let all = self.plan.replicas.iter().zip(&self.states);
+        all.filter(|(_, state)| **state != holds).map(|(replica, _)| replica.node).collect()
+    }
+
+    /// Extends what was read so far. A replica that answers later may bring another value.
+    pub(super) fn extend(&mut self) {
+        let Some(Extension { now, until }) = self.plan.extension else { return };
+        let Some(first) = self.joined.extend(now, until) else { return };
+        assert!(now < first && first <= until, "only what is alive lives longer");
+        self.extended_before = Some(self.extended_before.map_or(first, |known| known.min(first)));
+        self.digest = self.joined.digest();
+    }
+
+    /// Sends the later expiry to the replicas that the level did not need.
+    pub(super) fn spread_extension(&mut self, out: &mut Vec<GetEffect>) {
+        if self.extended_before.is_none() || self.stage != Stage::Answered {
+            return;
+        }
+        let target = self.digest;
+        for (replica, state) in self.plan.replicas.iter().zip(&mut self.states) {
+            let lacks = !state.is_under_way() && *state != ReplicaState::Holds { digest: target };
+            if lacks && replica.liveness == Liveness::Alive {
+                *state = ReplicaState::Repairing { target };
+                out.push(GetEffect::Repair { to: replica.node });
+            }
+        }
+    }
+}

@@ -1,0 +1,314 @@
+//! What was decided about keyspaces after they were created: other settings, who may use them, and which were dropped.
+//!
+//! A definition never changes, and nodes learn it from each other (`keyspace`). What does change is a part of the topology: a node
+//! that was away cannot bring back what was before, because its epoch is an older one.
+//!
+//! 1. In use: clients reach a keyspace by its name.
+//! 2. Dropped: it has no name, and its data stays until a moment that was set. Until then it can be restored.
+//! 3. Erased: it has no replicas any more, so that every node drops its records (`src/moves/strays.rs`).
+//!
+//! Invariants
+//! - The `default` keyspace is never dropped.
+//! - A keyspace that was ever granted to a client stays closed to others until it is opened: taking the last grant back opens nothing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::Topology;
+use super::digest::Canonical;
+use super::edit::{Edit, Refusal};
+use crate::codec;
+use crate::ids::{DEFAULT_KEYSPACE_ID, Epoch, KeyspaceId, Name};
+use crate::limits::{GRANTS_MAX, RECORD_BYTES_MAX_CEILING};
+use crate::time::WallTime;
+
+/// What a client may do with a keyspace. Each right includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Right {
+    /// Gets and scans.
+    Read,
+    /// Puts and deletions.
+    Write,
+    /// Changes of the keyspace itself.
+    Administer,
+}
+
+impl Right {
+    /// The word for it in commands and reports.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Read => "read",
+            Self::Write => "write",
+            Self::Administer => "administer",
+        }
+    }
+}
+
+/// A change of one keyspace.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KeyspaceEdit {
+    /// Has values expire after this time that are put without one; `None` for never. Stored values keep theirs.
+    Ttl(Option<Duration>),
+    /// Changes the most bytes that key and value may have together. Longer ones that are stored stay.
+    RecordBytesMax(u32),
+    /// Lets the client of this name in. Clients without a grant may do nothing from then on.
+    Grant(Name, Right),
+    /// Takes the grant of this client back.
+    Revoke(Name),
+    /// Lets every client certificate in, as before the first grant.
+    Open,
+    /// Takes the keyspace away from clients. Its data stays until this moment.
+    Drop(WallTime),
+    /// Has clients reach it under this name. A dropped keyspace is in use again.
+    Name(Name),
+    /// Has all nodes drop the data of a dropped keyspace.
+    Erase,
+}
+
+impl Edit {
+    /// Whether it changes a keyspace that exists: only nodes with [`Feature::Keyspaces`](crate::wire::Feature::Keyspaces)
+    /// understand that.
+    pub fn changes_keyspace(&self) -> bool {
+        matches!(self, Self::Keyspace { .. })
+    }
+}
+
+/// Whether a keyspace is in use.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+enum Stage {
+    #[default]
+    InUse,
+    Dropped {
+        /// The epoch that took it away.
+        since: Epoch,
+        /// How long its data stays.
+        until: WallTime,
+    },
+    Erased,
+}
+
+/// A lifetime that replaces that of the definition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Lifetime {
+    Unlimited,
+    Limited(Duration),
+}
+
+/// What was changed about one keyspace; `None` is as in its definition.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Changed {
+    stage: Stage,
+    name: Option<Name>,
+    ttl: Option<Lifetime>,
+    record_bytes_max: Option<u32>,
+    /// By the name in a client's certificate. `None` is open to all of them.
+    grants: Option<BTreeMap<Name, Right>>,
+}
+
+/// What was changed about all keyspaces.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct KeyspaceChanges(BTreeMap<KeyspaceId, Changed>);
+
+/// A keyspace that was dropped, with its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Dropped {
+    /// The epoch that took it away.
+    pub since: Epoch,
+    /// How long its data stays.
+    pub until: WallTime,
+}
+
+impl Topology {
+    /// Adds them to a digest. A topology without any keeps the digest that it had before there were such changes.
+    pub(super) fn describe_keyspaces(&self, canonical: &mut Canonical) {
+        if !self.keyspaces.0.is_empty() {
+            // Its encoding is a released format. What is too long for it cannot be stored either.
+            canonical.bytes(&codec::encode(&*self.keyspaces).unwrap_or_default());
+        }
+    }
+
+    /// Whether anything was decided about keyspaces that exist.
+    pub fn has_changed_keyspaces(&self) -> bool {
+        !self.keyspaces.0.is_empty()
+    }
+
+    /// Whether both say the same of keyspaces.
+    pub fn has_same_keyspaces(&self, other: &Self) -> bool {
+        self.keyspaces == other.keyspaces
+    }
+
+    fn changed(&self, keyspace: KeyspaceId) -> Option<&Changed> {
+        self.keyspaces.0.get(&keyspace)
+    }
+
+    /// Whether clients reach a keyspace.
+    pub fn is_in_use(&self, keyspace: KeyspaceId) -> bool {
+        self.changed(keyspace).is_none_or(|changed| changed.stage == Stage::InUse)
+    }
+
+    /// Whether a keyspace was dropped after the epoch `planned`. Replicas refuse such requests: the name may mean another keyspace
+    /// now, and a write would be acknowledged that no client can read.
+    pub fn is_dropped_since(&self, keyspace: KeyspaceId, planned: Epoch) -> bool {
+        self.changed(keyspace).is_some_and(|changed| match changed.stage {
+            Stage::InUse => false,
+            Stage::Dropped { since, .. } => planned < since,
+            Stage::Erased => true,
+        })
+    }
+
+    /// Whether the data of a keyspace is given up for good.
+    pub fn is_erased(&self, keyspace: KeyspaceId) -> bool {
+        self.changed(keyspace).is_some_and(|changed| changed.stage == Stage::Erased)
+    }
+
+    /// Whether the data of any keyspace is given up.
+    pub fn has_erased(&self) -> bool {
+        self.keyspaces.0.values().any(|changed| changed.stage == Stage::Erased)
+    }
+
+    /// Keyspaces that were dropped and can be restored.
+    pub fn dropped_keyspaces(&self) -> impl Iterator<Item = (KeyspaceId, Dropped)> {
+        self.keyspaces.0.iter().filter_map(|(id, changed)| match changed.stage {
+            Stage::Dropped { since, until } => Some((*id, Dropped { since, until })),
+            Stage::InUse | Stage::Erased => None,
+        })
+    }
+
+    /// The name of a keyspace, if it is another one than in its definition. A dropped keyspace still has the last one.
+    pub fn name_of(&self, keyspace: KeyspaceId) -> Option<&Name> {
+        self.changed(keyspace)?.name.as_ref()
+    }
+
+    /// When values of a keyspace expire that are put without a time; `defined` if that was not changed.
+    pub fn ttl_of(&self, keyspace: KeyspaceId, defined: Option<Duration>) -> Option<Duration> {
+        match self.changed(keyspace).and_then(|changed| changed.ttl) {
+            None => defined,
+            Some(Lifetime::Unlimited) => None,
+            Some(Lifetime::Limited(ttl)) => Some(ttl),
+        }
+    }
+
+    /// The most bytes of key and value together in a keyspace; `defined` if that was not changed.
+    pub fn record_bytes_max_of(&self, keyspace: KeyspaceId, defined: u32) -> u32 {
+        self.changed(keyspace).and_then(|changed| changed.record_bytes_max).unwrap_or(defined)
+    }
+
+    /// Whether any keyspace is closed to some clients.
+    pub fn has_grants(&self) -> bool {
+        self.keyspaces.0.values().any(|changed| changed.grants.is_some())
+    }
+
+    /// Who may use a keyspace; `None` if every client certificate may.
+    pub fn grants_of(&self, keyspace: KeyspaceId) -> Option<&BTreeMap<Name, Right>> {
+        self.changed(keyspace)?.grants.as_ref()
+    }
+
+    /// Changes one keyspace.
+    pub(super) fn change_keyspace(
+        &mut self,
+        keyspace: KeyspaceId,
+        edit: &KeyspaceEdit,
+    ) -> Result<(), Refusal> {
+        let mut changed = self.changed(keyspace).cloned().unwrap_or_default();
+        changed.make((keyspace, edit), self.epoch)?;
+        if changed.stage == Stage::Erased && self.next_factors(keyspace).is_some() {
+            let fix = "repeat this once that has ended";
+            return Err(Refusal::new("the replicas of the keyspace are being changed", fix));
+        }
+        if self.changed(keyspace) != Some(&changed) {
+            Arc::make_mut(&mut self.keyspaces).0.insert(keyspace, changed);
+        }
+        if self.keyspaces.grants() > GRANTS_MAX {
+            let found = format!("all keyspaces together have at most {GRANTS_MAX} grants");
+            return Err(Refusal::new(found, "have clients share the name in their certificates"));
+        }
+        Ok(())
+    }
+
+    /// Whether what was changed can be.
+    pub(super) fn has_legal_keyspaces(&self) -> bool {
+        let is_legal = |(id, changed): (&KeyspaceId, &Changed)| {
+            let is_kept = *id != DEFAULT_KEYSPACE_ID || changed.stage == Stage::InUse;
+            let ttl = changed.ttl != Some(Lifetime::Limited(Duration::ZERO));
+            is_kept && ttl && changed.record_bytes_max != Some(0)
+        };
+        self.keyspaces.grants() <= GRANTS_MAX && self.keyspaces.0.iter().all(is_legal)
+    }
+}
+
+impl KeyspaceChanges {
+    fn grants(&self) -> usize {
+        self.0.values().filter_map(|changed| changed.grants.as_ref()).map(BTreeMap::len).sum()
+    }
+}
+
+impl Changed {
+    fn make(
+        &mut self,
+        (keyspace, edit): (KeyspaceId, &KeyspaceEdit),
+        epoch: Epoch,
+    ) -> Result<(), Refusal> {
+        if self.stage == Stage::Erased && *edit != KeyspaceEdit::Erase {
+            let fix = "create a new keyspace";
+            return Err(Refusal::new("the data of the keyspace was erased", fix));
+        }
+        match edit {
+            KeyspaceEdit::Ttl(None) => self.ttl = Some(Lifetime::Unlimited),
+            KeyspaceEdit::Ttl(Some(Duration::ZERO)) => {
+                let fix = "write `none` for no expiry";
+                return Err(Refusal::new("with a lifetime of 0 values would never be seen", fix));
+            }
+            KeyspaceEdit::Ttl(Some(ttl)) => self.ttl = Some(Lifetime::Limited(*ttl)),
+            KeyspaceEdit::RecordBytesMax(bytes) => {
+                if *bytes == 0 || *bytes as usize > RECORD_BYTES_MAX_CEILING {
+                    let fix = format!("write 1 to {RECORD_BYTES_MAX_CEILING}");
+                    return Err(Refusal::new(format!("a limit of {bytes} bytes"), fix));
+                }
+                self.record_bytes_max = Some(*bytes);
+            }
+            KeyspaceEdit::Grant(client, right) => {
+                self.grants.get_or_insert_default().insert(client.clone(), *right);
+            }
+            KeyspaceEdit::Revoke(client) => {
+                let Some(grants) = &mut self.grants else {
+                    let fix =
+                        "give grants to the clients that may use it; that keeps all others out";
+                    return Err(Refusal::new("the keyspace is open to every client", fix));
+                };
+                grants.remove(client);
+            }
+            KeyspaceEdit::Open => self.grants = None,
+            KeyspaceEdit::Drop(until) => {
+                if keyspace == DEFAULT_KEYSPACE_ID {
+                    let fix = "delete its keys: atoll delete --prefix ''";
+                    return Err(Refusal::new("the `default` keyspace cannot be dropped", fix));
+                }
+                let since = match self.stage {
+                    Stage::Dropped { since, .. } => since,
+                    Stage::InUse | Stage::Erased => epoch,
+                };
+                self.stage = Stage::Dropped { since, until: *until };
+            }
+            KeyspaceEdit::Name(name) => {
+                self.name = Some(name.clone());
+                self.stage = Stage::InUse;
+            }
+            KeyspaceEdit::Erase => match self.stage {
+                Stage::InUse => {
+                    return Err(Refusal::new("the keyspace is in use", "drop it first"));
+                }
+                // Its grants must not count against the limit for ever.
+                Stage::Dropped { .. } | Stage::Erased => {
+                    *self = Self { stage: Stage::Erased, ..Self::default() };
+                }
+            },
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,151 @@
+//! `atoll keyspace alter|grant|revoke|open`: settings, replicas, and who may use a keyspace.
+//!
+//! They need an admin certificate, or a grant to administer the keyspace.
+
+use std::time::Duration;
+
+use atoll_client::{Client, KeyspaceEdit, Right};
+use atoll_protocol::ids::Name;
+use atoll_protocol::units::parse_positive_span;
+use clap::Args;
+
+use super::{find, parse_record_bytes, parse_replicas, print_report};
+use crate::cli::common::ReachArgs;
+use crate::cli::context::connect_as_admin_if_possible;
+use crate::cli::exit::Error;
+use crate::cli::output::Console;
+use crate::cli::topology::set_factors;
+
+/// Change the settings or the replicas of a keyspace
+///
+/// What is not named stays as it is. Stored values keep their expiry, and longer ones stay readable.
+#[derive(Debug, Args)]
+pub(super) struct AlterArgs {
+    /// Its name
+    name: Name,
+    #[command(flatten)]
+    settings: SettingsArgs,
+    #[command(flatten)]
+    reach: ReachArgs,
+}
+
+/// What changes.
+#[derive(Debug, Args)]
+#[group(required = true, multiple = true)]
+struct SettingsArgs {
+    /// Time until a value expires that is put without one, such as 30d; `none` for never
+    #[arg(long, value_name = "SPAN", value_parser = parse_ttl)]
+    ttl: Option<Ttl>,
+    /// Most bytes of key and value together, such as 64KiB; 1MiB at most
+    #[arg(long, value_name = "BYTES", value_parser = parse_record_bytes)]
+    record_bytes_max: Option<u32>,
+    /// Replicas in a datacenter, such as eu=5,us=0; waits until they are there. Needs the profile's admin certificate
+    #[arg(long, value_name = "DC=N,…", value_delimiter = ',', value_parser = parse_replicas)]
+    rf: Vec<(Name, u8)>,
+}
+
+/// A lifetime, which may be none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Ttl(Option<Duration>);
+
+fn parse_ttl(text: &str) -> Result<Ttl, String> {
+    match text {
+        "none" => Ok(Ttl(None)),
+        text => {
+            parse_positive_span(text).map(|ttl| Ttl(Some(ttl))).map_err(|error| error.to_string())
+        }
+    }
+}
+
+/// Let a client use a keyspace; with the first grant, all others are kept out
+///
+/// A client without a grant is answered as if there were no such keyspace. Administrators may do everything.
+#[derive(Debug, Args)]
+pub(super) struct GrantArgs {
+    /// Name of the keyspace
+    name: Name,
+    /// The name in the client's certificate: `atoll cert client NAME` gives it
+    client: Name,
+    /// read; write, which includes it; or administer, which includes both
+    #[arg(value_name = "read|write|administer", value_parser = parse_right)]
+    right: Right,
+    #[command(flatten)]
+    reach: ReachArgs,
+}
+
+fn parse_right(text: &str) -> Result<Right, String> {
+    match text.to_ascii_lowercase().as_str() {
+        "read" => Ok(Right::Read),
+        "write" => Ok(Right::Write),
+        "administer" | "admin" => Ok(Right::Administer),
+        _ => Err("write `read`, `write` or `administer`".to_owned()),
+    }
+}
+
+/// Take the grant of a client back
+///
+/// After the last one, only administrators may use the keyspace; `atoll keyspace open` lets every client in.
+#[derive(Debug, Args)]
+pub(super) struct RevokeArgs {
+    /// Name of the keyspace
+    name: Name,
+    /// The name in the client's certificate
+    client: Name,
+    #[command(flatten)]
+    reach: ReachArgs,
+}
+
+/// Let every client use a keyspace, as before its first grant
+#[derive(Debug, Args)]
+pub(super) struct OpenArgs {
+    /// Name of the keyspace
+    name: Name,
+    #[command(flatten)]
+    reach: ReachArgs,
+}
+
+/// `atoll keyspace alter`.
+pub(super) async fn alter(args: AlterArgs, console: &mut Console) -> Result<(), Error> {
+    let AlterArgs { name, settings: SettingsArgs { ttl, record_bytes_max, rf }, reach } = args;
+    let client = connect_as_admin_if_possible(&reach.connect).await?;
+    let ttl = ttl.map(|Ttl(ttl)| KeyspaceEdit::Ttl(ttl));
+    let bytes = record_bytes_max.map(KeyspaceEdit::RecordBytesMax);
+    for edit in ttl.into_iter().chain(bytes) {
+        client.change_keyspace(name.as_str(), edit).await.map_err(Error::write)?;
+    }
+    if !rf.is_empty() {
+        set_factors(&client, &name, rf, console).await?;
+    }
+    let changed = find(&client, &name).await?;
+    client.close().await;
+    print_report(&changed, reach.output.output, console)
+}
+
+/// `atoll keyspace grant`.
+pub(super) async fn grant(args: GrantArgs, console: &mut Console) -> Result<(), Error> {
+    let GrantArgs { name, client, right, reach } = args;
+    change(&name, KeyspaceEdit::Grant(client, right), &reach, console).await
+}
+
+/// `atoll keyspace revoke`.
+pub(super) async fn revoke(args: RevokeArgs, console: &mut Console) -> Result<(), Error> {
+    let RevokeArgs { name, client, reach } = args;
+    change(&name, KeyspaceEdit::Revoke(client), &reach, console).await
+}
+
+/// `atoll keyspace open`.
+pub(super) async fn open(args: OpenArgs, console: &mut Console) -> Result<(), Error> {
+    change(&args.name, KeyspaceEdit::Open, &args.reach, console).await
+}
+
+async fn change(
+    name: &Name,
+    edit: KeyspaceEdit,
+    reach: &ReachArgs,
+    console: &mut Console,
+) -> Result<(), Error> {
+    let client: Client = connect_as_admin_if_possible(&reach.connect).await?;
+    let changed = client.change_keyspace(name.as_str(), edit).await.map_err(Error::write)?;
+    client.close().await;
+    print_report(&changed, reach.output.output, console)
+}

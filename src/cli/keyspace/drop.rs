@@ -1,0 +1,150 @@
+//! `atoll keyspace drop|restore|erase`, and the list of those that were dropped.
+
+use std::io::{self, BufRead, IsTerminal};
+use std::time::Duration;
+
+use atoll_client::{KeyspaceEdit, KeyspaceReport};
+use atoll_protocol::ids::Name;
+use atoll_protocol::units::parse_span;
+use clap::Args;
+
+use super::{ListArgs, print_report, report_json};
+use crate::cli::common::{ConnectArgs, ReachArgs};
+use crate::cli::context::connect_as_admin_if_possible;
+use crate::cli::exit::Error;
+use crate::cli::output::{Align, Columns, Console, ReportFormat, wall_moment};
+
+/// Take a keyspace away from clients; for a week it can be restored
+///
+/// Asks for its name once more. Its name is free at once. Repeated with another --keep, it changes how long the data stays.
+#[derive(Debug, Args)]
+pub(super) struct DropArgs {
+    /// Its name
+    name: Name,
+    /// How long it can be restored, such as 30d; 0s gives the data up at once
+    #[arg(long, value_name = "SPAN", default_value = "7d", value_parser = parse_span)]
+    keep: Duration,
+    /// Its name once more, instead of typing it when asked
+    #[arg(long, value_name = "NAME")]
+    confirm: Option<Name>,
+    #[command(flatten)]
+    reach: ReachArgs,
+}
+
+/// Have a dropped keyspace back, with its data
+#[derive(Debug, Args)]
+pub(super) struct RestoreArgs {
+    /// The name that it had
+    name: Name,
+    /// Another name, if that one is taken
+    #[arg(long = "as", value_name = "NAME")]
+    new_name: Option<Name>,
+    #[command(flatten)]
+    reach: ReachArgs,
+}
+
+/// Delete the data of a dropped keyspace now, for good
+///
+/// Asks for its name once more. A keyspace in use that has the same name stays as it is.
+#[derive(Debug, Args)]
+pub(super) struct EraseArgs {
+    /// The name that it had
+    name: Name,
+    /// That name once more, instead of typing it when asked
+    #[arg(long, value_name = "NAME")]
+    confirm: Option<Name>,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+/// `atoll keyspace drop`.
+pub(super) async fn drop(args: DropArgs, console: &mut Console) -> Result<(), Error> {
+    let DropArgs { name, keep, confirm, reach } = args;
+    let client = connect_as_admin_if_possible(&reach.connect).await?;
+    confirmed(
+        (&name, confirm),
+        &format!("dropping `{name}` takes it away from all clients"),
+        console,
+    )?;
+    let dropped = client.drop_keyspace(name.as_str(), keep).await.map_err(Error::write)?;
+    client.close().await;
+    match dropped.dropped_until.filter(|_| !keep.is_zero()).map(wall_moment) {
+        None => console.talk(format!("keyspace `{name}` is dropped, and its data is given up")),
+        Some(until) => console.talk(format!(
+            "keyspace `{name}` is dropped; until {until} it can be restored: atoll keyspace restore {name}"
+        )),
+    }
+    match reach.output.output {
+        ReportFormat::Json => console.json(&report_json(&dropped)),
+        ReportFormat::Table => Ok(()),
+    }
+}
+
+/// `atoll keyspace erase`.
+pub(super) async fn erase(args: EraseArgs, console: &mut Console) -> Result<(), Error> {
+    let EraseArgs { name, confirm, connect } = args;
+    let client = connect_as_admin_if_possible(&connect).await?;
+    confirmed(
+        (&name, confirm),
+        &format!("once `{name}` is erased, it cannot be restored"),
+        console,
+    )?;
+    client.change_keyspace(name.as_str(), KeyspaceEdit::Erase).await.map_err(Error::write)?;
+    client.close().await;
+    console.talk(format!("the dropped keyspace `{name}` is erased; the nodes delete its data"));
+    Ok(())
+}
+
+/// Checks that the name was given twice.
+fn confirmed(
+    (name, confirm): (&Name, Option<Name>),
+    warning: &str,
+    console: &mut Console,
+) -> Result<(), Error> {
+    let typed = match confirm {
+        Some(confirm) => confirm.to_string(),
+        None if io::stdin().is_terminal() => {
+            console.talk(format!("{warning}. To go on, type its name:"));
+            let mut line = String::new();
+            io::stdin().lock().read_line(&mut line).map_err(Error::io("read the name"))?;
+            line.trim().to_owned()
+        }
+        None => {
+            return Err(Error::usage(warning, format!("add --confirm {name}")));
+        }
+    };
+    match typed == name.as_str() {
+        true => Ok(()),
+        false => {
+            let what = format!("`{typed}` is not `{name}`");
+            Err(Error::usage(what, "nothing was changed; write the name twice"))
+        }
+    }
+}
+
+/// `atoll keyspace restore`.
+pub(super) async fn restore(args: RestoreArgs, console: &mut Console) -> Result<(), Error> {
+    let RestoreArgs { name, new_name, reach } = args;
+    let client = connect_as_admin_if_possible(&reach.connect).await?;
+    let edit = KeyspaceEdit::Name(new_name.unwrap_or_else(|| name.clone()));
+    let restored = client.change_keyspace(name.as_str(), edit).await.map_err(Error::write)?;
+    client.close().await;
+    print_report(&restored, reach.output.output, console)
+}
+
+/// `atoll keyspace list --dropped`.
+pub(super) async fn list(args: &ListArgs, console: &mut Console) -> Result<(), Error> {
+    let client = connect_as_admin_if_possible(&args.connect).await?;
+    let mut dropped = client.keyspace_reports().await.map_err(Error::read)?;
+    client.close().await;
+    dropped.retain(|report| report.dropped_until.is_some());
+    if args.output.output == ReportFormat::Json {
+        return console.json(&dropped.iter().map(report_json).collect::<Vec<_>>());
+    }
+    let mut table = Columns::new(&[("NAME", Align::Left), ("RESTORABLE UNTIL", Align::Left)]);
+    for KeyspaceReport { definition, dropped_until, .. } in &dropped {
+        table
+            .row([definition.name.to_string(), dropped_until.map(wall_moment).unwrap_or_default()]);
+    }
+    console.data(table.render(0))
+}

@@ -1,0 +1,51 @@
+//! Gives up the data of keyspaces that were dropped long enough ago: the voter that decides on moves does.
+//!
+//! From then on the keyspace has no replicas, and each node drops its records like any others that it does not own (`strays.rs`).
+
+use std::time::Duration;
+
+use atoll_protocol::topology::{Edit, KeyspaceEdit};
+
+use super::Moves;
+use crate::workers::{Next, Report, Worker};
+
+/// Between two looks.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// Longest wait for the voters.
+const DECISION_MAX: Duration = Duration::from_secs(5);
+
+/// Has the voters decide.
+pub(super) struct Eraser {
+    moves: Moves,
+}
+
+impl Eraser {
+    pub(super) fn new(moves: Moves) -> Self {
+        Self { moves }
+    }
+}
+
+impl Worker for Eraser {
+    async fn step(&mut self, report: &Report) -> Next {
+        let topology = self.moves.inner.deps.cluster.view().topology.clone();
+        let now = self.moves.inner.deps.env.wall();
+        // What changes its replicas ends that first.
+        let is_due = |id| topology.next_factors(id).is_none();
+        let dropped = topology.dropped_keyspaces();
+        let due = dropped.filter(|(id, dropped)| dropped.until <= now && is_due(*id));
+        let edits: Vec<Edit> = due
+            .map(|(keyspace, _)| Edit::Keyspace { keyspace, edit: KeyspaceEdit::Erase })
+            .collect();
+        if edits.is_empty() || !self.moves.is_in_charge(&topology) {
+            return Next::Wait(LOOK_EVERY);
+        }
+        // Not if it was restored meanwhile, or is to be kept longer.
+        let deadline = self.moves.inner.deps.env.mono().after(DECISION_MAX);
+        let erased = self.moves.inner.epochs.change_keyspaces(&topology, edits, deadline);
+        if let Err(error) = erased.await {
+            report.error(format!("a dropped keyspace is not erased yet: {error}"));
+        }
+        Next::Wait(LOOK_EVERY)
+    }
+}

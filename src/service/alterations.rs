@@ -1,0 +1,209 @@
+//! Keyspaces that exist: other settings, who may use them, and those that are dropped and restored.
+//!
+//! 1. The voters decide on each change, as a part of the topology. If another change of keyspaces comes first, the name and the
+//!    client's grant are looked up again.
+//! 2. The answer waits a moment until all connected nodes have the new topology.
+//! 3. A name that a dropped keyspace had is free. A new keyspace of that name is defined with a number behind it, since no definition
+//!    is ever forgotten, and is then given the name.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_protocol::identity::Identity;
+use atoll_protocol::ids::{KeyspaceId, Name};
+use atoll_protocol::keyspace::{Keyspace, KeyspaceExists};
+use atoll_protocol::put::Liveness;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::token::Grouping;
+use atoll_protocol::topology::{Edit, KeyspaceEdit, Right, Topology};
+use atoll_protocol::wire::{Failure, Feature, Invalid, KeyspaceReport, PeerRequest, Reply};
+use bytes::Bytes;
+use futures_util::future::join_all;
+
+use super::Service;
+use super::grants::{check_right, right_to};
+use crate::cluster::View;
+use crate::deps::Deps;
+use crate::epochs::ChangeError;
+
+/// Longest wait until other nodes have a change: two round trips of 300 ms and a sync. Gossip tells those that take longer.
+const SPREAD_MAX: Duration = Duration::from_secs(1);
+
+impl Service {
+    /// Changes, drops, restores or erases a keyspace for `client`.
+    pub(super) async fn change_keyspace(
+        &self,
+        client: &Identity,
+        (name, edit): (Name, KeyspaceEdit),
+        deadline: MonoTime,
+    ) -> Result<Reply, Failure> {
+        self.check_versions(Feature::Keyspaces)?;
+        let find = |view: &View| keyspace_to_change(view, client, &name, &edit);
+        let (id, topology) = self.decide_on_keyspace(find, &edit, deadline).await?;
+        tracing::warn!(%client, keyspace = %name, ?edit, "a keyspace was changed");
+        let view = self.parts.deps.cluster.view();
+        let changed = view.keyspaces.by_id(id).map(|defined| defined.as_changed(&topology));
+        Ok(Reply::Keyspaces(changed.map(|of| report(of, &topology)).into_iter().collect()))
+    }
+
+    /// Gives a keyspace that was just defined the name that clients use.
+    pub(super) async fn name_keyspace(
+        &self,
+        keyspace: KeyspaceId,
+        name: &Name,
+        deadline: MonoTime,
+    ) -> Result<(), Failure> {
+        let find = |view: &View| match view.keyspace(name) {
+            Some(other) if other.id != keyspace => Err(exists(other)),
+            Some(_) => Ok(keyspace),
+            None if is_unnamed(&view.topology, keyspace) => Ok(keyspace),
+            // This node had not heard that the same definition was used before: its data must not come back.
+            None => Err(ChangeError::Overtaken.into()),
+        };
+        let edit = KeyspaceEdit::Name(name.clone());
+        self.decide_on_keyspace(find, &edit, deadline).await.map(drop)
+    }
+
+    /// Makes `edit` to the keyspace that `find` names; returns it, and the topology with the change.
+    async fn decide_on_keyspace(
+        &self,
+        find: impl Fn(&View) -> Result<KeyspaceId, Failure>,
+        edit: &KeyspaceEdit,
+        deadline: MonoTime,
+    ) -> Result<(KeyspaceId, Arc<Topology>), Failure> {
+        let Deps { env, cluster, .. } = &self.parts.deps;
+        loop {
+            let view = cluster.view();
+            let keyspace = find(&view)?;
+            let edits = vec![Edit::Keyspace { keyspace, edit: edit.clone() }];
+            match self.parts.epochs.change_keyspaces(&view.topology, edits, deadline).await {
+                Ok(topology) => {
+                    self.spread(&topology, deadline).await;
+                    return Ok((keyspace, topology));
+                }
+                Err(ChangeError::Overtaken) if env.mono() < deadline => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Has the connected nodes fetch `topology`, so that the client's next request meets it at any of them.
+    async fn spread(&self, topology: &Topology, deadline: MonoTime) {
+        let Deps { env, peers, .. } = &self.parts.deps;
+        let until = deadline.min(env.mono().after(SPREAD_MAX));
+        let alive = topology.node_indices().filter(|&of| peers.liveness(of) == Liveness::Alive);
+        let request = PeerRequest::FetchTopology;
+        let ask =
+            |node| peers.call_planned((node, topology.epoch()), &request, Bytes::new(), until);
+        join_all(alive.map(ask)).await;
+    }
+
+    /// The keyspaces that `identity` may see; those that can be restored only for who may do that.
+    pub(super) fn keyspaces_for(&self, identity: &Identity) -> Reply {
+        let view = self.parts.deps.cluster.view();
+        let topology = &view.topology;
+        let dropped = topology.dropped_keyspaces();
+        let dropped = dropped.filter_map(|(id, _)| view.keyspaces.by_id(id));
+        let dropped = dropped.map(|definition| definition.as_changed(topology));
+        let all = view.in_use.iter().map(|keyspace| Keyspace::clone(keyspace)).chain(dropped);
+        let seen = all.filter_map(|keyspace| {
+            let right = right_to(topology, keyspace.id, identity)?;
+            let mut report = report(keyspace, topology);
+            let is_dropped = report.dropped_until.is_some();
+            if right < Right::Administer {
+                // It is not told who else may use the keyspace.
+                report.grants = None;
+            }
+            (right == Right::Administer || !is_dropped).then_some(report)
+        });
+        Reply::Keyspaces(seen.collect())
+    }
+
+    /// `wanted`, or the same with a number behind its name if that name belongs to the definition of a keyspace that was dropped or is
+    /// called otherwise now.
+    pub(super) fn definable(
+        &self,
+        wanted: Keyspace,
+        grouping: Grouping,
+    ) -> Result<Keyspace, Failure> {
+        let view = self.parts.deps.cluster.view();
+        if let Some(existing) = view.keyspace(&wanted.name) {
+            return Err(exists(existing));
+        }
+        if view.keyspaces.by_name(&wanted.name).is_none() {
+            return Ok(wanted);
+        }
+        self.check_versions(Feature::Keyspaces)?;
+        let is_free = |definition: &Keyspace| match view.keyspaces.by_name(&definition.name) {
+            None => true,
+            // An earlier attempt has defined it, and not named it.
+            Some(known) => known.id == definition.id && is_unnamed(&view.topology, known.id),
+        };
+        let mut numbered = (2..u16::MAX).map(|number| wanted.numbered(number, grouping));
+        numbered.find(is_free).ok_or_else(|| {
+            let detail = format!("`{}` was dropped too often; use another name", wanted.name);
+            Invalid::Keyspace { detail }.into()
+        })
+    }
+}
+
+/// The keyspace that `edit` means by `name`, if `client` may change it. One in use and a dropped one may have the same name, and
+/// other grants.
+fn keyspace_to_change(
+    view: &View,
+    client: &Identity,
+    name: &Name,
+    edit: &KeyspaceEdit,
+) -> Result<KeyspaceId, Failure> {
+    let invalid = |detail| Failure::from(Invalid::Keyspace { detail });
+    let administers = |id| right_to(&view.topology, id, client) == Some(Right::Administer);
+    let in_use = view.keyspace(name).map(|keyspace| keyspace.id);
+    let dropped = view.dropped_keyspace(name).filter(|id| administers(*id));
+    let keyspace = match edit {
+        KeyspaceEdit::Name(_) | KeyspaceEdit::Erase if dropped.is_none() => {
+            return Err(invalid(format!(
+                "there is no dropped keyspace `{name}`; `atoll keyspace list --dropped` names those that there are"
+            )));
+        }
+        KeyspaceEdit::Name(wanted) if wanted != name && !client.is_admin() => {
+            let operation = "restoring a keyspace under another name".to_owned();
+            return Err(Failure::Denied { operation, needed: "an admin certificate".to_owned() });
+        }
+        KeyspaceEdit::Name(wanted) if view.keyspace(wanted).is_some() => {
+            return Err(invalid(format!(
+                "`{wanted}` is the name of another keyspace now; restore this one under a free name: atoll keyspace restore \
+                 {name} --as NAME"
+            )));
+        }
+        KeyspaceEdit::Name(_) | KeyspaceEdit::Erase => dropped,
+        KeyspaceEdit::Drop(_) => in_use.or(dropped),
+        KeyspaceEdit::Ttl(_)
+        | KeyspaceEdit::RecordBytesMax(_)
+        | KeyspaceEdit::Grant(..)
+        | KeyspaceEdit::Revoke(_)
+        | KeyspaceEdit::Open => in_use,
+    };
+    let keyspace = keyspace.ok_or_else(|| Invalid::UnknownKeyspace { name: name.clone() })?;
+    check_right(&view.topology, (keyspace, name), client, Right::Administer)?;
+    Ok(keyspace)
+}
+
+/// Whether a definition is in use, and was never given another name.
+fn is_unnamed(topology: &Topology, keyspace: KeyspaceId) -> bool {
+    topology.is_in_use(keyspace) && topology.name_of(keyspace).is_none()
+}
+
+fn exists(existing: &Arc<Keyspace>) -> Failure {
+    Invalid::Keyspace { detail: KeyspaceExists { existing: existing.clone() }.to_string() }.into()
+}
+
+/// What is told of a keyspace, whose `definition` has what was changed already.
+fn report(definition: Keyspace, topology: &Topology) -> KeyspaceReport {
+    let mut dropped = topology.dropped_keyspaces();
+    let dropped = dropped.find(|(id, _)| *id == definition.id);
+    KeyspaceReport {
+        grants: topology.grants_of(definition.id).cloned(),
+        dropped_until: dropped.map(|(_, dropped)| dropped.until),
+        definition,
+    }
+}

@@ -1,0 +1,97 @@
+//! Which client may do what with which keyspace.
+//!
+//! Invariant: a client that has no right to a keyspace is answered as if there were none of that name.
+
+use atoll_protocol::identity::{Identity, Role};
+use atoll_protocol::ids::{KeyspaceId, Name};
+use atoll_protocol::topology::{Right, Topology};
+use atoll_protocol::wire::{ConditionsReport, Failure, Invalid, Request};
+
+use crate::cluster::View;
+use crate::conditions::Trouble;
+
+/// What `identity` may do with a keyspace; `None` if it is not to know that there is one.
+pub(super) fn right_to(
+    topology: &Topology,
+    keyspace: KeyspaceId,
+    identity: &Identity,
+) -> Option<Right> {
+    match (&identity.role, topology.grants_of(keyspace)) {
+        (Role::Admin { .. } | Role::Node { .. }, _) => Some(Right::Administer),
+        (Role::Client { .. }, None) => Some(Right::Write),
+        (Role::Client { name }, Some(grants)) => grants.get(name).copied(),
+    }
+}
+
+/// Whether there may be keyspaces that `identity` is not to know of.
+pub(super) fn hides_keyspaces(topology: &Topology, identity: &Identity) -> bool {
+    topology.has_grants() && !identity.is_admin()
+}
+
+/// Checks that `identity` may read or write what `request` names, if it names keys. Changes of keyspaces check for themselves.
+///
+/// # Errors
+/// As [`check_right`], and [`Invalid::UnknownKeyspace`] for a name that no keyspace has.
+pub(super) fn check_grants(
+    view: &View,
+    identity: &Identity,
+    request: &Request,
+) -> Result<(), Failure> {
+    if !view.topology.has_changed_keyspaces() {
+        return Ok(());
+    }
+    let Some((name, needed)) = needed_for(request) else { return Ok(()) };
+    let keyspace = view.keyspace(name).ok_or_else(|| unknown(name))?;
+    check_right(&view.topology, (keyspace.id, name), identity, needed)
+}
+
+/// Checks that `identity` has the right `needed` to a keyspace.
+///
+/// # Errors
+/// [`Invalid::UnknownKeyspace`] without any right to it, [`Failure::Denied`] if the right does not go so far.
+pub(super) fn check_right(
+    topology: &Topology,
+    (keyspace, name): (KeyspaceId, &Name),
+    identity: &Identity,
+    needed: Right,
+) -> Result<(), Failure> {
+    if right_to(topology, keyspace, identity).ok_or_else(|| unknown(name))? >= needed {
+        return Ok(());
+    }
+    let operation = match needed {
+        Right::Read => "reading",
+        Right::Write => "writing",
+        Right::Administer => "changing",
+    };
+    Err(Failure::Denied {
+        operation: format!("{operation} keyspace `{name}`"),
+        needed: format!(
+            "an admin certificate, or a grant (this one is {identity}): an administrator gives one with `atoll keyspace grant \
+             {name} CLIENT {}`",
+            needed.as_str()
+        ),
+    })
+}
+
+fn unknown(name: &Name) -> Failure {
+    Invalid::UnknownKeyspace { name: name.clone() }.into()
+}
+
+/// The keyspace that a request is about, and what it does with it.
+fn needed_for(request: &Request) -> Option<(&Name, Right)> {
+    match request {
+        Request::Get(get) | Request::TracedGet(_, get) => Some((&get.keyspace, Right::Read)),
+        Request::Scan(scan) => Some((&scan.keyspace, Right::Read)),
+        Request::Explain { keyspace, .. } => Some((keyspace, Right::Read)),
+        Request::Put(put) | Request::TracedPut(_, put) => Some((&put.keyspace, Right::Write)),
+        Request::Touch(get, _) => Some((&get.keyspace, Right::Write)),
+        _ => None,
+    }
+}
+
+/// Leaves conditions out that name keyspaces which not every client may know of.
+pub(super) fn without_names(reports: &mut [ConditionsReport]) {
+    for conditions in reports.iter_mut().filter_map(|report| report.told.as_mut().ok()) {
+        conditions.retain(|condition| condition.code != Trouble::KeyspaceDefinedTwice.code());
+    }
+}

@@ -1,0 +1,80 @@
+//! Many keys at once, with one result each; and lives that are extended.
+
+use std::time::Duration;
+
+use atoll_client::{BatchResult, ErrorKind, Level};
+use futures_util::TryStreamExt;
+
+use crate::harness::{Cluster, Seats, replicas_equal};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_caller_knows_which_part_of_a_batch_failed() {
+    let cluster = Cluster::single().await;
+    let (client, cli) = (cluster.client().await, cluster.cli());
+    let users = client.keyspace("default");
+    // Every second value is too long.
+    let add = |batch: atoll_client::Batch, number: usize| {
+        batch.set(format!("u:{number}"), vec![b'x'; 1 + number % 2 * 20_000])
+    };
+    let failed = (0..600).fold(users.batch(), add).await.into_result().unwrap_err();
+    let places: Vec<usize> = failed.errors().iter().map(|(place, _)| *place).collect();
+    assert_eq!(places, (1..600).step_by(2).collect::<Vec<_>>());
+    assert_eq!(failed.errors()[0].1.kind(), ErrorKind::Invalid);
+    let found = users.get_many(["u:0", "u:1", "u:2"]).await;
+    let absent: Vec<bool> = found.into_iter().map(|found| found.unwrap().is_none()).collect();
+    assert_eq!(absent, [false, true, false]);
+
+    cli.ok(&["keyspace", "alter", "default", "--record-bytes-max", "32KiB"]).await;
+    let again = failed.into_again().await.into_result().unwrap();
+    assert!(again.len() == 300 && matches!(again[0], BatchResult::Written(_)));
+    let all: Vec<_> = users.scan().stream().try_collect().await.unwrap();
+    assert_eq!(all.len(), 600);
+    client.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_read_and_delete_several_keys() {
+    let cluster = Cluster::single().await;
+    let cli = cluster.cli();
+    for key in ["a:1", "a:2", "b:1", "b:2", "c"] {
+        cli.ok(&["set", key, "v"]).await;
+    }
+    let found = cli.run(&["get", "a:1", "nowhere", "c", "-o", "json"]).await.expect_code(3);
+    assert_eq!(found.expect_words(&["nowhere"]).text().lines().count(), 2);
+    cli.run(&["get", "a:1", "c", "-o", "raw"]).await.expect_code(2).expect_words(&["one key"]);
+
+    let shown = cli.ok(&["delete", "--prefix", "a:"]).await.expect_words(&["2 keys", "--yes"]);
+    assert!(shown.text().contains("a:2"), "{shown}");
+    let deleted = cli.ok(&["delete", "--prefix", "a:", "--yes", "-o", "json"]).await;
+    assert_eq!(deleted.json()["deleted"], 2, "showing them deleted none");
+    assert_eq!(cli.ok(&["delete", "b:1", "b:2", "nowhere"]).await.text().trim(), "2 deleted");
+    assert_eq!(cli.ok(&["scan", "--keys-only"]).await.text().trim(), "c");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_touch_reaches_other_datacenters_and_conflicts_with_no_write() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 1), ("us", 1)], &[]).await;
+    let (client, cli) = (cluster.client().await, cluster.cli());
+    let (sessions, hour) = (client.keyspace("default"), Duration::from_hours(1));
+    let written = sessions.put("s", "ada").ttl(hour).level(Level::All).await.unwrap();
+    let expiry = async |ttl| {
+        let touched = sessions.touch("s", ttl).level(Level::LocalOne).await.unwrap();
+        let [value] = touched.values() else { panic!("{touched:?}") };
+        value.expires_at()
+    };
+    let first = expiry(hour / 2).await.unwrap();
+    let second = expiry(3 * hour).await.unwrap();
+    assert!(second >= first + 2 * hour);
+    assert_eq!(expiry(hour).await, Some(second), "it never shortens");
+    replicas_equal(&client, "s", 2).await;
+
+    cluster.kill(1);
+    assert!(expiry(5 * hour).await > Some(second));
+    cluster.restart(1).await;
+    replicas_equal(&client, "s", 2).await;
+
+    sessions.put("s", "grace").after(written.context()).await.unwrap();
+    assert_eq!(expiry(hour).await, None, "one value, which lives for ever");
+    cli.run(&["touch", "nobody", "--ttl", "1h"]).await.expect_code(3);
+    client.close().await;
+}
