@@ -109,7 +109,9 @@ pub(crate) fn scale(arguments: &ScaleArgs) -> Verdict {
     let mut verdict = Verdict::Kept;
     for ((course, policy), tally) in atoll_sim::scale::tally(from, seeds, jobs) {
         say(&format!("{course}, {policy}: {tally}\n"));
-        if policy == atoll_sim::scale::OURS && !(tally.slow == 0 && tally.broken.is_empty()) {
+        if policy == atoll_sim::scale::OURS && !(tally.slow.is_empty() && tally.broken.is_empty()) {
+            let slow = tally.slow.iter().take(TOLD_IN_FULL);
+            slow.for_each(|seed| say(&format!("  seed {seed}: requests were too slow\n")));
             tally.broken.iter().take(TOLD_IN_FULL).for_each(|what| say(&format!("  {what}\n")));
             verdict = Verdict::Violated;
         }

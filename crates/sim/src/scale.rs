@@ -24,8 +24,8 @@ const RATIO: &str = "a ratio rule";
 pub struct Tally {
     /// Scenarios.
     pub runs: u64,
-    /// Scenarios in which requests were too slow at any time.
-    pub slow: u64,
+    /// Seeds of the scenarios in which requests were too slow at any time.
+    pub slow: Vec<u64>,
     /// How long, together.
     pub over: Duration,
     /// How long they took, together.
@@ -100,6 +100,7 @@ impl Display for Tally {
         let Self { runs, slow, over, span, node_hours, changes, .. } = self;
         let share = over.as_secs_f64() / span.as_secs_f64().max(1.0) * 100.0;
         let hours = node_hours / self.each();
+        let slow = slow.len();
         write!(
             f,
             "{share:.3}% of the time too slow, in {slow} of {runs}; {hours:.0} node hours and "
@@ -116,7 +117,9 @@ impl Tally {
 
     fn add(&mut self, seed: u64, outcome: &Outcome) {
         self.runs += 1;
-        self.slow += u64::from(!outcome.over.is_zero());
+        if !outcome.over.is_zero() {
+            self.slow.push(seed);
+        }
         self.over += outcome.over;
         self.span += outcome.span;
         self.node_hours += outcome.node_hours;
