@@ -269,6 +269,9 @@ impl Service {
         for (dc, factor) in request.replication_factor {
             keyspace.replication_factor.insert(dc, factor);
         }
+        // A definition names only datacenters with replicas. Unknown names stay, to be refused.
+        let is_unknown = |dc: &Name| view.topology.dc_by_name(dc).is_none();
+        keyspace.replication_factor.retain(|dc, factor| *factor > 0 || is_unknown(dc));
         keyspace.name = request.name;
         keyspace.created = self.parts.deps.env.wall().as_micros();
         keyspace.conflict = request.conflict;

@@ -320,6 +320,11 @@ async fn a_datacenter_comes_and_another_one_goes_under_load() {
     let removed = cli.ok(&["topology", "remove-dc", "us", "-o", "json"]).await.json();
     let nodes = removed["nodes"].as_array().unwrap();
     assert_eq!(nodes.iter().filter(|node| node["dc"] == "us").count(), 0, "{removed}");
+    for arguments in [&["later"][..], &["local", "--rf", "us=0"]] {
+        let created =
+            cli.ok(&[&["keyspace", "create", "-o", "json"], arguments].concat()).await.json();
+        assert_eq!(created["replication_factor"].get("us"), None, "{created}");
+    }
     replicated(&client, 5).await;
     load.goes_on().await;
     assert_eq!(load.failures().await, Vec::<String>::new());
