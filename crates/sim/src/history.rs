@@ -42,7 +42,7 @@ pub struct Key {
     pub conflict: Conflict,
     /// The key.
     pub key: Bytes,
-    /// Its token.
+    /// What its contexts are bound to.
     pub token: u64,
     /// Its owners and their datacenters, by the latest topology.
     pub owners: Vec<(NodeIndex, DcIndex)>,
@@ -153,6 +153,21 @@ pub struct ReadCell {
     pub timestamp: Timestamp,
     /// The value's name; `None` if its bytes are not what any client wrote under that name.
     pub value: Option<ValueId>,
+    /// When it expires.
+    pub expires_at: Option<WallTime>,
+}
+
+/// A scan that has come to its end.
+#[derive(Clone, Debug)]
+pub struct Scan {
+    /// Its level, and the datacenter of all nodes that it asked.
+    pub asked: (Level, DcIndex),
+    /// When its first page was asked for.
+    pub start: MonoTime,
+    /// When its last page came.
+    pub end: MonoTime,
+    /// Keys of the workload that it asked for, and did not find.
+    pub missing: BTreeSet<KeyId>,
 }
 
 /// A cell that the simulator saw on the wire, in an answer or on a disk.
@@ -160,7 +175,7 @@ pub struct ReadCell {
 pub struct Sighting {
     /// Its timestamp.
     pub timestamp: Timestamp,
-    /// Digest of the cell: value or tombstone, timestamp, expiry.
+    /// Digest of the cell: value or tombstone, and timestamp.
     pub digest: u64,
     /// The value's name; `None` for a tombstone.
     pub value: Option<ValueId>,
@@ -220,6 +235,12 @@ pub struct History {
     pub keys: Vec<Key>,
     /// The operations in order of invocation.
     pub ops: Vec<Op>,
+    /// Scans that have ended.
+    pub scans: Vec<Scan>,
+    /// The gets that stand for items of scans.
+    pub items: BTreeSet<OpId>,
+    /// Keys that a client has tried to touch: replicas may have different expiries of one value.
+    pub touched: BTreeSet<KeyId>,
     /// Every cell that was ever seen.
     pub cells: BTreeMap<(KeyId, Dot), Sighting>,
     /// Cells whose dot was bound before.
@@ -262,6 +283,8 @@ pub struct Verdict {
 pub struct Purge {
     /// When the first of them was told.
     pub at: MonoTime,
+    /// Values that had expired by then counted as dead.
+    pub expired_by: WallTime,
     /// The cells that are forgotten.
     pub dots: BTreeSet<Dot>,
     /// Up to where each incarnation is forgotten, if nothing of the key is left.
@@ -353,6 +376,7 @@ mod tests {
             };
             let purge = Purge {
                 at: at(10),
+                expired_by: WallTime::default(),
                 dots: BTreeSet::from([dot(3, 9)]),
                 counters: BTreeMap::from([(Incarnation(1), 4)]),
                 last: Some((Timestamp(50), dot(1, 4))),

@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use crate::enumerate;
-use crate::plan::{ELASTIC, HINTS_ALONE, MOVES, PURGES, Tier};
+use crate::plan::{ALTERATIONS, ELASTIC, HINTS_ALONE, MOVES, PURGES, SCANS, TOUCHES, Tier};
 
 use super::candidates::{Candidate, reached};
 use super::{Event, Failure, Options, Repeat, Stop, Summary, Worker, batch, invariants_of_failure};
@@ -29,17 +29,24 @@ pub struct Hunt {
 }
 
 /// Kinds of trouble without which a mutant hardly ever shows. Plans for it have them for certain.
-const NEEDS: [(&str, &[&str]); 10] = [
+const NEEDS: [(&str, &[&str]); 17] = [
     ("corrupt-reads-as-absent", &["bit_rot"]),
     ("decided-again", &[MOVES]),
     ("emptied-file-unlinked-early", &["kill_at_disk_call"]),
+    ("extension-makes-sibling", &[TOUCHES]),
     ("fsync-retried", &["disk_errors", "kill"]),
+    ("given-away-is-empty", &[SCANS, MOVES, ELASTIC, "disk_full"]),
     ("hint-removed-unacked", &[HINTS_ALONE, "slow", "disk_stall"]),
+    ("lone-key-left-out", &[SCANS]),
     ("machine-ends-with-data", &[ELASTIC]),
+    ("never-is-soonest", &[TOUCHES]),
     ("old-plan-counts", &[ELASTIC, MOVES, PURGES]),
+    ("pages-not-cut", &[SCANS]),
     ("purged-while-moving", &[MOVES, PURGES]),
     ("refused-mint-forgotten", &["disk_full"]),
+    ("stale-node-skips-change", &[ALTERATIONS]),
     ("stray-frontier-kept", &[ELASTIC, MOVES, PURGES]),
+    ("touch-shortens", &[TOUCHES]),
 ];
 
 /// The kinds of trouble that plans for `mutant` have.

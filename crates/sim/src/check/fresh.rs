@@ -72,7 +72,7 @@ fn everything_shown<'a>(view: &KeyView<'a>) -> Vec<Shown<'a>> {
     writes.chain(reads).collect()
 }
 
-fn writes_back(level: Level) -> bool {
+pub(super) fn writes_back(level: Level) -> bool {
     match level {
         Level::One | Level::LocalOne => false,
         Level::Two

@@ -45,7 +45,7 @@ fn wrong_cell(view: &KeyView<'_>, read: &Read<'_>, cell: &ReadCell) -> Option<Vi
             format!("the context does not cover {dot}, which is returned"),
         );
     }
-    let expiry = view.expiry(dot).flatten();
+    let expiry = view.expiry(dot).unwrap_or(cell.expires_at);
     match expiry {
         Some(at) if at <= read.wall.0 => {
             blame(promise::EXPIRED, format!("{dot} had expired before"))

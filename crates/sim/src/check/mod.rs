@@ -28,6 +28,7 @@
 mod account;
 mod converged;
 mod durable;
+mod lasting;
 mod fresh;
 mod genuine;
 mod honest;
@@ -36,7 +37,7 @@ mod session;
 mod superseded;
 mod view;
 pub(crate) mod levels;
-mod promise;
+pub(crate) mod promise;
 
 #[cfg(test)]
 mod tests;
@@ -56,13 +57,15 @@ const VIOLATIONS_MAX: usize = 5;
 /// A checker of one key.
 type Checker = fn(&KeyView<'_>) -> Vec<Violation>;
 
-const CHECKERS: [Checker; 13] = [
+const CHECKERS: [Checker; 15] = [
     durable::lost_writes,
     durable::outdated_writes,
     superseded::kept_by_owners,
     superseded::not_concurrent,
     superseded::dishonest_contexts,
     fresh::stale_reads,
+    lasting::missed_by_scans,
+    lasting::expired_early,
     genuine::wrong_answers,
     genuine::unwritten_cells,
     genuine::reused_dots,
@@ -78,6 +81,12 @@ pub fn check(history: &History) -> Vec<Violation> {
     for view in views(history) {
         for checker in CHECKERS {
             violations.extend(checker(&view));
+        }
+    }
+    for violation in &mut violations {
+        if violation.ops.last().is_some_and(|op| history.items.contains(op)) {
+            violation.detail = format!("{}: {}", violation.invariant, violation.detail);
+            violation.invariant = promise::ITEM;
         }
     }
     history.findings.iter().cloned().chain(keep_first(violations)).collect()

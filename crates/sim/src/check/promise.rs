@@ -23,6 +23,9 @@ pub(super) const APART: &str = "I3/P7 owners converge";
 pub(super) const SESSION_READ: &str = "I2/P4 a session reads what it has seen";
 pub(super) const SESSION_WRITE: &str = "I2/P4 a session writes above what it has seen";
 pub(super) const SESSION_REFUSED: &str = "I2/P4 only a session that has seen something is refused";
+pub(crate) const UNLISTED: &str = "I21/P3 scans find what is there";
+pub(crate) const ITEM: &str = "I22/P3 items are answers";
+pub(crate) const SHORTENED: &str = "I29/P1 no value expires early";
 
 /// Every name above: the tests show each of them broken.
 #[cfg(test)]

@@ -276,9 +276,9 @@ impl<'a> KeyView<'a> {
         })
     }
 
-    /// When the value under `dot` expires: `Some(None)` for never, `None` if no final record says so.
+    /// When the value under `dot` expires: `Some(None)` for never, `None` if no final record says so, or a touch may have changed it.
     pub(super) fn expiry(&self, dot: Dot) -> Option<Option<WallTime>> {
-        self.expiries.get(&dot).copied()
+        self.expiries.get(&dot).copied().filter(|_| !self.history.touched.contains(&self.id))
     }
 
     /// Whether a reader whose wall clock is at most `latest` must be shown the value under `dot`, unless it was

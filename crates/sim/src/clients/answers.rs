@@ -19,7 +19,12 @@ pub(super) fn read_cells(cells: &[wire::CellMeta], payload: &Bytes) -> Vec<ReadC
     for cell in cells {
         let length = (cell.length as usize).min(rest.len());
         let value = name_of(&rest.split_to(length));
-        read.push(ReadCell { dot: cell.dot, timestamp: cell.timestamp, value });
+        read.push(ReadCell {
+            dot: cell.dot,
+            timestamp: cell.timestamp,
+            value,
+            expires_at: cell.expires_at,
+        });
     }
     read
 }

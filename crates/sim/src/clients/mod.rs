@@ -8,6 +8,7 @@
 //! 3. [`Client::put`] and [`Client::get`] are also what the liveness phase reads everything with; `ask.rs` sends their
 //!    requests.
 
+mod scan;
 mod write;
 mod ask;
 mod session;
@@ -22,24 +23,26 @@ use atoll_prng::Prng;
 use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::scan::{KeyFilter, Segment};
+use atoll_protocol::time::WallTime;
+use atoll_protocol::token::Grouping;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{
-    self, ClusterView, Failure, GetRequest, Invalid, KeyspaceRequest, Reply, Request, ScanRequest,
-    Wanted,
+    ClusterView, Failure, GetRequest, Invalid, KeyspaceRequest, Reply, Request,
 };
 use atolldb::env::Env;
 use atolldb::net::Link;
 use bytes::Bytes;
 
+use crate::check::promise;
 use crate::exec::Exec;
-use crate::history::{KeyId, Op, OpId, OpKind, Outcome};
+use crate::history::{KeyId, Op, OpId, OpKind, Outcome, ReadCell};
 use crate::net::Dial;
 use crate::plan::Workload;
 use crate::record::Recorder;
 use answers::{internal, read_cells};
 
 pub use ask::exchange;
+pub use scan::start_scanner;
 
 /// How long a client tries to connect, unless told otherwise.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(1);
@@ -47,11 +50,8 @@ const CONNECT_PATIENCE: Duration = Duration::from_secs(1);
 /// Requests of 1 000 that a client in a session asks at `ONE`, where nothing but the session promises anything.
 const WEAK_PER_MILLE: u32 = 500;
 
-/// Items of a page of a scan: few, so that there are many pages.
-const SCAN_ITEMS_MAX: u32 = 2;
-
-/// Pause before a page is asked for again.
-const SCAN_AGAIN_AFTER: Duration = Duration::from_millis(200);
+/// Longest life that a touch asks for, in milliseconds: twice that of a put.
+const TOUCH_MS_MAX: u64 = 6_000;
 
 /// What the clients of one run share.
 #[derive(Clone)]
@@ -179,7 +179,13 @@ impl Client {
         let mix = draw.workload.mix;
         let level = self.draw_level(draw);
         match self.prng.weighted(&[mix.get, mix.modify, mix.follow, mix.blind, mix.delete]) {
-            0 => drop(self.get(key, level).await),
+            0 => {
+                let share = draw.workload.data.touch_per_mille;
+                // Plans without touches draw nothing for them.
+                let is_touch = share > 0 && self.prng.per_mille(share);
+                let ttl = is_touch.then(|| self.prng.between(1, TOUCH_MS_MAX));
+                self.read(key, level, ttl.map(Duration::from_millis)).await;
+            }
             1 => {
                 let read = self.get(key, level).await;
                 if let Some(context) = read {
@@ -230,10 +236,22 @@ impl Client {
 
     /// Reads a key; the context of the answer.
     pub async fn get(&mut self, key: KeyId, level: Level) -> Option<Context> {
+        self.read(key, level, None).await
+    }
+
+    /// A get, or with `ttl` a touch.
+    async fn read(&mut self, key: KeyId, level: Level, ttl: Option<Duration>) -> Option<Context> {
         let (name, bytes, token) = self.names(key)?;
         let node = self.choose_node().await;
         let at_least = self.at_least(key);
-        let request = Request::Get(GetRequest { keyspace: name, key: bytes, level, at_least });
+        let get = GetRequest { keyspace: name, key: bytes, level, at_least };
+        let request = match ttl {
+            None => Request::Get(get),
+            Some(ttl) => {
+                self.recorder.state().history.touched.insert(key);
+                Request::Touch(get, ttl)
+            }
+        };
         let op = self.invoke(node, key, level, OpKind::Get);
         let index = self.nodes.get(node).map_or(NodeIndex(0), |(index, _)| *index);
         let before = self.recorder.wall(index);
@@ -257,6 +275,9 @@ impl Client {
                 if cells.len() > 1 {
                     self.recorder.reach("siblings read");
                 }
+                if let Some(ttl) = ttl {
+                    self.check_extended(cells, wall.0.after(ttl));
+                }
                 Some(context.clone())
             }
             _ => None,
@@ -267,6 +288,17 @@ impl Client {
             self.saw(key, context);
         }
         context
+    }
+
+    /// What a touch answers lives as long as it asked for.
+    fn check_extended(&self, cells: &[ReadCell], until: WallTime) {
+        for at in cells.iter().filter_map(|cell| cell.expires_at) {
+            self.recorder.reach("life extended");
+            if at < until {
+                let detail = format!("a touch until {until:?} answers a value that expires {at:?}");
+                self.recorder.find(promise::SHORTENED, detail);
+            }
+        }
     }
 
     /// Whether the key's keyspace may be gone for good: the last get did not find it, and a disk forgot. A definition is
@@ -285,49 +317,27 @@ impl Client {
     }
 
     /// Creates a keyspace; the node that acknowledged it.
-    pub async fn create_keyspace(&mut self, name: Name, conflict: Conflict) -> Option<usize> {
+    pub async fn create_keyspace(
+        &mut self,
+        name: Name,
+        conflict: Conflict,
+        grouping: Grouping,
+    ) -> Option<usize> {
         let node = self.choose_node().await;
-        let request = Request::CreateKeyspace(KeyspaceRequest {
+        let request = KeyspaceRequest {
             name,
             replication_factor: Vec::new(),
             conflict,
             ttl: None,
             record_bytes_max: None,
-        });
+        };
+        let request = match grouping {
+            Grouping::WholeKey => Request::CreateKeyspace(request),
+            grouping => Request::CreateGroupedKeyspace(request, grouping),
+        };
         match self.ask(node, &request, Bytes::new()).await {
             Some((Reply::KeyspaceCreated { .. }, _)) => Some(node),
             _ => None,
-        }
-    }
-
-    /// The keys of a keyspace at `ALL`, in pages of few, each from another node. Asks until all have come;
-    /// `None` if the keyspace is not known.
-    pub async fn scan(&mut self, keyspace: &Name) -> Option<Vec<Bytes>> {
-        let (mut found, mut cursor) = (Vec::new(), None);
-        loop {
-            let request = Request::Scan(ScanRequest {
-                keyspace: keyspace.clone(),
-                keys: KeyFilter::default(),
-                segment: Segment::default(),
-                level: Level::All,
-                cursor: cursor.clone(),
-                items_max: SCAN_ITEMS_MAX,
-                wanted: Wanted::Keys,
-            });
-            let node = self.prng.index(self.nodes.len());
-            match self.ask(node, &request, Bytes::new()).await {
-                Some((Reply::Page { items, cursor: next, .. }, _)) => {
-                    found.extend(items.into_iter().map(|item| item.key));
-                    if next.is_none() {
-                        return Some(found);
-                    }
-                    cursor = next;
-                }
-                Some((Reply::Failed(Failure::Invalid(Invalid::UnknownKeyspace { .. })), _)) => {
-                    return None;
-                }
-                _ => self.env.sleep(SCAN_AGAIN_AFTER).await,
-            }
         }
     }
 

@@ -15,7 +15,7 @@ mod witness;
 use serde::{Deserialize, Serialize};
 
 pub use check::{PlanError, Problem};
-pub use draw::{ELASTIC, HINTS_ALONE, MOVES, PURGES};
+pub use draw::{ALTERATIONS, ELASTIC, HINTS_ALONE, MOVES, PURGES, SCANS, TOUCHES};
 pub use file::{FailureFile, FileError};
 
 /// A whole run.
@@ -170,6 +170,23 @@ pub struct Workload {
     /// Servers that come by themselves in each rack of the last datacenter during the safety phase, and leave again.
     #[serde(default)]
     pub elastic: u32,
+    /// What is done beside gets, puts and deletes.
+    #[serde(default)]
+    pub data: DataFeatures,
+}
+
+/// Scans, touches and changes of keyspaces under faults.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct DataFeatures {
+    /// Scans that one more client makes.
+    pub scans: u32,
+    /// Groups that the keys of the `lww` keyspace lie in; 0 if it has no grouping.
+    pub groups: u32,
+    /// Gets of 1 000 that are touches.
+    pub touch_per_mille: u32,
+    /// How often a keyspace is altered, dropped or restored.
+    pub keyspace_changes: u32,
 }
 
 /// Weights of the kinds of operation.

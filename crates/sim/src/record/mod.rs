@@ -231,6 +231,15 @@ impl Recorder {
         }))
     }
 
+    /// A running node that stores a record of `key`, which need not be one of the workload.
+    pub fn any_holder(&self, key: &StoredKey) -> Option<NodeIndex> {
+        let mut engines = self.state.lock().engines.clone().into_iter();
+        let holds = |(engine, disk): &(Arc<Engine>, SimDisk)| {
+            matches!(disk.observe(|| engine.get(key.as_bytes())), Ok(Some(_)))
+        };
+        engines.find(|(_, store)| holds(store)).map(|(node, _)| node)
+    }
+
     /// Notes what a node holds of a key, because it is about to say so.
     ///
     /// Where an older part of the record is damaged, it cannot be read although the newest part of it was stored: then

@@ -147,6 +147,7 @@ fn forgotten_of(record: &Record, frontier: &PurgeFrontier, at: MonoTime) -> Opti
     let is_whole = due.len() == record.sibling_count() && record.counters().all(is_covered);
     (is_whole || due.len() < record.sibling_count()).then(|| Purge {
         at,
+        expired_by: now,
         dots: due.iter().map(|(dot, _)| *dot).collect(),
         counters: if is_whole { record.counters().collect() } else { BTreeMap::new() },
         last: due.iter().map(|(dot, cell)| (cell.timestamp, *dot)).max(),

@@ -177,6 +177,6 @@ fn digest_of(cell: &Cell) -> u64 {
         CellBody::Value(bytes) => (1, bytes),
         CellBody::Tombstone => (2, &[]),
     };
-    let expiry = cell.expires_at.map_or(0, |at| at.as_micros());
-    xxh3_64_with_seed(bytes, kind ^ cell.timestamp.0.rotate_left(8) ^ expiry.rotate_left(32))
+    // Without the expiry: a touch changes that.
+    xxh3_64_with_seed(bytes, kind ^ cell.timestamp.0.rotate_left(8))
 }

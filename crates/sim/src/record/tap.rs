@@ -101,7 +101,10 @@ impl TapLink {
                 }
             }
             Some(Kind::PeerRequest) => match wire::from_frame(frame) {
-                Ok(PeerRequest::Repair { keyspace, key }) => {
+                Ok(
+                    PeerRequest::Repair { keyspace, key }
+                    | PeerRequest::Extend { keyspace, key, .. },
+                ) => {
                     self.recorder.sight_bytes(keyspace, &key, &frame.payload);
                     self.recorder.reach("read repair sent");
                 }

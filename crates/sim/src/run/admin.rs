@@ -25,7 +25,7 @@ pub(super) struct Admin {
     pub(super) prng: Prng,
     /// Requests so far.
     pub(super) requests: u64,
-    /// Whether what clients see of a topology is all of it: they are told nothing of scaling.
+    /// Whether what clients see of a topology is all of it: they are told nothing of scaling, or of changed keyspaces.
     pub(super) sees_all: bool,
     dial: Arc<dyn Dial>,
     link: Option<(usize, Arc<dyn Link>)>,
@@ -39,7 +39,8 @@ impl Admin {
         let process = world.exec.add_process(ClockSetting::default(), prng.clone());
         let (owner, env) = world.exec.start_process(process);
         let dial = world.dialler(owner, &env)?;
-        let sees_all = world.plan().workload.elastic == 0;
+        let sees_all =
+            world.plan().workload.elastic + world.plan().workload.data.keyspace_changes == 0;
         Some((Self { env, dial, prng, link: None, requests: 0, sees_all }, owner))
     }
 

@@ -69,7 +69,8 @@ pub(super) fn create_keyspaces(world: &World, control: &Control, count: u32) -> 
                 let Ok(name) = Name::new(&format!("extra-{number}")) else { return };
                 let keyspace = wanted(&topology, name, (conflict, record_bytes_max));
                 admin.create(seat, &keyspace, &told).await;
-                admin.deposit(seat, keyspace.name, &told.0).await;
+                let deposit = admin.deposit(seat, keyspace.name).await;
+                told.0.lock().deposits.extend(deposit);
             }
         };
         world.exec.spawn(owner, "admin", Box::pin(work));
@@ -77,7 +78,7 @@ pub(super) fn create_keyspaces(world: &World, control: &Control, count: u32) -> 
     deeds
 }
 
-fn wanted(topology: &Topology, name: Name, definition: (Conflict, u32)) -> Keyspace {
+pub(super) fn wanted(topology: &Topology, name: Name, definition: (Conflict, u32)) -> Keyspace {
     let (conflict, record_bytes_max) = definition;
     let mut keyspace =
         Keyspace { name, conflict, record_bytes_max, ..Keyspace::default_for(topology) };
@@ -85,16 +86,21 @@ fn wanted(topology: &Topology, name: Name, definition: (Conflict, u32)) -> Keysp
     keyspace
 }
 
+/// The request that creates `keyspace`.
+pub(super) fn creation(keyspace: &Keyspace) -> Request {
+    Request::CreateKeyspace(KeyspaceRequest {
+        name: keyspace.name.clone(),
+        replication_factor: Vec::new(),
+        conflict: keyspace.conflict,
+        ttl: None,
+        record_bytes_max: Some(keyspace.record_bytes_max),
+    })
+}
+
 impl Admin {
     async fn create(&mut self, node: usize, keyspace: &Keyspace, told: &(Deeds, Recorder)) {
         let (deeds, recorder) = told;
-        let request = Request::CreateKeyspace(KeyspaceRequest {
-            name: keyspace.name.clone(),
-            replication_factor: Vec::new(),
-            conflict: keyspace.conflict,
-            ttl: None,
-            record_bytes_max: Some(keyspace.record_bytes_max),
-        });
+        let request = creation(keyspace);
         let reply = self.ask(node, &request, Bytes::new()).await;
         let outcome = match &reply {
             // The name was taken; or the definition lost it, and is there.
@@ -118,7 +124,7 @@ impl Admin {
     }
 
     /// Puts a value that no other client writes.
-    async fn deposit(&mut self, node: usize, keyspace: Name, deeds: &Deeds) {
+    pub(super) async fn deposit(&mut self, node: usize, keyspace: Name) -> Option<Deposit> {
         let key = Bytes::from(format!("{keyspace}/{node}/{}", self.requests));
         let value = Bytes::from(format!("value of {node}"));
         let request = Request::Put(PutRequest {
@@ -131,13 +137,12 @@ impl Admin {
             quorum: QuorumKind::Strict,
             at_least: None,
         });
-        if let Some((Reply::Put(_), _)) = self.ask(node, &request, value.clone()).await {
-            deeds.lock().deposits.push(Deposit { keyspace, key, value });
-        }
+        let (reply, _) = self.ask(node, &request, value.clone()).await?;
+        matches!(reply, Reply::Put(_)).then_some(Deposit { keyspace, key, value })
     }
 
     /// What a key holds in one keyspace.
-    async fn values(&mut self, keyspace: &Name, key: &Bytes) -> Vec<Bytes> {
+    pub(super) async fn values(&mut self, keyspace: &Name, key: &Bytes) -> Vec<Bytes> {
         let (keyspace, key) = (keyspace.clone(), key.clone());
         let request = Request::Get(GetRequest { keyspace, key, level: Level::All, at_least: None });
         for _ in 0..ATTEMPTS {

@@ -16,6 +16,7 @@ mod factors;
 mod scaling;
 mod scans;
 mod admin;
+mod alterations;
 mod rest;
 mod steering;
 mod visitor;

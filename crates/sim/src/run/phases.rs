@@ -7,9 +7,10 @@ use std::time::Duration;
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::{Conflict, Keyspace};
 use atoll_protocol::quorum::Level;
-use atoll_protocol::token::Token;
+use atoll_protocol::token::{Grouping, Token};
 use atoll_protocol::topology::Placement;
 use atoll_protocol::wire::ClusterView;
+use atolldb::replica::StoredKey;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
@@ -17,6 +18,7 @@ use crate::clients::{self, Control, Draw};
 use crate::history::{Final, Key, KeyId, Outcome};
 use crate::world::World;
 
+use super::alterations::{Altered, alter_keyspaces, check_altered};
 use super::epochs::{Changes, change_topology, check_topology};
 use super::factors::{change_factors, check_dropped, check_factors};
 use super::keyspaces::{Deeds, check_keyspaces, create_keyspaces};
@@ -45,8 +47,7 @@ pub(super) fn carry_out(world: &mut World) {
     };
     world.recorder.state().situations.clear();
     let resting = world.tasks();
-    let (deeds, changes) = safety(world, &keys);
-    let done = (&deeds, &changes);
+    let done = &safety(world, &keys);
     liveness(world, (&keys, done), &resting);
     let loses_power =
         world.plan().knobs.periodic_ms.is_none() && world.plan().seed.is_multiple_of(2);
@@ -67,6 +68,10 @@ fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
     }
     let view: Arc<Mutex<Option<ClusterView>>> = Arc::default();
     let found = view.clone();
+    let grouping = match world.plan().workload.data.groups {
+        0 => Grouping::WholeKey,
+        _ => Grouping::Before(b'/'),
+    };
     let needs_lww = world.plan().workload.lww_keys > 0;
     let (mut client, owner) = new_client(world, READ_DEADLINE)?;
     world.exec.spawn(
@@ -74,7 +79,9 @@ fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
         "prepare",
         Box::pin(async move {
             if needs_lww && let Ok(name) = Name::new(LWW) {
-                while client.create_keyspace(name.clone(), Conflict::Lww).await.is_none() {}
+                while client.create_keyspace(name.clone(), Conflict::Lww, grouping).await.is_none()
+                {
+                }
             }
             *found.lock() = client.cluster(0).await;
         }),
@@ -99,7 +106,10 @@ fn add_keys(world: &World, view: &ClusterView) -> Vec<KeyId> {
         };
         let placement = Placement::compute(&world.topology, keyspace.pairs(&world.topology));
         for number in 0..count {
-            let key = Bytes::from(format!("{name}-{number}"));
+            let key = Bytes::from(match number.checked_rem(workload.data.groups) {
+                Some(group) if name == LWW => format!("{name}-{group}/{number}"),
+                _ => format!("{name}-{number}"),
+            });
             ids.push(add_key(world, keyspace, &placement, key));
         }
     }
@@ -123,8 +133,8 @@ fn add_key(world: &World, keyspace: &Keyspace, placement: &Placement, key: Bytes
     let key = Key {
         keyspace: name,
         conflict,
+        token: StoredKey::new(keyspace.id, &key).binding(),
         key,
-        token: token.0,
         owners,
         earlier_owners,
         counts,
@@ -134,7 +144,7 @@ fn add_key(world: &World, keyspace: &Keyspace, placement: &Placement, key: Bytes
 }
 
 /// Clients and faults; what administrators did meanwhile.
-fn safety(world: &mut World, keys: &[KeyId]) -> (Deeds, Changes) {
+fn safety(world: &mut World, keys: &[KeyId]) -> (Deeds, Changes, Altered) {
     let workload = world.plan().workload.clone();
     let deadline = Duration::from_millis(workload.deadline_ms);
     let control = Control::new(workload.operations);
@@ -154,8 +164,15 @@ fn safety(world: &mut World, keys: &[KeyId]) -> (Deeds, Changes) {
     change_factors(world, &control, workload.factor_changes);
     steer_moves(world, &control);
     begin_scaling(world, &control);
+    let span = Duration::from_millis(world.plan().safety_ms);
+    if workload.data.scans > 0
+        && let Some((client, _)) = new_client(world, deadline)
+    {
+        clients::start_scanner(client, control.clone(), draw, span);
+    }
+    let altered = alter_keyspaces(world, span);
     world.schedule_faults();
-    let end = world.exec.now().after(Duration::from_millis(world.plan().safety_ms));
+    let end = world.exec.now().after(span);
     world.run_until(end, |_| false);
     control.stop();
     world.heal();
@@ -164,13 +181,13 @@ fn safety(world: &mut World, keys: &[KeyId]) -> (Deeds, Changes) {
     if !world.run_until(over, |_| control.is_over()) {
         world.recorder.find("I13 liveness", "a client's operation did not end".to_owned());
     }
-    (deeds, changes)
+    (deeds, changes, altered)
 }
 
 /// Everything heals, comes back, and is read.
 fn liveness(
     world: &mut World,
-    (keys, (deeds, changes)): (&[KeyId], (&Deeds, &Changes)),
+    (keys, (deeds, changes, altered)): (&[KeyId], &(Deeds, Changes, Altered)),
     resting: &[BTreeMap<&'static str, usize>],
 ) {
     world.heal();
@@ -183,6 +200,7 @@ fn liveness(
     }
     check_scans(world, keys);
     resume_moves(world);
+    check_altered(world, altered);
     check_scaling(world);
     check_topology(world, changes);
     check_factors(world);

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 
 use super::phases::LWW;
 use super::visitor::{PATIENCE, READ_DEADLINE, new_client};
+use crate::check::promise;
 use crate::history::KeyId;
 use crate::world::World;
 
@@ -39,12 +40,12 @@ pub(super) fn check_scans(world: &mut World, keys: &[KeyId]) {
         if let Some(missing) = lasting.intersection(&still_lasting).find(|key| !each.contains(*key))
         {
             let detail = format!("`{name}` has {missing:?}, and a scan at ALL does not find it");
-            world.recorder.find("I21/P3 scans find what is there", detail);
+            world.recorder.find(promise::UNLISTED, detail);
         }
         let is_unknown = |key: &&Bytes| !any.contains(*key) && !any_later.contains(*key);
         if let Some(unknown) = each.iter().find(is_unknown) {
             let detail = format!("a scan finds {unknown:?} in `{name}`, which has no value");
-            world.recorder.find("I22/P3 items are answers", detail);
+            world.recorder.find(promise::ITEM, detail);
         }
         if each.len() < found.len() {
             let detail = format!(
@@ -52,7 +53,7 @@ pub(super) fn check_scans(world: &mut World, keys: &[KeyId]) {
                 found.len(),
                 each.len()
             );
-            world.recorder.find("I22/P3 items are answers", detail);
+            world.recorder.find(promise::ITEM, detail);
         }
         world.recorder.reach("keyspace scanned");
     }

@@ -55,6 +55,12 @@ fn quiet(seed: u64) -> Plan {
             newcomers: 1,
             factor_changes: 1,
             elastic: 0,
+            data: crate::plan::DataFeatures {
+                scans: 3,
+                groups: 1,
+                touch_per_mille: 200,
+                keyspace_changes: 2,
+            },
         },
         faults: Vec::new(),
         safety_ms: 10_000,

@@ -28,13 +28,16 @@ type Simplification = fn(&mut Plan);
 
 /// Whatever can be usual becomes usual.
 pub(super) fn simplify(search: &mut impl Attempts) {
-    let changes: [(&str, Simplification); 15] = [
+    let changes: [(&str, Simplification); 18] = [
         ("no sessions", |plan| plan.workload.sessions = 0),
         ("no hot key", |plan| plan.workload.hot_per_mille = 0),
         ("no oversized values", |plan| plan.workload.oversize_per_mille = 0),
         ("no sloppy writes", |plan| plan.workload.sloppy_per_mille = 0),
         ("no expiry", |plan| plan.workload.ttl_per_mille = 0),
         ("no new keyspaces", |plan| plan.workload.keyspaces = 0),
+        ("no scans", |plan| plan.workload.data.scans = 0),
+        ("no touches", |plan| plan.workload.data.touch_per_mille = 0),
+        ("no changes of keyspaces", |plan| plan.workload.data.keyspace_changes = 0),
         ("no elastic servers", |plan| plan.workload.elastic = 0),
         ("no changes of factors", |plan| plan.workload.factor_changes = 0),
         ("no changes of the topology", |plan| plan.workload.topology_changes = 0),

@@ -124,6 +124,7 @@ impl Model {
         let context = joined.context(TOKEN);
         self.seen = context.clone();
         let cells = joined.values(WallTime::default()).map(|(dot, cell)| ReadCell {
+            expires_at: cell.expires_at,
             dot,
             timestamp: cell.timestamp,
             value: self.history.cells[&(KEY, dot)].value,

@@ -181,7 +181,7 @@ impl Script {
             let timestamp = timestamp.or(known).unwrap_or_default();
             context.observe(dot.incarnation, dot.counter);
             context.observe_timestamp(timestamp);
-            cells.push(ReadCell { dot, timestamp, value: value_id(value) });
+            cells.push(ReadCell { dot, timestamp, value: value_id(value), expires_at: None });
         }
         words.after("covering").into_iter().for_each(|more| observe(&mut context, more));
         if let Some(only) = words.after("only") {

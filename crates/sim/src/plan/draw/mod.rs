@@ -13,6 +13,7 @@
 //!
 //! Source: Groce et al., "Swarm Testing", ISSTA 2012.
 
+mod data;
 mod faults;
 mod knobs;
 mod network;
@@ -25,6 +26,8 @@ mod workload;
 use atoll_prng::Prng;
 
 use super::{Fault, FaultKind, Healers, Knobs, Mix, Plan, Tier};
+
+pub use data::{ALTERATIONS, SCANS, TOUCHES};
 
 /// Runs of 1 000 with sloppy writes.
 const SLOPPY_PER_MILLE: u32 = 250;
@@ -106,7 +109,9 @@ impl Plan {
 
     /// The kinds of trouble that [`draw_with`](Self::draw_with) knows.
     pub fn kinds() -> Vec<&'static str> {
-        faults::names().chain([ELASTIC, MOVES, PURGES, HINTS_ALONE]).collect()
+        faults::names()
+            .chain([ELASTIC, MOVES, PURGES, HINTS_ALONE, SCANS, TOUCHES, ALTERATIONS])
+            .collect()
     }
 
     /// The plan of `seed`; `share` says how many plans have each kind of trouble.
@@ -135,6 +140,7 @@ impl Plan {
         plan.draw_clone();
         plan.draw_changes(share(MOVES));
         plan.draw_elastic(share(ELASTIC));
+        plan.draw_data(&share);
         debug_assert_eq!(plan.check(), Ok(()), "seed {seed} draws a plan that cannot be run");
         plan
     }

@@ -5,7 +5,7 @@ use atoll_protocol::ids::DcIndex;
 use atoll_protocol::limits::RECORD_BYTES_MAX_DEFAULT;
 use atoll_protocol::quorum::{Level, QuorumSpec};
 
-use crate::plan::{Mix, Shape, Tier, Workload};
+use crate::plan::{DataFeatures, Mix, Shape, Tier, Workload};
 
 /// Levels whose reads must see each other's writes, and how likely each is.
 const STRICT: [(Level, u32); 4] =
@@ -51,6 +51,7 @@ pub(super) fn draw(prng: &mut Prng, tier: Tier, shape: &Shape, safety_ms: u64) -
         newcomers: 1,
         factor_changes: 0,
         elastic: 0,
+        data: DataFeatures::default(),
     };
     let drawn = if prng.per_mille(PILE_UP_PER_MILLE) { pile_up(drawn) } else { drawn };
     // Drawn last: what was drawn before sessions existed is drawn as it was.
@@ -71,7 +72,7 @@ fn pile_up(drawn: Workload) -> Workload {
     }
 }
 
-fn small(prng: &mut Prng, low: u64, high: u64) -> u32 {
+pub(super) fn small(prng: &mut Prng, low: u64, high: u64) -> u32 {
     u32::try_from(prng.between(low, high)).unwrap_or(u32::MAX)
 }
 

@@ -1,0 +1,166 @@
+//! How a client scans: in small pages, each from another node.
+//!
+//! Each item is written down as a get in the time of its page, so that all checkers of gets judge it (I22). The keys that a whole scan
+//! did not find are written down, too (I21).
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use atoll_protocol::ids::{DcIndex, Name};
+use atoll_protocol::quorum::Level;
+use atoll_protocol::scan::{KeyFilter, Segment};
+use atoll_protocol::version::Context;
+use atoll_protocol::wire::{Failure, Invalid, Reply, Request, ScanRequest, Wanted};
+use bytes::Bytes;
+
+use super::answers::{internal, read_cells};
+use super::{Client, Control, Draw};
+use crate::check::promise;
+use crate::history::{KeyId, OpKind, Outcome, Scan};
+
+/// Items of a page of a scan: few, so that there are many pages.
+const SCAN_ITEMS_MAX: u32 = 2;
+
+/// Pause before a page is asked for again.
+const SCAN_AGAIN_AFTER: Duration = Duration::from_millis(200);
+
+/// Pages that may fail before a scan under faults is given up.
+const FAILURES_MAX: u32 = 3;
+
+/// The keys of the workload that a scan has asked for, and has not found yet.
+type Unseen = BTreeMap<Bytes, KeyId>;
+
+/// Has `client` make the scans of the workload, spread over `span`.
+pub fn start_scanner(mut client: Client, control: Control, draw: Draw, span: Duration) {
+    control.running.fetch_add(1, Ordering::Relaxed);
+    let (env, scans) = (client.env.clone(), draw.workload.data.scans);
+    let work = async move {
+        for _ in 0..scans {
+            if control.stopped.load(Ordering::Relaxed) {
+                break;
+            }
+            client.env.sleep(client.env.jitter(span / (scans + 1))).await;
+            client.draw_scan(&draw, &control).await;
+        }
+        control.running.fetch_sub(1, Ordering::Relaxed);
+    };
+    env.spawn("scanner", Box::pin(work));
+}
+
+impl Client {
+    /// The keys of a keyspace at `ALL`, in pages of few, each from another node. Asks until all have come;
+    /// `None` if the keyspace is not known.
+    pub async fn scan(&mut self, keyspace: &Name) -> Option<Vec<Bytes>> {
+        let (mut found, mut cursor) = (Vec::new(), None);
+        loop {
+            let request = Request::Scan(ScanRequest {
+                keyspace: keyspace.clone(),
+                keys: KeyFilter::default(),
+                segment: Segment::default(),
+                level: Level::All,
+                cursor: cursor.clone(),
+                items_max: SCAN_ITEMS_MAX,
+                wanted: Wanted::Keys,
+            });
+            let node = self.prng.index(self.nodes.len());
+            match self.ask(node, &request, Bytes::new()).await {
+                Some((Reply::Page { items, cursor: next, .. }, _)) => {
+                    found.extend(items.into_iter().map(|item| item.key));
+                    if next.is_none() {
+                        return Some(found);
+                    }
+                    cursor = next;
+                }
+                Some((Reply::Failed(Failure::Invalid(Invalid::UnknownKeyspace { .. })), _)) => {
+                    return None;
+                }
+                _ => self.env.sleep(SCAN_AGAIN_AFTER).await,
+            }
+        }
+    }
+
+    /// Scans the keyspace of some key, or its group; `None` if it gives up.
+    async fn draw_scan(&mut self, draw: &Draw, control: &Control) -> Option<()> {
+        let key = self.draw_key(draw)?;
+        let (keyspace, key, _) = self.names(key)?;
+        let group = key.iter().position(|byte| *byte == b'/').filter(|_| self.prng.per_mille(500));
+        let prefix = group.map(|end| key.slice(..=end)).unwrap_or_default();
+        let is_asked = |id: &KeyId| {
+            let (name, key, _) = self.names(*id)?;
+            (name == keyspace && key.starts_with(&prefix)).then_some((key, *id))
+        };
+        let mut unseen: Unseen = draw.keys.iter().filter_map(is_asked).collect();
+        let (level, local) = (self.draw_level(draw), self.prng.pick(&self.nodes)?.1);
+        let mut request = ScanRequest {
+            keyspace,
+            keys: KeyFilter { prefix, ..KeyFilter::default() },
+            segment: Segment::default(),
+            level,
+            cursor: None,
+            items_max: *self.prng.pick(&[1, 2, 3, 100])?,
+            wanted: if self.prng.per_mille(200) { Wanted::Keys } else { Wanted::Values },
+        };
+        let (start, mut failures) = (self.exec.now(), 0);
+        loop {
+            if failures > FAILURES_MAX || control.stopped.load(Ordering::Relaxed) {
+                return None;
+            }
+            match self.page(&request, local, &mut unseen).await {
+                Some(None) => break,
+                Some(cursor) => request.cursor = cursor,
+                None => failures += 1,
+            }
+        }
+        let (end, missing) = (self.exec.now(), unseen.into_values().collect());
+        self.recorder.state().history.scans.push(Scan {
+            asked: (level, local),
+            start,
+            end,
+            missing,
+        });
+        self.recorder
+            .reach(group.map_or("keyspace scanned under faults", |_| "group scanned under faults"));
+        Some(())
+    }
+
+    /// Asks some node of the datacenter `local` for a page; its cursor, or `None` if it fails.
+    async fn page(
+        &mut self,
+        request: &ScanRequest,
+        local: DcIndex,
+        unseen: &mut Unseen,
+    ) -> Option<Option<Bytes>> {
+        let near: Vec<_> =
+            self.nodes.iter().enumerate().filter(|(_, (_, dc))| *dc == local).collect();
+        let &(node, &(index, _)) = self.prng.pick(&near)?;
+        let (start, before) = (self.exec.now(), self.recorder.wall(index));
+        let answer = self.ask(node, &Request::Scan(request.clone()), Bytes::new()).await?;
+        let (Reply::Page { items, cursor, .. }, mut values) = answer else { return None };
+        let after = self.recorder.wall(index);
+        for item in items {
+            let Some(key) = unseen.remove(&item.key) else {
+                let detail = format!("{:?} was not asked for, or comes twice", item.key);
+                self.recorder.find(promise::ITEM, detail);
+                return None;
+            };
+            if request.wanted == Wanted::Keys {
+                continue;
+            }
+            let own = values.split_to(values.len().min(item.value_bytes as usize));
+            let (cells, wall) =
+                (read_cells(&item.cells, &own), (before.min(after), before.max(after)));
+            let outcome = match Context::decode(&item.context, self.names(key)?.2) {
+                Ok(_) if cells.is_empty() => internal("an item has no value"),
+                Ok(context) => Outcome::Got { context, cells, answered: 0, wall },
+                Err(error) => internal(&error.to_string()),
+            };
+            let op = self.invoke(node, key, request.level, OpKind::Get);
+            self.recorder.complete(op, outcome);
+            let history = &mut self.recorder.state().history;
+            history.items.insert(op);
+            history.ops.get_mut(op.0)?.start = start;
+        }
+        Some(cursor)
+    }
+}

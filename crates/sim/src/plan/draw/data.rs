@@ -1,0 +1,43 @@
+//! Scans, touches and changes of keyspaces.
+
+use atoll_prng::Prng;
+
+use super::Share;
+use super::workload::small;
+use crate::plan::{Healers, Plan};
+
+/// A client scans while the others write.
+pub const SCANS: &str = "scans";
+
+/// Values expire, and clients extend their lives.
+pub const TOUCHES: &str = "touches";
+
+/// A keyspace is altered, dropped and restored, and another one is erased.
+pub const ALTERATIONS: &str = "alterations";
+
+/// Runs of 1 000 that have each of them.
+const SCANS_PER_MILLE: u32 = 300;
+const TOUCHES_PER_MILLE: u32 = 200;
+const ALTERATIONS_PER_MILLE: u32 = 150;
+
+impl Plan {
+    pub(super) fn draw_data(&mut self, share: &impl Fn(&str) -> Share) {
+        let mut prng = Prng::stream(self.seed, "plan/scans");
+        if share(SCANS).draws(&mut prng, SCANS_PER_MILLE) {
+            self.workload.data.scans = small(&mut prng, 4, 24);
+            self.workload.data.groups = small(&mut prng, 0, 2);
+        }
+        // A touch that fails may have reached some replicas, and leaves no hint for the others.
+        let has_repair = self.knobs.healers != Healers::Hints;
+        let mut prng = Prng::stream(self.seed, "plan/touches");
+        if has_repair && share(TOUCHES).draws(&mut prng, TOUCHES_PER_MILLE) {
+            self.workload.data.touch_per_mille = small(&mut prng, 100, 700);
+            self.workload.ttl_per_mille = small(&mut prng, 300, 900);
+        }
+        let is_kept = self.faults.iter().all(|fault| !fault.kind.loses_data());
+        let mut prng = Prng::stream(self.seed, "plan/alterations");
+        if is_kept && share(ALTERATIONS).draws(&mut prng, ALTERATIONS_PER_MILLE) {
+            self.workload.data.keyspace_changes = small(&mut prng, 2, 10);
+        }
+    }
+}

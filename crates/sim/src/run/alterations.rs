@@ -1,0 +1,244 @@
+//! An administrator who alters, drops and restores one keyspace under faults, each time at another node, and erases a second one.
+//!
+//! Once everything has healed (I31):
+//! 1. The first one is as the last acknowledged change left it, or as a change with an unknown outcome did. It has all its values.
+//! 2. No node stores a record of the second one, and a new keyspace of its name is empty.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_protocol::ids::Name;
+use atoll_protocol::keyspace::{Conflict, Keyspace};
+use atoll_protocol::topology::KeyspaceEdit;
+use atoll_protocol::wire::{Reply, Request};
+use atolldb::replica::StoredKey;
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::admin::Admin;
+use super::keyspaces::{creation, wanted};
+use super::visitor::PATIENCE;
+use crate::check::keyspaces::Deposit;
+use crate::record::Recorder;
+use crate::world::World;
+
+const INVARIANT: &str = "I31 a changed keyspace stays so";
+
+/// The limits that the keyspace gets in turn.
+const LIMITS: [u32; 2] = [1_000, 2_000];
+
+/// How long the first keyspace can be restored: longer than any clock jumps.
+const KEEP: Duration = Duration::from_hours(24 * 365 * 100);
+
+/// Pause before a request is repeated.
+const AGAIN_AFTER: Duration = Duration::from_millis(500);
+
+/// Shared with the administrator, if the run has one.
+pub(super) type Altered = Option<Arc<Mutex<Stage>>>;
+
+/// How far the administrator is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    UnderFaults,
+    Healed,
+    Checked,
+}
+
+/// What one setting may be in the end.
+struct Possible<T> {
+    acknowledged: T,
+    /// A node that stood still may make such a change at any later time.
+    unknown: Vec<T>,
+}
+
+impl<T: PartialEq> Possible<T> {
+    fn new(acknowledged: T) -> Self {
+        Self { acknowledged, unknown: Vec::new() }
+    }
+
+    fn note(&mut self, wanted: T, reply: Option<&Reply>) {
+        match reply {
+            Some(Reply::Keyspaces(_)) => self.acknowledged = wanted,
+            Some(Reply::Failed(failure)) if !failure.may_have_applied() => {}
+            _ => self.unknown.push(wanted),
+        }
+    }
+
+    fn allows(&self, found: &T) -> bool {
+        self.acknowledged == *found || self.unknown.contains(found)
+    }
+}
+
+struct Alterer {
+    admin: Admin,
+    recorder: Recorder,
+    nodes: usize,
+    kept: Keyspace,
+    erased: Keyspace,
+    limit: Possible<u32>,
+    is_dropped: Possible<bool>,
+    deposits: Vec<Deposit>,
+}
+
+/// Has an administrator make the changes of the workload, spread over `span`.
+pub(super) fn alter_keyspaces(world: &World, span: Duration) -> Altered {
+    let count = Some(world.plan().workload.data.keyspace_changes).filter(|count| *count > 0)?;
+    let (admin, owner) = Admin::new(world)?;
+    let define = |name| {
+        Some(wanted(&world.topology, Name::new(name).ok()?, (Conflict::Siblings, LIMITS[0])))
+    };
+    let mut alterer = Alterer {
+        admin,
+        recorder: world.recorder.clone(),
+        nodes: world.members().len(),
+        kept: define("altered")?,
+        erased: define("erased")?,
+        limit: Possible::new(LIMITS[0]),
+        is_dropped: Possible::new(false),
+        deposits: Vec::new(),
+    };
+    let stage = Arc::new(Mutex::new(Stage::UnderFaults));
+    let (shared, env) = (stage.clone(), alterer.admin.env.clone());
+    let work = async move {
+        alterer.create(&alterer.kept.clone()).await;
+        alterer.create(&alterer.erased.clone()).await;
+        for number in 0..count {
+            if *shared.lock() == Stage::UnderFaults {
+                env.sleep(env.jitter(span / (2 * count))).await;
+                alterer.change().await;
+            }
+            if number == count / 2 {
+                alterer.drop_for_good().await;
+            }
+        }
+        while *shared.lock() == Stage::UnderFaults {
+            env.sleep(AGAIN_AFTER).await;
+        }
+        alterer.check_erased().await;
+        alterer.check_kept().await;
+        *shared.lock() = Stage::Checked;
+    };
+    world.exec.spawn(owner, "admin", Box::pin(work));
+    Some(stage)
+}
+
+/// Has the administrator look at both keyspaces, once.
+pub(super) fn check_altered(world: &mut World, altered: &Altered) {
+    let Some(stage) = altered.as_ref().filter(|stage| *stage.lock() == Stage::UnderFaults) else {
+        return;
+    };
+    *stage.lock() = Stage::Healed;
+    let end = world.exec.now().after(2 * PATIENCE);
+    if !world.run_until(end, |_| *stage.lock() == Stage::Checked) {
+        world.recorder.find("I13 liveness", "keyspaces cannot be changed".to_owned());
+    }
+}
+
+impl Alterer {
+    async fn ask_any(&mut self, request: &Request) -> Option<Reply> {
+        let node = self.admin.prng.index(self.nodes);
+        Some(self.admin.ask(node, request, Bytes::new()).await?.0)
+    }
+
+    /// What some node says of the keyspace called `name`: its definition, and whether it is dropped.
+    async fn look(&mut self, name: &Name) -> Option<(Keyspace, bool)> {
+        let Reply::Keyspaces(reports) = self.ask_any(&Request::Keyspaces).await? else {
+            return None;
+        };
+        let report = reports.into_iter().find(|report| report.definition.name == *name)?;
+        Some((report.definition, report.dropped_until.is_some()))
+    }
+
+    async fn create(&mut self, keyspace: &Keyspace) {
+        self.ask_any(&creation(keyspace)).await;
+        while !matches!(self.look(&keyspace.name).await, Some((_, false))) {
+            self.admin.env.sleep(AGAIN_AFTER).await;
+            self.ask_any(&creation(keyspace)).await;
+        }
+    }
+
+    /// Puts a value into each keyspace, and makes one change.
+    async fn change(&mut self) {
+        let keyspace = self.kept.name.clone();
+        for name in [keyspace.clone(), self.erased.name.clone()] {
+            let node = self.admin.prng.index(self.nodes);
+            self.deposits.extend(self.admin.deposit(node, name).await);
+        }
+        let reply;
+        if self.is_dropped.acknowledged {
+            reply = self.restore().await;
+            self.is_dropped.note(false, reply.as_ref());
+        } else if self.admin.prng.per_mille(250) {
+            reply = self.ask_any(&Request::DropKeyspace { keyspace, keep: KEEP }).await;
+            self.is_dropped.note(true, reply.as_ref());
+        } else {
+            let limit = LIMITS[0] + LIMITS[1] - self.limit.acknowledged;
+            let edit = KeyspaceEdit::RecordBytesMax(limit);
+            reply = self.ask_any(&Request::ChangeKeyspace { keyspace, edit }).await;
+            self.limit.note(limit, reply.as_ref());
+        }
+        if matches!(reply, Some(Reply::Keyspaces(_))) {
+            self.recorder.reach("keyspace changed under faults");
+        }
+    }
+
+    async fn restore(&mut self) -> Option<Reply> {
+        let (keyspace, edit) = (self.kept.name.clone(), KeyspaceEdit::Name(self.kept.name.clone()));
+        self.ask_any(&Request::ChangeKeyspace { keyspace, edit }).await
+    }
+
+    async fn drop_for_good(&mut self) {
+        let keyspace = self.erased.name.clone();
+        self.ask_any(&Request::DropKeyspace { keyspace, keep: Duration::ZERO }).await;
+    }
+
+    async fn check_erased(&mut self) {
+        let (erased, env) = (self.erased.clone(), self.admin.env.clone());
+        let deposits = self.deposits.extract_if(.., |deposit| deposit.keyspace == erased.name);
+        let keys: Vec<Bytes> = deposits.map(|deposit| deposit.key).collect();
+        let end = env.mono().after(PATIENCE);
+        for key in &keys {
+            while let Some(node) = self.recorder.any_holder(&StoredKey::new(erased.id, key)) {
+                if env.mono() >= end {
+                    return self
+                        .recorder
+                        .find(INVARIANT, format!("n{} still stores {key:?}", node.0));
+                }
+                // The first attempt may have failed, or gone by a clock that is ahead.
+                self.drop_for_good().await;
+                env.sleep(4 * AGAIN_AFTER).await;
+            }
+            self.recorder.reach("keyspace erased");
+        }
+        self.create(&erased).await;
+        for key in keys {
+            if !self.admin.values(&erased.name, &key).await.is_empty() {
+                self.recorder.find(INVARIANT, format!("{key:?} is back in a new keyspace"));
+            }
+        }
+    }
+
+    async fn check_kept(&mut self) {
+        let name = self.kept.name.clone();
+        // Gossip brings the last change to all nodes.
+        self.admin.env.sleep(10 * AGAIN_AFTER).await;
+        for _ in 0..self.nodes {
+            let Some((found, is_dropped)) = self.look(&name).await else { continue };
+            let limit = found.record_bytes_max;
+            if !self.limit.allows(&limit) || !self.is_dropped.allows(&is_dropped) {
+                let detail = format!("`{name}` has the limit {limit}; dropped: {is_dropped}");
+                return self.recorder.find(INVARIANT, detail);
+            }
+        }
+        let end = self.admin.env.mono().after(PATIENCE / 2);
+        for Deposit { key, value, .. } in std::mem::take(&mut self.deposits) {
+            while !self.admin.values(&name, &key).await.contains(&value) {
+                if self.admin.env.mono() >= end {
+                    return self.recorder.find(INVARIANT, format!("`{name}` has lost {key:?}"));
+                }
+                self.restore().await;
+                self.admin.env.sleep(AGAIN_AFTER).await;
+            }
+        }
+    }
+}
