@@ -14,6 +14,9 @@ use crate::workload::value::Values;
 #[cfg(test)]
 mod tests;
 
+/// Most keys of a scan, as in YCSB's workload e.
+const SCAN_KEYS_MAX: u64 = 100;
+
 /// Streams of random numbers, told apart by these numbers.
 mod purpose {
     pub(super) const REQUESTS: u64 = 1;
@@ -33,7 +36,7 @@ pub(crate) struct Request {
     pub(crate) key: u64,
     /// Of an insertion: its number in this process.
     pub(crate) insertion: Option<u64>,
-    /// Bytes of the value that it writes, if it writes one.
+    /// Bytes of the value that it writes, if it writes one; of a scan, its keys.
     pub(crate) length: u32,
     /// Chooses its filler.
     pub(crate) salt: u64,
@@ -99,6 +102,7 @@ impl Draws {
         };
         let length = match op {
             Op::Get | Op::Delete => 0,
+            Op::Scan => u32::try_from(prng.between(1, SCAN_KEYS_MAX)).unwrap_or(1),
             Op::Put | Op::Insert | Op::Update => self.values.length(prng),
         };
         self.drawn += 1;

@@ -27,7 +27,7 @@ impl Executor {
     /// Goes through the request of `state`, and is answered at once.
     pub(super) async fn dry_run(&self, state: &mut RequestState) {
         match state.request.op {
-            Op::Get => self.dry_run_get(state).await,
+            Op::Get | Op::Scan => self.dry_run_get(state).await,
             Op::Put | Op::Insert => {
                 let is_blind = self.writes == Writes::Blind || state.request.op == Op::Insert;
                 if !is_blind && !matches!(self.memory.known(state.request.key), Known::Context(_)) {

@@ -17,6 +17,7 @@ use bytes::Bytes;
 
 use super::insertions::Insertions;
 use super::memory::{Known, Memory};
+use super::scan::scan;
 use super::timeline::Timeline;
 use crate::draws::Request;
 use crate::measure::{Done, Facts, Precedence, Shards, Wait};
@@ -104,6 +105,7 @@ impl Executor {
             (None, _) => Err(Error::Closed),
             (Some(space), Op::Get) => self.get(space, &mut state).await,
             (Some(space), Op::Put | Op::Insert) => self.put(space, &mut state).await,
+            (Some(space), Op::Scan) => scan(space, self.check, &mut state).await,
             (Some(space), Op::Update) => self.update(space, &mut state).await,
             (Some(space), Op::Delete) => self.delete(space, &mut state).await,
         };

@@ -27,6 +27,7 @@ use crate::error::Error;
 use crate::measure::{Interval, Phase};
 use crate::plan::{Answers, Pace, Plan};
 use crate::units;
+use crate::workload::mix::Op;
 use collect::Collector;
 use execute::{Executor, patience};
 use inflight::Inflight;
@@ -42,6 +43,7 @@ mod memory;
 mod pacer;
 mod precedence;
 mod dry_run;
+mod scan;
 mod timeline;
 
 pub(crate) use precedence::raise_worker;
@@ -70,6 +72,9 @@ impl Agent {
         let mut clients = Vec::new();
         for dc in &plan.target.dcs {
             clients.push(connect(&file, Some(dc), asked).await?);
+        }
+        if let Some(client) = clients.first().filter(|_| plan.workload.mix.has(Op::Scan)) {
+            scan::check_grouping(client, &plan.target.keyspace).await?;
         }
         Ok(Self { plan, number, clients, patience: patience(deadline) })
     }

@@ -105,10 +105,10 @@ pub(super) struct WorkloadArgs {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Workload")]
 pub(super) struct ChoiceArgs {
-    /// YCSB core workload: a, b, c, d or f
+    /// YCSB core workload: a, b, c, d, e or f
     #[arg(long, value_name = "NAME", conflicts_with = "mix")]
     pub(super) workload: Option<String>,
-    /// Operations with weights, such as get=95,put=5; of get, put, insert, update, delete
+    /// Operations with weights, such as get=95,put=5; of get, put, insert, update, delete, scan
     #[arg(long, value_name = "MIX")]
     pub(super) mix: Option<Mix>,
     /// Popularity of keys: uniform, zipf:0.99, latest, hotspot:0.2:0.8; else the workload's, else uniform

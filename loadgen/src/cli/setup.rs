@@ -80,7 +80,7 @@ impl Choice {
             (None, Some(mix)) => (mix.clone(), Distribution::Uniform),
             (None, None) => {
                 return Err(Error::usage(
-                    "no operations: add --workload a (YCSB a, b, c, d or f), or --mix get=95,put=5",
+                    "no operations: add --workload a (YCSB a, b, c, d, e or f), or --mix get=95,put=5",
                 ));
             }
         };

@@ -53,7 +53,7 @@ fn mistakes_are_named() {
         "p101<1s",
         "q99<1s",
         "get<1s",
-        "scan.p99<1s",
+        "list.p99<1s",
         "stale<=x",
         "scheduling.late<1%",
         "scheduling.mean<1s",

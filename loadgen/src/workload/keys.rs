@@ -118,6 +118,11 @@ pub(crate) fn text(key: u64) -> String {
     format!("user{key:012}")
 }
 
+/// The key whose [`text`] this is.
+pub(crate) fn number(text: &[u8]) -> Option<u64> {
+    std::str::from_utf8(text.strip_prefix(b"user")?).ok()?.parse().ok()
+}
+
 impl FromStr for Distribution {
     type Err = String;
 

@@ -84,7 +84,9 @@ impl FromStr for LevelOption {
             Some((name, choices)) => {
                 let known = Op::ALL.into_iter().find(|op| op.name() == name.trim());
                 let op = known.ok_or_else(|| {
-                    format!("`{name}` is not an operation; use get, put, insert, update or delete")
+                    format!(
+                        "`{name}` is not an operation; use get, put, insert, update, delete or scan"
+                    )
                 })?;
                 (Some(op), choices)
             }

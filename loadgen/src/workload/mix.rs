@@ -8,7 +8,7 @@
 //! | b | get 95, put 5 | zipf:0.99 |
 //! | c | get 100 | zipf:0.99 |
 //! | d | get 95, insert 5 | latest |
-//! | e | scan 95, insert 5 | refused: the SDK has no scan |
+//! | e | scan 95, insert 5 | zipf:0.99 |
 //! | f | get 50, update 50 | zipf:0.99 |
 //!
 //! YCSB's *update* overwrites and is a `put` here; its *read-modify-write* is an `update`.
@@ -43,12 +43,14 @@ pub(crate) enum Op {
     Update,
     /// Write a tombstone.
     Delete,
+    /// Read up to a hundred keys in a row.
+    Scan,
 }
 
 impl Op {
     /// All of them, in the order of reports.
-    pub(crate) const ALL: [Self; 5] =
-        [Self::Get, Self::Put, Self::Insert, Self::Update, Self::Delete];
+    pub(crate) const ALL: [Self; 6] =
+        [Self::Get, Self::Put, Self::Insert, Self::Update, Self::Delete, Self::Scan];
 
     /// Its name.
     pub(crate) fn name(self) -> &'static str {
@@ -58,6 +60,7 @@ impl Op {
             Self::Insert => "insert",
             Self::Update => "update",
             Self::Delete => "delete",
+            Self::Scan => "scan",
         }
     }
 }
@@ -106,14 +109,9 @@ pub(crate) fn ycsb(name: &str) -> Result<(Mix, Distribution), String> {
         "b" => (vec![(Op::Get, 95.0), (Op::Put, 5.0)], zipf),
         "c" => (vec![(Op::Get, 100.0)], zipf),
         "d" => (vec![(Op::Get, 95.0), (Op::Insert, 5.0)], Distribution::Latest),
-        "e" => {
-            return Err(
-                "workload e is made of scans, and the SDK has no scan yet; use a, b, c, d or f"
-                    .to_owned(),
-            );
-        }
+        "e" => (vec![(Op::Scan, 95.0), (Op::Insert, 5.0)], zipf),
         "f" => (vec![(Op::Get, 50.0), (Op::Update, 50.0)], zipf),
-        _ => return Err(format!("`{name}` is not a YCSB core workload; use a, b, c, d or f")),
+        _ => return Err(format!("`{name}` is not a YCSB core workload; use a, b, c, d, e or f")),
     };
     Ok((Mix(ops), keys))
 }
@@ -127,13 +125,10 @@ impl FromStr for Mix {
             let form = || format!("`{part}` is not operation=weight, such as get=95");
             let (name, weight) = part.split_once('=').ok_or_else(form)?;
             let name = name.trim();
-            if name == "scan" {
-                return Err(
-                    "the SDK has no scan yet; use get, put, insert, update and delete".to_owned()
-                );
-            }
             let op = Op::ALL.into_iter().find(|op| op.name() == name).ok_or_else(|| {
-                format!("`{name}` is not an operation; use get, put, insert, update and delete")
+                format!(
+                    "`{name}` is not an operation; use get, put, insert, update, delete and scan"
+                )
             })?;
             let weight: f64 = weight.trim().trim_end_matches('%').parse().map_err(|_| form())?;
             if !weight.is_finite() || weight < 0.0 {

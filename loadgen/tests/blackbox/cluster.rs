@@ -50,6 +50,14 @@ impl Cluster {
         Self { _cluster: started.unwrap(), folder }
     }
 
+    /// Runs `atoll` with its profile, which must succeed.
+    pub(crate) fn atoll(&self, arguments: &[&str]) {
+        let profile = self.folder.path().join("dev/client.toml");
+        let output =
+            Command::new(atoll()).args(arguments).env("ATOLL_PROFILE", profile).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+
     /// Runs `loadgen` beside it, with its profile, and time enough for every request.
     pub(crate) fn loadgen(&self, arguments: &[&str]) -> Outcome {
         let is_run = matches!(arguments.first(), Some(&("load" | "run" | "sweep")));

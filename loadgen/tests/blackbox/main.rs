@@ -41,6 +41,24 @@ fn what_is_measured_adds_up() {
     sweep(&cluster);
 }
 
+#[test]
+fn scans_read_keys_in_a_row() {
+    let cluster = Cluster::start();
+    let run = |line: &str| {
+        let common = "--keys 1200 --closed 8 --validate --value fixed:100 -o json";
+        cluster.loadgen(&line.split(' ').chain(common.split(' ')).collect::<Vec<_>>())
+    };
+    let scans = "run --mix scan=1 --dist uniform --ops 200 --warmup 0s --force";
+    assert!(run(scans).expect(2).stderr.contains("--group-bytes 13"));
+    cluster.atoll(&["keyspace", "create", "ycsb", "--group-bytes", "13"]);
+    run("load --keyspace ycsb").expect(0);
+    let summary = run(&format!("{scans} --keyspace ycsb")).expect(0).json();
+    assert_eq!(ended(&summary), (200, 0), "{summary}");
+    assert_eq!((fact(&summary, "missing"), fact(&summary, "corrupt")), (0, 0));
+    let keys_each = fact(&summary, "bytes_read") / 100 / 200;
+    assert!((40..=60).contains(&keys_each), "{keys_each}");
+}
+
 fn load(cluster: &Cluster) {
     let load = cluster.loadgen(&[
         "load",

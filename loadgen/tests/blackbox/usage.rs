@@ -15,7 +15,7 @@ fn mistakes_end_with_code_2_and_the_fix() {
         (&["run", "--mix", "get=1"][..], &["--rate"][..]),
         (&["run", "--rate", "x", "--mix", "get=1"], &["`x` is not a count", "20k"]),
         (&["run", "--rate", "1k"], &["--workload a", "--mix get=95,put=5"]),
-        (&["run", "--rate", "1k", "--workload", "e"], &["no scan yet"]),
+        (&["run", "--rate", "1k", "--workload", "g"], &["a, b, c, d, e or f"]),
         (&["run", "--rate", "1k", "--mix", "read=1"], &["`read` is not an operation"]),
         (&["run", "--rate", "1k", "--mix", "get=1", "--dist", "pareto"], &["zipf:0.99"]),
         (&["run", "--rate", "1k", "--mix", "get=1", "--event", "boom"], &["30s:"]),

@@ -36,7 +36,6 @@ fn mistakes_are_named() {
         ("read=5", "`read` is not an operation"),
         ("get=1,get=2", "twice"),
         ("get=0", "every weight is zero"),
-        ("scan=5", "no scan yet"),
         ("", "operation=weight"),
     ] {
         let error = text.parse::<Mix>().unwrap_err();
@@ -51,10 +50,10 @@ fn ycsb_workloads_have_names() {
         ("B", "get=95,put=5"),
         ("c", "get=100"),
         ("d", "get=95,insert=5"),
+        ("e", "scan=95,insert=5"),
         ("f", "get=50,update=50"),
     ] {
         assert_eq!(ycsb(name).unwrap().0.to_string(), mix);
     }
-    assert!(ycsb("e").unwrap_err().contains("no scan yet"));
-    assert!(ycsb("g").unwrap_err().contains("a, b, c, d or f"));
+    assert!(ycsb("g").unwrap_err().contains("a, b, c, d, e or f"));
 }
