@@ -131,7 +131,8 @@ fn lap(arguments: &RunArguments, asked: Asked, span: Duration) -> Loop {
 impl Load {
     fn name(self) -> &'static str {
         match self.asked {
-            Asked::Put => "put",
+            Asked::Put | Asked::PutInGroup => "put",
+            Asked::Scan => "scan",
             Asked::Get => "get",
         }
     }

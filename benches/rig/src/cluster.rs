@@ -192,6 +192,16 @@ impl DevCluster {
     }
 }
 
+/// The topology of one datacenter in which each of `count` nodes has every key.
+pub fn one_datacenter(count: usize) -> String {
+    let node =
+        |number| format!("[[node]]\nid = \"eu-{number}\"\ndc = \"eu\"\nrack = \"{number}\"\n");
+    let nodes: String = (1..=count).map(node).collect();
+    format!(
+        "cluster = \"bench\"\npartitions = 256\n[[dc]]\nname = \"eu\"\nreplication_factor = {count}\n{nodes}"
+    )
+}
+
 /// `config` with `settings` under `header`, in place of those with the same names.
 fn with_settings(config: &str, header: &str, settings: &str) -> String {
     let name = |line: &str| line.split_once('=').map(|(name, _)| name.trim().to_owned());

@@ -10,8 +10,8 @@ mod processor;
 use std::time::Duration;
 
 pub use asker::AtollAsker;
-pub use closed::{Asked, Asker, Loop, Run, key};
-pub use cluster::{DevCluster, NODE_MEMORY, Seat, Wan};
+pub use closed::{Asked, Asker, Loop, Run, group, key};
+pub use cluster::{DevCluster, NODE_MEMORY, Seat, Wan, one_datacenter};
 pub use processor::{ProcessorTime, median};
 
 /// What went wrong, for a person.

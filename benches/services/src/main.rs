@@ -1,63 +1,58 @@
-//! Measures a cluster of Atoll beside one of etcd, on the same machine and disk, in one run: durable puts, and gets that
-//! see them.
+//! Measures Atoll beside etcd, Redis, Cassandra and another build of Atoll, on the same machine and disk, in one run.
 //!
-//! Both run all the time, and one of them is asked at a time. Rounds alternate; medians are printed, and ratios that were
-//! taken within a round. How much processor time the other service and the rest of the machine take meanwhile
-//! is measured, and printed beside.
+//! Atoll meets one of them at a time. Both run all the time, and are asked in turns. Medians are printed, and ratios that were taken
+//! within a round.
 
-mod report;
+mod atoll;
+mod cassandra;
+mod redis;
 mod tuning;
 mod etcd;
 mod rpc;
+mod compare;
+mod report;
+mod server;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::time::Duration;
 
-use atoll_client::Level;
-use clap::Parser;
-use rig::{
-    Asked, Asker, AtollAsker, DevCluster, Failure, Loop, NODE_MEMORY, ProcessorTime, Wan, pause,
-};
-use rustix::process::Pid;
+use clap::{Parser, ValueEnum};
+use mimalloc::MiMalloc;
+use rig::Failure;
 use tokio::signal::unix::{SignalKind, signal};
 
+use self::redis::Redis;
+use atoll::Atoll;
+use cassandra::Cassandra;
+use compare::{GET_ONE, GET_QUORUM, PUT_QUORUM, SCAN_QUORUM, compare};
 use etcd::EtcdCluster;
-use report::{Measured, Spent, Targets};
 
-/// Three nodes in one datacenter, and as many copies of a key.
-const TOPOLOGY: &str = "cluster = \"services\"
-partitions = 256
-[[dc]]
-name = \"eu\"
-replication_factor = 3
-[[node]]
-id = \"eu-1\"
-dc = \"eu\"
-rack = \"1\"
-[[node]]
-id = \"eu-2\"
-dc = \"eu\"
-rack = \"2\"
-[[node]]
-id = \"eu-3\"
-dc = \"eu\"
-rack = \"3\"
-";
+/// That of `atoll`, for all clients.
+#[global_allocator]
+static ALLOCATOR: MiMalloc = MiMalloc;
 
-/// What a cluster has left to do when it was asked no more, before the other is.
-const REST: Duration = Duration::from_secs(1);
-
-/// Puts and gets of Atoll beside those of etcd
+/// Puts, gets and scans of Atoll beside those of other stores
 #[derive(Debug, Parser)]
 struct Arguments {
+    /// What Atoll is compared with; all that are there if none is named
+    #[arg(value_enum)]
+    rivals: Vec<Rival>,
     /// The binary of Atoll
     #[arg(long, default_value = "target/release/atoll")]
     atoll: PathBuf,
-    /// The binary of etcd; without one, Atoll alone is measured
+    /// Another binary of Atoll
+    #[arg(long)]
+    baseline: Option<PathBuf>,
+    /// The binary of etcd
     #[arg(long, default_value = "etcd")]
     etcd: OsString,
-    /// Folder of both clusters; must not exist
+    /// The binary of Redis, built with TLS
+    #[arg(long, default_value = "redis-server")]
+    redis: OsString,
+    /// The folder with the jars of Cassandra 5
+    #[arg(long, default_value = "benches/services/target/cassandra")]
+    cassandra: PathBuf,
+    /// Folder of all clusters; must not exist
     #[arg(long, default_value = "services-clusters")]
     dir: PathBuf,
     /// Requests under way
@@ -66,11 +61,11 @@ struct Arguments {
     /// Clients of Atoll's SDK that share them
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     clients: u64,
-    /// Rounds, each of Atoll and of etcd, for every request
-    #[arg(long, default_value_t = 3)]
+    /// Rounds, each of Atoll and of the other service, for every request
+    #[arg(long, default_value_t = 5)]
     rounds: usize,
     /// Seconds of each
-    #[arg(long, default_value_t = 10)]
+    #[arg(long, default_value_t = 5)]
     seconds: u64,
     /// Seconds for which etcd is tried over each number of connections
     #[arg(long, default_value_t = 2)]
@@ -83,32 +78,13 @@ struct Arguments {
     keys: u64,
 }
 
-/// One request to both.
-struct Request {
-    /// What it is in both, and for Atoll.
-    names: (&'static str, &'static str),
-    asked: Asked,
-    targets: Targets,
-}
-
-const REQUESTS: [Request; 2] = [
-    Request {
-        names: ("puts", "put QUORUM, fsync"),
-        asked: Asked::Put,
-        targets: Targets { rate_min: 6.0, p99_max: Some(0.3) },
-    },
-    Request {
-        names: ("gets", "get QUORUM"),
-        asked: Asked::Get,
-        targets: Targets { rate_min: 4.0, p99_max: None },
-    },
-];
-
-/// Atoll, and what asks it.
-struct Ours {
-    cluster: DevCluster,
-    askers: Vec<AtollAsker>,
-    pids: Vec<Pid>,
+/// What Atoll is compared with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Rival {
+    Baseline,
+    Redis,
+    Etcd,
+    Cassandra,
 }
 
 #[tokio::main(worker_threads = 2)]
@@ -135,121 +111,77 @@ async fn run(arguments: &Arguments) -> Result<(), Failure> {
         arguments.rounds,
         arguments.seconds
     );
-    let etcd = match etcd::version(&arguments.etcd).await? {
-        Some(version) => {
-            println!("etcd {version}");
-            Some(EtcdCluster::start(&arguments.etcd, &dir.join("etcd")).await?)
+    let rivals =
+        if arguments.rivals.is_empty() { Rival::value_variants() } else { &arguments.rivals };
+    for rival in rivals {
+        match rival {
+            Rival::Baseline => beside_baseline(arguments).await?,
+            Rival::Redis => beside_redis(arguments).await?,
+            Rival::Etcd => beside_etcd(arguments).await?,
+            Rival::Cassandra => beside_cassandra(arguments).await?,
         }
-        None => {
-            let name = arguments.etcd.display();
-            println!("no {name} here (Debian: etcd-server): Atoll is measured, not compared");
-            None
-        }
-    };
-    let mut ours = Ours::start(arguments).await?;
-    for request in &REQUESTS {
-        measure_request(arguments, request, (&mut ours, etcd.as_ref())).await?;
     }
-    ours.cluster.stop().await?;
-    if let Some(etcd) = etcd {
-        etcd.stop().await?;
-    }
-    std::fs::remove_dir_all(dir)?;
+    Ok(std::fs::remove_dir_all(dir)?)
+}
+
+fn skip(why: &str) -> Result<(), Failure> {
+    println!("\nskipped: {why}");
     Ok(())
 }
 
-impl Ours {
-    async fn start(arguments: &Arguments) -> Result<Self, Failure> {
-        let (topology, dir) = (arguments.dir.join("topology.toml"), arguments.dir.join("atoll"));
-        std::fs::write(&topology, TOPOLOGY)?;
-        let cluster = DevCluster::start(&arguments.atoll, (&topology, Wan::None), &dir).await?;
-        cluster.configure("storage", NODE_MEMORY).await?;
-        let mut clients = Vec::new();
-        for _ in 0..arguments.clients {
-            clients.push(cluster.client().await?);
-        }
-        let askers = AtollAsker::deal(&clients, arguments.under_way);
-        let seats = cluster.seats()?;
-        let pids: Result<Vec<_>, _> = seats.iter().map(|seat| cluster.pid(&seat.id)).collect();
-        Ok(Self { askers, pids: pids?, cluster })
-    }
-}
-
-async fn measure_request(
-    arguments: &Arguments,
-    request: &Request,
-    (ours, etcd): (&mut Ours, Option<&EtcdCluster>),
-) -> Result<(), Failure> {
-    let lap = Loop {
-        asked: request.asked,
-        level: Level::Quorum,
-        askers: arguments.under_way,
-        keys: arguments.keys,
-        value_bytes: arguments.value_bytes,
-        span: Duration::from_secs(arguments.seconds),
+async fn beside_baseline(arguments: &Arguments) -> Result<(), Failure> {
+    let Some(binary) = &arguments.baseline else {
+        return skip("another build of Atoll; name one with --baseline");
     };
-    let (name, our_name) = request.names;
-    let theirs = etcd.map_or(Ok(Vec::new()), EtcdCluster::pids)?;
-    lap.fill(&mut ours.askers).await?;
-    let etcd = match etcd {
-        Some(etcd) => {
-            let tried = (name, Duration::from_secs(arguments.try_seconds));
-            Some((etcd, tuning::fastest(&lap, etcd, tried).await?))
-        }
-        None => None,
-    };
-    let (mut atolls, mut etcds) = (Vec::new(), Vec::new());
-    for _ in 0..arguments.rounds {
-        atolls.push(measure(&lap, &mut ours.askers, (&ours.pids, &theirs)).await?);
-        if let Some((etcd, shape)) = etcd {
-            let mut askers = etcd.deal(shape, lap.askers).await?;
-            etcds.push(measure(&lap, &mut askers, (&theirs, &ours.pids)).await?);
-        }
-    }
-    report::print_header();
-    report::print_rounds((our_name, "Atoll"), &atolls);
-    if let Some((_, shape)) = etcd {
-        report::print_rounds((&format!("{name}, {shape}"), "etcd"), &etcds);
-        report::print_ratios(&atolls, &etcds, request.targets);
+    println!("\n{}", binary.display());
+    for (nodes, requests) in [(1, &[GET_ONE][..]), (3, &[PUT_QUORUM, GET_QUORUM])] {
+        let mut baseline = Atoll::start(arguments, (binary, "baseline"), nodes).await?;
+        compare(arguments, nodes, &mut baseline, requests).await?;
+        baseline.stop().await?;
     }
     Ok(())
 }
 
-/// Runs `lap`, after a rest, against the servers `asked`, while `other` have nothing to do.
-async fn measure<A: Asker>(
-    lap: &Loop,
-    askers: &mut Vec<A>,
-    (asked, other): (&[Pid], &[Pid]),
-) -> Result<Measured, Failure> {
-    pause(REST).await;
-    let before = Clocks::read(asked, other)?;
-    let run = lap.run(askers).await?;
-    let after = Clocks::read(asked, other)?;
-    if let Some(error) = &run.error {
-        println!("first error: {error}");
-    }
-    let since = |clock: fn(&Clocks) -> &ProcessorTime| clock(&after).micros_since(clock(&before));
-    let spent = since(|of| &of.asked) + since(|of| &of.own);
-    let other = since(|of| &of.other);
-    let rest = since(|of| &of.machine) - spent - other;
-    Ok(Measured::of(&run, Spent { asked: spent, other, rest }))
+async fn beside_redis(arguments: &Arguments) -> Result<(), Failure> {
+    let Some(version) = server::version(&arguments.redis).await? else {
+        return skip("Redis is not installed (Debian: redis-server)");
+    };
+    println!("\n{version}");
+    let mut redis = Redis::start(&arguments.redis, &arguments.dir.join("redis")).await?;
+    compare(arguments, 1, &mut redis, &[GET_ONE.at_least(1.3)]).await?;
+    compare(
+        arguments,
+        3,
+        &mut redis,
+        &[PUT_QUORUM.at_least(0.5), GET_QUORUM.at_least(0.7), SCAN_QUORUM],
+    )
+    .await?;
+    redis.servers.stop().await
 }
 
-/// Processor time at one moment.
-struct Clocks {
-    asked: ProcessorTime,
-    own: ProcessorTime,
-    other: ProcessorTime,
-    machine: ProcessorTime,
+async fn beside_etcd(arguments: &Arguments) -> Result<(), Failure> {
+    let Some(version) = server::version(&arguments.etcd).await? else {
+        return skip("etcd is not installed (Debian: etcd-server)");
+    };
+    println!("\n{version}");
+    let mut etcd = EtcdCluster::start(&arguments.etcd, &arguments.dir.join("etcd")).await?;
+    let requests =
+        [PUT_QUORUM.at_least(4.0).p99_at_most(0.3), GET_QUORUM.at_least(4.0), SCAN_QUORUM];
+    compare(arguments, 3, &mut etcd, &requests).await?;
+    etcd.servers.stop().await
 }
 
-impl Clocks {
-    fn read(asked: &[Pid], other: &[Pid]) -> Result<Self, Failure> {
-        Ok(Self {
-            asked: ProcessorTime::of(asked)?,
-            own: ProcessorTime::own()?,
-            other: ProcessorTime::of(other)?,
-            machine: ProcessorTime::machine()?,
-        })
-    }
+async fn beside_cassandra(arguments: &Arguments) -> Result<(), Failure> {
+    let jar = cassandra::jar(&arguments.cassandra, "cassandra-all");
+    let (Some(jar), Some(java)) = (jar, server::version("java".as_ref()).await?) else {
+        return skip(
+            "Cassandra needs Java 17 and its jars; benches/services/README.md says how to fetch them",
+        );
+    };
+    println!("\n{}, {java}", jar.file_stem().unwrap_or_default().display());
+    let mut cassandra =
+        Cassandra::start(&arguments.cassandra, &arguments.dir.join("cassandra")).await?;
+    let requests = [PUT_QUORUM.at_least(15.0).p99_at_most(0.3), GET_QUORUM, SCAN_QUORUM];
+    compare(arguments, 3, &mut cassandra, &requests).await?;
+    cassandra.servers.stop().await
 }

@@ -27,13 +27,17 @@ pub(crate) struct Spent {
     pub(crate) rest: f64,
 }
 
-/// What is promised of the ratio of Atoll to etcd.
+/// What is promised of the ratio of Atoll to another service.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Targets {
     /// Of the rates.
-    pub(crate) rate_min: f64,
+    pub(crate) rate_min: Option<f64>,
     /// Of the 99th percentiles.
     pub(crate) p99_max: Option<f64>,
+}
+
+impl Targets {
+    pub(crate) const NONE: Self = Self { rate_min: None, p99_max: None };
 }
 
 impl Measured {
@@ -56,7 +60,7 @@ impl Measured {
 
 pub(crate) fn print_header() {
     println!(
-        "request            service  rate/s  p50 us  p99 us  p99.9 us  CPU us  errors  other CPU %  rest CPU %"
+        "request            service    rate/s  p50 us  p99 us  p99.9 us  CPU us  errors  other CPU %  rest CPU %"
     );
 }
 
@@ -64,7 +68,7 @@ pub(crate) fn print_header() {
 pub(crate) fn print_rounds((request, service): (&str, &str), rounds: &[Measured]) {
     let of = |what: fn(&Measured) -> f64| median(rounds.iter().map(what));
     println!(
-        "{request:<18} {service:<7} {:>7.0} {:>7.0} {:>7.0} {:>9.0} {:>7.0} {:>7} {:>12.1} {:>11.1}",
+        "{request:<18} {service:<9} {:>7.0} {:>7.0} {:>7.0} {:>9.0} {:>7.1} {:>7} {:>12.1} {:>11.1}",
         of(|of| of.rate),
         of(|of| of.p50),
         of(|of| of.p99),
@@ -76,20 +80,23 @@ pub(crate) fn print_rounds((request, service): (&str, &str), rounds: &[Measured]
     );
 }
 
-/// Atoll's rounds divided by etcd's.
-pub(crate) fn print_ratios(atoll: &[Measured], etcd: &[Measured], targets: Targets) {
+/// Atoll's rounds divided by those of another service.
+pub(crate) fn print_ratios(atoll: &[Measured], other: &[Measured], targets: Targets) {
     let of = |what: fn(&Measured) -> f64| -> Vec<f64> {
-        atoll.iter().zip(etcd).map(|(ours, theirs)| what(ours) / what(theirs).max(1.0)).collect()
+        atoll.iter().zip(other).map(|(ours, theirs)| what(ours) / what(theirs).max(1.0)).collect()
     };
     let (rates, tails) = (of(|of| of.rate), of(|of| of.p99));
     let verdict = |is_met| if is_met { "met" } else { "missed" };
-    let met = verdict(median(rates.iter().copied()) >= targets.rate_min);
-    println!("  rate {}, target at least {}: {met}", spread(&rates), targets.rate_min);
+    let wanted = targets.rate_min.map_or(String::new(), |least| {
+        let met = verdict(median(rates.iter().copied()) >= least);
+        format!(", target at least {least}: {met}")
+    });
+    print!("  rate {}{wanted};", spread(&rates));
     let wanted = targets.p99_max.map_or(String::new(), |most| {
         let met = verdict(median(tails.iter().copied()) <= most);
         format!(", target at most {most}: {met}")
     });
-    println!("  p99 {}{wanted}", spread(&tails));
+    println!(" p99 {}{wanted}; CPU {}", spread(&tails), spread(&of(|of| of.processor_micros)));
 }
 
 /// Median, least and greatest.

@@ -44,6 +44,8 @@ struct PutResponse {
 struct RangeRequest {
     #[prost(bytes = "vec", tag = "1")]
     key: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    range_end: Vec<u8>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -96,11 +98,11 @@ impl Connection {
         Ok(())
     }
 
-    /// The value of `key`: a range of one, linearizable, since it does not say otherwise.
-    pub(crate) async fn get(&mut self, key: String) -> Result<Option<Vec<u8>>, Failure> {
-        let range = RangeRequest { key: key.into_bytes() };
-        let mut found: RangeResponse = self.call("/etcdserverpb.KV/Range", range).await?;
-        Ok(found.kvs.pop().map(|pair| pair.value))
+    /// Reads `key`, or all keys from it up to an `end` that is not empty; how many there are. Linearizable, which is the default.
+    pub(crate) async fn range(&mut self, key: String, end: String) -> Result<usize, Failure> {
+        let range = RangeRequest { key: key.into_bytes(), range_end: end.into_bytes() };
+        let found: RangeResponse = self.call("/etcdserverpb.KV/Range", range).await?;
+        Ok(found.kvs.len())
     }
 
     /// What the member says that it is.

@@ -21,7 +21,7 @@ const SHAPES: [Shape; 6] = [
 pub(crate) async fn fastest(
     lap: &Loop,
     etcd: &EtcdCluster,
-    (name, span): (&str, Duration),
+    span: Duration,
 ) -> Result<Shape, Failure> {
     let lap = Loop { span, ..lap.clone() };
     let any = Shape { ends: Ends::All, connections: 1 };
@@ -32,7 +32,7 @@ pub(crate) async fn fastest(
         tried.push((run.rate(), shape));
     }
     let rates: Vec<_> = tried.iter().map(|(rate, shape)| format!("{shape}: {rate:.0}")).collect();
-    println!("etcd {name}/s by connections, {} s each: {}", span.as_secs(), rates.join(", "));
+    println!("  etcd's rate by connections, {} s each: {}", span.as_secs(), rates.join(", "));
     let best = tried.into_iter().max_by(|one, other| one.0.total_cmp(&other.0));
     Ok(best.ok_or("no shape was tried")?.1)
 }

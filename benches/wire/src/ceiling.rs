@@ -225,9 +225,10 @@ impl Echo {
         let before = (ProcessorTime::of(&pids)?, ProcessorTime::own()?);
         let began = Instant::now();
         let mut askers = Vec::new();
-        for _ in 0..lanes {
+        for number in 0..lanes.min(under_way) {
+            let share = (under_way - number).div_ceil(lanes);
             let lane = connection.open_bi().await?;
-            askers.push(tokio::spawn(ask(lane, exchange, under_way / lanes, (began, span))));
+            askers.push(tokio::spawn(ask(lane, exchange, share, (began, span))));
         }
         let mut micros = Histogram::new(3)?;
         for asker in askers {

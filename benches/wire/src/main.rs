@@ -3,6 +3,7 @@
 //!
 //! Client and nodes share the machine, as the two sides of the ceiling do. Rounds alternate, and medians are printed.
 
+mod scans;
 mod ceiling;
 mod commit;
 
@@ -75,6 +76,8 @@ enum Scene {
     Periodic,
     /// Three nodes, RF 3, puts at QUORUM, `fsync` durability, against bare logs
     Fsync,
+    /// Three nodes, RF 3, scans of everything, and requests beside them; only if it is named
+    Scans,
 }
 
 /// One request, and how much of which ceiling it is to reach.
@@ -120,12 +123,12 @@ async fn run(arguments: &RunArguments) -> Result<(), Failure> {
         "{} under way, values of {} bytes, {} rounds of {} s; medians",
         arguments.under_way, arguments.value_bytes, arguments.rounds, arguments.seconds
     );
-    println!(
-        "request               rate/s   p50 us   p99 us  CPU us  errors  ceiling/s  ceiling p99 us  ratio  p99 ratio"
-    );
-    for scene in
-        all.into_iter().filter(|of| arguments.scenes.is_empty() || arguments.scenes.contains(of))
-    {
+    if arguments.scenes != [Scene::Scans] {
+        println!(
+            "request               rate/s   p50 us   p99 us  CPU us  errors  ceiling/s  ceiling p99 us  ratio  p99 ratio"
+        );
+    }
+    for &scene in if arguments.scenes.is_empty() { &all[..] } else { &arguments.scenes } {
         measure(arguments, scene).await?;
     }
     std::fs::remove_dir_all(&arguments.dir)?;
@@ -134,20 +137,13 @@ async fn run(arguments: &RunArguments) -> Result<(), Failure> {
 
 impl Scene {
     fn topology(self) -> String {
-        let count = if self == Self::Node { 1 } else { 3 };
-        let nodes: String = (1..=count)
-            .map(|number| {
-                format!("[[node]]\nid = \"eu-{number}\"\ndc = \"eu\"\nrack = \"{number}\"\n")
-            })
-            .collect();
-        format!(
-            "cluster = \"wire\"\npartitions = 256\n[[dc]]\nname = \"eu\"\nreplication_factor = {count}\n{nodes}"
-        )
+        rig::one_datacenter(if self == Self::Node { 1 } else { 3 })
     }
 
     fn requests(self) -> Vec<Request> {
         let (put, get) = (Asked::Put, Asked::Get);
         match self {
+            Self::Scans => Vec::new(),
             Self::Node => vec![Request {
                 name: "get ONE, 1 node",
                 asked: get,
@@ -189,7 +185,10 @@ async fn measure(arguments: &RunArguments, scene: Scene) -> Result<(), Failure> 
     let durability = if scene == Scene::Fsync { "fsync" } else { "periodic" };
     let settings = format!("durability = \"{durability}\"\n{NODE_MEMORY}");
     cluster.configure("storage", &settings).await?;
-    let measured = measure_cluster(arguments, scene, &cluster).await;
+    let measured = match scene {
+        Scene::Scans => scans::measure(arguments, &cluster).await,
+        _ => measure_cluster(arguments, scene, &cluster).await,
+    };
     cluster.stop().await?;
     std::fs::remove_dir_all(&dir)?;
     measured
@@ -233,8 +232,8 @@ async fn ceiling_of(arguments: &RunArguments, request: Request) -> Result<Measur
     match request.against {
         Against::Echo => {
             let exchange = match request.asked {
-                Asked::Get => Exchange { request: FRAME_BYTES, reply: long },
-                Asked::Put => Exchange { request: long, reply: FRAME_BYTES },
+                Asked::Get | Asked::Scan => Exchange { request: FRAME_BYTES, reply: long },
+                Asked::Put | Asked::PutInGroup => Exchange { request: long, reply: FRAME_BYTES },
             };
             let echo = Echo::start().await?;
             let ceiling = echo.measure(exchange, (arguments.under_way, LANES), span).await?;
