@@ -111,6 +111,10 @@ impl DiskFile for MeteredFile {
         self.inner.read_in_memory(offset, buffer)
     }
 
+    fn prefetch(&self, offset: u64, bytes: u64) {
+        self.inner.prefetch(offset, bytes);
+    }
+
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<usize> {
         self.inner.write_at(offset, bytes)
     }

@@ -131,6 +131,11 @@ impl StoreFile {
         self.file.len().map_err(|error| Error::disk("measure", &self.name, error))
     }
 
+    /// Says that these bytes will be read soon.
+    pub(crate) fn prefetch(&self, offset: u64, bytes: u64) {
+        self.file.prefetch(offset, bytes);
+    }
+
     /// Reads `count` bytes at `offset`, as [`read_exact`](StoreFile::read_exact) does, from where `source` allows.
     ///
     /// # Errors

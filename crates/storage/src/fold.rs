@@ -123,6 +123,14 @@ impl Stack {
         }
     }
 
+    /// The payloads that a read loads, newest first.
+    pub(crate) fn payloads(&self) -> impl Iterator<Item = &Payload> {
+        self.entries.iter().filter_map(|entry| match &entry.value {
+            Value::Put(payload) | Value::Merge(payload) => Some(payload),
+            Value::Delete => None,
+        })
+    }
+
     /// The value a read sees, given that nothing older matters.
     pub(crate) fn resolve(
         &self,

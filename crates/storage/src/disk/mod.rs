@@ -73,6 +73,9 @@ pub trait DiskFile: Send + Sync + 'static {
         false
     }
 
+    /// Has the device begin to read these bytes into the system's memory, and returns at once. A disk may ignore it.
+    fn prefetch(&self, _offset: u64, _bytes: u64) {}
+
     /// Writes from `bytes` at `offset`, extending the file; returns the count, which may be short.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<usize>;
 

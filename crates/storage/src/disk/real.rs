@@ -183,6 +183,13 @@ impl DiskFile for RealFile {
         read.is_ok_and(|count| count == bytes)
     }
 
+    fn prefetch(&self, offset: u64, bytes: u64) {
+        // A length of 0 would mean the whole file. If the hint fails, the read takes longer.
+        if let Some(bytes) = std::num::NonZeroU64::new(bytes) {
+            _ = rustix::fs::fadvise(&self.file, offset, Some(bytes), rustix::fs::Advice::WillNeed);
+        }
+    }
+
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<usize> {
         self.file.write_at(bytes, offset)
     }

@@ -28,6 +28,8 @@ pub struct ScanPage {
     pub entries: Vec<(Bytes, Bytes)>,
     /// Start of the next page; `None` when the range is exhausted.
     pub next: Option<Vec<u8>>,
+    /// Keys that were looked at.
+    pub examined: usize,
 }
 
 /// Keys of a range with the digests of their values, in key order.
@@ -38,6 +40,8 @@ pub struct DigestPage {
     pub entries: Vec<(Bytes, u64)>,
     /// Start of the next page; `None` when the range is exhausted.
     pub next: Option<Vec<u8>>,
+    /// Keys that were looked at.
+    pub examined: usize,
 }
 
 /// A page being filled.
@@ -48,7 +52,7 @@ pub(super) struct Page<T> {
     /// End of each key, and what was kept of it.
     kept: Vec<(usize, T)>,
     bytes: usize,
-    examined: usize,
+    pub(super) examined: usize,
     next: Option<Vec<u8>>,
 }
 

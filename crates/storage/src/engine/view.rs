@@ -8,6 +8,7 @@
 //!    the cache has the join.
 //! 3. A scan merges runs over all of them and stops at its limit.
 //! 4. Values are read through the cache by gets; scans read what is cached, and leave the cache as it is.
+//! 5. Values lie in the order in which they were written. If a scan needs one from the device, it asks for all of its page at once.
 //!
 //! Invariants
 //! - No lock is held while the disk is read.
@@ -22,8 +23,9 @@ use bytes::Bytes;
 use crate::cache::{Cache, CacheClass, CacheUse};
 use crate::compaction::Values;
 use crate::dropped::floor_of;
-use crate::entry::{Fetch, Pointer};
+use crate::entry::{Fetch, Payload, Pointer};
 use crate::error::Error;
+use crate::files::ReadSource;
 use crate::fold::{Resolved, Stack};
 use crate::merge::MergeOperator;
 use crate::run::{MergedRuns, Run};
@@ -71,12 +73,24 @@ impl View<'_> {
         limit: ScanLimit,
         takes: &dyn Fn(&[u8]) -> bool,
     ) -> Result<ScanPage, Error> {
-        let page = self.walk(range, limit, takes, |stack, key, fetch| {
-            let value = stack.resolve(key, self.merge, fetch)?.into_value();
-            Ok(value.map(|value| (value.len(), value)))
-        })?;
-        let (entries, next) = page.into_entries();
-        Ok(ScanPage { entries, next })
+        let read = |source| {
+            self.walk(range.clone(), limit, takes, |stack, key, reading| {
+                let value =
+                    stack.resolve(key, self.merge, &FromSource(reading, source))?.into_value();
+                Ok(value.map(|value| (value.len(), value)))
+            })
+        };
+        let page = match read(ReadSource::Memory) {
+            Err(Error::NotInMemory) => {
+                self.walk(range.clone(), limit, takes, |stack, _, reading| {
+                    Ok(reading.prefetch(stack))
+                })?;
+                read(ReadSource::Disk)
+            }
+            page => page,
+        }?;
+        let (examined, (entries, next)) = (page.examined, page.into_entries());
+        Ok(ScanPage { entries, next, examined })
     }
 
     pub(super) fn scan_digests(
@@ -89,8 +103,8 @@ impl View<'_> {
             let digest = stack.resolve_digest(key, self.merge, fetch)?;
             Ok(digest.map(|digest| (size_of::<u64>(), digest)))
         })?;
-        let (entries, next) = page.into_entries();
-        Ok(DigestPage { entries, next })
+        let (examined, (entries, next)) = (page.examined, page.into_entries());
+        Ok(DigestPage { entries, next, examined })
     }
 
     /// Walks the keys of `range`; `take` says what to keep of each that `takes` names, with its bytes.
@@ -199,11 +213,38 @@ pub(super) struct Reading<'a> {
     pub(super) usage: CacheUse,
 }
 
+/// A [`Reading`] that takes values from this source, whatever its use of the cache says.
+struct FromSource<'a>(&'a Reading<'a>, ReadSource);
+
+impl Fetch for FromSource<'_> {
+    fn fetch(&self, pointer: &Pointer) -> Result<Bytes, Error> {
+        self.0.fetch_from(pointer, self.1)
+    }
+}
+
 impl Fetch for Reading<'_> {
     fn fetch(&self, pointer: &Pointer) -> Result<Bytes, Error> {
+        self.fetch_from(pointer, self.usage.source())
+    }
+}
+
+impl Reading<'_> {
+    /// Has the device begin to read the values of a key. The bytes that the key is likely to take in a page, if it has any.
+    fn prefetch(&self, stack: &Stack) -> Option<(usize, ())> {
+        let lengths = stack.payloads().map(|payload| match payload {
+            Payload::Inline(bytes) | Payload::Logged { bytes, .. } => bytes.len(),
+            Payload::Stored(pointer) => {
+                self.version.value_file(pointer).prefetch(pointer);
+                pointer.bytes as usize
+            }
+        });
+        lengths.max().map(|bytes| (bytes, ()))
+    }
+
+    fn fetch_from(&self, pointer: &Pointer, source: ReadSource) -> Result<Bytes, Error> {
         let (file_id, offset) = (pointer.file_id, pointer.offset);
         let value = self.cache.get_or_read(CacheClass::Value, file_id, offset, || {
-            let value = self.version.value_file(pointer).read(pointer, self.usage.source())?;
+            let value = self.version.value_file(pointer).read(pointer, source)?;
             if self.usage != CacheUse::Bypass {
                 self.cache.offer(file_id, offset, &value);
             }

@@ -89,6 +89,12 @@ impl ValueFile {
         Ok(value)
     }
 
+    /// Says that the value behind `pointer` will be read soon.
+    pub(crate) fn prefetch(&self, pointer: &Pointer) {
+        debug_assert!(pointer.file_id == self.file_id, "the pointer is into this file");
+        self.file.prefetch(pointer.offset, pointer.bytes.into());
+    }
+
     /// The file.
     pub(super) fn file(&self) -> &StoreFile {
         &self.file
