@@ -66,7 +66,7 @@ use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 use crate::counters::Counters;
 use crate::env::Env;
 use crate::tasks::Tasks;
-use crate::throttle::BackgroundThrottle;
+use crate::throttle::{BackgroundThrottle, Traffic};
 
 use commit::Committer;
 use incarnation::CurrentIncarnation;
@@ -123,6 +123,7 @@ struct Inner {
     deletions: DeletionMarks,
     frontiers: Frontiers,
     throttle: BackgroundThrottle,
+    traffic: Traffic,
     refusal: Refusal,
     /// Whether reads are answered: a [`Standing`] as a number.
     standing: AtomicU8,
@@ -212,6 +213,7 @@ impl Replica {
             deletions: DeletionMarks::new(partitions),
             frontiers: Frontiers::new(life.frontiers),
             throttle: BackgroundThrottle::default(),
+            traffic: Traffic::default(),
             refusal: Refusal::default(),
             standing: AtomicU8::new(Standing::Serving as u8),
             decided: Notify::new(),

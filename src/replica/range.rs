@@ -4,7 +4,6 @@
 //! - A list ends by the work done: it may be empty, and says where it would go on.
 //! - Nothing beyond the partition in which the range begins is listed.
 
-use std::cell::Cell;
 use std::time::Duration;
 
 use atoll_protocol::limits::Limit;
@@ -16,6 +15,7 @@ use atoll_storage::ScanLimit;
 use bytes::Bytes;
 
 use super::{Inner, Replica, ReplicaError, StoredKey};
+use crate::counters::Counter;
 
 /// Lists that one node makes at once; more wait.
 pub(super) const LISTS_MAX: usize = 16;
@@ -29,7 +29,17 @@ const BYTES_MAX: u32 = 768 * 1_024;
 /// Longest rest for other requests before a list is answered.
 const REST_MAX: Duration = Duration::from_millis(200);
 
+/// Least rest for them, in times of what the list took: most of the work for a page comes after its list.
+const REST_FACTOR: u32 = 8;
+
 impl Replica {
+    /// Whether a scan at `pace` has to leave room for gets and puts now.
+    pub fn throttles(&self, pace: Pace) -> bool {
+        let Inner { env, traffic, counters, .. } = &*self.inner;
+        let has_gets = || traffic.is_present(env.mono(), counters.get(Counter::Gets));
+        pace == Pace::Resting && (self.has_requests() || has_gets())
+    }
+
     /// Lists the keys of a range. The records come beside the list, if they are asked for.
     ///
     /// # Errors
@@ -53,8 +63,9 @@ impl Replica {
             Pace::Resting => env.background(listing).await,
         };
         drop(permit);
-        if pace == Pace::Resting && self.has_requests() {
-            env.sleep(self.rest_in_turn_after(began).min(REST_MAX)).await;
+        if self.throttles(pace) {
+            let least = env.mono().since(began) * REST_FACTOR;
+            env.sleep(self.rest_in_turn_after(began).max(least).min(REST_MAX)).await;
         }
         listed
     }
@@ -76,18 +87,16 @@ impl Inner {
             entries_max: (*keys_max).min(KEYS_MAX) as usize,
             bytes_max: (*bytes_max).min(BYTES_MAX) as usize,
         };
-        let examined = Cell::new(0);
         let takes = |stored: &[u8]| {
-            examined.set(examined.get() + 1);
             StoredKey::keyspace_in(stored) == Some(*keyspace)
                 && StoredKey::key_in(stored).is_some_and(|key| keys.takes(key))
         };
         let mut records = Vec::new();
-        let (entries, next) = if *told == Told::Digests {
+        let (entries, next, examined) = if *told == Told::Digests {
             let page = self.engine.scan_some_digests(range, limit, &takes);
             let page = page.map_err(|error| self.unread(&error))?;
             let entry = |(key, digest)| RangeEntry { key, digest, bytes: None };
-            (page.entries.into_iter().map(entry).collect(), page.next)
+            (page.entries.into_iter().map(entry).collect(), page.next, page.examined)
         } else {
             let page = self.engine.scan_some(range, limit, &takes);
             let page = page.map_err(|error| self.unread(&error))?;
@@ -104,9 +113,13 @@ impl Inner {
                 };
                 Ok(RangeEntry { key, digest, bytes })
             };
-            (page.entries.into_iter().map(entry).collect::<Result<_, _>>()?, page.next)
+            (
+                page.entries.into_iter().map(entry).collect::<Result<_, _>>()?,
+                page.next,
+                page.examined,
+            )
         };
-        let (next, examined) = (next.map(Bytes::from), examined.get());
+        let (next, examined) = (next.map(Bytes::from), examined as u64);
         Ok((RangeReply { entries, next, examined }, records))
     }
 }

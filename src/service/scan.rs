@@ -55,8 +55,16 @@ impl Service {
 
     /// Checks a request for a page; what is to be scanned, and the cursor of its beginning.
     fn begin_scan(&self, request: ScanRequest, terms: Terms) -> Result<(Scan, Cursor), Failure> {
-        let ScanRequest { keyspace: name, keys, segment, level, cursor, items_max, wanted } =
-            request;
+        let ScanRequest {
+            keyspace: name,
+            keys,
+            segment,
+            level,
+            cursor,
+            items_max,
+            wanted,
+            mut pace,
+        } = request;
         let invalid = |detail: String| Failure::from(Invalid::Message { detail });
         self.check_versions(Feature::Scans)?;
         let view = self.parts.deps.cluster.view();
@@ -73,7 +81,6 @@ impl Service {
             )));
         };
         let mut range = StoredKey::range(tokens);
-        let mut pace = Pace::Resting;
         if let Some(group) = grouping.group_of_all(&keys.prefix) {
             let token = Token::of_key(keyspace.id, group);
             let group = StoredKey::group_range((token, keyspace.id), &keys);

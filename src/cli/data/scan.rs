@@ -74,6 +74,9 @@ pub(in crate::cli) struct WhichArgs {
     /// How many replicas must answer; else the profile's read level
     #[arg(long, value_name = "LEVEL")]
     level: Option<Level>,
+    /// Do not let gets and puts go first; they take longer meanwhile
+    #[arg(long)]
+    fast: bool,
 }
 
 impl WhichArgs {
@@ -88,7 +91,7 @@ impl WhichArgs {
         if let Some(level) = self.level {
             scan = scan.level(level);
         }
-        scan
+        if self.fast { scan.fast() } else { scan }
     }
 }
 

@@ -39,6 +39,12 @@ const WORK_MAX: Duration = Duration::from_millis(50);
 /// Bytes of keys and records after which a page ends.
 const BYTES_MAX: usize = 768 * 1_024;
 
+/// The same beside gets and puts, which wait while a page is sent: this takes about 0.1 ms.
+const BYTES_THROTTLED: usize = 24 * 1_024;
+
+/// A list has no more keys than a page has items of this size, also if it has only their digests.
+const LISTED_BYTES_MIN: usize = 192;
+
 /// Bytes after which a page ends with its partition: sending them takes several times as long as asking for another page.
 const BYTES_ENOUGH: usize = 192 * 1_024;
 
@@ -135,7 +141,7 @@ impl Filling {
         let room = self.room();
         let share = |all: usize| all.min(2 * all.div_ceil(at_once));
         let items = share(room.items).saturating_mul(1 << (2 * self.short_lists).min(12));
-        Room { items, bytes: share(room.bytes) }
+        Room { items: items.min(self.whole.bytes / LISTED_BYTES_MIN), bytes: share(room.bytes) }
     }
 
     /// How many further partitions are likely to fit, if they have as much as those before. Their number doubles at most.
@@ -186,9 +192,11 @@ impl Coordinator {
     async fn fill_page(&self, scan: &Scan) -> Result<ScanPage, Failure> {
         let env = &self.inner.env;
         let began = env.mono();
+        let bytes =
+            if self.inner.replica.throttles(scan.pace) { BYTES_THROTTLED } else { BYTES_MAX };
         let mut filling = Filling {
             page: ScanPage { next: Some(scan.range.start.clone()), ..ScanPage::default() },
-            whole: Room { items: scan.items_max.max(1), bytes: BYTES_MAX },
+            whole: Room { items: scan.items_max.max(1), bytes },
             used: Room { items: 0, bytes: 0 },
             partitions: 0,
             short_lists: 0,

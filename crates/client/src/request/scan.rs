@@ -11,7 +11,7 @@ use std::time::Duration;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::scan::{KeyFilter, Segment};
 use atoll_protocol::token::Token;
-use atoll_protocol::wire::{Reply, Request, ScanItem, ScanRequest, Wanted};
+use atoll_protocol::wire::{Pace, Reply, Request, ScanItem, ScanRequest, Wanted};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
@@ -51,6 +51,7 @@ pub struct Scan {
     segment: Segment,
     level: Level,
     wanted: Wanted,
+    pace: Pace,
     items_max: u32,
     cursor: Option<Cursor>,
     deadline: Duration,
@@ -103,6 +104,7 @@ impl Scan {
             segment: Segment::default(),
             level,
             wanted: Wanted::Values,
+            pace: Pace::Resting,
             items_max: 0,
             cursor: None,
             deadline,
@@ -145,6 +147,12 @@ impl Scan {
         self
     }
 
+    /// Does not let gets and puts go first, as a scan of more than a group otherwise does. They take longer meanwhile.
+    pub fn fast(mut self) -> Self {
+        self.pace = Pace::Prompt;
+        self
+    }
+
     /// Most items of a page: 1 000 by default, 10 000 at most.
     pub fn page_size(mut self, items: u32) -> Self {
         self.items_max = items;
@@ -178,6 +186,7 @@ impl Scan {
             cursor: self.cursor.as_ref().map(|cursor| cursor.0.clone()),
             items_max: self.items_max,
             wanted: self.wanted,
+            pace: self.pace,
         });
         let reach = routing::reach(self.level, profile.dc_failover);
         let token = self.cursor.as_ref().and_then(Cursor::token);

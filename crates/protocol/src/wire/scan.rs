@@ -25,6 +25,8 @@ pub struct ScanRequest {
     pub items_max: u32,
     /// What is told of each key.
     pub wanted: Wanted,
+    /// Whether other requests go first. The scan of a group is always prompt.
+    pub pace: Pace,
 }
 
 /// What a scan tells of each key.

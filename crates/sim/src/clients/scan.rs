@@ -11,7 +11,7 @@ use atoll_protocol::ids::{DcIndex, Name};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::scan::{KeyFilter, Segment};
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::{Failure, Invalid, Reply, Request, ScanRequest, Wanted};
+use atoll_protocol::wire::{Failure, Invalid, Pace, Reply, Request, ScanRequest, Wanted};
 use bytes::Bytes;
 
 use super::answers::{internal, read_cells};
@@ -58,6 +58,7 @@ impl Client {
                 keyspace: keyspace.clone(),
                 keys: KeyFilter::default(),
                 segment: Segment::default(),
+                pace: Pace::Resting,
                 level: Level::All,
                 cursor: cursor.clone(),
                 items_max: SCAN_ITEMS_MAX,
@@ -96,6 +97,7 @@ impl Client {
             keyspace,
             keys: KeyFilter { prefix, ..KeyFilter::default() },
             segment: Segment::default(),
+            pace: Pace::Resting,
             level,
             cursor: None,
             items_max: *self.prng.pick(&[1, 2, 3, 100])?,

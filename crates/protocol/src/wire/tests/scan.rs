@@ -23,6 +23,7 @@ fn scan(wanted: Wanted, cursor: Option<&'static str>) -> Request {
         cursor: cursor.map(bytes),
         items_max: 7,
         wanted,
+        pace: Pace::Resting,
     })
 }
 
