@@ -178,7 +178,7 @@ impl Service {
         (request, payload): (PeerRequest, Bytes),
         (deadline, planned): (MonoTime, Epoch),
     ) -> (PeerReply, Bytes) {
-        let nothing = Bytes::new();
+        let (nothing, by) = (Bytes::new(), (from, planned));
         match request {
             PeerRequest::Read { keyspace, key, known } => {
                 answer_read(self.read((keyspace, &key), planned, deadline).await, known.as_ref())
@@ -198,12 +198,11 @@ impl Service {
                 (PeerReply::Noted, nothing)
             }
             PeerRequest::Forward { request, local } => {
-                let put = (request, payload);
-                (self.put_for_peer(put, (local, deadline), None, (from, planned)).await, nothing)
+                (self.put_for_peer((request, payload), (local, deadline), None, by).await, nothing)
             }
             PeerRequest::TracedForward { trace, request, local } => {
                 let (put, trace) = ((request, payload), Some(trace));
-                (self.put_for_peer(put, (local, deadline), trace, (from, planned)).await, nothing)
+                (self.put_for_peer(put, (local, deadline), trace, by).await, nothing)
             }
             PeerRequest::Tree(request) => self.answer_on_trees(from, request, payload).await,
             PeerRequest::Repairs(command) => {

@@ -31,6 +31,7 @@
 //! Source: DeCandia et al., "Dynamo", SOSP 2007, §4.5; Cassandra's blocking read repair; version-conditional reads in
 //! place of digests are Atoll's.
 
+mod count;
 mod full;
 mod extend;
 mod interface;
@@ -351,42 +352,6 @@ impl GetMachine {
         for state in self.states.iter_mut().filter(|state| state.is_under_way()) {
             *state = ReplicaState::Failed;
         }
-    }
-
-    /// The replicas on which an answer given now would stand.
-    fn standing(&self) -> Tally {
-        let digest = self.digest;
-        if self.plan.spec.demands_write_back() || self.extended_before.is_some() {
-            let hedged = self.hedge == Hedge::Spent && seeded_bug(Mutant::OverdueReadCounts);
-            let counts = |s: &ReplicaState| hedged && matches!(s, ReplicaState::Reading { .. });
-            self.tally(|state| *state == ReplicaState::Holds { digest } || counts(state))
-        } else {
-            self.tally(ReplicaState::has_answered)
-        }
-    }
-
-    fn stands(&self) -> bool {
-        self.plan.spec.shortfall(&self.standing()).is_none()
-    }
-
-    fn tally(&self, counts: impl Fn(&ReplicaState) -> bool) -> Tally {
-        let mut tally = Tally::new(&self.plan.spec);
-        for (replica, state) in self.plan.replicas.iter().zip(&self.states) {
-            if counts(state) && self.completes_pair(replica, &counts) {
-                tally.ack(replica.dc);
-            }
-        }
-        tally
-    }
-
-    /// Whether `replica` counts besides those before it: of two partners the greater one does, if both are as asked.
-    fn completes_pair(&self, replica: &Replica, counts: impl Fn(&ReplicaState) -> bool) -> bool {
-        let Some(partner) = replica.partner else { return true };
-        if seeded_bug(Mutant::JointGetCountsOne) {
-            return replica.node < partner;
-        }
-        let state = self.position(partner).and_then(|index| self.states.get(index));
-        partner < replica.node && state.is_some_and(counts)
     }
 
     fn set_state(&mut self, node: NodeIndex, state: ReplicaState) {

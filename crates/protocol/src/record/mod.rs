@@ -23,6 +23,7 @@
 
 mod encoding;
 mod entries;
+mod entry;
 mod pieces;
 mod put;
 mod version;
@@ -40,6 +41,7 @@ use crate::time::WallTime;
 use crate::version::{Context, Dot, Timestamp};
 
 use entries::Entries;
+use entry::Entry;
 
 pub use encoding::RecordError;
 pub use pieces::{PIECE_BYTES_MAX, PIECE_BYTES_MIN};
@@ -63,13 +65,6 @@ pub enum CellBody {
     Value(Bytes),
     /// The key was deleted here.
     Tombstone,
-}
-
-/// Floor and live cells of one incarnation. Cells are sorted by (counter, cell); equal pairs stand once.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Entry {
-    floor: u64,
-    cells: SmallVec<[(u64, Cell); 1]>,
 }
 
 /// The state of one key at one replica.
@@ -142,6 +137,8 @@ impl Record {
             entry.cells.sort();
         }
         self.assert_invariants();
+        let lives_on = |(_, cell): (Dot, &Cell)| cell.expires_at.is_none_or(|at| at >= until);
+        debug_assert!(self.values(now).all(lives_on), "no visible value expires earlier");
         first
     }
 
@@ -376,64 +373,5 @@ impl Cell {
     pub fn is_visible(&self, now: WallTime) -> bool {
         let expired = self.expires_at.is_some_and(|at| at <= now);
         matches!(self.body, CellBody::Value(_)) && !expired
-    }
-}
-
-impl Entry {
-    fn counter_max(&self) -> u64 {
-        self.cells.last().map_or(self.floor, |(counter, _)| self.floor.max(*counter))
-    }
-
-    fn raise_floor(&mut self, floor: u64) {
-        if floor > self.floor {
-            self.floor = floor;
-            self.cells.retain(|(counter, _)| *counter > floor);
-        }
-    }
-
-    fn join(&mut self, other: &Self) {
-        let is_news = !other.cells.is_empty() || self.counter_max() < other.floor;
-        if is_news || !seeded_bug(Mutant::FloorsNotJoined) {
-            self.raise_floor(other.floor);
-        }
-        let floor = self.floor;
-        let newer = other.cells.iter().filter(|(counter, _)| *counter > floor);
-        let count_before = self.cells.len();
-        self.cells.extend(newer.cloned());
-        if self.cells.len() > count_before {
-            self.cells.sort();
-            self.cells.dedup();
-            self.keep_longest_lives();
-        }
-    }
-
-    /// Of one write that has two cells keeps the one that lives longer.
-    fn keep_longest_lives(&mut self) {
-        let is_twice = |pair: &[(u64, Cell)]| matches!(pair, [a, b] if a.0 == b.0);
-        // Hardly ever: nothing is copied then.
-        if !self.cells.windows(2).any(is_twice) {
-            return;
-        }
-        let all = self.cells.clone();
-        let is_outlived = |(counter, cell): &(u64, Cell)| {
-            all.iter().any(|(other, longer)| other == counter && longer.outlives(cell))
-        };
-        self.cells.retain(|of| !is_outlived(of));
-    }
-
-    /// True if a join with `other` would change nothing.
-    fn absorbs(&self, other: &Self) -> bool {
-        let holds = |(counter, theirs): &(u64, Cell)| {
-            let mut ours = self.cells.iter().filter(|(own, _)| own == counter);
-            ours.any(|(_, ours)| ours == theirs || ours.outlives(theirs))
-        };
-        let is_known = |pair: &(u64, Cell)| pair.0 <= self.floor || holds(pair);
-        self.floor >= other.floor && other.cells.iter().all(is_known)
-    }
-
-    fn is_canonical(&self) -> bool {
-        let above_floor = self.cells.iter().all(|(counter, _)| *counter > self.floor);
-        let sorted = self.cells.windows(2).all(|pair| matches!(pair, [a, b] if a < b));
-        above_floor && sorted
     }
 }

@@ -52,6 +52,12 @@ pub fn merge(listings: &[Listing<'_>]) -> (Vec<Listed>, Option<Vec<u8>>) {
             false => listed.push(Listed::Different(Bytes::copy_from_slice(key))),
         }
     }
+    let is_left_for_later =
+        |keys: &&[(&[u8], u64)]| keys.first().is_none_or(|(key, _)| !is_reached(key));
+    debug_assert!(
+        rest.iter().all(is_left_for_later),
+        "a listed key is answered, or lies behind the page"
+    );
     let most: usize = listings.iter().map(|listing| listing.keys.len()).sum();
     assert!(listed.len() <= most, "a key that is listed twice counts once");
     (listed, next.map(<[u8]>::to_vec))

@@ -13,11 +13,10 @@ use super::keyspaces::KeyspaceEdit;
 use super::owners::MoveEnd;
 use super::problem::fix_for_unknown;
 use super::raw::broken_rule;
-use super::{CAPACITY_MAX, Dc, DirectoryVersion, Member, Node, Place, Topology};
+use super::{Dc, DirectoryVersion, Place, Topology};
 use crate::ids::{Epoch, KeyspaceId, Name, NodeIndex};
-use crate::limits::{DCS_MAX, NODES_MAX};
+use crate::limits::DCS_MAX;
 use crate::scale::ScaleEdit;
-use crate::units::is_host_and_port;
 
 /// A change of the topology.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -282,105 +281,6 @@ impl Topology {
         Ok(())
     }
 
-    fn add(
-        &mut self,
-        name: &Name,
-        place: (&Name, &Name),
-        address: &str,
-        capacity: u32,
-    ) -> Result<(), Refusal> {
-        check_capacity(capacity)?;
-        let (dc_name, rack) = place;
-        let Some((dc, _)) = self.dc_by_name(dc_name) else {
-            return Err(self.unknown_dc(dc_name));
-        };
-        if let Some((_, node)) = self.node_by_name(name) {
-            let is_there =
-                (node.dc, &node.rack, node.address.as_deref()) == (dc, rack, Some(address));
-            if is_there && node.capacity == capacity {
-                return Ok(());
-            }
-            let place = self.place_of(node);
-            let found = format!("`{name}` is the name of another node, {place}");
-            return Err(Refusal::new(found, "give each node its own name"));
-        }
-        self.check_address(name, address)?;
-        if self.nodes.len() >= NODES_MAX {
-            let found = format!("the cluster has given out all {NODES_MAX} numbers for nodes");
-            return Err(Refusal::new(found, "no further node can be added"));
-        }
-        self.nodes.push(Node {
-            name: name.clone(),
-            dc,
-            rack: rack.clone(),
-            address: Some(address.to_owned()),
-            capacity,
-        });
-        self.membership.members.push(Member { added: Some(self.epoch), ..Member::default() });
-        Ok(())
-    }
-
-    fn remove(&mut self, name: &Name) -> Result<(), Refusal> {
-        let Some((index, _)) = self.node_by_name(name) else {
-            let is_gone = self.nodes.iter().any(|node| node.name == *name);
-            return if is_gone { Ok(()) } else { Err(self.unknown(name)) };
-        };
-        if self.holds_data(index) {
-            let fix = "have it hand its data over first: `atoll topology weigh` with share 0, or a newer `atoll topology remove`, does \
-                       that; to replace its machine, start a new one under the same name";
-            return Err(Refusal::new(format!("`{name}` replicates partitions"), fix));
-        }
-        if let Some(member) = self.membership.members.get_mut(usize::from(index.0)) {
-            member.removed = Some(self.epoch);
-        }
-        Ok(())
-    }
-
-    /// Changes the share of a node; which one that is.
-    pub(super) fn weigh(&mut self, name: &Name, capacity: u32) -> Result<NodeIndex, Refusal> {
-        check_capacity(capacity)?;
-        let Some((index, node)) = self.node_by_name(name) else { return Err(self.unknown(name)) };
-        let (dc, before) = (node.dc, self.candidates(node.dc).len());
-        if let Some(node) = self.nodes.get_mut(usize::from(index.0)) {
-            node.capacity = capacity;
-        }
-        let left = self.candidates(dc).len();
-        let Some(dc) = self.dc(dc) else { return Ok(index) };
-        if left < before && left < usize::from(dc.replication_factor) {
-            let found = format!(
-                "without `{name}`, datacenter `{}` would have {left} nodes for {} replicas",
-                dc.name, dc.replication_factor
-            );
-            return Err(Refusal::new(found, "add another node there first"));
-        }
-        Ok(index)
-    }
-
-    fn relocate(&mut self, name: &Name, address: &str) -> Result<(), Refusal> {
-        let Some((index, _)) = self.node_by_name(name) else { return Err(self.unknown(name)) };
-        self.check_address(name, address)?;
-        if let Some(node) = self.nodes.get_mut(usize::from(index.0)) {
-            node.address = Some(address.to_owned());
-        }
-        Ok(())
-    }
-
-    /// Checks that `address` is one, and no other node's than that called `name`.
-    fn check_address(&self, name: &Name, address: &str) -> Result<(), Refusal> {
-        if !is_host_and_port(address) {
-            let fix = "write a host name or IP address and a port, such as `10.0.0.4:7411`";
-            return Err(Refusal::new(format!("`{address}` is not host:port"), fix));
-        }
-        let mut others = self.present().map(|(_, node)| node).filter(|node| node.name != *name);
-        match others.find(|node| node.address.as_deref() == Some(address)) {
-            None => Ok(()),
-            Some(other) => {
-                let found = format!("`{address}` is the address of node `{}`", other.name);
-                Err(Refusal::new(found, "give every node its own host or port"))
-            }
-        }
-    }
-
     /// Why there is no edit of a node called `name`.
     pub(super) fn unknown(&self, name: &Name) -> Refusal {
         let known: Vec<&str> = self.present().map(|(_, node)| node.name.as_str()).collect();
@@ -395,18 +295,4 @@ impl Topology {
         let fix = format!("{fix}; or add it with `atoll topology add-dc {name}`");
         Refusal::new(format!("there is no datacenter `{name}`"), fix)
     }
-
-    fn place_of(&self, node: &Node) -> String {
-        let dc = self.dc(node.dc).map_or("?", |dc| dc.name.as_str());
-        let address = node.address.as_deref().unwrap_or("an unknown address");
-        format!("in dc {dc}, rack {}, at {address}", node.rack)
-    }
-}
-
-fn check_capacity(capacity: u32) -> Result<(), Refusal> {
-    if capacity <= CAPACITY_MAX {
-        return Ok(());
-    }
-    let most = CAPACITY_MAX / 100;
-    Err(Refusal::new(format!("a share of {}", capacity / 100), format!("write 0 to {most}")))
 }

@@ -213,7 +213,13 @@ impl Topology {
         edit: &KeyspaceEdit,
     ) -> Result<(), Refusal> {
         let mut changed = self.changed(keyspace).cloned().unwrap_or_default();
+        let was_erased = changed.stage == Stage::Erased;
         changed.make((keyspace, edit), self.epoch)?;
+        assert!(!was_erased || changed.stage == Stage::Erased, "an erased keyspace stays so");
+        assert!(
+            keyspace != DEFAULT_KEYSPACE_ID || changed.stage == Stage::InUse,
+            "the default keyspace stays"
+        );
         if changed.stage == Stage::Erased && self.next_factors(keyspace).is_some() {
             let fix = "repeat this once that has ended";
             return Err(Refusal::new("the replicas of the keyspace are being changed", fix));

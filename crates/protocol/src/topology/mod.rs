@@ -40,6 +40,7 @@ mod factors;
 mod file;
 mod keyspaces;
 mod member;
+mod node_edits;
 mod owners;
 pub(crate) mod problem;
 mod raw;

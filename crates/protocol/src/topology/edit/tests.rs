@@ -3,6 +3,7 @@
 use super::*;
 use crate::codec;
 use crate::ids::{DcIndex, DirectoryId, NodeIndex};
+use crate::topology::Node;
 use crate::topology::raw::RawTopology;
 use crate::topology::{Addresses, TopologyFile};
 

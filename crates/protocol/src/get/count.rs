@@ -1,0 +1,50 @@
+//! Which replicas count for the level of a get.
+
+use atoll_seeded_bug::{Mutant, seeded_bug};
+
+use super::{GetMachine, Hedge, ReplicaState};
+use crate::put::Replica;
+use crate::quorum::Tally;
+
+impl GetMachine {
+    /// The replicas on which an answer given now would stand.
+    pub(super) fn standing(&self) -> Tally {
+        let digest = self.digest;
+        if self.plan.spec.demands_write_back() || self.extended_before.is_some() {
+            let hedged = self.hedge == Hedge::Spent && seeded_bug(Mutant::OverdueReadCounts);
+            let counts = |s: &ReplicaState| hedged && matches!(s, ReplicaState::Reading { .. });
+            self.tally(|state| *state == ReplicaState::Holds { digest } || counts(state))
+        } else {
+            self.tally(ReplicaState::has_answered)
+        }
+    }
+
+    pub(super) fn stands(&self) -> bool {
+        self.plan.spec.shortfall(&self.standing()).is_none()
+    }
+
+    pub(super) fn tally(&self, counts: impl Fn(&ReplicaState) -> bool) -> Tally {
+        debug_assert_eq!(self.plan.replicas.len(), self.states.len(), "each replica has a state");
+        let mut tally = Tally::new(&self.plan.spec);
+        for (replica, state) in self.plan.replicas.iter().zip(&self.states) {
+            if counts(state) && self.completes_pair(replica, &counts) {
+                tally.ack(replica.dc);
+            }
+        }
+        tally
+    }
+
+    /// Whether `replica` counts besides those before it: of two partners the greater one does, if both are as asked.
+    pub(super) fn completes_pair(
+        &self,
+        replica: &Replica,
+        counts: impl Fn(&ReplicaState) -> bool,
+    ) -> bool {
+        let Some(partner) = replica.partner else { return true };
+        if seeded_bug(Mutant::JointGetCountsOne) {
+            return replica.node < partner;
+        }
+        let state = self.position(partner).and_then(|index| self.states.get(index));
+        partner < replica.node && state.is_some_and(counts)
+    }
+}

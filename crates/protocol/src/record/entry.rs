@@ -1,0 +1,76 @@
+//! What a record holds of one incarnation, and how two such entries are joined.
+
+use atoll_seeded_bug::{Mutant, seeded_bug};
+use smallvec::SmallVec;
+
+use super::Cell;
+
+/// Floor and live cells of one incarnation. Cells are sorted by (counter, cell); equal pairs stand once.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Entry {
+    pub(super) floor: u64,
+    pub(super) cells: SmallVec<[(u64, Cell); 1]>,
+}
+
+impl Entry {
+    pub(super) fn counter_max(&self) -> u64 {
+        self.cells.last().map_or(self.floor, |(counter, _)| self.floor.max(*counter))
+    }
+
+    pub(super) fn raise_floor(&mut self, floor: u64) {
+        if floor > self.floor {
+            self.floor = floor;
+            self.cells.retain(|(counter, _)| *counter > floor);
+        }
+    }
+
+    pub(super) fn join(&mut self, other: &Self) {
+        let is_news = !other.cells.is_empty() || self.counter_max() < other.floor;
+        if is_news || !seeded_bug(Mutant::FloorsNotJoined) {
+            self.raise_floor(other.floor);
+        }
+        let floor = self.floor;
+        let newer = other.cells.iter().filter(|(counter, _)| *counter > floor);
+        let count_before = self.cells.len();
+        self.cells.extend(newer.cloned());
+        if self.cells.len() > count_before {
+            self.cells.sort();
+            self.cells.dedup();
+            self.keep_longest_lives();
+        }
+    }
+
+    /// Of one write that has two cells keeps the one that lives longer.
+    fn keep_longest_lives(&mut self) {
+        let is_twice = |pair: &[(u64, Cell)]| matches!(pair, [a, b] if a.0 == b.0);
+        // Hardly ever: nothing is copied then.
+        if !self.cells.windows(2).any(is_twice) {
+            return;
+        }
+        let all = self.cells.clone();
+        let is_outlived = |(counter, cell): &(u64, Cell)| {
+            all.iter().any(|(other, longer)| other == counter && longer.outlives(cell))
+        };
+        self.cells.retain(|of| !is_outlived(of));
+        debug_assert!(
+            all.iter().all(|of| self.cells.iter().any(|kept| kept.0 == of.0)),
+            "no write is lost"
+        );
+    }
+
+    /// True if a join with `other` would change nothing.
+    pub(super) fn absorbs(&self, other: &Self) -> bool {
+        let holds = |(counter, theirs): &(u64, Cell)| {
+            let mut ours = self.cells.iter().filter(|(own, _)| own == counter);
+            ours.any(|(_, ours)| ours == theirs || ours.outlives(theirs))
+        };
+        let is_known = |pair: &(u64, Cell)| pair.0 <= self.floor || holds(pair);
+        self.floor >= other.floor && other.cells.iter().all(is_known)
+    }
+
+    pub(super) fn is_canonical(&self) -> bool {
+        let above_floor = self.cells.iter().all(|(counter, _)| *counter > self.floor);
+        let sorted = self.cells.windows(2).all(|pair| matches!(pair, [a, b] if a < b));
+        above_floor && sorted
+    }
+}
