@@ -491,3 +491,15 @@ async fn a_cut_names_the_last_dot_of_its_partition() {
     let minted = bench.put(&key, b"value", blind(&key)).await;
     assert!(minted.record.timestamp_max() > Timestamp(u64::MAX / 2));
 }
+
+#[tokio::test]
+async fn a_later_expiry_is_refused_once_the_value_has_expired_here() {
+    let (bench, key) = (Bench::new(), key("k"));
+    let record = foreign_record(Conflict::Siblings, 1, 1);
+    let extend =
+        |before| bench.replica.extend(key.clone(), record.encode(), WallTime::from_micros(before));
+    assert!(extend(1).await.is_err());
+    assert_eq!(bench.replica.read(&key, Reach::Disk).unwrap(), None);
+    extend(u64::MAX).await.unwrap();
+    assert_eq!(bench.replica.read(&key, Reach::Disk).unwrap(), Some(record));
+}
