@@ -17,7 +17,10 @@ use std::time::{Duration, Instant};
 use bytes::{Buf, BufMut, BytesMut};
 use hdrhistogram::Histogram;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
-use quinn::{AckFrequencyConfig, ClientConfig, Endpoint, ServerConfig, TransportConfig, VarInt};
+use quinn::{
+    AckFrequencyConfig, ClientConfig, Endpoint, EndpointConfig, MtuDiscoveryConfig, ServerConfig,
+    TokioRuntime, TransportConfig, VarInt,
+};
 use rcgen::{CertificateParams, CertifiedIssuer, KeyPair};
 use rig::{Failure, ProcessorTime};
 use rustix::process::Pid;
@@ -97,12 +100,25 @@ impl Secrets {
     }
 }
 
+/// Longest packet of Atoll's connections.
+const PACKET_BYTES_MAX: u16 = 6_400;
+
+fn bind(server: Option<ServerConfig>) -> Result<Endpoint, Failure> {
+    let mut config = EndpointConfig::default();
+    config.max_udp_payload_size(PACKET_BYTES_MAX)?;
+    let socket = std::net::UdpSocket::bind("127.0.0.1:0")?;
+    Ok(Endpoint::new(config, server, socket, Arc::new(TokioRuntime))?)
+}
+
 /// The settings of Atoll's connections (`crates/quic/src/transport.rs`).
 fn transport() -> Arc<TransportConfig> {
     let mut acks = AckFrequencyConfig::default();
     acks.ack_eliciting_threshold(VarInt::from_u32(10));
+    let mut discovery = MtuDiscoveryConfig::default();
+    discovery.upper_bound(PACKET_BYTES_MAX);
     let mut config = TransportConfig::default();
     config
+        .mtu_discovery_config(Some(discovery))
         .receive_window(VarInt::from_u32(16 * 1_024 * 1_024))
         .stream_receive_window(VarInt::from_u32(8 * 1_024 * 1_024))
         .send_window(16 * 1_024 * 1_024)
@@ -129,7 +145,7 @@ pub(crate) async fn serve() -> Result<(), Failure> {
     tls.max_early_data_size = 0;
     let mut config = ServerConfig::with_crypto(Arc::new(QuicServerConfig::try_from(tls)?));
     config.transport_config(transport());
-    let endpoint = Endpoint::server(config, SocketAddr::from(([127, 0, 0, 1], 0)))?;
+    let endpoint = bind(Some(config))?;
     let mut output = tokio::io::stdout();
     output.write_all(format!("{}\n", endpoint.local_addr()?).as_bytes()).await?;
     output.flush().await?;
@@ -217,7 +233,7 @@ impl Echo {
             .with_client_auth_cert(chain, key)?;
         let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls)?));
         config.transport_config(transport());
-        let mut endpoint = Endpoint::client(SocketAddr::from(([127, 0, 0, 1], 0)))?;
+        let mut endpoint = bind(None)?;
         endpoint.set_default_client_config(config);
         let connection = endpoint.connect(self.address, NAME)?.await?;
         let pid = self.process.id().and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));

@@ -45,7 +45,7 @@ use crate::generation::Generations;
 use crate::revocation::{RevocationError, Revocations, Revoked};
 use crate::runtime::{Spawner, SpawnerRuntime, timeout};
 use crate::tls::{self, TlsError};
-use crate::transport::LANES_MAX;
+use crate::transport::{LANES_MAX, PACKET_BYTES_MAX};
 use crate::validity::{Ended, Look, Open};
 
 /// How long an address is waited for before the next one of the same peer is dialled, too. Longer than most round trips, so that a peer
@@ -120,9 +120,9 @@ impl Endpoint {
         let runtime = Arc::new(SpawnerRuntime::new(Arc::clone(&config.spawner), base));
         let quinn = open_socket(&config, &runtime)
             .and_then(|socket| {
-                let (settings, runtime) =
-                    (sources.endpoint_config(config.reset_secret.as_ref()), runtime.clone());
-                quinn::Endpoint::new_with_abstract_socket(settings, server, socket, runtime)
+                let mut settings = sources.endpoint_config(config.reset_secret.as_ref());
+                settings.max_udp_payload_size(PACKET_BYTES_MAX).map_err(io::Error::other)?;
+                quinn::Endpoint::new_with_abstract_socket(settings, server, socket, runtime.clone())
             })
             .map_err(|source| bind_error(config.listen, source))?;
         let generations = Generations::first(config.credentials.not_after());

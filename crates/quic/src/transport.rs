@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quinn::congestion::{BbrConfig, CubicConfig};
-use quinn::{AckFrequencyConfig, IdleTimeout, TransportConfig, VarInt};
+use quinn::{AckFrequencyConfig, IdleTimeout, MtuDiscoveryConfig, TransportConfig, VarInt};
 
 use crate::congestion::{ByPeer, Profile};
 
@@ -46,6 +46,13 @@ const UNI_STREAMS_MAX: u32 = 2 * LANES_MAX as u32;
 /// Packets that the peer may leave unacknowledged: every tenth instead of every second saves 25 % of the CPU of small
 /// exchanges, whose packets are half acknowledgements.
 const ACK_THRESHOLD: u32 = 10;
+
+/// Longest UDP payload that a path is probed for, and that this side takes. Most of what QUIC costs, it costs per packet; loopback and
+/// networks with jumbo frames carry these. Other paths lose a dozen probes, which count as no congestion.
+pub(crate) const PACKET_BYTES_MAX: u16 = 6_400;
+
+// quinn hands ten packets to the kernel at once. If they exceed a UDP datagram, all are lost, and the connection lives on timeouts.
+const _: () = assert!(10 * PACKET_BYTES_MAX as usize <= 65_507);
 
 /// Longest datagram: QUIC's least packet of 1 200 bytes, less headers, keys of connections and room for other frames, so
 /// that it fits every path.
@@ -85,6 +92,8 @@ pub(crate) fn transport_config(profile: Profile) -> Arc<TransportConfig> {
     let mut ack_frequency = AckFrequencyConfig::default();
     ack_frequency.ack_eliciting_threshold(VarInt::from_u32(ACK_THRESHOLD));
     let idle_timeout = IdleTimeout::from(VarInt::from_u32(IDLE_TIMEOUT_MILLIS));
+    let mut discovery = MtuDiscoveryConfig::default();
+    discovery.upper_bound(PACKET_BYTES_MAX);
     let mut config = TransportConfig::default();
     config
         .max_idle_timeout(Some(idle_timeout))
@@ -96,6 +105,7 @@ pub(crate) fn transport_config(profile: Profile) -> Arc<TransportConfig> {
         .send_window(SEND_WINDOW_BYTES)
         .datagram_receive_buffer_size(Some(DATAGRAM_BUFFER_BYTES))
         .datagram_send_buffer_size(DATAGRAM_BUFFER_BYTES)
+        .mtu_discovery_config(Some(discovery))
         .ack_frequency_config(Some(ack_frequency));
     match profile {
         Profile::Lan => {

@@ -9,6 +9,7 @@ mod datagrams;
 mod frames;
 mod handshake;
 mod links;
+mod packet_size;
 mod pki;
 mod raw;
 mod environment;

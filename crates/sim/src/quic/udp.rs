@@ -28,6 +28,9 @@ use parking_lot::Mutex;
 use quinn::udp::{EcnCodepoint, RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
 
+/// Longest datagram that a path carries, as on Ethernet. Probes for longer ones are lost.
+const PAYLOAD_BYTES_MAX: usize = 1_472;
+
 /// Bytes that wait in the receive buffer of a socket: what Linux grants unless told otherwise (`net.core.rmem_max`).
 const BUFFER_BYTES_MAX: usize = 212_992;
 
@@ -283,6 +286,9 @@ impl AsyncUdpSocket for SimUdp {
             return Ok(());
         }
         let segment = transmit.segment_size.unwrap_or(transmit.contents.len()).max(1);
+        if segment > PAYLOAD_BYTES_MAX {
+            return Ok(());
+        }
         for contents in transmit.contents.chunks(segment) {
             let contents = Bytes::copy_from_slice(contents);
             let datagram = Datagram { from: self.port.address, ecn: transmit.ecn, contents };
