@@ -17,6 +17,9 @@ pub(crate) const SEGMENT_MAGIC: [u8; 8] = *b"ATOLLWAL";
 /// First bytes of every record; what the search for valid records behind a bad one looks for.
 pub(crate) const RECORD_MAGIC: [u8; 4] = *b"AREC";
 
+/// What stands behind the last record of a preallocated segment. Not zero: zeros are what a crash or a bad disk leaves.
+pub(crate) const PADDING: u8 = 0xa5;
+
 /// The version written and read. Version 1 named the sequence number before a fresh segment, too, and was never released.
 pub(crate) const VERSION: u8 = 2;
 

@@ -4,12 +4,13 @@
 //! lock can be noted, and a flush can ask for the syncs that it needs.
 //!
 //! 1. [`Log::append`] adds a record to the active segment; the record says what was durable then.
-//! 2. [`Log::roll`] makes a segment that was prepared ahead the active one; nothing is written or synced.
+//! 2. [`Log::roll`] makes a segment that was prepared ahead the active one; nothing is synced.
 //! 3. [`Log::plan_sync`] and [`Durable::plan_sealed`] name the files to sync, oldest first; [`Durable::confirm`] takes
 //!    note of each that was.
 //!
 //! Invariants
 //! - A record vouches for earlier segments only once all of them are durable.
+//! - A sealed segment counts as durable only without its padding.
 //! - Plans are carried out one at a time (the engine's syncing lock), and a file whose sync failed is never synced again.
 
 use std::sync::Arc;
@@ -24,9 +25,14 @@ use crate::files::StoreFile;
 
 use super::segment::{Appended, Segment};
 
+/// Padding is written for at least so many records like the last one. Longer records gain less than it costs to write twice.
+const RECORDS_PER_PADDING_MIN: usize = 8;
+
 /// The log of a running engine.
 pub(crate) struct Log {
     active: Segment,
+    /// Bytes that are preallocated at once; 0 for none.
+    padding_bytes: usize,
     durable: Arc<Durable>,
 }
 
@@ -63,7 +69,13 @@ impl Log {
     pub(crate) fn new(active: Segment) -> Log {
         let (active_id, active_bytes) = (active.file_id(), active.bytes());
         let marks = Marks { sealed: Vec::new(), active_id, active_bytes };
-        Log { active, durable: Arc::new(Durable { marks: Mutex::new(marks) }) }
+        Log { active, padding_bytes: 0, durable: Arc::new(Durable { marks: Mutex::new(marks) }) }
+    }
+
+    /// Has segments grow by `padding_bytes` at once while records are short. The sync of a file that has not grown needs no commit
+    /// of the file system's journal. Only for a log whose records are each synced before the next call.
+    pub(crate) fn preallocating(self, padding_bytes: usize) -> Log {
+        Log { padding_bytes, ..self }
     }
 
     /// Appends one record of the operations of all `batches`; a long one that is alone is taken, not copied. See
@@ -78,27 +90,34 @@ impl Log {
             [only] => only.take_long_record(),
             _ => None,
         };
-        match whole {
+        let appended = match whole {
             Some(record) => self.active.append_record(record, operations, vouched),
             None => {
                 let encoded = batches.iter().map(EncodedBatch::operations);
                 self.active.append(encoded, operations, vouched)
             }
+        }?;
+        if appended.operations.len() <= self.padding_bytes / RECORDS_PER_PADDING_MIN {
+            self.active.preallocate(self.padding_bytes)?;
         }
+        Ok(appended)
     }
 
     /// Goes on in `next`, which is empty and has its name.
-    pub(crate) fn roll(&mut self, mut next: Segment) {
+    pub(crate) fn roll(&mut self, mut next: Segment) -> Result<(), Error> {
         assert!(next.file_id() > self.active.file_id(), "segments are in order of their ids");
+        let is_trimmed = self.active.trim()? && !seeded_bug(Mutant::TrimNotSynced);
         next.begin_after(self.active.sequence_last());
         let last = std::mem::replace(&mut self.active, next);
         let mut marks = self.durable.marks.lock();
         assert!(marks.active_id == last.file_id());
-        if marks.active_bytes < last.bytes() && !seeded_bug(Mutant::SealedSegmentForgotten) {
+        let is_unsynced = is_trimmed || marks.active_bytes < last.bytes();
+        if is_unsynced && !seeded_bug(Mutant::SealedSegmentForgotten) {
             marks.sealed.push(step(&last));
         }
         marks.active_id = self.active.file_id();
         marks.active_bytes = self.active.bytes();
+        Ok(())
     }
 
     /// What has to be synced, in this order, so that everything appended so far is durable.

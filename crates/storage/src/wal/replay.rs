@@ -23,7 +23,7 @@ use crate::error::Error;
 use crate::files::{FileKind, StoreFile};
 
 use super::format::{
-    RECORD_HEADER_BYTES, RECORD_MAGIC, RecordHeader, SEGMENT_HEADER_BYTES, SegmentHeader,
+    PADDING, RECORD_HEADER_BYTES, RECORD_MAGIC, RecordHeader, SEGMENT_HEADER_BYTES, SegmentHeader,
 };
 
 /// A record, as replay hands it over.
@@ -126,10 +126,10 @@ impl SegmentReader {
 
     /// Decides what the end of the log in this segment is: the torn bytes, or an error for corruption.
     fn judge_end(&self, later: &[SegmentReader]) -> Result<u64, Error> {
-        let mut torn_bytes = self.rest.len() as u64;
+        let mut torn_bytes = self.unread_bytes();
         let mut vouched = self.is_vouched_for(1, |record| record.durable_bytes > self.offset);
         for segment in later {
-            torn_bytes += segment.rest.len() as u64;
+            torn_bytes += segment.unread_bytes();
             vouched |= segment.is_vouched_for(0, |record| record.durable_bytes > 0);
         }
         if vouched && !seeded_bug(Mutant::MidLogDamageTruncated) {
@@ -137,6 +137,11 @@ impl SegmentReader {
             return Err(self.file.corrupt(self.offset, what));
         }
         Ok(torn_bytes)
+    }
+
+    /// Bytes behind the last record that was read, without the padding at their end.
+    fn unread_bytes(&self) -> u64 {
+        self.rest.iter().rposition(|byte| *byte != PADDING).map_or(0, |last| last as u64 + 1)
     }
 
     /// Whether a valid record `skip` or more bytes ahead satisfies `vouches`.

@@ -6,6 +6,7 @@
 //! 2. Recovery appends what it replayed; a fresh segment stays empty.
 //! 3. [`Segment::publish`] syncs, renames and syncs the directory: from now on the segment exists.
 //! 4. [`Segment::append`] adds one record per group of batches.
+//! 5. [`Segment::preallocate`] writes padding behind the last record, and [`Segment::trim`] removes it.
 //!
 //! Invariants
 //! - Every record carries what an fsync had confirmed when it was written.
@@ -19,7 +20,7 @@ use crate::disk::{Disk, OpenHow};
 use crate::error::Error;
 use crate::files::{FileKind, StoreFile, publish, temporary};
 
-use super::format::{Origin, RECORD_HEADER_BYTES, RecordHeader, SegmentHeader};
+use super::format::{Origin, PADDING, RECORD_HEADER_BYTES, RecordHeader, SegmentHeader};
 
 /// Bytes of memory that records are built in, one after the other, and that the memtable keeps slices of: few large
 /// allocations instead of one for each record.
@@ -31,6 +32,8 @@ pub(crate) struct Segment {
     file: StoreFile,
     stage: Stage,
     end: u64,
+    /// Where the padding ends; not behind `end` if there is none.
+    padded_end: u64,
     sequence_last: u64,
     arena: BytesMut,
 }
@@ -86,6 +89,7 @@ impl Segment {
             file,
             stage: Stage::Draft,
             end: header.len() as u64,
+            padded_end: 0,
             sequence_last: sequence_before,
             arena: BytesMut::new(),
         })
@@ -169,6 +173,28 @@ impl Segment {
         self.end += header.record_bytes();
         self.sequence_last = header.sequence_last();
         Ok(Landed { sequence_first: header.sequence_first, begin })
+    }
+
+    /// Writes `bytes` of padding behind the last record, unless some is left. A full disk takes less, which is no error.
+    pub(super) fn preallocate(&mut self, bytes: usize) -> Result<(), Error> {
+        if self.padded_end > self.end {
+            return Ok(());
+        }
+        self.padded_end = self.end + bytes as u64;
+        match self.file.write_all(self.end, &vec![PADDING; bytes]).map_err(Error::into_poison) {
+            Err(Error::Overloaded { .. }) => Ok(()),
+            written => written,
+        }
+    }
+
+    /// Removes the padding. True if there was any: then the file needs a sync.
+    pub(super) fn trim(&mut self) -> Result<bool, Error> {
+        if self.padded_end <= self.end {
+            return Ok(false);
+        }
+        self.file.set_len(self.end).map_err(Error::into_poison)?;
+        self.padded_end = 0;
+        Ok(true)
     }
 
     /// The file's id.

@@ -33,6 +33,10 @@ enum After {
 
 impl Written {
     fn new(records: &[After]) -> Written {
+        Written::padded(records, 0)
+    }
+
+    fn padded(records: &[After], padding_bytes: usize) -> Written {
         let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk::new(dir.path());
         let segment = |file_id| {
@@ -41,7 +45,7 @@ impl Written {
         };
         let mut first = segment(ID);
         first.begin_after(BEFORE);
-        let mut log = Log::new(first);
+        let mut log = Log::new(first).preallocating(padding_bytes);
         let mut segments = vec![ID];
         for (index, after) in records.iter().enumerate() {
             let mut batch = Batch::new();
@@ -54,7 +58,7 @@ impl Written {
             }
             if matches!(after, After::Roll | After::SyncAndRoll) {
                 let next = segments.last().unwrap() + 1;
-                log.roll(segment(next));
+                log.roll(segment(next)).unwrap();
                 segments.push(next);
             }
         }
@@ -223,6 +227,36 @@ fn a_record_that_a_full_disk_took_in_part_does_not_stay() {
     let before = disk.bytes(&name);
     assert!(matches!(append(&[7; 400]), Err(Error::Overloaded { .. })));
     assert_eq!(disk.bytes(&name), before);
+}
+
+#[test]
+fn a_preallocated_segment_grows_once_and_its_padding_is_not_torn() {
+    let (one, three) =
+        (Written::padded(&[After::Sync], 512), Written::padded(&[After::Sync; 3], 512));
+    assert_eq!(one.bytes(ID).len(), three.bytes(ID).len());
+    assert_eq!(three.replay().unwrap(), (vec![101, 103, 105], 0));
+}
+
+#[test]
+fn a_sealed_segment_has_no_padding() {
+    let records = [After::Sync, After::SyncAndRoll, After::Sync, After::Sync];
+    let padded = Written::padded(&records, 512);
+    assert_eq!(padded.bytes(ID), Written::new(&records).bytes(ID));
+    assert_eq!(padded.replay().unwrap(), (vec![101, 103, 105, 107], 0));
+}
+
+#[test]
+fn a_disk_without_room_for_padding_takes_records() {
+    let disk = FlatDisk::full_at(300);
+    let draft = Segment::draft(&disk, ID, Origin::Fresh, 0).unwrap();
+    let mut log = Log::new(draft.publish(&disk).unwrap()).preallocating(512);
+    for _ in 0..2 {
+        let mut batch = Batch::new();
+        batch.put(b"key", b"short");
+        log.append(&mut [batch.into_encoded()], 1).unwrap();
+    }
+    let replayed = replay(&disk, &[ID], 0, |_| Ok(())).unwrap();
+    assert_eq!((replayed.sequence_last, replayed.torn_bytes), (2, 0));
 }
 
 #[test]

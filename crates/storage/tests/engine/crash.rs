@@ -83,7 +83,9 @@ fn a_group_is_found_whole_or_not_at_all() {
     }
     engine.write(batch).unwrap();
     let name = before.named(".wal").pop().unwrap();
-    let (old, new) = (before.bytes(&name).len(), disk.bytes(&name));
+    // The first record ends with its value; padding follows.
+    let old = before.bytes(&name).iter().rposition(|byte| *byte == b'1').unwrap() + 1;
+    let new = disk.bytes(&name);
     for cut in (old..new.len()).step_by(13) {
         let image = disk.crash(Loss::Nothing);
         image.put(&name, new[..cut].to_vec());

@@ -48,6 +48,9 @@ const FREE_SPACE_EVERY_BYTES: u64 = 1_024 * 1_024;
 /// Unsynced bytes of log that maintenance syncs: 8 MiB take about 10 ms.
 const WRITE_BEHIND_BYTES: u64 = 8 * 1_024 * 1_024;
 
+/// Most bytes of log that are preallocated at once. The write that does it waits for them: 1 MiB gave a p99 of 5 ms.
+const PADDING_BYTES_MAX: u64 = 256 * 1_024;
+
 /// Takes writes.
 pub(super) struct Writer {
     /// Held while a batch is appended.
@@ -86,6 +89,7 @@ pub(super) struct WriterDeps {
 impl Writer {
     pub(super) fn new(log: Log, deps: WriterDeps) -> Writer {
         let WriterDeps { flusher, compactor, log_sync, store } = deps;
+        let log = log.preallocating(padding_bytes(&store.options));
         Writer {
             queue: CommitQueue::new(store.options.writers_queued_max, Arc::clone(&store.health)),
             log_bytes: log.active().bytes().into(),
@@ -304,6 +308,15 @@ impl Writer {
         }
         open.unchecked_bytes_left = FREE_SPACE_EVERY_BYTES;
         Ok(())
+    }
+}
+
+/// Bytes of log to preallocate at once. Only writes that wait for a sync gain by it.
+fn padding_bytes(options: &Options) -> usize {
+    let segment_bytes = options.wal_segment_bytes_max.min(options.memtable_bytes_max);
+    match options.durability {
+        Durability::Fsync => usize::try_from(PADDING_BYTES_MAX.min(segment_bytes / 4)).unwrap_or(0),
+        Durability::Periodic => 0,
     }
 }
 

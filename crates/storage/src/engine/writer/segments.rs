@@ -15,6 +15,7 @@ use crate::engine::tree::Tree;
 use crate::error::Error;
 use crate::files::{FileKind, temporary};
 use crate::memtable::Memtable;
+use crate::options::Durability;
 use crate::wal::{Log, Origin, Segment};
 
 use super::Writer;
@@ -55,7 +56,11 @@ impl Writer {
             None => prepare_segment(&self.store)?,
         };
         drop(spare);
-        log.roll(next);
+        self.store.health.settle(log.roll(next))?;
+        if self.store.options.durability == Durability::Fsync {
+            // So that the first record of the new segment vouches for the old one.
+            self.log_sync.run(&log.plan_sync())?;
+        }
         let sequence = log.active().sequence_last();
         self.log_bytes.store(log.active().bytes(), Ordering::Relaxed);
         assert!(active.sequence_last() == sequence, "nothing is between log and memtable");
