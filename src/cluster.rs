@@ -32,7 +32,7 @@ mod view;
 mod tests;
 
 pub(crate) use quorums::count_lacking;
-pub use replicas::{NextReplicas, Replicas};
+pub use replicas::{NextReplicas, PerReplica, Replicas};
 use seals::Seals;
 pub use view::View;
 

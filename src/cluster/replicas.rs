@@ -4,16 +4,20 @@ use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Handover;
+use smallvec::SmallVec;
 
 use super::View;
+
+/// One value for each replica of a key. Three datacenters with three replicas need no allocation.
+pub type PerReplica<T> = SmallVec<[T; 9]>;
 
 /// The replicas of a key.
 #[derive(Clone, Debug)]
 pub struct Replicas {
     /// Replicas per datacenter, by `DcIndex`.
-    pub counts: Vec<u8>,
+    pub counts: SmallVec<[u8; 8]>,
     /// The nodes with their datacenters, in preference order within each datacenter. Both nodes of each handover are among them.
-    pub nodes: Vec<(NodeIndex, DcIndex)>,
+    pub nodes: PerReplica<(NodeIndex, DcIndex)>,
     /// Who follows whom, while the owners of the key change. The two count as one.
     pub handovers: Vec<Handover>,
     /// The next replicas, while their number changes: a level is met among `counts` of the present ones, and among these.
@@ -66,8 +70,8 @@ impl Replicas {
 impl View {
     /// The replicas of `partition` in `keyspace`.
     pub fn replicas(&self, keyspace: &Keyspace, partition: Partition) -> Replicas {
-        let mut counts = vec![0; self.topology.dcs().len()];
-        let (mut nodes, mut handovers) = (Vec::new(), Vec::new());
+        let mut counts = SmallVec::from_elem(0, self.topology.dcs().len());
+        let (mut nodes, mut handovers) = (PerReplica::new(), Vec::new());
         for (dc, factor) in keyspace.pairs(&self.topology) {
             let row = self.placement.replicas(partition, dc, factor).unwrap_or(&[]);
             if let Some(count) = counts.get_mut(usize::from(dc.0)) {
@@ -111,10 +115,10 @@ impl View {
                 counts.get_mut(usize::from(dc.0)).into_iter().for_each(|count| *count += 1);
             }
         };
-        let (mut counts, mut all) = (vec![0; replicas.counts.len()], replicas.counts.clone());
+        let (mut counts, mut all) = (vec![0; replicas.counts.len()], replicas.counts.to_vec());
         count(&mut counts, &next);
         count(&mut all, &coming);
-        replicas.nodes.extend(&coming);
+        replicas.nodes.extend_from_slice(&coming);
         let coming = coming.into_iter().map(|(node, _)| node).collect();
         replicas.next = Some(Box::new(NextReplicas { counts, all, coming, leaving }));
     }

@@ -82,10 +82,11 @@ impl Coordinator {
 
     fn admit_get(&self, get: &Get) -> Result<GetMachine, Failure> {
         let spec = quorum_spec(&get.target, get.level, get.local)?;
-        let replicas = self.nearest_first(&get.target);
+        let now = self.inner.env.mono();
+        let replicas = self.nearest_first(&get.target, now);
         let plan = GetPlan {
             coordinator: self.inner.cluster.own(),
-            hedge_after: self.hedge_after(&spec, &replicas, get.deadline),
+            hedge_after: self.hedge_after(&spec, &replicas, (now, get.deadline)),
             spec,
             replicas,
             empty: Record::empty(get.target.keyspace.conflict),

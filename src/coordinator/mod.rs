@@ -53,7 +53,7 @@ use atoll_protocol::wire::{Failure, Feature, Invalid};
 
 use atoll_seeded_bug::{Mutant, seeded_bug};
 
-use crate::cluster::{Cluster, Replicas};
+use crate::cluster::{Cluster, PerReplica, Replicas};
 use crate::counters::Counters;
 use crate::deps::Deps;
 use crate::env::Env;
@@ -146,50 +146,59 @@ impl Coordinator {
 
     /// The replicas of a target as this node sees them now: itself first, then by datacenter, the nearest first, within
     /// one by what another read would cost; those that have fallen silent last.
-    fn nearest_first(&self, target: &Target) -> Vec<ReplicaSlot> {
+    fn nearest_first(&self, target: &Target, now: MonoTime) -> Vec<ReplicaSlot> {
         let own = self.inner.cluster.own();
         let own_dc = self.inner.cluster.own_dc();
         let peers = &self.inner.peers;
         let nodes = &target.replicas.nodes;
         let to_dc = |dc: DcIndex| {
-            let in_dc = nodes.iter().filter(|(node, its)| *its == dc && !peers.is_quiet(*node));
+            if dc == own_dc {
+                return Duration::ZERO;
+            }
+            let in_dc =
+                nodes.iter().filter(|(node, its)| *its == dc && !peers.is_quiet(*node, now));
             in_dc.filter_map(|(node, _)| peers.rtt(*node)).min().unwrap_or(Duration::MAX)
         };
-        let distances: Vec<_> = target.view.topology.dc_indices().map(to_dc).collect();
+        let distances: PerReplica<_> = target.view.topology.dc_indices().map(to_dc).collect();
         let rank = |&(node, dc): &(NodeIndex, DcIndex)| {
             let distance = distances.get(usize::from(dc.0)).copied().unwrap_or(Duration::MAX);
-            let is_quiet = node != own && peers.is_quiet(node);
+            let is_quiet = node != own && peers.is_quiet(node, now);
             // One that comes or leaves counts only together with others.
             let is_moving = !target.replicas.is_settled(node);
-            (is_quiet, node != own, dc != own_dc, is_moving, distance, dc, peers.read_cost(node))
+            let cost = if node == own { Duration::ZERO } else { peers.read_cost(node, now) };
+            (is_quiet, node != own, dc != own_dc, is_moving, distance, dc, cost)
         };
-        let mut slots: Vec<_> =
+        let mut slots: PerReplica<_> =
             nodes.iter().map(|slot| (rank(slot), self.replica_slot(target, *slot))).collect();
         slots.sort_by_key(|(rank, _)| *rank);
-        slots.into_iter().map(|(_, slot)| slot).collect()
+        slots.iter().map(|(_, slot)| *slot).collect()
     }
 
     /// The replicas of a target in preference order, those that lag or have fallen silent last: the first of a remote
     /// datacenter relays. And which of them lag.
-    fn preference_list(&self, target: &Target) -> (Vec<ReplicaSlot>, Vec<NodeIndex>) {
+    fn preference_list(
+        &self,
+        target: &Target,
+        now: MonoTime,
+    ) -> (Vec<ReplicaSlot>, Vec<NodeIndex>) {
         let nodes = target.replicas.nodes.iter();
         let mut slots: Vec<ReplicaSlot> =
             nodes.map(|&slot| self.replica_slot(target, slot)).collect();
         let (own, peers) = (self.inner.cluster.own(), &self.inner.peers);
-        let slow_replicas = self.slow_replicas(&slots);
+        let slow_replicas = self.slow_replicas(&slots, now);
         slots.sort_by_key(|&ReplicaSlot { node, .. }| {
-            (node != own && peers.is_quiet(node), slow_replicas.contains(&node))
+            (node != own && peers.is_quiet(node, now), slow_replicas.contains(&node))
         });
         (slots, slow_replicas)
     }
 
     /// Those of `slots` that answer much later than their neighbours.
-    fn slow_replicas(&self, slots: &[ReplicaSlot]) -> Vec<NodeIndex> {
+    fn slow_replicas(&self, slots: &[ReplicaSlot], now: MonoTime) -> Vec<NodeIndex> {
         let own = self.inner.cluster.own();
         let others = slots.iter().filter(|slot| slot.node != own);
-        let nodes: Vec<_> =
+        let nodes: PerReplica<_> =
             others.map(|slot| (slot.node, slot.dc, self.inner.peers.rtt(slot.node))).collect();
-        self.inner.slow_replicas.among(&nodes, self.inner.env.mono())
+        self.inner.slow_replicas.among(&nodes, now)
     }
 
     fn slot(&self, node: NodeIndex, dc: DcIndex) -> ReplicaSlot {
@@ -211,11 +220,10 @@ impl Coordinator {
         &self,
         slots: &[ReplicaSlot],
         slow_replicas: &[NodeIndex],
-        deadline: MonoTime,
+        left: Duration,
     ) -> Duration {
         let waited_for = slots.iter().filter(|slot| !slow_replicas.contains(&slot.node));
         let slowest = waited_for.filter_map(|slot| self.inner.peers.rtt(slot.node)).max();
-        let left = deadline.since(self.inner.env.mono());
         Self::patience_with(slowest).min(left / 2)
     }
 

@@ -49,8 +49,8 @@ impl Coordinator {
     /// Whether the context of a put has a timestamp from the future, and the latest timestamp wins. Either the clock of a node was
     /// wrong, or the client made the context up. Then this replica must have seen the write that the context names.
     fn is_ahead(&self, put: &Put) -> bool {
-        let latest = self.inner.env.wall().after(CLOCK_AHEAD_MAX).as_micros();
-        put.target.keyspace.conflict == Conflict::Lww && put.context.timestamp().0 > latest
+        let latest = || self.inner.env.wall().after(CLOCK_AHEAD_MAX).as_micros();
+        put.target.keyspace.conflict == Conflict::Lww && put.context.timestamp().0 > latest()
     }
 
     fn begin_put(
@@ -70,11 +70,12 @@ impl Coordinator {
 
     fn admit_put(&self, put: &Put) -> Result<PutMachine, Failure> {
         let spec = quorum_spec(&put.target, put.level, put.local)?;
-        let (replicas, slow_replicas) = self.preference_list(&put.target);
+        let now = self.inner.env.mono();
+        let (replicas, slow_replicas) = self.preference_list(&put.target, now);
         let plan = PutPlan {
             spec,
             coordinator: self.inner.cluster.own(),
-            rerelay_after: self.patience(&replicas, &slow_replicas, put.deadline),
+            rerelay_after: self.patience(&replicas, &slow_replicas, put.deadline.since(now)),
             replicas,
             fallbacks: self.fallbacks(put),
             deadline: put.deadline,

@@ -9,6 +9,7 @@ use atoll_protocol::wire::Failure;
 use super::failure::overloaded;
 use super::slots::OperationSlot;
 use super::{Coordinator, Target, quorum_spec};
+use crate::cluster::PerReplica;
 
 impl Coordinator {
     /// Takes a slot for one more operation of this node, also for one that it forwards.
@@ -27,7 +28,7 @@ impl Coordinator {
     pub fn has_room(&self, target: &Target, level: Level, local: DcIndex) -> Result<(), Failure> {
         let (cluster, peers) = (&self.inner.cluster, &self.inner.peers);
         let (own, own_dc) = (cluster.own(), cluster.own_dc());
-        let nodes: Vec<_> = target.replicas.complete().collect();
+        let nodes: PerReplica<_> = target.replicas.complete().collect();
         let is_full = |node: NodeIndex| node != own && peers.is_full(node);
         if !nodes.iter().any(|(node, _)| is_full(*node)) {
             return Ok(());

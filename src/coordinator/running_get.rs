@@ -20,6 +20,7 @@ use atoll_protocol::record::{PIECE_BYTES_MIN, Record};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::{Failure, Known, PeerReply, PeerRequest};
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use super::driver::{Machine, Operation, Run, Running};
 use super::failure::get_failure;
@@ -40,7 +41,7 @@ pub(super) type RunningGet = Running<Get>;
 /// What changes beside the machine.
 #[derive(Default)]
 pub(super) struct GetState {
-    reads: Vec<PeerRead>,
+    reads: SmallVec<[PeerRead; 1]>,
     /// What has come so far of records that are longer than a frame.
     pieces: BTreeMap<NodeIndex, Record>,
 }
@@ -197,7 +198,7 @@ impl RunningGet {
             None => PeerRequest::Read { keyspace, key, known },
             Some(trace) => PeerRequest::TracedRead { trace, keyspace, key, known },
         };
-        let (this, since) = (self.clone(), inner.env.mono());
+        let (this, since) = (self.clone(), run.timeline.now);
         let planned = (to, target.planned());
         let begun = inner.peers.begin_read(planned, &request, *deadline, move |answer| {
             this.take_answer(to, answer);

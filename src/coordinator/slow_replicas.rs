@@ -15,6 +15,7 @@ use std::time::Duration;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::time::MonoTime;
 
+use crate::cluster::PerReplica;
 use crate::per_node::PerNode;
 
 /// A slow replica's round trips are so many times as long as the next slowest's, and [`HICCUP`] longer.
@@ -48,7 +49,7 @@ impl SlowReplicas {
         nodes: &[(NodeIndex, DcIndex, Option<Duration>)],
         now: MonoTime,
     ) -> Vec<NodeIndex> {
-        let mut dcs: Vec<DcIndex> = nodes.iter().map(|(_, dc, _)| *dc).collect();
+        let mut dcs: PerReplica<DcIndex> = nodes.iter().map(|(_, dc, _)| *dc).collect();
         dcs.sort_unstable();
         dcs.dedup();
         let slow = |dc| match slow_replica(nodes, dc) {
@@ -87,7 +88,7 @@ fn slow_replica(
     dc: DcIndex,
 ) -> Option<NodeIndex> {
     let here = nodes.iter().filter(|(_, of, _)| *of == dc);
-    let mut rtts: Vec<(Duration, NodeIndex)> =
+    let mut rtts: PerReplica<(Duration, NodeIndex)> =
         here.filter_map(|(node, _, rtt)| Some(((*rtt)?, *node))).collect();
     rtts.sort_unstable();
     let [.., (next, _), (slowest, node)] = rtts.as_slice() else { return None };

@@ -17,6 +17,7 @@ use atoll_protocol::time::MonoTime;
 use super::Coordinator;
 use super::budget::Paid;
 use super::running_get::PeerRead;
+use crate::cluster::PerReplica;
 use crate::counters::Counter;
 
 /// Shortest wait before a get speculates: timers and schedulers are no finer.
@@ -28,15 +29,20 @@ impl Coordinator {
         &self,
         spec: &QuorumSpec,
         replicas: &[ReplicaSlot],
-        deadline: MonoTime,
+        (now, deadline): (MonoTime, MonoTime),
     ) -> Duration {
         let own = self.inner.cluster.own();
-        let asked = first_asked(spec, replicas).into_iter().filter(|node| *node != own);
-        let known: Option<Vec<_>> = asked.map(|node| self.inner.peers.read_p99(node)).collect();
+        let asked = first_asked(spec, replicas).filter(|node| *node != own);
+        let known: Option<PerReplica<_>> =
+            asked.map(|node| self.inner.peers.read_p99(node)).collect();
         let Some(slowest) = known.and_then(|known| known.into_iter().max()) else {
-            return self.patience(replicas, &self.slow_replicas(replicas), deadline);
+            return self.patience(
+                replicas,
+                &self.slow_replicas(replicas, now),
+                deadline.since(now),
+            );
         };
-        let half = deadline.since(self.inner.env.mono()) / 2;
+        let half = deadline.since(now) / 2;
         slowest.max(HEDGE_AFTER_MIN).min(half)
     }
 

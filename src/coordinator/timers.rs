@@ -13,6 +13,7 @@ use std::sync::{Arc, Weak};
 
 use atoll_protocol::time::MonoTime;
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 use crate::env::Env;
@@ -46,7 +47,7 @@ struct Waiting {
 /// The deadlines of one operation that have not passed. Only the earliest has a timer in [`TimerQueue`].
 #[derive(Default)]
 pub(super) struct Deadlines {
-    times: Vec<MonoTime>,
+    times: SmallVec<[MonoTime; 3]>,
     timer: Option<TimerId>,
 }
 
@@ -131,8 +132,8 @@ impl Deadlines {
             return;
         };
         self.remove_timer(timers);
-        let operation: Arc<dyn OnTimer> = operation.clone();
-        self.timer = Some(timers.set(next, Arc::downgrade(&operation)));
+        let operation: Weak<O> = Arc::downgrade(operation);
+        self.timer = Some(timers.set(next, operation));
     }
 
     /// Drops all of them.

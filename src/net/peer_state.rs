@@ -22,7 +22,7 @@ impl Peers {
 
     /// Whether a link to `peer` is open, whatever failure detection makes of it.
     pub fn is_connected(&self, peer: NodeIndex) -> bool {
-        self.newest(peer).is_some()
+        self.newest_link(peer).is_some()
     }
 
     fn health(&self, peer: NodeIndex) -> PeerHealth {
@@ -51,8 +51,8 @@ impl Peers {
 
     /// True if `peer` has not been heard of for [`QUIET_AFTER`], or is suspected: it is asked last, though it may still
     /// be alive.
-    pub fn is_quiet(&self, peer: NodeIndex) -> bool {
-        let is_silent = self.env.mono().since(self.last_heard(peer)) > QUIET_AFTER;
+    pub fn is_quiet(&self, peer: NodeIndex, now: MonoTime) -> bool {
+        let is_silent = now.since(self.last_heard(peer)) > QUIET_AFTER;
         is_silent || self.health(peer) != PeerHealth::Up
     }
 }

@@ -169,12 +169,12 @@ impl Peers {
 
     /// Smoothed round-trip time to `peer`, if it is connected.
     pub fn rtt(&self, peer: NodeIndex) -> Option<Duration> {
-        self.newest(peer).map(|open| open.link.rtt())
+        self.with_newest(peer, |open| open.link.rtt())
     }
 
     /// The link that is used for sending to `peer`, if it is connected.
     pub fn newest_link(&self, peer: NodeIndex) -> Option<LinkId> {
-        self.newest(peer).map(|open| open.id)
+        self.with_newest(peer, |open| open.id)
     }
 
     /// The state of `peer`'s connection.
@@ -343,9 +343,18 @@ impl Peers {
     }
 
     pub(super) fn newest(&self, peer: NodeIndex) -> Option<OpenLink> {
+        self.with_newest(peer, OpenLink::clone)
+    }
+
+    /// What `look` says of that link, under the lock of the peer.
+    pub(super) fn with_newest<T>(
+        &self,
+        peer: NodeIndex,
+        look: impl FnOnce(&OpenLink) -> T,
+    ) -> Option<T> {
         let state = self.slots[peer].state.lock();
         let is_usable = |open: &&OpenLink| open.trial == Trial::Over && !open.link.is_closed();
-        state.links.iter().rev().find(is_usable).cloned()
+        state.links.iter().rev().find(is_usable).map(look)
     }
 }
 

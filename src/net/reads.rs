@@ -84,9 +84,9 @@ impl Peers {
     }
 
     /// What another read of `peer` would cost; to be compared among peers of one datacenter.
-    pub fn read_cost(&self, peer: NodeIndex) -> Duration {
+    pub fn read_cost(&self, peer: NodeIndex, now: MonoTime) -> Duration {
         let rtt = self.rtt(peer).unwrap_or(Duration::MAX);
-        self.reads_of(peer).cost(rtt, self.env.mono())
+        self.reads_of(peer).cost(rtt, now)
     }
 }
 

@@ -28,10 +28,8 @@ pub fn takes(room: Room, frame: &Frame) -> bool {
 impl Peers {
     /// True if `peer` is connected, and so much waits to be sent to it that nothing new should be begun with it.
     pub fn is_full(&self, peer: NodeIndex) -> bool {
-        self.newest(peer).is_some_and(|open| {
-            let room = open.link.room();
-            room.free <= room.slots / 2
-        })
+        let room = self.with_newest(peer, |open| open.link.room());
+        room.is_some_and(|room| room.free <= room.slots / 2)
     }
 }
 

@@ -25,7 +25,7 @@ impl Initiator {
         let mut owned = Vec::new();
         for (sets, keyspace) in view.representatives() {
             for partition in view.topology.partitions().iter() {
-                let mut others = view.replicas(keyspace, partition).nodes;
+                let mut others = view.replicas(keyspace, partition).nodes.into_vec();
                 let count = others.len();
                 others.retain(|(node, _)| *node != own);
                 if others.len() < count {

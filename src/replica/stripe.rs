@@ -18,6 +18,7 @@
 
 mod draft;
 mod fetch;
+mod hot;
 mod image;
 mod purge;
 mod write;
@@ -40,6 +41,7 @@ use crate::tasks::Tasks;
 
 use draft::{Draft, Waiter, Write};
 use fetch::Fetched;
+use hot::HotKeys;
 use image::Image;
 
 pub use draft::Applied;
@@ -52,22 +54,16 @@ const BATCH_JOBS_MAX: usize = 256;
 /// also what the engine takes as one value; it takes twice as much as one batch.
 const BATCH_BYTES_MAX: usize = PAYLOAD_BYTES_MAX / 4;
 
-/// Blind applies of one key after which it is read and written whole, so that a hot key's operands do not pile up.
-const BLIND_APPLIES_MAX: u16 = 16;
-
 /// Keys whose minted records wait to be written; beyond, nothing is minted until the disk takes writes again:
 /// 1 024 × 10 KiB are 10 MiB in each stripe.
 const UNWRITTEN_KEYS_MAX: usize = 1_024;
 
-/// Keys whose blind applies are counted; beyond, counting starts anew.
-const COUNTED_KEYS_MAX: usize = 4_096;
-
 /// Works until every sender is gone or the node stops; queued jobs are finished first.
 pub(super) async fn run(worker: Worker, mut jobs: mpsc::Receiver<Job>, tasks: Tasks) {
     let Worker { inner, committer } = worker;
-    let (blind_applies, unwritten) = (BTreeMap::new(), BTreeMap::new());
+    let (hot_keys, unwritten) = (HotKeys::new(), BTreeMap::new());
     let fetched = Fetched::new();
-    let mut stripe = Stripe { inner, committer, blind_applies, unwritten, fetched };
+    let mut stripe = Stripe { inner, committer, hot_keys, unwritten, fetched };
     let mut queued = Vec::with_capacity(BATCH_JOBS_MAX);
     loop {
         let received = tokio::select! {
@@ -98,7 +94,7 @@ pub(super) struct Worker {
 struct Stripe {
     inner: Arc<Inner>,
     committer: Committer,
-    blind_applies: BTreeMap<StoredKey, u16>,
+    hot_keys: HotKeys,
     /// Records that were minted and shipped, and that the engine refused.
     unwritten: BTreeMap<StoredKey, Record>,
     /// What the disk holds of the keys that this batch needs and that are not in memory.
@@ -258,7 +254,7 @@ impl Stripe {
         if applied != Applied::Joined && incoming.cells().next().is_none() {
             return Ok(applied);
         }
-        if incoming.conflict() == Conflict::Lww || self.is_hot(&key) {
+        if incoming.conflict() == Conflict::Lww || self.hot_keys.count(&key) {
             match self.current(draft, &key, incoming.conflict()) {
                 Ok(mut record) => {
                     self.count_lww_loser(&record, &incoming);
@@ -272,7 +268,7 @@ impl Stripe {
                 Err(ReplicaError::Damaged(_)) => {}
                 Err(ReplicaError::NotInMemory) => {
                     // It is still hot when it comes again.
-                    self.blind_applies.insert(key, BLIND_APPLIES_MAX - 1);
+                    self.hot_keys.keep_hot(&key);
                     return Err(ReplicaError::NotInMemory);
                 }
                 Err(error) => return Err(error),
@@ -330,19 +326,6 @@ impl Stripe {
             record.join(unseen);
         }
         Ok(record)
-    }
-
-    fn is_hot(&mut self, key: &StoredKey) -> bool {
-        if self.blind_applies.len() >= COUNTED_KEYS_MAX {
-            self.blind_applies.clear();
-        }
-        let count = self.blind_applies.entry(key.clone()).or_default();
-        *count += 1;
-        if *count < BLIND_APPLIES_MAX {
-            return false;
-        }
-        self.blind_applies.remove(key);
-        true
     }
 
     /// Counts a pair of an `lww` keyspace of which one write disappears without having been seen by the other: the

@@ -134,11 +134,22 @@ pub struct ServiceParts {
 
 /// The service of one node. Cheap to clone.
 #[derive(Clone)]
-pub struct Service {
+pub struct Service(Arc<Shared>);
+
+/// What the clones of a [`Service`] share. Each request holds some: one counter of references serves for all of it.
+pub struct Shared {
     parts: Arc<ServiceParts>,
     reports: Arc<Reports>,
-    stopping: Arc<Stopping>,
-    cancelled: Arc<Cancelled>,
+    stopping: Stopping,
+    cancelled: Cancelled,
+}
+
+impl std::ops::Deref for Service {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.0
+    }
 }
 
 impl Service {
@@ -146,12 +157,12 @@ impl Service {
     pub fn new(parts: ServiceParts) -> Self {
         let parts = Arc::new(parts);
         let reports = Reports { parts: parts.clone(), clients: AtomicU32::new(0) };
-        Self {
+        Self(Arc::new(Shared {
             parts,
             reports: Arc::new(reports),
-            stopping: Arc::default(),
-            cancelled: Arc::default(),
-        }
+            stopping: Stopping::default(),
+            cancelled: Cancelled::default(),
+        }))
     }
 
     /// When the patience of a request that is read now ends.

@@ -16,6 +16,7 @@ use atoll_protocol::record::{CellBody, PIECE_BYTES_MAX, Record};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::{self, Acknowledged, CellMeta, Envelope, Failure, Reply};
 use bytes::{Bytes, BytesMut};
+use smallvec::SmallVec;
 
 use super::Service;
 use crate::coordinator::{Answer, GetAnswer, overloaded};
@@ -105,7 +106,7 @@ impl ReplyTo {
 
     fn answer(&mut self, reply: &Reply, payload: Bytes) {
         let Some(place) = self.place.take() else { return };
-        let epoch = self.service.parts.deps.cluster.view().topology.epoch();
+        let epoch = self.service.parts.deps.peers.epoch();
         let envelope = Envelope { request: self.request, epoch, budget: None };
         let failed = |failure| wire::to_frame(&Reply::Failed(failure), Bytes::new(), envelope);
         let frame = wire::to_frame(reply, payload, envelope)
@@ -152,8 +153,8 @@ impl Drop for ReplyTo {
 
 /// The visible values of a record: their description, and their bytes one after the other.
 pub(super) fn visible_cells(record: &Record, now: WallTime) -> (Vec<CellMeta>, Bytes) {
-    let mut cells = Vec::new();
-    let mut values: Vec<Bytes> = Vec::new();
+    let mut cells = Vec::with_capacity(1);
+    let mut values = SmallVec::<[&Bytes; 1]>::new();
     for (dot, cell) in record.distinct_values(now) {
         let CellBody::Value(value) = &cell.body else {
             continue;
@@ -164,13 +165,13 @@ pub(super) fn visible_cells(record: &Record, now: WallTime) -> (Vec<CellMeta>, B
             timestamp: cell.timestamp,
             expires_at: cell.expires_at,
         });
-        values.push(value.clone());
+        values.push(value);
     }
     let payload = match values.as_slice() {
         // The common case: one value is passed on without a copy.
-        [value] => value.clone(),
+        [value] => Bytes::clone(value),
         values => {
-            let mut all = BytesMut::with_capacity(values.iter().map(Bytes::len).sum());
+            let mut all = BytesMut::with_capacity(values.iter().map(|value| value.len()).sum());
             values.iter().for_each(|value| all.extend_from_slice(value));
             all.freeze()
         }

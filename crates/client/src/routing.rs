@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::quorum::Level;
+use smallvec::SmallVec;
 
 use crate::cluster::{Key, Snapshot};
 use crate::link::Condition;
@@ -75,7 +76,8 @@ pub(crate) fn reach(level: Level, failover: DcFailover) -> Reach {
 /// Chooses a candidate; `random` is a random number.
 pub(crate) fn choose(candidates: &[Candidate], random: u64) -> Option<NodeIndex> {
     let best = candidates.iter().map(class).min()?;
-    let class_members: Vec<&Candidate> = candidates.iter().filter(|c| class(c) == best).collect();
+    let class_members: SmallVec<[&Candidate; 3]> =
+        candidates.iter().filter(|c| class(c) == best).collect();
     let count = u64::try_from(class_members.len()).ok()?;
     let draw = |number: u64, among: u64| usize::try_from(number.checked_rem(among)?).ok();
     let first_at = draw(random, count)?;
@@ -87,8 +89,12 @@ pub(crate) fn choose(candidates: &[Candidate], random: u64) -> Option<NodeIndex>
 }
 
 /// The replicas of `key` in the own datacenter.
-pub(crate) fn own_replicas(snapshot: &Snapshot, key: Key<'_>, now: Instant) -> Vec<Candidate> {
-    let Some(own) = snapshot.own_dc() else { return Vec::new() };
+pub(crate) fn own_replicas(
+    snapshot: &Snapshot,
+    key: Key<'_>,
+    now: Instant,
+) -> SmallVec<[Candidate; 3]> {
+    let Some(own) = snapshot.own_dc() else { return SmallVec::new() };
     let candidate = |&node: &NodeIndex| {
         let condition = snapshot.peer(node)?.condition(now);
         Some(Candidate { node, location: Location::Own(Holds::Replica), condition })

@@ -13,6 +13,9 @@ use serde::de::DeserializeOwned;
 
 use crate::limits::META_BYTES_MAX;
 
+/// Messages up to this length are encoded on the stack, and allocated once: gets and puts with ordinary keys.
+const SHORT_BYTES: usize = 256;
+
 /// Why bytes are not the expected message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
@@ -49,6 +52,11 @@ fn configuration() -> impl bincode::config::Config {
 /// # Errors
 /// [`CodecError::TooLarge`] if it does not fit the meta part of a frame.
 pub fn encode<M: Serialize>(message: &M) -> Result<Bytes, CodecError> {
+    let mut short = [0; SHORT_BYTES];
+    let length = bincode::serde::encode_into_slice(message, &mut short, configuration());
+    if let Some(encoded) = length.ok().and_then(|length| short.get(..length)) {
+        return Ok(Bytes::copy_from_slice(encoded));
+    }
     let bytes = bincode::serde::encode_to_vec(message, configuration())
         .map_err(|error| CodecError::Malformed { detail: error.to_string() })?;
     if bytes.len() > META_BYTES_MAX {
@@ -74,7 +82,7 @@ pub fn decode<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, CodecError> {
 /// # Errors
 /// [`CodecError`] if they do not begin with such a message.
 pub fn decode_prefix<M: DeserializeOwned>(bytes: &[u8]) -> Result<(M, usize), CodecError> {
-    let (message, used) = bincode::serde::decode_from_slice(bytes, configuration())
+    let (message, used) = bincode::serde::borrow_decode_from_slice(bytes, configuration())
         .map_err(|error| CodecError::Malformed { detail: error.to_string() })?;
     assert!(used <= bytes.len(), "the codec reads what it was given");
     Ok((message, used))

@@ -34,3 +34,4 @@ pub mod limits;
 pub mod clocks;
 pub mod time;
 pub mod units;
+mod text;

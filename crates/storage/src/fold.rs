@@ -17,6 +17,7 @@
 
 use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use crate::entry::{Entry, Fetch, Payload, Value, digest};
 use crate::error::Error;
@@ -25,7 +26,7 @@ use crate::merge::{MergeError, MergeOperator};
 /// The entries of one key, newest first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Stack {
-    entries: Vec<Entry>,
+    entries: SmallVec<[Entry; 1]>,
     /// Entries up to this sequence number were dropped with the range that the key lies in.
     floor: u64,
     /// Whether there was such an entry: what is below it was dropped, too.
@@ -204,7 +205,7 @@ impl Stack {
                     Fold::One(Entry { sequence, value })
                 }
                 Ok(Err(_)) | Err(Error::Corrupt { .. }) => {
-                    Fold::Unfolded(std::mem::take(&mut self.entries))
+                    Fold::Unfolded(std::mem::take(&mut self.entries).into_vec())
                 }
                 Err(error) => return Err(error),
             },

@@ -101,7 +101,8 @@ impl Coordinator {
     fn nearest_in(&self, dc: DcIndex) -> Option<NodeIndex> {
         let (view, peers) = (self.inner.cluster.view(), &self.inner.peers);
         let connected = view.topology.nodes_in(dc).filter(|&node| peers.is_connected(node));
-        connected.min_by_key(|&node| (peers.is_quiet(node), peers.rtt(node)))
+        let now = self.inner.env.mono();
+        connected.min_by_key(|&node| (peers.is_quiet(node, now), peers.rtt(node)))
     }
 
     /// When the oldest put under way began that is not known to be stored in a datacenter, by datacenter.

@@ -57,7 +57,7 @@ impl Coordinator {
             let place = StoredKey::before(token, scan.keyspace.id);
             let target = Target::at((view, Arc::clone(&scan.keyspace)), Bytes::new(), place);
             let spec = quorum_spec(&target, scan.level, scan.local)?;
-            let replicas = self.nearest_first(&target);
+            let replicas = self.nearest_first(&target, env.mono());
             let choose = |without: Option<NodeIndex>| {
                 let is_out = |node| failed.contains(&node) || without == Some(node);
                 let mut replicas = replicas.clone();

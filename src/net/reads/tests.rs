@@ -43,7 +43,7 @@ fn begin(
 #[tokio::test]
 async fn a_read_is_counted_while_it_is_under_way_and_timed_when_it_is_answered() {
     let (peers, link) = connected();
-    let idle = peers.read_cost(PEER);
+    let idle = peers.read_cost(PEER, peers.env.mono());
     let (call, told) = begin(&peers, PEER);
     let request = link.sent.lock()[0].clone();
     assert_eq!(Kind::from_byte(request.kind), Some(Kind::PeerRequest));
@@ -54,7 +54,7 @@ async fn a_read_is_counted_while_it_is_under_way_and_timed_when_it_is_answered()
     // Called off too late: the peer is not told.
     call.unwrap().call_off();
     assert_eq!(link.sent.lock().len(), 1);
-    assert!(peers.read_cost(PEER) >= idle);
+    assert!(peers.read_cost(PEER, peers.env.mono()) >= idle);
     assert_eq!(peers.reads_of(PEER).under_way(), 0);
 }
 

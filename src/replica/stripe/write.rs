@@ -47,11 +47,11 @@ impl Stripe {
             }
         }
         self.settle_mints(minted, &result);
+        let now = self.inner.env.mono();
         for waiter in draft.waiters {
             // Waiters that are gone need no answer.
             match (waiter, &result) {
                 (Waiter::Mint(minter, since), Ok(())) => {
-                    let now = self.inner.env.mono();
                     self.inner.throttle.note(now, now.since(since));
                     minter.settled(WriteOutcome::Durable);
                 }

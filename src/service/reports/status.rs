@@ -168,7 +168,7 @@ impl Reports {
     fn read_cost(&self, node: NodeIndex) -> Duration {
         match node == self.parts.deps.cluster.own() {
             true => Duration::ZERO,
-            false => self.parts.deps.peers.read_cost(node),
+            false => self.parts.deps.peers.read_cost(node, self.parts.deps.env.mono()),
         }
     }
 

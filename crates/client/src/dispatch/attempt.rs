@@ -41,9 +41,9 @@ pub(super) enum Attempt {
 pub(super) async fn attempt(link: &Link, job: &Job, epoch: Epoch, until: Instant) -> Attempt {
     let traced = match job.trace {
         None => None,
-        Some(_) => traced(link, job, epoch, until).await,
+        Some(_) => Box::pin(traced(link, job, epoch, until)).await.map(Box::new),
     };
-    let request = traced.as_ref().unwrap_or(&job.request);
+    let request = traced.as_deref().unwrap_or(&job.request);
     let left = until.saturating_duration_since(runtime::now());
     let budget = Some(budget_for(left, link.rtt()));
     let envelope = Envelope { request: 0, epoch, budget };
@@ -52,7 +52,7 @@ pub(super) async fn attempt(link: &Link, job: &Job, epoch: Epoch, until: Instant
         Err(error) => return Attempt::Hopeless(Error::message(&error)),
     };
     match tokio::time::timeout_at(until.into(), link.call(frame)).await {
-        Ok(Ok(frame)) => read(link, job, &frame),
+        Ok(Ok(frame)) => read(link, job, frame),
         Ok(Err(CallError::NotSent(reason))) => Attempt::NotSent(reason),
         Ok(Err(CallError::Lost(reason))) => Attempt::Lost(reason),
         Err(_) => {
@@ -67,17 +67,16 @@ fn budget_for(left: Duration, rtt: Duration) -> Duration {
     left.saturating_sub(rtt).saturating_sub(left / 20).max(left / 2)
 }
 
-fn read(link: &Link, job: &Job, frame: &Frame) -> Attempt {
+fn read(link: &Link, job: &Job, frame: Frame) -> Attempt {
     let (node, operation, epoch) = (link.node().clone(), job.operation, frame.epoch);
     if Kind::from_byte(frame.kind) != Some(Kind::Reply) {
         let detail = format!("frame kind {}", frame.kind);
         return Attempt::Hopeless(Error::Malformed { node, operation, detail });
     }
-    match wire::from_frame(frame) {
+    match wire::from_frame(&frame) {
         Ok(Reply::Failed(failure)) => Attempt::Failed(failure, epoch),
         Ok(reply) => {
-            let payload = frame.payload.clone();
-            Attempt::Answered(Answer { node, operation, reply, payload }, epoch)
+            Attempt::Answered(Answer { node, operation, reply, payload: frame.payload }, epoch)
         }
         Err(error) => {
             let detail = error.to_string();

@@ -9,6 +9,8 @@
 //! - A write that may have been applied ends the run.
 //! - Every pass over the nodes makes an attempt or ends the run, so the run ends even before its deadline.
 //!
+//! What few requests wait for is boxed: the future of every request is as large as its largest branch, and is allocated and copied.
+//!
 //! # Cancellation
 //! Dropping the future forgets the request; a node that has it finishes it.
 
@@ -18,12 +20,13 @@ use std::time::{Duration, Instant};
 
 use atoll_protocol::ids::{DcIndex, Epoch, Name, NodeIndex};
 use atoll_protocol::wire::Failure;
+use smallvec::SmallVec;
 
 use super::attempt::{Attempt, attempt};
 use super::{Aim, Answer, Dispatcher, Job};
 use crate::cluster::Snapshot;
 use crate::error::{Error, Operation, Outcome};
-use crate::link::{Condition, Link};
+use crate::link::{Condition, Link, Peer};
 use crate::retry::{self, KeyspaceHere, Trouble, Verdict};
 use crate::routing::{self, Candidate, Reach};
 use crate::runtime;
@@ -36,7 +39,7 @@ struct Run<'a> {
     dispatcher: &'a Dispatcher,
     job: &'a Job,
     /// Nodes asked in this pass.
-    asked: Vec<Name>,
+    asked: SmallVec<[Name; 1]>,
     /// Datacenters that cannot serve it.
     avoided: Vec<DcIndex>,
     /// Dials that failed in this pass.
@@ -56,7 +59,7 @@ impl Dispatcher {
         let mut run = Run {
             dispatcher: self,
             job,
-            asked: Vec::new(),
+            asked: SmallVec::new(),
             avoided: Vec::new(),
             dials: Vec::new(),
             attempts: 0,
@@ -78,13 +81,20 @@ impl Dispatcher {
 impl Run<'_> {
     /// Asks one more node; `None` to go on.
     async fn step(&mut self) -> Option<Result<Answer, Error>> {
-        let job = self.job;
-        if job.limits.left().is_zero() {
+        let (job, now) = (self.job, runtime::now());
+        if now >= job.limits.deadline {
             return Some(Err(self.late(Outcome::NotApplied)));
         }
         let snapshot = self.dispatcher.snapshot();
-        let Some(node) = self.choose(&snapshot) else { return self.next_pass().await };
-        let link = self.link_to(&snapshot, node).await?;
+        let Some(node) = self.choose(&snapshot, now) else {
+            return Box::pin(self.next_pass()).await;
+        };
+        let peer = snapshot.peer(node)?;
+        self.asked.push(peer.target().node.clone());
+        let link = match peer.usable_link(now) {
+            Some(link) => link,
+            None => Box::pin(self.dial(peer)).await?,
+        };
         let Some(_slot) = link.slot(job.payload.len(), job.limits.deadline).await else {
             return Some(Err(self.late(Outcome::NotApplied)));
         };
@@ -133,7 +143,7 @@ impl Run<'_> {
         }
         if verdict == Verdict::OtherDc {
             self.avoided.extend(snapshot.dc_of(node));
-            if self.choose(snapshot).is_none() {
+            if self.choose(snapshot, runtime::now()).is_none() {
                 return Some(Err(error));
             }
         }
@@ -149,8 +159,7 @@ impl Run<'_> {
     }
 
     /// The best node that was not asked yet.
-    fn choose(&self, snapshot: &Snapshot) -> Option<NodeIndex> {
-        let now = runtime::now();
+    fn choose(&self, snapshot: &Snapshot, now: Instant) -> Option<NodeIndex> {
         if let Aim::Node(name) = &self.job.aim {
             let (node, _) = snapshot.peer_by_name(name)?;
             return (!self.was_asked(snapshot, node)).then_some(node);
@@ -180,10 +189,9 @@ impl Run<'_> {
         }
     }
 
-    /// The link to a chosen node; `None` when there is none in time, which is noted.
-    async fn link_to(&mut self, snapshot: &Snapshot, node: NodeIndex) -> Option<Arc<Link>> {
-        let peer = snapshot.peer(node)?;
-        let name = peer.target().node.clone();
+    /// A new link to a chosen node; `None` when there is none in time, which is noted.
+    async fn dial(&mut self, peer: &Arc<Peer>) -> Option<Arc<Link>> {
+        let name = &peer.target().node;
         let limits = &self.job.limits;
         let until = match &self.job.aim {
             Aim::Node(_) => limits.deadline,
@@ -194,14 +202,10 @@ impl Run<'_> {
         let dialed =
             tokio::time::timeout_at(until.into(), peer.link(&self.dispatcher.dialer)).await;
         let error = match dialed {
-            Ok(Ok(link)) => {
-                self.asked.push(name);
-                return Some(link);
-            }
+            Ok(Ok(link)) => return Some(link),
             Ok(Err(error)) => error,
             Err(_) => Error::unreachable(name.as_str(), &"still connecting when time ran out"),
         };
-        self.asked.push(name);
         self.dials.push(error);
         None
     }

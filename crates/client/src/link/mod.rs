@@ -88,7 +88,7 @@ pub(crate) struct RequestSlot<'a> {
 /// What the link and its reader share.
 #[derive(Debug)]
 struct Shared {
-    pending: Arc<Pending>,
+    pending: Pending,
     /// Why it ended, once it has.
     ended: OnceLock<String>,
     /// Batches of replies that have come.
@@ -112,7 +112,7 @@ impl Link {
         let Role::Node { dc, node, .. } = &connection.identity().role else { return None };
         let (dc, node) = (dc.clone(), node.clone());
         let shared = Arc::new(Shared {
-            pending: Arc::new(Pending::new()),
+            pending: Pending::new(),
             ended: OnceLock::new(),
             heard: AtomicU64::new(0),
             is_stopping: AtomicBool::new(false),
@@ -141,6 +141,20 @@ impl Link {
     /// Dropping the future takes nothing.
     pub(crate) async fn slot(&self, length: usize, until: Instant) -> Option<RequestSlot<'_>> {
         let wanted = u32::try_from(length).unwrap_or(u32::MAX).min(REQUEST_BYTES_MAX);
+        match self.free_slot(wanted) {
+            None => Box::pin(self.wait_for_slot(wanted, until)).await,
+            free => free,
+        }
+    }
+
+    /// A semaphore has nothing free while a request waits for it, so that this overtakes none.
+    fn free_slot(&self, wanted: u32) -> Option<RequestSlot<'_>> {
+        let request = self.requests.try_acquire().ok()?;
+        let bytes = (wanted > 0).then(|| self.bytes.try_acquire_many(wanted)).transpose().ok()?;
+        Some(RequestSlot { _request: request, _bytes: bytes })
+    }
+
+    async fn wait_for_slot(&self, wanted: u32, until: Instant) -> Option<RequestSlot<'_>> {
         let slot = async {
             let request = self.requests.acquire().await.ok()?;
             let bytes = match wanted {

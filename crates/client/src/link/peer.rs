@@ -140,12 +140,16 @@ impl Peer {
         }
     }
 
+    /// Its link, if a request can use it now.
+    pub(crate) fn usable_link(&self, now: Instant) -> Option<Arc<Link>> {
+        let mut slot = self.slot.lock();
+        slot.settle(now);
+        slot.link()
+    }
+
     /// Its link, if there is one.
     pub(crate) fn open_link(&self) -> Option<Arc<Link>> {
-        match &self.slot.lock().phase {
-            Phase::Up(link) => Some(Arc::clone(link)),
-            Phase::Idle | Phase::Dialing(_) | Phase::Down { .. } => None,
-        }
+        self.slot.lock().link()
     }
 
     /// Starts a dial if the node is idle; does not wait.
@@ -178,6 +182,13 @@ enum Waiting {
 }
 
 impl Slot {
+    fn link(&self) -> Option<Arc<Link>> {
+        match &self.phase {
+            Phase::Up(link) => Some(Arc::clone(link)),
+            Phase::Idle | Phase::Dialing(_) | Phase::Down { .. } => None,
+        }
+    }
+
     /// Takes note of what time and the network did meanwhile.
     fn settle(&mut self, now: Instant) {
         match &self.phase {

@@ -8,7 +8,6 @@
 //! - Every ticket is completed, failed by `end`, or dropped.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use atoll_protocol::frame::Frame;
@@ -26,10 +25,10 @@ pub(super) struct Pending {
 
 /// A place in [`Pending`]; dropping it gives the place up.
 #[derive(Debug)]
-pub(super) struct Ticket {
+pub(super) struct Ticket<'a> {
     id: u64,
     reply: oneshot::Receiver<Frame>,
-    pending: Arc<Pending>,
+    pending: &'a Pending,
 }
 
 impl Pending {
@@ -39,12 +38,12 @@ impl Pending {
     }
 
     /// Registers a request; `None` once the connection has ended.
-    pub(super) fn register(self: &Arc<Self>) -> Option<Ticket> {
+    pub(super) fn register(&self) -> Option<Ticket<'_>> {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let (sender, reply) = oneshot::channel();
         self.waiting.lock().as_mut()?.insert(id, sender);
         self.count.fetch_add(1, Ordering::Relaxed);
-        Some(Ticket { id, reply, pending: Arc::clone(self) })
+        Some(Ticket { id, reply, pending: self })
     }
 
     /// Gives `frame` to the request that it answers; one that no request waits for any more is dropped.
@@ -67,7 +66,7 @@ impl Pending {
     }
 }
 
-impl Ticket {
+impl Ticket<'_> {
     /// The id that the request's frame carries.
     pub(super) fn id(&self) -> u64 {
         self.id
@@ -79,10 +78,13 @@ impl Ticket {
     }
 }
 
-impl Drop for Ticket {
+impl Drop for Ticket<'_> {
     fn drop(&mut self) {
         self.pending.count.fetch_sub(1, Ordering::Relaxed);
-        if let Some(waiting) = self.pending.waiting.lock().as_mut() {
+        // With its reply it has left the table.
+        if !self.reply.is_terminated()
+            && let Some(waiting) = self.pending.waiting.lock().as_mut()
+        {
             waiting.remove(&self.id);
         }
     }

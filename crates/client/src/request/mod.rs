@@ -199,7 +199,7 @@ impl Target {
     /// Whether the last write of a key wins there, so that nothing has to be read before it.
     async fn is_last_write_winning(&self, limits: &Limits) -> Result<bool, Error> {
         let keyspace = self.name()?;
-        let conflict = self.keyspace.dispatcher.conflict(&keyspace, limits).await;
+        let conflict = Box::pin(self.keyspace.dispatcher.conflict(&keyspace, limits)).await;
         Ok(conflict == Some(Conflict::Lww))
     }
 
@@ -218,7 +218,8 @@ impl Target {
         let (keyspace, key) = (self.name()?, self.key.clone());
         let at_least = self.at_least(&keyspace)?;
         let request = request(GetRequest { keyspace, key, level, at_least });
-        let answer = self.ask(request, Bytes::new(), (Operation::Read, level), limits).await?;
+        let job = self.job(request, Bytes::new(), (Operation::Read, level), limits)?;
+        let answer = self.keyspace.dispatcher.run(&job).await?;
         let Reply::Get { context, cells, .. } = &answer.reply else {
             return Err(answer.unexpected());
         };
@@ -238,7 +239,8 @@ impl Target {
         let at_least = self.at_least(&keyspace)?;
         let put = PutRequest { keyspace, key, level, context, body, ttl, quorum, at_least };
         let request = Request::Put(put);
-        let answer = self.ask(request, value, (Operation::Write, level), limits).await?;
+        let job = self.job(request, value, (Operation::Write, level), limits)?;
+        let answer = self.keyspace.dispatcher.run(&job).await?;
         let Reply::Put(acknowledged) = &answer.reply else { return Err(answer.unexpected()) };
         let written = Written::new(acknowledged.clone());
         self.note(written.context(), &answer, &limits).await?;
@@ -256,21 +258,21 @@ impl Target {
     /// Tells the session of the context that `answer` brought.
     async fn note(&self, context: &Context, answer: &Answer, limits: &Limits) -> Result<(), Error> {
         if let (Some(past), Ok(name)) = (&self.keyspace.past, &self.keyspace.name) {
-            let conflict = self.keyspace.dispatcher.conflict(name, limits).await;
+            let conflict = Box::pin(self.keyspace.dispatcher.conflict(name, limits)).await;
             let noted = past.note((name, &self.key), context, conflict);
             noted.map_err(|error| answer.malformed(&error.to_string()))?;
         }
         Ok(())
     }
 
-    /// Sends a request about the key, and returns its answer.
-    async fn ask(
+    /// The job of a request about the key.
+    fn job(
         &self,
         request: Request,
         payload: Bytes,
         (operation, level): (Operation, Level),
         limits: Limits,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Job, Error> {
         let (keyspace, key) = (self.name()?, self.key.clone());
         if key.is_empty() {
             return Err(Error::Invalid(Invalid::EmptyKey));
@@ -281,8 +283,7 @@ impl Target {
         }
         let reach = routing::reach(level, self.keyspace.profile.dc_failover);
         let aim = Aim::Key { keyspace, key, token: None, reach };
-        let job = Job { request, payload, operation, aim, limits, trace: self.trace };
-        self.keyspace.dispatcher.run(&job).await
+        Ok(Job { request, payload, operation, aim, limits, trace: self.trace })
     }
 }
 

@@ -41,17 +41,16 @@ pub struct Extension {
 }
 
 /// The replicas that a get asks before anything goes wrong, of `replicas` in this order.
-pub fn first_asked(spec: &QuorumSpec, replicas: &[Replica]) -> Vec<NodeIndex> {
+pub fn first_asked(spec: &QuorumSpec, replicas: &[Replica]) -> impl Iterator<Item = NodeIndex> {
     let mut asked = Tally::new(spec);
-    let mut nodes = Vec::new();
-    for replica in replicas.iter().filter(|replica| replica.liveness == Liveness::Alive) {
-        let is_alone = replica.partner.is_none();
-        if is_alone && spec.shortfall(&asked).is_some() && spec.wants(&asked, replica.dc) {
+    let alone = replicas.iter().filter(|of| of.liveness == Liveness::Alive && of.partner.is_none());
+    alone.filter_map(move |replica| {
+        let is_needed = spec.shortfall(&asked).is_some() && spec.wants(&asked, replica.dc);
+        is_needed.then(|| {
             asked.ack(replica.dc);
-            nodes.push(replica.node);
-        }
-    }
-    nodes
+            replica.node
+        })
+    })
 }
 
 /// The replicas that a scan asks, of `replicas` in this order: enough for the level, and of two partners both or none.

@@ -3,13 +3,12 @@
 use std::fmt;
 use std::str::FromStr;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::units::is_word;
 
 /// A consistency level, named per request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Level {
     /// One replica anywhere.
     One,
@@ -85,12 +84,30 @@ impl fmt::Display for Level {
     }
 }
 
+impl Serialize for Level {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::LocalQuorumPlus(_) => serializer.serialize_str(&self.to_string()),
+            named => serializer.serialize_str(named.name()),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Level {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        crate::text::parse(deserializer)
+    }
+}
+
 impl FromStr for Level {
     type Err = LevelParseError;
 
     /// Reads a level, as any [word](is_word).
     fn from_str(text: &str) -> Result<Self, LevelParseError> {
-        if let Some(level) = Self::NAMED.into_iter().find(|level| is_word(text, level.name())) {
+        // Every request has one, as it is printed.
+        let printed = Self::NAMED.into_iter().find(|level| text == level.name());
+        let typed = || Self::NAMED.into_iter().find(|level| is_word(text, level.name()));
+        if let Some(level) = printed.or_else(typed) {
             return Ok(level);
         }
         // `parse` alone would also take a sign and leading zeros.

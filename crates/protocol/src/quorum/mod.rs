@@ -283,7 +283,7 @@ impl QuorumSpec {
             let have = self.dcs().map(have_in).sum();
             return Some(Shortfall { dc: None, needed: self.total, have });
         }
-        if self.others_in(count_in) < u16::from(self.other_dcs) {
+        if self.other_dcs > 0 && self.others_in(count_in) < u16::from(self.other_dcs) {
             let have = self.others_in(have_in);
             return Some(Shortfall { dc: None, needed: self.other_dcs.into(), have });
         }
@@ -304,20 +304,21 @@ fn majority_u8(count: u8) -> u8 {
 /// Acknowledgements and failures per datacenter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tally {
-    acked: PerDc<u16>,
-    failed: PerDc<u16>,
+    acked: [u16; DCS_MAX],
+    failed: [u16; DCS_MAX],
+    /// Datacenters of the topology.
+    dcs: usize,
 }
 
 impl Tally {
     /// No replica has answered yet.
     pub fn new(spec: &QuorumSpec) -> Self {
-        let none = PerDc::from_elem(0, spec.replicas.len());
-        Self { acked: none.clone(), failed: none }
+        Self { acked: [0; DCS_MAX], failed: [0; DCS_MAX], dcs: spec.replicas.len() }
     }
 
     /// Counts an acknowledgement from `dc`. The caller counts each replica once.
     pub fn ack(&mut self, dc: DcIndex) {
-        debug_assert!(usize::from(dc.0) < self.acked.len(), "acks come from known datacenters");
+        debug_assert!(usize::from(dc.0) < self.dcs, "acks come from known datacenters");
         if let Some(count) = self.acked.get_mut(usize::from(dc.0)) {
             *count += 1;
         }
@@ -325,10 +326,7 @@ impl Tally {
 
     /// Counts a replica of `dc` that will not acknowledge. The caller counts each replica once.
     pub fn fail(&mut self, dc: DcIndex) {
-        debug_assert!(
-            usize::from(dc.0) < self.failed.len(),
-            "failures happen in known datacenters"
-        );
+        debug_assert!(usize::from(dc.0) < self.dcs, "failures happen in known datacenters");
         if let Some(count) = self.failed.get_mut(usize::from(dc.0)) {
             *count += 1;
         }
@@ -355,7 +353,7 @@ impl Tally {
 
     /// Acknowledgements from all datacenters.
     pub fn acked_total(&self) -> u16 {
-        self.acked.iter().sum()
+        self.acked.iter().take(self.dcs).sum()
     }
 
     /// Where the request stands.

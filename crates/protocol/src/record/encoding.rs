@@ -146,6 +146,12 @@ impl Record {
     ///
     /// Cost: one pass over the values, which are not copied.
     pub fn digest(&self) -> u128 {
+        if self.is_empty() {
+            // Every get begins with it, and the hasher takes longer to set up than its one part takes to hash.
+            let mut digest = 0;
+            self.encode_parts(&mut |head| digest = Self::digest_of(head));
+            return digest;
+        }
         let mut hasher = Xxh3::new();
         self.encode_parts(&mut |part| hasher.update(part));
         hasher.digest128()

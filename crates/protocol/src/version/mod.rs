@@ -19,11 +19,10 @@
 
 mod actor;
 
-use std::collections::BTreeMap;
-
 use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::ids::Incarnation;
@@ -81,7 +80,8 @@ impl Timestamp {
 pub struct Context {
     token: u64,
     timestamp: Timestamp,
-    entries: BTreeMap<Incarnation, u64>,
+    /// In order of incarnation. Three replicas write most keys.
+    entries: SmallVec<[(Incarnation, u64); 3]>,
 }
 
 /// Why bytes are not a context.
@@ -108,8 +108,11 @@ impl Context {
 
     /// Notes that every live dot of `incarnation` up to `counter` was seen.
     pub fn observe(&mut self, incarnation: Incarnation, counter: u64) {
-        let seen = self.entries.entry(incarnation).or_default();
-        *seen = (*seen).max(counter);
+        let place = self.entries.partition_point(|(of, _)| *of < incarnation);
+        match self.entries.get_mut(place) {
+            Some((of, seen)) if *of == incarnation => *seen = counter.max(*seen),
+            Some(_) | None => self.entries.insert(place, (incarnation, counter)),
+        }
     }
 
     /// Notes that a cell of this timestamp was seen.
@@ -129,7 +132,8 @@ impl Context {
 
     /// Greatest counter seen of `incarnation`.
     pub fn counter(&self, incarnation: Incarnation) -> Option<u64> {
-        self.entries.get(&incarnation).copied()
+        let place = self.entries.binary_search_by_key(&incarnation, |(of, _)| *of).ok()?;
+        self.entries.get(place).map(|(_, counter)| *counter)
     }
 
     /// Greatest timestamp seen.
@@ -139,7 +143,7 @@ impl Context {
 
     /// Incarnations with the greatest counter seen of each, in order.
     pub fn entries(&self) -> impl Iterator<Item = (Incarnation, u64)> + '_ {
-        self.entries.iter().map(|(&incarnation, &counter)| (incarnation, counter))
+        self.entries.iter().copied()
     }
 
     /// Joins what `other` has seen into this context.

@@ -94,7 +94,9 @@ impl Assembler {
         chunk: &mut Bytes,
     ) -> Assembled {
         let missing = header.body_length() - body.len();
-        body.extend_from_slice(&chunk.split_to(missing.min(chunk.len())));
+        let part = chunk.get(..missing).unwrap_or(chunk);
+        body.extend_from_slice(part);
+        chunk.advance(part.len());
         if body.len() < header.body_length() {
             self.state = State::Body(header, body);
             return Assembled::Incomplete;

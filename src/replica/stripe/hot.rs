@@ -1,0 +1,59 @@
+//! Finds keys that are written so often that their merge operands pile up.
+//!
+//! Each key counts in the one slot that its hash names, and another key takes that over. A key that is rarely written loses its
+//! count, and is never read for a write.
+
+use super::super::StoredKey;
+
+/// Blind applies of one key after which it is read and written whole.
+const BLIND_APPLIES_MAX: u32 = 16;
+
+/// Slots of 8 bytes.
+const SLOTS: usize = 4_096;
+
+/// For each slot, more bits of its key's hash, and that key's blind applies.
+pub(super) struct HotKeys(Box<[(u32, u32)]>);
+
+impl HotKeys {
+    pub(super) fn new() -> Self {
+        Self(vec![(0, 0); SLOTS].into())
+    }
+
+    /// Counts a blind apply; whether the key is to be written whole now.
+    pub(super) fn count(&mut self, key: &StoredKey) -> bool {
+        let count = self.count_of(key);
+        *count = (*count + 1) % BLIND_APPLIES_MAX;
+        *count == 0
+    }
+
+    /// Has the next [`count`](Self::count) of the key say so again.
+    pub(super) fn keep_hot(&mut self, key: &StoredKey) {
+        *self.count_of(key) = BLIND_APPLIES_MAX - 1;
+    }
+
+    fn count_of(&mut self, key: &StoredKey) -> &mut u32 {
+        let [a, b, c, d, e, f, ..] = key.binding().to_le_bytes();
+        let (place, tag) = (u16::from_le_bytes([a, b]), u32::from_le_bytes([c, d, e, f]));
+        let slot = self.0.get_mut(usize::from(place) % SLOTS).expect("there are so many slots");
+        if slot.0 != tag {
+            *slot = (tag, 0);
+        }
+        &mut slot.1
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use atoll_protocol::ids::KeyspaceId;
+
+    use super::*;
+
+    #[test]
+    fn only_a_key_that_comes_often_is_hot() {
+        let mut hot = HotKeys::new();
+        let mut count =
+            |number: u32| hot.count(&StoredKey::new(KeyspaceId(1), &number.to_le_bytes()));
+        assert!(!(1..200_000).any(&mut count));
+        assert_eq!((1..=32).filter(|_| count(0)).collect::<Vec<_>>(), [16, 32]);
+    }
+}
