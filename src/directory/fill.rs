@@ -22,7 +22,7 @@ use futures_util::stream::FuturesUnordered;
 use super::Directory;
 use crate::conditions::Trouble;
 use crate::meta::{Meta, MetaError};
-use crate::repair::{MerkleTreeId, OwnedTree};
+use crate::repair::{MerkleTreeId, OwnedTree, Urgency};
 
 /// Longest time for which a put may be under way: the longest budget of a request.
 const PUT_MAX: Duration = Duration::from_secs(60);
@@ -118,7 +118,7 @@ impl Directory {
             let first = trees.len() * position / nodes;
             trees.rotate_left(first);
             let repair = self.inner.repair.clone();
-            async move { (node, repair.catch_up(node, trees).await) }
+            async move { (node, repair.catch_up(node, trees, Urgency::Paced).await) }
         });
         let mut comparisons: FuturesUnordered<_> = comparisons.collect();
         while let Some((node, trees)) = comparisons.next().await {

@@ -33,7 +33,7 @@ use super::plan::Copied;
 use super::take_over::{COPIED_AT_ONCE, LOOK_EVERY, SEAL_MAX, SPREAD};
 use crate::cluster::{Cluster, View};
 use crate::deps::Deps;
-use crate::repair::MerkleTreeId;
+use crate::repair::{MerkleTreeId, Urgency};
 use crate::workers::{Next, Report, Worker};
 
 pub(super) use decide::FactorDecider;
@@ -340,7 +340,7 @@ impl Moves {
         }
         let copies = by_source.into_iter().map(async |(from, mut trees)| {
             trees.truncate(COPIED_AT_ONCE);
-            self.copy(from, trees).await
+            self.copy(from, trees, Urgency::Paced).await
         });
         let copied: Vec<Vec<MerkleTreeId>> = self.measured(join_all(copies)).await;
         let copied: Vec<MerkleTreeId> = copied.into_iter().flatten().collect();
@@ -367,7 +367,7 @@ impl Moves {
             {
                 return Copied::new();
             }
-            let trees = self.copy(from, trees).await;
+            let trees = self.copy(from, trees, Urgency::Paced).await;
             trees.into_iter().map(|tree| (tree, from)).collect()
         });
         let done: usize = join_all(copies).await.iter().map(Copied::len).sum();

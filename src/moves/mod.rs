@@ -44,7 +44,7 @@ use crate::counters::Counter;
 use crate::deps::Deps;
 use crate::directory::Directory;
 use crate::epochs::Epochs;
-use crate::repair::{MerkleTreeId, Repair};
+use crate::repair::{MerkleTreeId, Repair, Urgency};
 
 use factors::KeyspaceCopies;
 use take_over::TakenOver;
@@ -112,9 +112,14 @@ impl Moves {
     }
 
     /// Copies `trees` from another node; those of which this node now has all that the other one had.
-    async fn copy(&self, from: NodeIndex, trees: Vec<MerkleTreeId>) -> Vec<MerkleTreeId> {
+    async fn copy(
+        &self,
+        from: NodeIndex,
+        trees: Vec<MerkleTreeId>,
+        urgency: Urgency,
+    ) -> Vec<MerkleTreeId> {
         let partitions: Vec<Partition> = trees.iter().map(|tree| tree.partition).collect();
-        let copied = self.inner.repair.catch_up(from, trees).await;
+        let copied = self.inner.repair.catch_up(from, trees, urgency).await;
         self.inner.received.lock().extend(partitions);
         copied
     }

@@ -15,7 +15,7 @@ use super::Moves;
 use super::plan::{Copied, Incoming, by_source, incoming};
 use crate::cluster::Cluster;
 use crate::deps::Deps;
-use crate::repair::MerkleTreeId;
+use crate::repair::{MerkleTreeId, Urgency};
 use crate::workers::{Next, Report, Worker};
 
 /// Between two looks.
@@ -23,6 +23,10 @@ pub(super) const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Partitions copied from one node before there is another look at the topology.
 pub(super) const COPIED_AT_ONCE: usize = 16;
+
+/// Steps that take longer copy fewer partitions. What one step has copied becomes joint together, and must catch up with what was
+/// written meanwhile.
+const STEP_MAX: Duration = Duration::from_secs(2);
 
 /// How long a partition is joint before its old owner refuses older requests: most coordinators have heard of it by then, and
 /// what they planned before has ended.
@@ -81,11 +85,13 @@ fn is_complete(
 /// Copies partitions that count for nothing yet.
 pub(super) struct Copier {
     moves: Moves,
+    /// Partitions that the next step copies from each node.
+    at_once: usize,
 }
 
 impl Copier {
     pub(super) fn new(moves: Moves) -> Self {
-        Self { moves }
+        Self { moves, at_once: 1 }
     }
 }
 
@@ -101,14 +107,18 @@ impl Worker for Copier {
             return Next::Wait(LOOK_EVERY);
         }
         let copies = left.into_iter().map(async |(from, mut trees)| {
-            trees.truncate(COPIED_AT_ONCE);
-            (from, self.moves.copy(from, trees).await)
+            trees.truncate(self.at_once);
+            (from, self.moves.copy(from, trees, Urgency::Paced).await)
         });
-        let mut has_copied = false;
+        let (mut has_copied, began) = (false, inner.deps.env.mono());
         for (from, trees) in self.moves.measured(join_all(copies)).await {
             has_copied |= !trees.is_empty();
             inner.taken_over.copied.lock().extend(trees.into_iter().map(|tree| (tree, from)));
         }
+        self.at_once = match has_copied && inner.deps.env.mono().since(began) < STEP_MAX {
+            true => COPIED_AT_ONCE.min(self.at_once * 2),
+            false => self.at_once.div_ceil(2),
+        };
         if has_copied { Next::Step } else { Next::Wait(LOOK_EVERY) }
     }
 }
@@ -163,7 +173,7 @@ impl Moves {
                 false => self.have_sealed(from, wanted.collect()).await,
             };
             trees.retain(|tree| sealed.contains(&tree.partition));
-            (from, self.copy(from, trees).await)
+            (from, self.copy(from, trees, Urgency::Urgent).await)
         });
         let mut done = Copied::new();
         for (from, trees) in join_all(copies).await {

@@ -3,6 +3,7 @@
 
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 
+use super::pace::Urgency;
 use super::plan::MerkleTreeId;
 use super::rounds::STEP_PARTITIONS;
 use super::state::Initiator;
@@ -42,11 +43,12 @@ impl Initiator {
         &self,
         peer: NodeIndex,
         trees: Vec<MerkleTreeId>,
+        urgency: Urgency,
     ) -> Vec<MerkleTreeId> {
         let mut done = Vec::new();
         for group in trees.chunk_by(|left, right| left.sets == right.sets) {
             for step in group.chunks(STEP_PARTITIONS) {
-                match self.catch_up_step(peer, step).await {
+                match self.catch_up_step(peer, step, urgency).await {
                     Ok(repaired) => done.extend(repaired),
                     Err(Trouble::Gone) => return done,
                     Err(trouble) => tracing::debug!(?peer, ?trouble, "not caught up yet"),
@@ -60,6 +62,7 @@ impl Initiator {
         &self,
         peer: NodeIndex,
         step: &[MerkleTreeId],
+        urgency: Urgency,
     ) -> Result<Vec<MerkleTreeId>, Trouble> {
         let Some(sets) = step.first().map(|tree| tree.sets) else { return Ok(Vec::new()) };
         let partitions: Vec<_> = step.iter().map(|tree| tree.partition).collect();
@@ -69,12 +72,14 @@ impl Initiator {
         for partition in compared.differing {
             self.counters.increment(Counter::PartitionsDiffered);
             let pace = self.step(peer);
-            match self.repair_soon(peer, MerkleTreeId { sets, partition }).await {
+            match self.repair_soon(peer, MerkleTreeId { sets, partition }, urgency).await {
                 Ok(()) => equal.push(partition),
                 Err(Trouble::Gone) => return Err(Trouble::Gone),
                 Err(trouble) => tracing::debug!(?peer, ?trouble, "not repaired yet"),
             }
-            self.rest_beside_requests(pace).await;
+            if urgency == Urgency::Paced {
+                self.rest_beside_requests(pace).await;
+            }
         }
         if !equal.is_empty() {
             self.level_frontiers(compared.incarnations, sets, &equal, before).await?;

@@ -24,11 +24,13 @@ impl LocalReplica {
         self.env
             .background(move || {
                 let (mut lengths, mut payload) = (Vec::new(), Vec::new());
+                let keys: Option<Vec<_>> = keys.into_iter().map(StoredKey::parse).collect();
+                let keys = keys.ok_or_else(|| invalid("a key is malformed"))?;
+                replica.prefetch(&keys, RECORDS_BYTES_MAX);
                 for key in keys {
                     if payload.len() >= RECORDS_BYTES_MAX {
                         break;
                     }
-                    let key = StoredKey::parse(key).ok_or_else(|| invalid("a key is malformed"))?;
                     let record = replica.read_encoded(&key, Reach::Disk);
                     let record =
                         record.map_err(|error| failure(Trouble::from(error)))?.unwrap_or_default();

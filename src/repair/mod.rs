@@ -75,6 +75,7 @@ use trees::Trees;
 
 pub use catch_up::OwnedTree;
 pub use gather::Gathered;
+pub use pace::Urgency;
 pub use plan::MerkleTreeId;
 pub use ranges::{runs_of, tokens_of};
 pub use records::RecordBatch;
@@ -187,8 +188,13 @@ impl Repair {
 
     /// Compares `trees` with `peer`, repairs what differs, and takes over the peer's purge frontiers. Those for which all of that
     /// was done: this node has seen all that the peer held when it began.
-    pub async fn catch_up(&self, peer: NodeIndex, trees: Vec<MerkleTreeId>) -> Vec<MerkleTreeId> {
-        self.initiator.catch_up(peer, trees).await
+    pub async fn catch_up(
+        &self,
+        peer: NodeIndex,
+        trees: Vec<MerkleTreeId>,
+        urgency: Urgency,
+    ) -> Vec<MerkleTreeId> {
+        self.initiator.catch_up(peer, trees, urgency).await
     }
 
     /// Joins what all other replicas hold of `ranges` of stored keys into what is stored here.

@@ -20,6 +20,15 @@ const GIVING_REST_MAX: u32 = 6;
 /// Longest rest before an answer: who asks waits for it.
 const ANSWER_REST_MAX: Duration = Duration::from_secs(1);
 
+/// How a comparison shares the node with requests and other comparisons.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Urgency {
+    /// It waits for its turn, and rests after each partition.
+    Paced,
+    /// It does neither: little is left, and until it ends, requests need one replica more.
+    Urgent,
+}
+
 /// A step with one peer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Step {

@@ -9,6 +9,7 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::token::Partition;
 
+use super::pace::Urgency;
 use super::plan::MerkleTreeId;
 use super::state::Initiator;
 use super::trouble::Trouble;
@@ -37,7 +38,9 @@ impl Initiator {
         for partition in differing {
             self.counters.increment(Counter::PartitionsDiffered);
             let step = self.step(peer);
-            if let Err(trouble) = self.repair_soon(peer, MerkleTreeId { sets, partition }).await {
+            if let Err(trouble) =
+                self.repair_soon(peer, MerkleTreeId { sets, partition }, Urgency::Paced).await
+            {
                 failed.insert(partition, in_words(trouble));
             }
             self.rest_after(step).await;
@@ -50,19 +53,27 @@ impl Initiator {
         &self,
         peer: NodeIndex,
         tree: MerkleTreeId,
+        urgency: Urgency,
     ) -> Result<(), Trouble> {
         for _ in 1..ATTEMPTS {
-            match self.repair_in_turn(peer, tree).await {
+            match self.repair_in_turn(peer, tree, urgency).await {
                 Err(Trouble::Busy) => self.env.sleep(self.env.jitter(PAUSE)).await,
                 done => return done,
             }
         }
-        self.repair_in_turn(peer, tree).await
+        self.repair_in_turn(peer, tree, urgency).await
     }
 
-    async fn repair_in_turn(&self, peer: NodeIndex, tree: MerkleTreeId) -> Result<(), Trouble> {
-        let turn = self.exchanges.acquire().await;
-        let _turn = turn.map_err(|_| Trouble::Gone)?;
+    async fn repair_in_turn(
+        &self,
+        peer: NodeIndex,
+        tree: MerkleTreeId,
+        urgency: Urgency,
+    ) -> Result<(), Trouble> {
+        let _turn = match urgency {
+            Urgency::Paced => Some(self.exchanges.acquire().await.map_err(|_| Trouble::Gone)?),
+            Urgency::Urgent => None,
+        };
         self.repair_tree(peer, tree).await
     }
 }

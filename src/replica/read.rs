@@ -99,6 +99,11 @@ impl Replica {
         stored
     }
 
+    /// Has the device begin to read the records of the first of `keys`, up to about `bytes_max`. Blocks on disk for their keys.
+    pub fn prefetch(&self, keys: &[StoredKey], bytes_max: usize) {
+        self.inner.engine.prefetch(keys.iter().map(StoredKey::as_bytes), bytes_max);
+    }
+
     /// The encoded record of a key, for background work that compares or moves records; `None` if there is none.
     ///
     /// # Errors

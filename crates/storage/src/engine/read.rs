@@ -40,6 +40,22 @@ impl Engine {
         self.store.view(&tree).get(key, CacheUse::MemoryOnly)
     }
 
+    /// Has the device begin to read the values of `keys`, about `bytes_max` of them. Gets of these keys then wait for all reads
+    /// at once. It reports no error: the get of the key does.
+    ///
+    /// Cost: as [`get`](Engine::get) for each key, without the wait for its value.
+    pub fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>, bytes_max: usize) {
+        let tree = self.store.tree.load_full();
+        let view = self.store.view(&tree);
+        let mut bytes = 0;
+        for key in keys {
+            match view.prefetch(key) {
+                Ok(more) if bytes + more < bytes_max => bytes += more,
+                _ => return,
+            }
+        }
+    }
+
     /// Entries of the range `start..end` in key order, up to `limit`, and where to go on.
     ///
     /// Each page is a view of its own moment; for a consistent walk over pages take a [`snapshot`](Engine::snapshot).

@@ -67,6 +67,20 @@ impl View<'_> {
         lookup.resolve()
     }
 
+    /// Has the device begin to read the values that tables have of `key`; about their bytes.
+    pub(super) fn prefetch(&self, key: &[u8]) -> Result<usize, Error> {
+        let (version, usage) = (&*self.tree.version, CacheUse::Fill);
+        let (hash, mut stack) = (KeyHash::of(key), Stack::default());
+        stack.begin(floor_of(version.dropped(), key));
+        for table in version.tables_of(key) {
+            table.gather(key, hash, &mut stack, usage)?;
+            if stack.is_settled() {
+                break;
+            }
+        }
+        Ok(Reading { version, cache: self.cache, usage }.prefetch(&stack).unwrap_or(0))
+    }
+
     pub(super) fn scan(
         &self,
         range: Range<&[u8]>,
@@ -83,7 +97,7 @@ impl View<'_> {
         let page = match read(ReadSource::Memory) {
             Err(Error::NotInMemory) => {
                 self.walk(range.clone(), limit, takes, |stack, _, reading| {
-                    Ok(reading.prefetch(stack))
+                    Ok(reading.prefetch(stack).map(|bytes| (bytes, ())))
                 })?;
                 read(ReadSource::Disk)
             }
@@ -230,7 +244,7 @@ impl Fetch for Reading<'_> {
 
 impl Reading<'_> {
     /// Has the device begin to read the values of a key. The bytes that the key is likely to take in a page, if it has any.
-    fn prefetch(&self, stack: &Stack) -> Option<(usize, ())> {
+    fn prefetch(&self, stack: &Stack) -> Option<usize> {
         let lengths = stack.payloads().map(|payload| match payload {
             Payload::Inline(bytes) | Payload::Logged { bytes, .. } => bytes.len(),
             Payload::Stored(pointer) => {
@@ -238,7 +252,7 @@ impl Reading<'_> {
                 pointer.bytes as usize
             }
         });
-        lengths.max().map(|bytes| (bytes, ()))
+        lengths.max()
     }
 
     fn fetch_from(&self, pointer: &Pointer, source: ReadSource) -> Result<Bytes, Error> {
