@@ -139,8 +139,11 @@ impl Moves {
         copied
     }
 
-    /// How far this node is with what it takes over.
+    /// How far this node is with what it takes over. While it has just started and answers no reads, it takes nothing over.
     fn progress(&self) -> MoveProgress {
+        if self.inner.deps.replica.standing() == Standing::Undecided {
+            return MoveProgress::default();
+        }
         self.inner.taken_over.progress(&self.inner.deps.cluster)
     }
 
