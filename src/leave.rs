@@ -6,12 +6,15 @@
 use std::time::Duration;
 
 use atoll_client::{Client, Error as ClientError, NodeReport, NodeState, Topology, TopologyEdit};
-use atoll_protocol::ids::Name;
+use atoll_protocol::ids::{Epoch, Name};
 
 use crate::moves::REPLICAS_COPY;
 
 /// Between two looks at how much is left.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// Longest wait until all nodes know of a change: twice the time that a node has to fetch the topology.
+const KNOWN_MAX: Duration = Duration::from_secs(10);
 
 /// What becomes of a node that is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +68,23 @@ pub(crate) async fn remove(
         tokio::time::sleep(LOOK_EVERY).await;
         topology = client.topology().await?;
     }
-    client.change_topology(vec![TopologyEdit::Remove { node }]).await
+    let topology = client.change_topology(vec![TopologyEdit::Remove { node }]).await?;
+    wait_until_known(client, topology.epoch()).await;
+    Ok(topology)
+}
+
+/// Waits until all nodes that are up have `epoch`, for [`KNOWN_MAX`] at most. A node without it still needs the old replicas, so
+/// that it is not yet safe to stop another one.
+pub(crate) async fn wait_until_known(client: &Client, epoch: Epoch) {
+    let is_behind =
+        |report: &NodeReport| matches!(&report.state, NodeState::Up(node) if node.epoch < epoch);
+    let known = async {
+        while client.status().await.map_or(true, |reports| reports.iter().any(is_behind)) {
+            tokio::time::sleep(LOOK_EVERY / 10).await;
+        }
+    };
+    // The change is made either way, and `atoll status` names nodes that are behind.
+    let _ = tokio::time::timeout(KNOWN_MAX, known).await;
 }
 
 /// What is left to move.

@@ -5,7 +5,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use atoll_client::Client;
+use atoll_client::{Client, NodeState};
 use atoll_launcher::Process;
 use atoll_protocol::identity::Role;
 use atoll_protocol::ids::Incarnation;
@@ -209,7 +209,12 @@ async fn a_lost_machine_is_replaced_with_one_command() {
     let newcomer = Newcomer::prepare(&cluster, ["eu", "b", "eu-4"]);
     let _process = newcomer.start();
     let address = newcomer.address.to_string();
-    cli.ok(&["topology", "replace", "eu-1", "eu/b/eu-4", &address, "--lost"]).await;
+    let replace = ["topology", "replace", "eu-1", "eu/b/eu-4", &address, "--lost", "-o", "json"];
+    let epoch = cli.ok(&replace).await.json()["epoch"].as_u64().unwrap();
+    for report in client.status().await.unwrap() {
+        let is_behind = matches!(&report.state, NodeState::Up(node) if node.epoch.0 < epoch);
+        assert!(!is_behind, "the command ended before all nodes had epoch {epoch}: {report:?}");
+    }
     let held = settled(&cli).await;
     let expected = ["eu-0", "eu-2", "eu-4"].map(|node| (node.to_owned(), true));
     assert_eq!(held, expected);

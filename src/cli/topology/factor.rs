@@ -17,7 +17,7 @@ use crate::cli::context::connect;
 use crate::cli::exit::Error;
 use crate::cli::keyspace::{parse_replicas, print};
 use crate::cli::output::Console;
-use crate::leave::away;
+use crate::leave::{away, wait_until_known};
 
 /// Between two looks at how far it is.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -115,5 +115,6 @@ pub(super) async fn replicate(
         tokio::time::sleep(LOOK_EVERY).await;
         topology = client.topology().await?;
     }
+    wait_until_known(client, topology.epoch()).await;
     Ok(())
 }

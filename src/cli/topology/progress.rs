@@ -5,7 +5,7 @@ use std::time::Duration;
 use atoll_client::{Client, Error as ClientError, Topology};
 
 use crate::cli::meter::Meter;
-use crate::leave::Left;
+use crate::leave::{Left, wait_until_known};
 
 /// Between two looks.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -15,6 +15,7 @@ pub(super) async fn wait(client: &Client, meter: &mut Meter<'_>) -> Result<Topol
     loop {
         let topology = client.topology().await?;
         if topology.moves().len() + topology.factor_changes().count() == 0 {
+            wait_until_known(client, topology.epoch()).await;
             return Ok(topology);
         }
         meter.show(&Left::of(client, &topology).await);
