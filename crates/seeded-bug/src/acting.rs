@@ -63,7 +63,7 @@ macro_rules! acting {
 
             /// A replica lists a partition that it has handed over (`src/service/scan`).
             /// Circumstance: a scan at a node that has missed a move, after a write to the new owners.
-            GivenAwayIsEmpty = "given-away-is-empty", "Riak riak#305", "P3", Cluster,
+            GivenAwayIsEmpty = "given-away-is-empty", "Riak riak#305", "P3", OwnTests,
                 "a scan misses keys of a partition that has moved";
 
             /// A context is bound to the token of its key, which all keys of a group share (`src/replica/keys`).

@@ -32,7 +32,7 @@ macro_rules! keeping {
             PartialAppendKept = "partial-append-kept", "H11 scylla#6653", "P1", OwnTests,
                 "after a full disk the log keeps half a record, and does not open after a crash";
             /// A sealed segment counts as durable before the removal of its padding is.
-            TrimNotSynced = "trim-not-synced", "Atoll 2026-12", "P1", Enumerator,
+            TrimNotSynced = "trim-not-synced", "Atoll 2026-12", "P1", Cluster,
                 "after a crash a sealed log segment has its padding again, and recovery takes that for damage";
 
             /// A segment gets its name before its content is synced (`storage/wal/segment`).

@@ -148,7 +148,7 @@ pub(crate) fn mutants(arguments: &MutantsArgs) -> Result<Verdict, Error> {
             }
             Hunter::Enumerator => {
                 arm(&candidate.name).map_err(Error::Usage)?;
-                hunt::enumerate(candidate, arguments.seeds)
+                hunt::enumerate(candidate, &method, stopwatch())
             }
             Hunter::OwnTests => {
                 eprintln!("  not hunted here");

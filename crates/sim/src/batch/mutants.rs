@@ -29,24 +29,23 @@ pub struct Hunt {
 }
 
 /// Kinds of trouble without which a mutant hardly ever shows. Plans for it have them for certain.
-const NEEDS: [(&str, &[&str]); 17] = [
+const NEEDS: [(&str, &[&str]); 16] = [
     ("corrupt-reads-as-absent", &["bit_rot"]),
     ("decided-again", &[MOVES]),
     ("emptied-file-unlinked-early", &["kill_at_disk_call"]),
     ("extension-makes-sibling", &[TOUCHES]),
     ("fsync-retried", &["disk_errors", "kill"]),
-    ("given-away-is-empty", &[SCANS, MOVES, ELASTIC, "disk_full"]),
     ("hint-removed-unacked", &[HINTS_ALONE, "slow", "disk_stall"]),
     ("lone-key-left-out", &[SCANS]),
     ("machine-ends-with-data", &[ELASTIC]),
     ("never-is-soonest", &[TOUCHES]),
     ("old-plan-counts", &[ELASTIC, MOVES, PURGES]),
-    ("pages-not-cut", &[SCANS]),
     ("purged-while-moving", &[MOVES, PURGES]),
     ("refused-mint-forgotten", &["disk_full"]),
     ("stale-node-skips-change", &[ALTERATIONS]),
     ("stray-frontier-kept", &[ELASTIC, MOVES, PURGES]),
     ("touch-shortens", &[TOUCHES]),
+    ("trim-not-synced", &["kill_at_disk_call"]),
 ];
 
 /// The kinds of trouble that plans for `mutant` have.
@@ -102,9 +101,9 @@ impl Hunt {
 }
 
 /// Hunts `candidate`, which must be armed in this process, with the crash enumerator; its workloads count as seeds.
-pub fn enumerate(candidate: Candidate, workloads_max: u64) -> Row {
+pub fn enumerate(candidate: Candidate, hunt: &Hunt, elapsed: impl Fn() -> Duration) -> Row {
     let mut first_workload = 0;
-    while first_workload < workloads_max {
+    while first_workload < hunt.seeds && hunt.time.is_none_or(|time| elapsed() < time) {
         let options = enumerate::Options { images: IMAGES_AT_ONCE, seed: 0, first_workload };
         let summary = enumerate::enumerate(&options);
         if let Some(violation) = summary.violations.first() {

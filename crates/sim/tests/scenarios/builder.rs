@@ -139,6 +139,17 @@ impl Scenario {
         self
     }
 
+    /// Each key has one replica. Three nodes join at once, while new keys are written and a client scans.
+    pub(crate) fn scans_while_nodes_join(mut self) -> Self {
+        self.plan.shape.dcs.iter_mut().for_each(|dc| dc.replication_factor = 1);
+        let workload = &mut self.plan.workload;
+        (workload.topology_changes, workload.newcomers) = (1, 3);
+        (workload.keys, workload.think_ms, workload.data.scans) = (40, 800, 60);
+        // Each change is an epoch, so that a slow node stays behind.
+        workload.data.keyspace_changes = 20;
+        self
+    }
+
     /// How far each node's wall clock is off.
     pub(crate) fn clocks_off_by(mut self, skew_ms: &[i64]) -> Self {
         self.plan.knobs.skew_ms = skew_ms.to_vec();

@@ -6,7 +6,7 @@ use atoll_sim::check::permitted_losses;
 use atoll_sim::history::{Op, Outcome};
 
 use crate::builder::{Scenario, acked_writes};
-use crate::trouble::{cut, kill, pause, power_loss, restore, stop, wipe};
+use crate::trouble::{cut, disk_stall, kill, pause, power_loss, restore, stop, wipe};
 
 /// P1: with `fsync` durability an acknowledged write is on the disks of its quorum, so that even a power loss of the
 /// whole cluster takes nothing.
@@ -128,4 +128,15 @@ fn wiping_every_owner_is_a_permitted_loss() {
             (permitted_losses(&report.history).len(), acked_writes(&report.history));
         assert!(0 < lost && lost < acked, "seed {seed}: {lost} of {acked} acked writes are lost");
     }
+}
+
+/// A node whose disk stalls cannot store the next topology, and asks the old owners of partitions. They must refuse.
+#[test]
+fn a_scan_at_a_node_that_missed_a_move_leaves_no_key_out() {
+    Scenario::nodes(4)
+        .scans_while_nodes_join()
+        .lasting(30_000)
+        .during(6_000..30_000, disk_stall(3, 20_000))
+        .run()
+        .all_had(&["disk stall", "keyspace scanned under faults"]);
 }
