@@ -55,6 +55,23 @@ pub(super) fn shared(view: &View, own: NodeIndex, peer: NodeIndex) -> Vec<Merkle
     trees
 }
 
+/// Those of `trees`, which have the same replica sets, that both `nodes` keep. Owners change while a comparison waits.
+pub(super) fn still_shared(
+    view: &View,
+    nodes: [NodeIndex; 2],
+    trees: &[MerkleTreeId],
+) -> Vec<Partition> {
+    let sets = trees.first().map(|tree| tree.sets);
+    let Some((_, keyspace)) = view.representatives().find(|(of, _)| Some(*of) == sets) else {
+        return Vec::new();
+    };
+    let is_shared = |partition: &Partition| {
+        let replicas = view.replicas(keyspace, *partition).nodes;
+        nodes.iter().all(|node| replicas.iter().any(|(of, _)| of == node))
+    };
+    trees.iter().map(|tree| tree.partition).filter(is_shared).collect()
+}
+
 fn are_paired(
     replicas: &Replicas,
     own: NodeIndex,
@@ -127,6 +144,19 @@ mod tests {
             found.sort_unstable();
             assert_eq!(found, wanted, "{partition} without {down:?}");
         }
+    }
+
+    #[test]
+    fn a_waiting_comparison_is_only_made_between_owners() {
+        let text = include_str!("../../topology/single-dc.toml");
+        let text = text.replace("replication_factor = 3", "replication_factor = 2");
+        let topology = TopologyFile::parse(&text).unwrap().check(Addresses::Optional).unwrap();
+        let view = View::new(Arc::new(topology.clone()), KeyspaceMap::new(&topology));
+        let [a, b, c] = [0, 1, 2].map(NodeIndex);
+        let trees = shared(&view, a, b);
+        assert!(!trees.is_empty());
+        let kept = [[a, b], [a, c], [c, b]].map(|nodes| still_shared(&view, nodes, &trees).len());
+        assert_eq!(kept, [trees.len(), 0, 0]);
     }
 
     #[test]

@@ -171,6 +171,10 @@ impl Initiator {
         plan::trees(&cluster.view(), own, peer, is_alive)
     }
 
+    fn still_shared(&self, peer: NodeIndex, trees: &[MerkleTreeId]) -> Vec<Partition> {
+        plan::still_shared(&self.cluster.view(), [self.cluster.own(), peer], trees)
+    }
+
     /// Compares `trees` with `peer` and repairs what differs; what has to be tried again becomes due.
     async fn compare_all(&self, peer: NodeIndex, trees: Vec<MerkleTreeId>, due: &mut Due) {
         let mut sorted = trees;
@@ -184,7 +188,10 @@ impl Initiator {
                     due.now.extend(step);
                     continue;
                 }
-                let partitions: Vec<Partition> = step.iter().map(|tree| tree.partition).collect();
+                let partitions = self.still_shared(peer, step);
+                if partitions.is_empty() {
+                    continue;
+                }
                 let compared = match self.differing(peer, sets, partitions).await {
                     Ok(compared) => compared,
                     Err(trouble) => {
@@ -235,6 +242,9 @@ impl Initiator {
                 continue;
             }
             let Ok(_turn) = self.exchanges.acquire().await else { return repaired };
+            if self.still_shared(peer, &[tree]).is_empty() {
+                continue;
+            }
             self.counters.increment(Counter::PartitionsDiffered);
             let step = self.step(peer);
             match self.repair_tree(peer, tree).await {
