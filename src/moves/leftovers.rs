@@ -37,6 +37,11 @@ impl Leftovers {
         self.owned = owned;
     }
 
+    /// Whether `keyspace` was there at the last look.
+    pub(super) fn knows(&self, keyspace: KeyspaceId) -> bool {
+        self.owned.contains_key(&keyspace)
+    }
+
     /// How many partitions there are.
     pub(super) fn len(&self) -> usize {
         self.since.len()

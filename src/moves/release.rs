@@ -46,7 +46,11 @@ impl Releaser {
         let Deps { env, replica, frontiers, .. } = &self.moves.inner.deps;
         let mut received = std::mem::take(&mut *self.moves.inner.received.lock());
         let current = (view.topology.epoch(), view.sets_digest());
-        if self.seen.is_none() {
+        // Records can arrive before their keyspace is known, and it may be erased by the time that it is.
+        let is_missed = |id| view.topology.is_erased(id) && !self.leftovers.knows(id);
+        if view.keyspaces.iter().any(|keyspace| is_missed(keyspace.id)) {
+            received = view.topology.partitions().iter().collect();
+        } else if self.seen.is_none() {
             let replica = replica.clone();
             received = env.blocking(move || found(&replica)).await.map_err(|of| of.to_string())?;
         } else if self.seen == Some(current) && received.is_empty() {
@@ -74,10 +78,12 @@ impl Releaser {
         let (foreign, shared) = self.leftovers.due(env.mono());
         let dropped = match shared.first() {
             _ if !foreign.is_empty() => {
+                wait_for_writes(replica, &foreign).await;
                 self.moves.drop_all(&foreign).await?;
                 foreign
             }
             Some(&partition) => {
+                wait_for_writes(replica, &[partition]).await;
                 self.moves.drop_strays(partition).await?;
                 vec![partition]
             }
@@ -160,6 +166,14 @@ impl Moves {
         }
         tracing::info!(partitions = partitions.len(), "dropped data that other nodes own now");
         Ok(())
+    }
+}
+
+/// Waits for the writes to `partitions` that are queued: a slow disk would store them after the drop.
+async fn wait_for_writes(replica: &Replica, partitions: &[Partition]) {
+    for &partition in partitions {
+        // A disk that refuses writes needs the drop most.
+        let _ = replica.minted_durably(partition).await;
     }
 }
 

@@ -88,7 +88,12 @@ impl LocalReplica {
         records: Vec<(Bytes, Bytes)>,
     ) -> Result<Joined, Trouble> {
         let mut joins = Vec::with_capacity(records.len());
+        let topology = self.cluster.view().topology.clone();
         for (key, record) in records.into_iter().filter(|(_, record)| !record.is_empty()) {
+            // The peer may not know of the erasure yet.
+            if StoredKey::keyspace_in(&key).is_some_and(|id| topology.is_erased(id)) {
+                continue;
+            }
             let key = StoredKey::parse(key).ok_or_else(malformed)?;
             joins.push(self.join_one(key, record));
         }

@@ -150,6 +150,13 @@ impl Scenario {
         self
     }
 
+    /// One keyspace is altered and another one erased, while a node joins.
+    pub(crate) fn erases_a_keyspace(mut self) -> Self {
+        let workload = &mut self.plan.workload;
+        (workload.topology_changes, workload.data.keyspace_changes) = (1, 6);
+        self
+    }
+
     /// How far each node's wall clock is off.
     pub(crate) fn clocks_off_by(mut self, skew_ms: &[i64]) -> Self {
         self.plan.knobs.skew_ms = skew_ms.to_vec();

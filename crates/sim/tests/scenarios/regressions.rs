@@ -90,3 +90,17 @@ fn a_node_that_stood_still_takes_no_earlier_process_for_a_later_one() {
         .run()
         .all_had(&["kill", "pause"]);
 }
+
+/// A node with a slow disk took records of a new keyspace, and learnt its definition only after it was erased. It kept them.
+/// Promise: I31; no node stores a record of an erased keyspace.
+/// Fix: `src/moves/release.rs` looks for them, and `src/repair/records.rs` takes no more.
+#[test]
+fn a_keyspace_that_is_erased_before_a_node_knows_it_leaves_nothing() {
+    for from_ms in [0, 1_000] {
+        Scenario::nodes(3)
+            .erases_a_keyspace()
+            .during(from_ms..4_000, disk_stall(2, 18_000))
+            .run()
+            .all_had(&["disk stall"]);
+    }
+}
