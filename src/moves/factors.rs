@@ -280,13 +280,16 @@ impl Moves {
         let view = cluster.view();
         let copies = &self.inner.keyspace_copies;
         let mut progress = KeyspaceProgress::default();
+        // While it has just started it answers no reads, so that the old replicas are still needed.
+        let is_decided = self.inner.deps.replica.standing() != Standing::Undecided;
         for (keyspace, next) in view.topology.factor_changes() {
             let Some(shares) = shares(cluster, &view, keyspace) else { continue };
             // Between two passes there is something left, too.
             let fewest = usize::from(!copies.is_copied(keyspace));
             let left = copies.left(keyspace, &shares).len().max(fewest);
             progress.left.push((keyspace, u32::try_from(left).unwrap_or(u32::MAX)));
-            let since = next.joint.filter(|since| copies.is_complete(keyspace, *since));
+            let since =
+                next.joint.filter(|since| is_decided && copies.is_complete(keyspace, *since));
             progress.complete.extend(since.map(|since| (keyspace, since)));
         }
         progress
