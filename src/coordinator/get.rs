@@ -24,7 +24,7 @@ impl Coordinator {
         if let Some(record) = self.read_alone(&get) {
             self.inner.counters.increment(Counter::Gets);
             self.inner.hedges.earn();
-            return answer(Ok(GetAnswer { record, answered: 1 }));
+            return answer(Ok(GetAnswer { record, answered: 1, touched_at: None }));
         }
         let slot = match self.enter() {
             Ok(slot) => slot,

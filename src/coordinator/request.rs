@@ -5,7 +5,7 @@ use std::time::Duration;
 use atoll_protocol::ids::DcIndex;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{CellBody, Record};
-use atoll_protocol::time::MonoTime;
+use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::QuorumKind;
 
@@ -77,4 +77,6 @@ pub struct GetAnswer {
     pub record: Record,
     /// Replicas that answered.
     pub answered: u16,
+    /// When a touch began. What had expired then was not extended, and is not shown, even if the clock has gone back since.
+    pub touched_at: Option<WallTime>,
 }

@@ -133,7 +133,8 @@ impl Operation for Get {
                 let counters = &coordinator.inner.counters;
                 counters.add(Counter::SpeculativeReadsWon, won.into());
                 let record = run.machine.joined().clone();
-                run.answer(Ok(GetAnswer { record, answered }));
+                let touched_at = run.machine.touched_at();
+                run.answer(Ok(GetAnswer { record, answered, touched_at }));
             }
             GetEffect::Finish(Err(error)) => run.answer(Err(get_failure(error, &get.operation))),
         }

@@ -54,16 +54,17 @@ impl ReplyTo {
     }
 
     /// Sends what a get of a key with this token has found.
-    pub(super) fn found(self, GetAnswer { record, answered }: &GetAnswer, token: u64) {
+    pub(super) fn found(self, answer: &GetAnswer, token: u64) {
+        let GetAnswer { record, answered, touched_at } = answer;
         if record.encoded_len() > PIECE_BYTES_MAX {
             // A client that merges these siblings and puts the result gets to see the others.
-            let answer = GetAnswer { record: record.piece(None), answered: *answered };
+            let answer = GetAnswer { record: record.piece(None), ..*answer };
             return self.found(&answer, token);
         }
         // Few records need a look at the clock.
         let expires = record.cells().any(|(_, cell)| cell.expires_at.is_some());
         let now = if expires { self.service.parts.deps.env.wall() } else { WallTime::default() };
-        let (cells, payload) = visible_cells(record, now);
+        let (cells, payload) = visible_cells(record, now.max(touched_at.unwrap_or(now)));
         let context = record.context(token).encode();
         self.send(&Reply::Get { context, cells, answered: *answered }, payload);
     }

@@ -16,6 +16,11 @@ impl GetMachine {
         self.extended_before
     }
 
+    /// The time by which a touch tells the values that live from those that have expired; `None` for a get.
+    pub fn touched_at(&self) -> Option<WallTime> {
+        self.plan.extension.map(|extension| extension.now)
+    }
+
     /// The replicas that lack a later expiry which another replica has stored.
     pub fn missed_extension(&self) -> Vec<NodeIndex> {
         let holds = ReplicaState::Holds { digest: self.digest };
