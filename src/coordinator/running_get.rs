@@ -113,7 +113,7 @@ impl Operation for Get {
                 run.push(coordinator.may_speculate(&overdue, &run.state.reads, reads));
             }
             GetEffect::Cancel { to } => {
-                let read = run.state.reads.iter_mut().find(|read| read.node == to);
+                let read = run.state.reads.iter_mut().rfind(|read| read.node == to);
                 if let Some(call) = read.and_then(|read| read.call.take()) {
                     call.call_off();
                 }
@@ -216,6 +216,9 @@ impl RunningGet {
 
     /// Takes the answer of a peer. If it is one piece of a long record, the peer is asked for what is still missing.
     fn take_answer(self: &Arc<Self>, from: NodeIndex, answer: ReadAnswer) {
+        if matches!(answer, Err(CallError::Lost)) && self.retry_on_new_link(from) {
+            return;
+        }
         let is_long =
             matches!(&answer, Ok((PeerReply::Record, bytes)) if bytes.len() >= PIECE_BYTES_MIN);
         let answer = peer_answer(from, answer, self.operation.target.keyspace.conflict);
@@ -241,6 +244,15 @@ impl RunningGet {
         if let Some(input) = input {
             self.handle(&mut run, input);
         }
+    }
+
+    /// Sends a lost read once more if `peer` has another link, as it has after a restart; whether it was sent.
+    fn retry_on_new_link(self: &Arc<Self>, peer: NodeIndex) -> bool {
+        let mut run = self.lock();
+        let is_first = run.state.reads.iter().filter(|read| read.node == peer).count() == 1;
+        is_first
+            && self.coordinator.inner.peers.is_connected(peer)
+            && self.read_peer(&mut run, (peer, Asked::Read), None).is_none()
     }
 
     /// Leaves hints for the replicas that missed a touch. Unless the own replica has the record, the hint has it.

@@ -5,12 +5,16 @@ use std::time::Duration;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Name;
 use atoll_protocol::record::CellBody;
+use atoll_protocol::scan::KeyFilter;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::{self, Features, Kind, PeerNotice, PeerRequest, QuorumKind};
+use atoll_protocol::wire::{
+    self, Features, Kind, Pace, PeerNotice, PeerRequest, QuorumKind, Wanted,
+};
 use atoll_storage::Options;
 use bytes::Bytes;
+use futures_util::FutureExt;
 use tempfile::TempDir;
 
 use super::timeline::{Asked, Timeline, Told};
@@ -20,6 +24,7 @@ use crate::env::{BoxFuture, EnvBackend};
 use crate::handoff::{HandoffLimits, HintStore};
 use crate::net::notebook::Notebook;
 use crate::repair::{Repair, RepairPacing};
+use crate::replica::StoredKey;
 use crate::telemetry::{Arrival, KeyNames, TraceSettings};
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -130,6 +135,43 @@ async fn a_failed_request_is_traced_and_its_key_named_only_if_that_is_allowed() 
         assert_eq!(value("atoll.key"), expected.as_ref());
         deps.tasks.stop().await;
     }
+}
+
+#[tokio::test]
+async fn reads_that_are_lost_with_a_replaced_link_are_sent_on_the_new_one() {
+    let folder = TempDir::new().unwrap();
+    let deps = deps::tests::first_of_three(&folder);
+    let (restarted, old, new) = (NodeIndex(2), Notebook::create(), Notebook::create());
+    deps.peers.adopt(NodeIndex(1), Notebook::create());
+    let old_id = deps.peers.adopt(restarted, old.clone());
+    let coordinator = coordinator(&folder, &deps);
+    let (get, _) = requests(&deps, None);
+    let token = get.target.stored.token();
+    let mut scan = Box::pin(coordinator.scan(Scan {
+        keyspace: get.target.keyspace.clone(),
+        range: StoredKey::range((token, token)),
+        keys: KeyFilter::default(),
+        wanted: Wanted::Keys,
+        level: get.level,
+        local: get.local,
+        items_max: 1,
+        pace: Pace::Prompt,
+        deadline: get.deadline,
+    }));
+    coordinator.get(get, drop);
+    assert!(scan.as_mut().now_or_never().is_none());
+    // bounded poll: the runner ends a test that hangs.
+    while old.sent.lock().len() < 2 {
+        deps.env.sleep(Duration::from_millis(1)).await;
+    }
+
+    deps.peers.adopt(restarted, new.clone());
+    deps.peers.drop_link(restarted, old_id, "replaced");
+    assert!(scan.as_mut().now_or_never().is_none());
+    let sent: Vec<PeerRequest> =
+        new.sent.lock().iter().map(|frame| wire::from_frame(frame).unwrap()).collect();
+    assert!(matches!(sent[..], [PeerRequest::Read { .. }, PeerRequest::Range(_)]), "{sent:?}");
+    deps.tasks.stop().await;
 }
 
 /// The environment of a tracer that has nothing to do.

@@ -274,7 +274,6 @@ impl Peers {
 
     /// Forgets a broken link and fails the calls on it.
     pub fn drop_link(&self, peer: NodeIndex, id: LinkId, why: &str) -> AfterDrop {
-        self.calls.fail_link(id);
         let slot = &self.slots[peer];
         let mut state = slot.state.lock();
         state.links.retain(|open| open.id != id);
@@ -294,6 +293,8 @@ impl Peers {
             AfterDrop::StillConnected
         };
         drop(state);
+        // Only now, so that a caller who retries gets the next link.
+        self.calls.fail_link(id);
         slot.changed.notify_waiters();
         after
     }

@@ -23,6 +23,7 @@ use futures_util::future::join_all;
 use super::{Room, Scan};
 use crate::coordinator::failure::unavailable;
 use crate::coordinator::{Coordinator, Target, quorum_spec};
+use crate::net::CallError;
 use crate::replica::StoredKey;
 
 /// Pause before the replicas are asked again: by then a partition that has moved is known to have.
@@ -110,7 +111,12 @@ impl Coordinator {
         }
         let (told, request) = (request.told, PeerRequest::Range(request));
         let planned = (node, target.planned());
-        let answer = inner.peers.call_planned(planned, &request, Bytes::new(), deadline).await;
+        let call = || inner.peers.call_planned(planned, &request, Bytes::new(), deadline);
+        let answer = match call().await {
+            // After a restart the peer has another link.
+            Err(CallError::Lost) => call().await,
+            answer => answer,
+        };
         let Ok((PeerReply::Range(reply), mut payload)) = answer else { return None };
         let lengths = reply.entries.iter().filter_map(|entry| Some(entry.bytes? as usize));
         let record = |length| (length <= payload.len()).then(|| payload.split_to(length));
