@@ -112,6 +112,7 @@ async fn a_whole_keyspace_is_found_although_a_replica_has_missed_some() {
     let gone = letters.pop_first().unwrap();
     client.keyspace("mail").delete(&gone).await.unwrap();
     cluster.restart(2).await;
+    cluster.connected().await;
 
     let all = keys(&cli, &["--level", "QUORUM"]).await;
     assert_eq!(all.len(), letters.len(), "each once");

@@ -7,7 +7,7 @@ use atoll_client::{Client, NodeReport, ProfileFile, Role};
 use atoll_protocol::wire::{NodeState, ReplicaState};
 use atolldb::config::RawConfig;
 
-use super::{Folder, Process, Seats, Start, spawn_node, started, until};
+use super::{Folder, Process, Seats, Start, name, spawn_node, started, until};
 
 /// Starts that are tried with other ports when one was taken meanwhile.
 const STARTS_MAX: usize = 5;
@@ -117,11 +117,15 @@ impl Cluster {
     /// Waits until every running node says that it is connected to every other running one.
     pub(crate) async fn connected(&self) {
         let nodes = self.nodes.iter().zip(&self.folder.members);
-        let running: Vec<&str> = nodes
-            .filter(|(process, _)| process.is_some())
-            .map(|(_, member)| member.id.as_str())
-            .collect();
-        connected(&self.folder.profile(), &running).await;
+        let members = nodes.filter(|(process, _)| process.is_some()).map(|(_, member)| member);
+        let running: Vec<&str> = members.clone().map(|member| member.id.as_str()).collect();
+        // A link to a killed process looks open for a while. So each node has to get an answer from all others.
+        for member in members {
+            let mut profile = self.folder.profile();
+            profile.seeds = vec![member.address.to_string()];
+            profile.dc = Some(name(&member.dc));
+            connected(&profile, &running).await;
+        }
     }
 
     /// An SDK client of the first datacenter.
