@@ -95,18 +95,26 @@ pub(super) fn check_rest(world: &World, resting: &[BTreeMap<&'static str, usize>
     }
 }
 
-/// Anti-entropy of replicas that agree moves nothing, and its trees are those of what is stored (I3, I12).
-pub(super) fn check_repair(world: &mut World) {
-    let moved_before = world.repaired();
+/// Records that anti-entropy moves from now on, in two cycles.
+fn moved_in_two_cycles(world: &mut World) -> u64 {
+    let before = world.repaired();
     let end = world.exec.now().after(REPAIR_CYCLE * 2);
     world.run_until(end, |_| false);
-    let moved = world.repaired();
     // A node that was restarted meanwhile counts anew; that is another finding.
-    if moved > moved_before {
-        world.recorder.find(
-            "I3 repair comes to rest",
-            format!("replicas agree, and {} records were moved", moved - moved_before),
-        );
+    world.repaired().saturating_sub(before)
+}
+
+/// Anti-entropy of replicas that agree moves nothing, and its trees are those of what is stored (I3, I12).
+pub(super) fn check_repair(world: &mut World) {
+    let purged_before = world.purged();
+    let mut moved = moved_in_two_cycles(world);
+    // A value can expire now. While it is purged, replicas differ for a moment.
+    if moved > 0 && world.purged() > purged_before {
+        moved = moved_in_two_cycles(world);
+    }
+    if moved > 0 {
+        let detail = format!("replicas agree, and {moved} records were moved");
+        world.recorder.find("I3 repair comes to rest", detail);
     }
     for (node, partitions) in world.impure_trees() {
         world.recorder.find(

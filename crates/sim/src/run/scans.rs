@@ -102,7 +102,8 @@ fn scan(world: &mut World, keyspace: &str) -> Option<Scanned> {
     let told = found.clone();
     let work = async move { *told.lock() = Some(client.scan(&keyspace).await) };
     world.exec.spawn(owner, "scanner", Box::pin(work));
-    let end = world.exec.now().after(PATIENCE);
+    // There may be a page for each partition, and each may first be asked of nodes that have left.
+    let end = world.exec.now().after(4 * PATIENCE);
     let done = found.clone();
     world.run_until(end, move |_| done.lock().is_some());
     found.lock().take()

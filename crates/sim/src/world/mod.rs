@@ -276,6 +276,12 @@ impl World {
         self.nodes.iter().filter_map(|member| Some(moved(&member.life.as_ref()?.1))).sum()
     }
 
+    /// Keys that all running nodes have purged, since each started.
+    pub fn purged(&self) -> u64 {
+        let lives = self.nodes.iter().filter_map(|member| member.life.as_ref());
+        lives.map(|(_, node)| node.counters().get(Counter::KeysPurged)).sum()
+    }
+
     /// What nodes that scale their datacenters have decided last.
     pub fn scaling_decisions(&self) -> Vec<String> {
         let lives = self.nodes.iter().filter_map(|member| member.life.as_ref());

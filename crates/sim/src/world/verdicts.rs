@@ -128,7 +128,8 @@ impl World {
                 }
             }
             for other in self.nodes.iter().skip(number + 1) {
-                if self.net.is_troubled(member.process, other.process) {
+                let is_refused = refuses(member, other) || refuses(other, member);
+                if is_refused || self.net.is_troubled(member.process, other.process) {
                     observed.troubled.insert(pair(node, other.own.0), now);
                 }
             }
@@ -194,6 +195,12 @@ impl World {
         let needed = if self.nodes.len() > 2 { 2 } else { 1 };
         is_recent(observed.disturbed.get(&node)) || troubled.count() >= needed
     }
+}
+
+/// Whether `member` has not heard yet that `other` has joined, and so takes no connection from it.
+fn refuses(member: &Member, other: &Member) -> bool {
+    let is_unknown = |nodes: usize| usize::from(other.own.0.0) >= nodes;
+    member.life.as_ref().is_some_and(|(_, node)| is_unknown(node.topology().nodes().len()))
 }
 
 fn pair(a: NodeIndex, b: NodeIndex) -> (NodeIndex, NodeIndex) {
