@@ -69,22 +69,34 @@ pub(crate) async fn remove(
         topology = client.topology().await?;
     }
     let topology = client.change_topology(vec![TopologyEdit::Remove { node }]).await?;
-    wait_until_known(client, topology.epoch()).await;
+    if let Some(warning) = wait_until_known(client, topology.epoch()).await {
+        tell(&Left { partitions: 0, waits: format!("; {warning}") });
+    }
     Ok(topology)
 }
 
 /// Waits until all nodes that are up have `epoch`, for [`KNOWN_MAX`] at most. A node without it still needs the old replicas, so
-/// that it is not yet safe to stop another one.
-pub(crate) async fn wait_until_known(client: &Client, epoch: Epoch) {
+/// that it is not yet safe to stop another one: returns a warning that names such nodes.
+pub(crate) async fn wait_until_known(client: &Client, epoch: Epoch) -> Option<String> {
     let is_behind =
-        |report: &NodeReport| matches!(&report.state, NodeState::Up(node) if node.epoch < epoch);
+        |report: &&NodeReport| matches!(&report.state, NodeState::Up(node) if node.epoch < epoch);
+    let mut behind = "some nodes".to_owned();
     let known = async {
-        while client.status().await.map_or(true, |reports| reports.iter().any(is_behind)) {
+        loop {
+            if let Ok(reports) = client.status().await {
+                let names = reports.iter().filter(is_behind).map(|report| report.node.as_str());
+                behind = names.collect::<Vec<_>>().join(", ");
+            }
+            if behind.is_empty() {
+                return;
+            }
             tokio::time::sleep(LOOK_EVERY / 10).await;
         }
     };
-    // The change is made either way, and `atoll status` names nodes that are behind.
-    let _ = tokio::time::timeout(KNOWN_MAX, known).await;
+    tokio::time::timeout(KNOWN_MAX, known).await.err()?;
+    Some(format!(
+        "{behind} may not know the change yet: check `atoll status` before you stop a node"
+    ))
 }
 
 /// What is left to move.

@@ -59,6 +59,12 @@ impl<'a> Meter<'a> {
 
     /// Tells how much is left, if it is time.
     pub(super) fn show(&mut self, left: &Left) {
+        // The bar is about to be cleared, and a warning has to stay.
+        if let (0, ReportFormat::Table, Some(warning)) =
+            (left.partitions, self.output, left.waits.strip_prefix("; "))
+        {
+            return self.say(warning);
+        }
         let now = Look { at: self.env.mono(), left: left.partitions };
         // More can be left than before: another change was made.
         let since = self.since.filter(|since| since.left >= now.left).unwrap_or(now);

@@ -115,6 +115,8 @@ pub(super) async fn replicate(
         tokio::time::sleep(LOOK_EVERY).await;
         topology = client.topology().await?;
     }
-    wait_until_known(client, topology.epoch()).await;
+    if let Some(warning) = wait_until_known(client, topology.epoch()).await {
+        tell(&warning);
+    }
     Ok(())
 }

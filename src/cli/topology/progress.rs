@@ -15,7 +15,9 @@ pub(super) async fn wait(client: &Client, meter: &mut Meter<'_>) -> Result<Topol
     loop {
         let topology = client.topology().await?;
         if topology.moves().len() + topology.factor_changes().count() == 0 {
-            wait_until_known(client, topology.epoch()).await;
+            if let Some(warning) = wait_until_known(client, topology.epoch()).await {
+                meter.say(&warning);
+            }
             return Ok(topology);
         }
         meter.show(&Left::of(client, &topology).await);
