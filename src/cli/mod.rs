@@ -40,6 +40,7 @@ mod output;
 mod hints;
 mod repair;
 mod tombstones;
+mod retry;
 mod ring;
 mod scale;
 mod sim;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use atoll_client::{BatchResult, ErrorKind, Level};
 use futures_util::TryStreamExt;
 
-use crate::harness::{Cluster, Seats, replicas_equal};
+use crate::harness::{Cluster, Seats, replicas_equal, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_caller_knows_which_part_of_a_batch_failed() {
@@ -49,6 +49,20 @@ async fn commands_read_and_delete_several_keys() {
     assert_eq!(deleted.json()["deleted"], 2, "showing them deleted none");
     assert_eq!(cli.ok(&["delete", "b:1", "b:2", "nowhere"]).await.text().trim(), "2 deleted");
     assert_eq!(cli.ok(&["scan", "--keys-only"]).await.text().trim(), "c");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_prefix_is_deleted_although_the_node_refuses_most_of_a_batch() {
+    let cluster =
+        Cluster::start(Seats::one().await, &[("eu", 1)], &["--requests-max", "100"]).await;
+    let client = cluster.client().await;
+    for number in 0..300 {
+        let put = || client.keyspace("default").put(format!("a:{number}"), "v");
+        until("a key is written", async || put().await.map_err(|error| error.to_string())).await;
+    }
+    client.close().await;
+    let deleted = cluster.cli().ok(&["delete", "--prefix", "a:", "--yes", "-o", "json"]).await;
+    assert_eq!(deleted.json()["deleted"], 300);
 }
 
 #[tokio::test(flavor = "multi_thread")]

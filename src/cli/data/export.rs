@@ -4,8 +4,6 @@
 //! - Rows go out page by page: memory does not grow with the keyspace.
 //! - If a page fails, what was printed is whole, and the error says how to go on.
 
-use std::time::Duration;
-
 use atoll_client::{Cursor, Item, Role};
 use clap::{Args, ValueEnum};
 
@@ -15,12 +13,7 @@ use crate::cli::context::connect;
 use crate::cli::exit::Error;
 use crate::cli::exported::ExportedRow;
 use crate::cli::output::{Console, brief};
-
-/// Attempts at one page: a node may be restarted meanwhile.
-const ATTEMPTS_MAX: u32 = 5;
-
-/// Pause before the second attempt; all pauses together are ten times as long.
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+use crate::cli::retry;
 
 /// Write keys and values as rows that `atoll load` reads back, siblings and expiry included
 #[derive(Debug, Args)]
@@ -55,18 +48,13 @@ pub(in crate::cli) async fn export(args: ExportArgs, console: &mut Console) -> R
     if format == ExportFormat::Csv && after.is_none() {
         console.data("key,value,atoll")?;
     }
-    let (mut cursor, mut rows, mut attempt) = (after, 0_u64, 1);
+    let (mut cursor, mut rows) = (after, 0_u64);
     loop {
         if let Some(cursor) = &cursor {
             scan = scan.after(cursor.clone());
         }
-        let page = match scan.page().await {
+        let page = match retry::page(&scan).await {
             Ok(page) => page,
-            Err(error) if error.is_retryable() && attempt < ATTEMPTS_MAX => {
-                tokio::time::sleep(error.retry_after().unwrap_or(RETRY_PAUSE * attempt)).await;
-                attempt += 1;
-                continue;
-            }
             Err(error) => {
                 console.flush()?;
                 if let Some(cursor) = cursor {
@@ -75,7 +63,7 @@ pub(in crate::cli) async fn export(args: ExportArgs, console: &mut Console) -> R
                 return Err(Error::read(error));
             }
         };
-        (attempt, cursor) = (1, page.cursor().cloned());
+        cursor = page.cursor().cloned();
         for item in page.items() {
             rows += u64::from(print(item, format, console)?);
         }

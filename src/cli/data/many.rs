@@ -18,6 +18,7 @@ use crate::cli::common::key_bytes;
 use crate::cli::context::connect;
 use crate::cli::exit::Error;
 use crate::cli::output::{Console, Format, brief};
+use crate::cli::retry;
 
 /// Keys that are shown before they are deleted.
 const SHOWN_MAX: usize = 10;
@@ -136,15 +137,17 @@ pub(super) async fn delete_prefix(
     }
     let mut count = 0;
     loop {
-        let page =
-            scan.page().await.inspect_err(|_| tell_of_rest(count, console)).map_err(Error::read)?;
+        let page = retry::page(&scan)
+            .await
+            .inspect_err(|_| tell_of_rest(count, console))
+            .map_err(Error::read)?;
         let next = page.cursor().cloned();
         // What was seen is deleted, and what comes meanwhile stays.
         let delete = |item: &atoll_client::Item| {
             with_options(keyspace.delete(item.key()).resolves(item.versions()), &how, &sloppy)
         };
         let batch = page.items().iter().map(delete).fold(keyspace.batch(), Batch::with);
-        if let Err(error) = tally(batch.await, &mut count) {
+        if let Err(error) = delete_all(batch, &mut count).await {
             tell_of_rest(count, console);
             return Err(Error::write(error));
         }
@@ -155,6 +158,24 @@ pub(super) async fn delete_prefix(
     }
     client.close().await;
     print_count(count, how.output, console)
+}
+
+/// Runs deletions that have a context, with retries: a repeated one deletes nothing else. Adds them to `count`.
+async fn delete_all(mut batch: Batch, count: &mut u64) -> Result<(), ClientError> {
+    let mut attempt = 0;
+    loop {
+        let results = batch.await;
+        let done = results.iter().filter(|result| result.is_ok()).count();
+        attempt = if done > 0 { 1 } else { attempt + 1 };
+        let error = results.iter().find_map(|result| result.as_ref().err());
+        let Some(pause) = error.and_then(|error| retry::pause(error, attempt)) else {
+            return tally(results, count);
+        };
+        *count += done as u64;
+        let Err(failed) = results.into_result() else { return Ok(()) };
+        batch = failed.into_again();
+        tokio::time::sleep(pause).await;
+    }
 }
 
 /// Shows the first keys of `scan`, and how many it has.

@@ -15,6 +15,7 @@ use crate::cli::common::{ConnectArgs, KeyspaceArg, ReportArg, key_bytes};
 use crate::cli::context::connect;
 use crate::cli::exit::Error;
 use crate::cli::output::{Console, ReportFormat};
+use crate::cli::retry;
 
 /// Find keys: a group, a range, a prefix, or all of a keyspace
 #[derive(Debug, Args)]
@@ -117,7 +118,9 @@ pub(in crate::cli) async fn scan(args: ScanArgs, console: &mut Console) -> Resul
     loop {
         // A page with fewer items than are wanted still ends at its cursor.
         let size = u32::try_from(left).unwrap_or(0);
-        let page = scan.clone().page_size(if size <= 10_000 { size } else { 0 }).page().await;
+        scan = scan.page_size(if size <= 10_000 { size } else { 0 });
+        // Before anything is found, a failure costs no work and is told at once.
+        let page = if examined == 0 { scan.page().await } else { retry::page(&scan).await };
         let page = page.map_err(Error::read)?;
         examined += page.examined();
         let next = page.cursor().cloned();

@@ -14,6 +14,7 @@ use crate::cli::common::ReachArgs;
 use crate::cli::context::connect_as_admin_if_possible;
 use crate::cli::exit::Error;
 use crate::cli::output::{Align, Columns, Console, ReportFormat, brief, size};
+use crate::cli::retry;
 
 /// Groups of a sample; without grouping each key is one. The standard error of their count is 1 / √100 000 = 0.3 %.
 const SAMPLE_GROUPS: u64 = 100_000;
@@ -140,7 +141,7 @@ async fn count(
     let mut scan = scan.keys_only().page_size(u32::MAX);
     let mut tally = Tally::default();
     let counted = loop {
-        let page = scan.page().await.map_err(Error::read)?;
+        let page = retry::page(&scan).await.map_err(Error::read)?;
         for item in page.items() {
             let group = grouping.group_of_all(item.key()).unwrap_or(item.key());
             tally.add(group, item.key().len() as u64 + item.value_bytes());

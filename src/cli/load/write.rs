@@ -23,15 +23,7 @@ use super::progress::{Prefix, ProgressFile};
 use super::row::{Row, RowResult};
 use crate::cli::exit::Error;
 use crate::cli::output::brief;
-
-/// Attempts at one row: with the pauses between them about six seconds of overload or of a node's restart.
-const ATTEMPTS_MAX: u32 = 8;
-
-/// Pause after the first failed attempt; it doubles with each.
-const PAUSE_FIRST: Duration = Duration::from_millis(100);
-
-/// Longest pause between two attempts.
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+use crate::cli::retry::pause;
 
 /// Rows that a thread reads before it hands them over.
 const BATCH_ROWS: usize = 256;
@@ -323,15 +315,3 @@ impl Load<'_> {
 fn changed(what: &str) -> Error {
     Error::usage(what, "load the file when it is complete")
 }
-
-/// How long to wait after a failed attempt; `None` if it will not get better.
-fn pause(error: &ClientError, attempt: u32) -> Option<Duration> {
-    if attempt >= ATTEMPTS_MAX || !error.is_retryable() {
-        return None;
-    }
-    let doubled = PAUSE_FIRST.saturating_mul(1 << (attempt - 1).min(10));
-    Some(error.retry_after().unwrap_or(doubled).min(PAUSE_MAX))
-}
-
-#[cfg(test)]
-mod tests;
