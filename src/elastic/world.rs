@@ -51,6 +51,8 @@ pub(super) struct World<'a> {
     topology: Topology,
     /// The owners that count, by partition.
     rows: Vec<Vec<NodeIndex>>,
+    /// The requests of each server that lives, in partitions. A cache: it is cleared when the rows change.
+    shares: BTreeMap<NodeIndex, f64>,
     pub(super) servers: BTreeMap<NodeIndex, Server>,
     copies: BTreeMap<NodeIndex, VecDeque<Copy>>,
     wanted: Vec<Wanted>,
@@ -92,6 +94,7 @@ impl<'a> World<'a> {
             now: Duration::ZERO,
             topology,
             rows,
+            shares: BTreeMap::new(),
             servers,
             copies: BTreeMap::new(),
             wanted: Vec::new(),
@@ -239,6 +242,7 @@ impl<'a> World<'a> {
         let present = settled(self.topology.clone(), |partition| !copying.contains(&partition))?;
         self.topology = present.after(edits).ok()?;
         self.rows = rows_of(&self.topology)?;
+        self.shares.clear();
         self.copies.clear();
         let size = self.scenario.data as f64 / PARTITIONS as f64;
         for (place, _) in self.topology.moves() {
@@ -254,16 +258,13 @@ impl<'a> World<'a> {
     /// Gives each server its part: the replicas of a partition that live share its requests.
     fn spread_requests(&mut self) {
         let each = self.scenario.traffic.at(self.now) / self.rows.len() as f64;
-        self.servers.values_mut().for_each(|server| server.asked = 0.0);
-        for row in &self.rows {
-            let lives =
-                |node: &&NodeIndex| self.servers.get(node).is_some_and(|of| of.lives(self.now));
-            let living: Vec<NodeIndex> = row.iter().filter(lives).copied().collect();
-            for node in &living {
-                if let Some(server) = self.servers.get_mut(node) {
-                    server.asked += each / living.len() as f64;
-                }
-            }
+        let living = self.servers.iter().filter(|(_, server)| server.lives(self.now));
+        let living = living.map(|(index, _)| index);
+        if !living.clone().eq(self.shares.keys()) {
+            self.shares = shares_of(&self.rows, living.copied());
+        }
+        for (index, server) in &mut self.servers {
+            server.asked = self.shares.get(index).map_or(0.0, |share| each * share);
         }
     }
 
@@ -300,6 +301,7 @@ impl<'a> World<'a> {
         for (partition, from, to) in copied {
             let row = self.rows.get_mut(partition);
             row.into_iter().flatten().filter(|node| **node == from).for_each(|node| *node = to);
+            self.shares.clear();
         }
     }
 
@@ -324,6 +326,21 @@ impl<'a> World<'a> {
         }
         Some(())
     }
+}
+
+/// For how many partitions each of `living` gets the requests.
+fn shares_of(
+    rows: &[Vec<NodeIndex>],
+    living: impl Iterator<Item = NodeIndex>,
+) -> BTreeMap<NodeIndex, f64> {
+    let mut shares: BTreeMap<NodeIndex, f64> = living.map(|node| (node, 0.0)).collect();
+    for row in rows {
+        let replicas = row.iter().filter(|node| shares.contains_key(node)).count();
+        for node in row {
+            shares.entry(*node).and_modify(|share| *share += 1.0 / replicas as f64);
+        }
+    }
+    shares
 }
 
 fn addition(rack: &str, number: u32) -> Option<Edit> {

@@ -98,18 +98,19 @@ impl History {
     /// The most of the last `span`.
     pub fn most(&self, now: MonoTime, span: Duration) -> u64 {
         let span = span / self.haste;
-        let slots =
-            self.slots.iter().filter(|(began, _)| now.since(*began) <= span + SLOT / self.haste);
+        let slots = self
+            .slots
+            .iter()
+            .rev()
+            .take_while(|(began, _)| now.since(*began) <= span + SLOT / self.haste);
         slots.map(|(_, most)| *most).max().unwrap_or(0)
     }
 
     /// The most that was needed a day ago in the span that begins then and takes `ahead`; 0 if that is not known.
     pub fn yesterday(&self, now: MonoTime, ahead: Duration) -> u64 {
         let day = Duration::from_hours(24) / self.haste;
-        let slots = self.slots.iter().filter(|(began, _)| {
-            let ago = now.since(*began);
-            ago <= day + SLOT / self.haste && ago + ahead >= day
-        });
+        let slots = self.slots.iter().take_while(|(began, _)| now.since(*began) + ahead >= day);
+        let slots = slots.filter(|(began, _)| now.since(*began) <= day + SLOT / self.haste);
         slots.map(|(_, most)| *most).max().unwrap_or(0)
     }
 
