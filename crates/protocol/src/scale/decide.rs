@@ -39,11 +39,11 @@ const AFTER_OUT: Duration = Duration::from_hours(2);
 /// After servers left, none leaves for so long.
 const AFTER_IN: Duration = Duration::from_mins(30);
 
-/// Times within an hour that servers may come.
-const OUTS_MAX: usize = 3;
+/// Times within an hour that servers may come. A steep rise takes three steps in its first minutes, before its trend is clear.
+const OUTS_MAX: usize = 6;
 
-/// A trend is believed up to that many hundredths of the present.
-const TREND_PERCENT_MAX: u64 = 300;
+/// A trend is believed up to that many hundredths of the present. Ten times the traffic in half an hour is four times in ten minutes.
+const TREND_PERCENT_MAX: u64 = 400;
 
 /// Disks of servers that stay are to be emptier than that, in thousandths.
 const DISK_LEFT_MAX: u64 = 600;
@@ -97,6 +97,8 @@ pub enum Why {
     Floor(usize),
     /// The rules want at least so many in each rack.
     Fewest(u16),
+    /// If one server failed, the others would be too busy.
+    Spare,
 }
 
 /// What will be needed.
@@ -146,6 +148,9 @@ impl Display for Why {
             }
             Self::Unrest(what) => write!(f, "no server leaves now: {what}"),
             Self::Fewest(per_rack) => write!(f, "the rules want at least {per_rack} in each rack"),
+            Self::Spare => {
+                write!(f, "if a server failed, too much of the capacity would be needed")
+            }
             Self::Young => write!(f, "no server leaves before the traffic is known for two hours"),
             Self::Floor(servers) => {
                 write!(
@@ -219,11 +224,16 @@ pub fn decide(rules: &Rules, group: &Group, moment: &Moment<'_>) -> Decision {
     let share = needed * 1_000 / capacity.max(1);
     let is_small = group.racks.values().any(|of| of.len() < usize::from(rules.per_rack_min));
     let fewest = if is_small { group.racks.len() * usize::from(rules.per_rack_min) } else { 0 };
-    let floor = group.floor(rules).max(fewest);
+    let mean = demand * 1_000 / capacity.max(1);
+    let is_hot = |server: &&Server| server.told.is_some_and(|(load, _)| load >= LOAD_OF_HOT);
+    let hot = group.serving().find(is_hot).filter(|_| mean <= LOAD_WANTED);
+    let with_spare = if hot.is_some() { 0 } else { group.with_spare(needed.div_ceil(LOAD_WANTED)) };
+    let floor = group.floor(rules).max(fewest).max(with_spare);
     if share > LOAD_WANTED || is_small || group.servers().count() < floor {
         let why = match share {
             _ if share > LOAD_WANTED => Why::Needed(share, cause),
             _ if is_small => Why::Fewest(rules.per_rack_min),
+            _ if floor == with_spare => Why::Spare,
             _ => Why::Floor(floor),
         };
         return match more(rules, group, needed.max(floor as u64 * LOAD_AFTER)) {
@@ -234,14 +244,10 @@ pub fn decide(rules: &Rules, group: &Group, moment: &Moment<'_>) -> Decision {
             per_rack => Decision::Out { per_rack, why },
         };
     }
-    let mean = demand * 1_000 / capacity.max(1);
-    let is_hot = |server: &&Server| server.told.is_some_and(|(load, _)| load >= LOAD_OF_HOT);
-    if mean <= LOAD_WANTED
-        && let Some(hot) = group.serving().find(is_hot)
-    {
-        return Decision::Stay(Why::Hot(hot.name.clone()));
+    match hot {
+        Some(hot) => Decision::Stay(Why::Hot(hot.name.clone())),
+        None => fewer(rules, group, moment),
     }
-    fewer(rules, group, moment)
 }
 
 /// How many servers each of so many racks has once `demand` has lasted: as many as the rules allow at most.
@@ -311,6 +317,9 @@ fn fewer(rules: &Rules, group: &Group, moment: &Moment<'_>) -> Decision {
     let share = most * 1_000 / capacity;
     if share > LOAD_LEFT_MAX {
         return Decision::Stay(Why::Needed(most * 1_000 / group.capacity(), Cause::Present));
+    }
+    if left < group.with_spare(most.div_ceil(LOAD_LEFT_MAX)) {
+        return Decision::Stay(Why::Spare);
     }
     let fullest = group.serving().filter_map(|server| server.told).map(|(_, disk)| disk).max();
     let servers = group.serving().count() as u64;

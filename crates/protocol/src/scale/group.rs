@@ -6,6 +6,9 @@ use super::SERVER;
 use super::rules::Rules;
 use crate::ids::Name;
 
+/// The part of the lead that is left for copying, in hundredths: new servers have to start first.
+const COPYING_PERCENT: u32 = 70;
+
 /// The servers of a datacenter.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
@@ -54,9 +57,15 @@ impl Group {
         self.servers().filter(|server| server.kind != Kind::Coming)
     }
 
+    /// One more than `servers`, if other replicas get the requests of a server that fails.
+    pub(super) fn with_spare(&self, servers: u64) -> usize {
+        usize::try_from(servers + u64::from(self.replicas > 1)).unwrap_or(usize::MAX)
+    }
+
     /// Fewest servers among which half of each one's data can move to a new one within the lead: with fewer, help would come late.
     pub fn floor(&self, rules: &Rules) -> usize {
-        let in_time = u128::from(self.copy_rate) * rules.hastened(rules.lead).as_millis() / 1_000;
+        let copying = rules.hastened(rules.lead) / 100 * COPYING_PERCENT;
+        let in_time = u128::from(self.copy_rate) * copying.as_millis() / 1_000;
         let servers = u128::from(self.data / 2).div_ceil(in_time.max(1));
         usize::try_from(servers).unwrap_or(usize::MAX)
     }

@@ -141,10 +141,31 @@ fn nothing_leaves_while_anything_speaks_against_it() {
 }
 
 #[test]
+fn one_server_is_a_spare() {
+    let decide = |demand, group| Scene::steady(Duration::from_hours(2), demand).decide(&group);
+    assert!(matches!(decide(900, group(0, 300)), Decision::Stay(_)));
+    assert_eq!(decide(903, group(0, 301)), Decision::Out { per_rack: 1, why: Why::Spare });
+    assert!(matches!(decide(903, Group { replicas: 1, ..group(0, 301) }), Decision::Stay(_)));
+    assert_eq!(decide(726, group(1, 121)), Decision::Stay(Why::Spare));
+    assert!(matches!(decide(720, group(1, 120)), Decision::In { .. }));
+}
+
+#[test]
+fn the_floor_leaves_servers_time_to_start() {
+    // A server copies 21 000 MiB in seven minutes, and takes half of the data of another one.
+    let floor =
+        |mebibytes: u64| Group { data: mebibytes << 20, ..group(0, 100) }.floor(&Rules::default());
+    assert_eq!([floor(126_000), floor(126_001)], [3, 4]);
+}
+
+#[test]
 fn limits_hold_and_a_hot_key_is_named() {
     let mut busy = Scene::steady(Duration::from_mins(10), 2_700);
-    busy.outs = [1, 2, 3].map(|minute| MonoTime::ZERO.after(Duration::from_mins(minute))).into();
+    busy.outs =
+        [1, 2, 3, 4, 5, 6].map(|minute| MonoTime::ZERO.after(Duration::from_mins(minute))).into();
     assert_eq!(busy.decide(&group(0, 900)), Decision::Stay(Why::TooOften));
+    busy.outs.pop();
+    assert!(matches!(busy.decide(&group(0, 900)), Decision::Out { .. }));
     busy.rules.per_rack_max = 1;
     assert_eq!(busy.decide(&group(0, 900)), Decision::Stay(Why::AtMost));
     let calm = Scene::steady(Duration::from_mins(10), 1_200);
