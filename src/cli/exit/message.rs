@@ -81,6 +81,10 @@ fn parts(error: &Error) -> (String, Vec<String>) {
 
 fn parts_of_client(error: &ClientError, intent: Intent) -> (String, Vec<String>) {
     let (what, mut more) = match error {
+        ClientError::Failed { node, failure, .. } if error.is_not_understood() => (
+            format!("{node} runs an older release, which does not know this request"),
+            vec![format!("it answered: {failure}"), "try: upgrade all nodes first".to_owned()],
+        ),
         ClientError::Failed { node, failure, .. } => {
             (failure.to_string(), vec![format!("answered by {node}")])
         }

@@ -80,6 +80,15 @@ fn every_error_of_a_command_has_its_code() {
 }
 
 #[test]
+fn a_request_that_an_older_node_does_not_know_asks_for_an_upgrade() {
+    let refusal = Invalid::Message { detail: "malformed message: variant 24".to_owned() };
+    let error = Error::read(failed(refusal.into(), Operation::Read));
+    let said = message(&error);
+    assert!(said.contains("eu-1 runs an older release") && said.contains("upgrade"), "{said}");
+    assert_eq!(exit_code(&error), 2);
+}
+
+#[test]
 fn a_failed_write_says_what_became_of_it() {
     let said = message(&Error::write(failed(unavailable(), Operation::Write)));
     assert_eq!(said.matches("nothing was written").count(), 1, "{said}");
