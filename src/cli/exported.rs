@@ -13,6 +13,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 /// The name of the member or column.
 pub(super) const REST: &str = "atoll";
@@ -144,8 +146,8 @@ fn timestamp(at: SystemTime) -> String {
 
 fn moment(text: Option<String>) -> Result<Option<SystemTime>, String> {
     let read = |text: String| {
-        let at = humantime::parse_rfc3339(&text);
-        at.map_err(|error| format!("`{REST}` has a wrong time of expiry, {text}: {error}"))
+        let at = OffsetDateTime::parse(&text, &Rfc3339).map(SystemTime::from);
+        at.map_err(|error| format!("`{REST}` has a wrong time of expiry, {text}: {error}; write it as 2027-01-31T18:00:00+01:00"))
     };
     text.map(read).transpose()
 }
@@ -164,6 +166,15 @@ mod tests {
         assert_eq!(first.expires_at.map(timestamp).as_deref(), Some("2030-01-02T03:04:05.000006Z"));
         let siblings: Vec<&[u8]> = siblings.iter().map(|of| &of.value[..]).collect();
         assert_eq!(siblings, [&b"b"[..], &[0xFE]]);
+    }
+
+    #[test]
+    fn an_expiry_may_name_any_time_zone_but_must_name_one() {
+        let read = |text: &str| moment(Some(text.to_owned())).map(|at| timestamp(at.unwrap()));
+        for text in ["2030-01-02 03:04:05Z", "2030-01-02T08:34:05+05:30"] {
+            assert_eq!(read(text).unwrap(), "2030-01-02T03:04:05.000000Z");
+        }
+        assert!(read("2030-01-02T03:04:05").is_err());
     }
 
     #[test]

@@ -93,7 +93,9 @@ async fn what_is_exported_is_loaded_again() {
     for (format, keyspace) in [("jsonl", "copy"), ("csv", "table")] {
         let printed = cli.ok(&["export", "--keyspace", "mail", "--format", format]).await;
         let file = cluster.path(&format!("mail.{format}"));
-        std::fs::write(&file, &printed.stdout).unwrap();
+        // Other programs change the case of headings.
+        std::fs::write(&file, printed.text().replace("key,value,atoll", "KEY,VALUE,ATOLL"))
+            .unwrap();
         let file = file.to_str().unwrap();
         cli.ok(&["load", file, "--strict", "--keyspace", keyspace]).await;
         assert_eq!(exported(&cli, &["--keyspace", keyspace]).await, lines, "{format}");

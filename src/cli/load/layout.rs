@@ -13,7 +13,7 @@ use std::path::Path;
 use clap::ValueEnum;
 
 use super::json::{Arrangement, Closing, is_open};
-use super::names::Names;
+use super::names::{Names, position};
 use super::records::{Dialect, Quoting, Record, Records};
 use super::redis::is_redis;
 use super::table::{Columns, Spacing, TableLayout};
@@ -178,7 +178,8 @@ fn texts(record: &Record) -> Vec<String> {
 /// Key and value in `names`, which stand behind `skipped` records.
 fn columns(names: &[String], wanted: &Names, skipped: usize) -> Option<(Columns, Vec<String>)> {
     let (key, value) = wanted.find(names.iter().map(String::as_str))?;
-    let rest = names.iter().position(|name| name == REST).filter(|at| ![key, value].contains(at));
+    let rest =
+        position(REST, names.iter().map(String::as_str)).filter(|at| ![key, value].contains(at));
     let is_taken = |index| index == key || index == value || Some(index) == rest;
     let others = names.iter().enumerate();
     let others = others.filter(|(index, name)| !is_taken(*index) && !name.is_empty());
