@@ -254,7 +254,7 @@ impl Client {
         };
         let op = self.invoke(node, key, level, OpKind::Get);
         let index = self.nodes.get(node).map_or(NodeIndex(0), |(index, _)| *index);
-        let before = self.recorder.wall(index);
+        let (before, began) = (self.recorder.wall(index), self.env.mono());
         let reply = self.ask(node, &request, Bytes::new()).await;
         let after = self.recorder.wall(index);
         let wall = (before.min(after), before.max(after));
@@ -276,7 +276,8 @@ impl Client {
                     self.recorder.reach("siblings read");
                 }
                 if let Some(ttl) = ttl {
-                    self.check_extended(cells, wall.0.after(ttl));
+                    let took = self.env.mono().since(began);
+                    self.check_extended(cells, earliest(before, after, took).after(ttl));
                 }
                 Some(context.clone())
             }
@@ -372,4 +373,10 @@ impl Client {
             outcome,
         })
     }
+}
+
+/// The earliest time that a clock showed between two readings, `took` apart. It may have gone back right after the first one.
+fn earliest(before: WallTime, after: WallTime, took: Duration) -> WallTime {
+    let with_drift = u64::try_from((took + took / 100).as_micros()).unwrap_or(u64::MAX);
+    before.min(WallTime::from_micros(after.as_micros().saturating_sub(with_drift)))
 }

@@ -71,8 +71,11 @@ pub(super) fn check_scaling(world: &mut World) {
     let done = Arc::new(Mutex::new(false));
     let told = done.clone();
     let resume = Edit::Scale { dc: dc.clone(), edit: ScaleEdit::Resume };
+    // A day takes 86 s here. Without a limit, servers would come again for yesterday's trouble.
+    let fewest = Rules { per_rack_min: 1, per_rack_max: 1, haste: HASTE, ..Rules::default() };
+    let fewest = Edit::Scale { dc, edit: ScaleEdit::Rules(fewest) };
     let work = async move {
-        admin.insist(vec![rules(&dc, 1), resume], &recorder).await;
+        admin.insist(vec![fewest, resume], &recorder).await;
         *told.lock() = true;
     };
     world.exec.spawn(owner, "admin", Box::pin(work));

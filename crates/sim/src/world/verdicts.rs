@@ -102,6 +102,11 @@ impl World {
         let now = self.exec.now();
         for (number, member) in self.nodes.iter().enumerate() {
             let node = member.own.0;
+            // A newcomer is in the topology before its machine starts, and is down until then.
+            let is_newcomer = number >= usize::from(self.plan().shape.nodes());
+            if is_newcomer && !observed.lives.contains_key(&node) {
+                observed.disturbed.insert(node, now);
+            }
             // Between two looks a node may have died and begun another life.
             let life = member.life.as_ref().map(|(owner, _)| owner.life);
             if observed.lives.insert(node, life) != Some(life) {
