@@ -54,6 +54,12 @@ impl MetaError {
         }
     }
 
+    /// Whether it is an I/O error after which the node must stop.
+    pub(super) fn is_fatal(&self) -> bool {
+        let (Self::Database(error) | Self::InDoubt(error)) = self else { return false };
+        matches!(error, redb::Error::Io(_)) && !self.is_full()
+    }
+
     /// Whether a change that failed with this error may be there when the metadata is read again.
     pub fn may_have_applied(&self) -> bool {
         matches!(self, Self::InDoubt(_))

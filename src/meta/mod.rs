@@ -38,8 +38,8 @@ use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use atoll_protocol::ids::{Incarnation, Name};
 use atoll_protocol::keyspace::KeyspaceMap;
@@ -122,6 +122,9 @@ struct CleanMarker {
 /// Opens the database; called again after a full disk.
 type Open = Box<dyn Fn() -> Result<Database, MetaError> + Send + Sync>;
 
+/// Called after an I/O error that does not pass.
+type OnFailure = Box<dyn Fn(&MetaError) + Send + Sync>;
+
 /// The metadata of one node.
 pub struct Meta {
     open: Open,
@@ -129,6 +132,7 @@ pub struct Meta {
     database: Mutex<Option<Database>>,
     /// Syncs of the file that succeeded.
     syncs: Arc<AtomicU64>,
+    on_failure: OnceLock<OnFailure>,
 }
 
 impl Meta {
@@ -155,6 +159,12 @@ impl Meta {
     ) -> Result<Self, MetaError> {
         let in_use = || redb::Error::DatabaseAlreadyOpen.into();
         Self::with(move || backend().map_err(redb::Error::Io), in_use)
+    }
+
+    /// Has `stop` called after any I/O error but a full disk. redb refuses everything from then on: a node that went on could
+    /// neither vote nor follow the topology. Only the first call counts.
+    pub fn on_failure(&self, stop: impl Fn(&MetaError) + Send + Sync + 'static) {
+        self.on_failure.get_or_init(|| Box::new(stop));
     }
 
     /// Checks that the directory belongs to `owner`. The first claim sets the owner.
@@ -278,7 +288,7 @@ impl Meta {
             }
         });
         let database = open_with_table(&open)?;
-        Ok(Self { open, database: Mutex::new(Some(database)), syncs })
+        Ok(Self { open, database: Mutex::new(Some(database)), syncs, on_failure: OnceLock::new() })
     }
 
     /// Runs `work` on the database. redb refuses everything after an I/O error; a full disk passes, so the database is
@@ -295,6 +305,12 @@ impl Meta {
         let result = work(&database);
         if !matches!(&result, Err(error) if error.is_full()) {
             *slot = Some(database);
+        }
+        drop(slot);
+        if let (Err(error), Some(stop)) = (&result, self.on_failure.get())
+            && error.is_fatal()
+        {
+            stop(error);
         }
         result
     }

@@ -78,6 +78,8 @@ pub struct NodeParts {
 /// What all parts of the node have in common; the replica runs from here on.
 pub(super) fn deps(parts: &NodeParts) -> Deps {
     let NodeParts { env, engine, meta, topology, .. } = parts;
+    let stopping = env.clone();
+    meta.on_failure(move |error| stopping.exit(&error.to_string()));
     let [tasks, storage_tasks] = [(); 2].map(|()| Tasks::new(env.clone()));
     let (life, partitions) = (parts.life.life.clone().into(), topology.partitions());
     let replica = Replica::start(env.clone(), &storage_tasks, engine.clone(), partitions, life);

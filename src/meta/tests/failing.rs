@@ -225,3 +225,16 @@ fn what_passes_and_what_does_not() {
     assert!(in_doubt.is_full() && in_doubt.may_have_applied());
     assert!(!in_doubt.not_applied().may_have_applied());
 }
+
+#[test]
+fn an_io_error_stops_the_node_and_a_full_disk_does_not() {
+    for (errno, expected) in [(Errno::IO, 1), (Errno::NOSPC, 0)] {
+        let file = File::default();
+        let (meta, stops) = (file.open().unwrap(), Arc::new(Mutex::new(0)));
+        let counted = stops.clone();
+        meta.on_failure(move |_| *counted.lock() += 1);
+        file.fail(Some(Failing { after: 0, errno, how: How::Nothing }));
+        assert!(meta.store_revoked("any fact").is_err());
+        assert_eq!(*stops.lock(), expected, "{errno}");
+    }
+}
