@@ -20,6 +20,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use atoll_prng::Prng;
+use atoll_protocol::clocks::{agree, base};
 use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::quorum::Level;
@@ -255,9 +256,12 @@ impl Client {
         let op = self.invoke(node, key, level, OpKind::Get);
         let index = self.nodes.get(node).map_or(NodeIndex(0), |(index, _)| *index);
         let (before, began) = (self.recorder.wall(index), self.env.mono());
+        // A node with a wrong clock goes by the others while most of them agree, which may be for a moment only.
+        let right = self.env.wall();
+        let corrected = if agree(base(before, began), base(right, began)) { before } else { right };
         let reply = self.ask(node, &request, Bytes::new()).await;
         let after = self.recorder.wall(index);
-        let wall = (before.min(after), before.max(after));
+        let wall = (before.min(after).min(corrected), before.max(after));
         let outcome = match reply {
             None => Outcome::NoAnswer,
             Some((Reply::Get { context, cells, answered }, payload)) => {
@@ -277,7 +281,7 @@ impl Client {
                 }
                 if let Some(ttl) = ttl {
                     let took = self.env.mono().since(began);
-                    self.check_extended(cells, earliest(before, after, took).after(ttl));
+                    self.check_extended(cells, earliest(wall.0, after, took).after(ttl));
                 }
                 Some(context.clone())
             }

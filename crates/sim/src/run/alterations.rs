@@ -188,8 +188,13 @@ impl Alterer {
     }
 
     async fn drop_for_good(&mut self) {
-        let keyspace = self.erased.name.clone();
-        self.ask_any(&Request::DropKeyspace { keyspace, keep: Duration::ZERO }).await;
+        let node = self.admin.prng.index(self.nodes);
+        self.drop_for_good_at(node).await;
+    }
+
+    async fn drop_for_good_at(&mut self, node: usize) {
+        let (keyspace, keep) = (self.erased.name.clone(), Duration::ZERO);
+        self.admin.ask(node, &Request::DropKeyspace { keyspace, keep }, Bytes::new()).await;
     }
 
     async fn check_erased(&mut self) {
@@ -197,6 +202,7 @@ impl Alterer {
         let deposits = self.deposits.extract_if(.., |deposit| deposit.keyspace == erased.name);
         let keys: Vec<Bytes> = deposits.map(|deposit| deposit.key).collect();
         let end = env.mono().after(PATIENCE);
+        let mut attempts = 0;
         for key in &keys {
             while let Some(node) = self.recorder.any_holder(&StoredKey::new(erased.id, key)) {
                 if env.mono() >= end {
@@ -204,8 +210,9 @@ impl Alterer {
                         .recorder
                         .find(INVARIANT, format!("n{} still stores {key:?}", node.0));
                 }
-                // The first attempt may have failed, or gone by a clock that is ahead.
-                self.drop_for_good().await;
+                // The first attempt may have failed, or gone by a clock that is ahead. So each node gets its turn.
+                self.drop_for_good_at(attempts % self.nodes).await;
+                attempts += 1;
                 env.sleep(4 * AGAIN_AFTER).await;
             }
             self.recorder.reach("keyspace erased");
