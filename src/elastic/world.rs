@@ -162,9 +162,13 @@ impl<'a> World<'a> {
     pub(super) fn group(&self, rules: &Rules) -> Group {
         let mut group = Group { replicas: REPLICAS.into(), ..Group::default() };
         let model = &self.scenario.server;
-        for server in self.servers.values().filter(|server| server.stage == Stage::Serving) {
+        for server in self.servers.values() {
             let signals = server.signals(model, self.now);
             let told = signals.map(|signals| (signals.load(rules.objective), signals.disk));
+            if server.stage == Stage::Leaving {
+                group.load_of_leaving += told.map_or(0, |(load, _)| load);
+                continue;
+            }
             let seen = atoll_protocol::scale::Server {
                 name: server.name.clone(),
                 kind: server.kind,

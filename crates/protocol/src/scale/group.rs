@@ -14,6 +14,8 @@ const COPYING_PERCENT: u32 = 70;
 pub struct Group {
     /// By rack.
     pub racks: BTreeMap<Name, Vec<Server>>,
+    /// The load of servers that hand their data over. Without it, traffic would seem to rise while the others take it on.
+    pub load_of_leaving: u64,
     /// Most replicas that a keyspace has here.
     pub replicas: usize,
     /// Why no server may be removed now, if that is so: data moves, or a node is suspected.
@@ -80,7 +82,7 @@ impl Group {
         let loads = || self.servers().filter_map(|server| server.told).map(|(load, _)| load);
         let busiest = loads().max()?;
         let silent = self.serving().filter(|server| server.told.is_none()).count() as u64;
-        let demand = loads().sum::<u64>() + silent * busiest;
+        let demand = loads().sum::<u64>() + silent * busiest + self.load_of_leaving;
         assert!(demand >= busiest, "a datacenter needs what its busiest server does");
         Some(demand)
     }

@@ -53,7 +53,12 @@ impl Topology {
             told.values().map(|of| of.copy_rate).filter(|rate| *rate > 0).collect();
         let mean = rates.iter().sum::<u64>().checked_div(rates.len() as u64);
         let moves = self.moves().len() > 0 || self.factor_changes().next().is_some();
+        let is_drained = |index| self.node(index).is_some_and(|node| !node.holds_data());
+        // Clients go on asking a server for some seconds after it has handed everything over.
+        let leaves = |index| self.holds_data(index) || agreed.server_of(index).is_some();
+        let of_leaving = told.iter().filter(|(index, _)| is_drained(**index) && leaves(**index));
         Group {
+            load_of_leaving: of_leaving.map(|(_, of)| of.load(agreed.rules.objective)).sum(),
             racks,
             replicas,
             unrest: (moves || leaving).then(|| "data moves".to_owned()),

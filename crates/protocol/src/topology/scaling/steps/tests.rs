@@ -6,7 +6,7 @@ use atoll_prng::Prng;
 
 use super::*;
 use crate::ids::DirectoryId;
-use crate::scale::Rules;
+use crate::scale::{Rules, SERVER, Signals};
 use crate::topology::{Addresses, DirectoryVersion, TopologyFile};
 
 fn name(text: &str) -> Name {
@@ -80,6 +80,22 @@ fn a_server_joins_and_leaves_with_its_data() {
     assert!(!gone.has(index) && stages(&gone) == [Stage::Unwanted]);
     assert_eq!(advance(&gone, None, at(99)), gone, "its provider does not answer");
     assert_eq!(stages(&advance(&gone, Some(&[]), at(4))), []);
+}
+
+#[test]
+fn a_server_that_leaves_counts_as_demand_and_not_as_capacity() {
+    let joined = settled(advance(&with_orders(&["a"]), Some(&[provided(1)]), at(1)));
+    let leaving = joined.after(&[Edit::Weigh { node: name("eu-s1"), capacity: 0 }]).unwrap();
+    let seen = |topology: &Topology| {
+        let busy = Signals { processors: 200, ..Signals::default() };
+        let told = topology.node_indices().map(|node| (node, busy)).collect();
+        let (dc, _) = topology.dc_by_name(&eu()).unwrap();
+        let group = topology.scaling_group(dc, topology.scaling().of(&eu()).unwrap(), &told, 3);
+        (group.demand(), group.capacity())
+    };
+    assert_eq!(seen(&joined), (Some(800), 4 * SERVER));
+    assert_eq!(seen(&leaving), (Some(800), 3 * SERVER));
+    assert_eq!(seen(&settled(leaving)), (Some(800), 3 * SERVER));
 }
 
 #[test]
