@@ -75,15 +75,7 @@ impl Service {
         }
         let terms = self.terms_of(&frame);
         let request = (request, frame.payload);
-        let is_data = matches!(
-            request.0,
-            Request::Get(_)
-                | Request::Put(_)
-                | Request::Touch(..)
-                | Request::Scan(_)
-                | Request::TracedGet(..)
-                | Request::TracedPut(..)
-        );
+        let is_data = is_for_data(&request.0);
         if is_data && let Some(refused) = self.beyond_cap(&request.0, terms.arrival.at) {
             return reply_to.fail(refused);
         }
@@ -117,7 +109,10 @@ impl Service {
     fn carry_out(&self, (request, payload): (Request, Bytes), terms: Terms, reply_to: ReplyTo) {
         let deadline = terms.deadline;
         let view = self.parts.deps.cluster.view();
-        if let Err(failure) = check_grants(&view, reply_to.client(), &request) {
+        let checked = self
+            .check_membership(&view, &request)
+            .and_then(|()| check_grants(&view, reply_to.client(), &request));
+        if let Err(failure) = checked {
             return reply_to.fail(failure);
         }
         match request {
@@ -302,6 +297,19 @@ impl Service {
         let lives = |(node, _): &(NodeIndex, DcIndex)| peers.liveness(*node) == Liveness::Alive;
         self.parts.deps.replica.is_refusing() && target.replicas.nodes.iter().any(lives)
     }
+}
+
+/// Whether `request` reads or writes records.
+pub(super) fn is_for_data(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::Get(_)
+            | Request::Put(_)
+            | Request::Touch(..)
+            | Request::Scan(_)
+            | Request::TracedGet(..)
+            | Request::TracedPut(..)
+    )
 }
 
 impl Terms {

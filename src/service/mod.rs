@@ -30,6 +30,7 @@ mod introductions;
 mod keyspaces;
 mod peer;
 mod apply;
+mod removed;
 mod reply;
 mod reports;
 mod scan;

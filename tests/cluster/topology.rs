@@ -254,6 +254,34 @@ async fn data_moves_to_new_nodes_under_load_and_is_all_there() {
     client.close().await;
 }
 
+/// The first of them still takes the second for an owner, and neither hears of later changes.
+#[tokio::test(flavor = "multi_thread")]
+async fn removed_nodes_that_are_still_seeds_lead_to_the_members() {
+    let cluster = Cluster::start(Seats::one().await, &[("eu", 5)], &[]).await;
+    let cli = cluster.cli();
+    cli.ok(&["set", "k", "v"]).await;
+    decided(&cli).await;
+    for removed in [3, 4] {
+        cli.ok(&["topology", "remove", &cluster.members[removed].id]).await;
+        cluster.node(removed).prints(&["this node was removed from the cluster"]).await;
+    }
+    until("the members have closed their links", async || {
+        let log = fs::read_to_string(cluster.log("eu-4")).unwrap();
+        let closed = log.matches("the node was removed from the cluster").count();
+        if closed >= 3 { Ok(()) } else { Err(log) }
+    })
+    .await;
+    let seeds = cluster.members[3..].iter().map(|member| member.address.to_string());
+    let outdated = cluster.cli_with(|profile| profile.seeds = seeds.clone().collect());
+    // Which seed answers first is chance.
+    for _ in 0..10 {
+        let status = outdated.ok(&["status", "-o", "json"]).await;
+        let nodes = status.json()["nodes"].as_array().unwrap().clone();
+        assert!(nodes.len() == 3 && nodes.iter().all(|node| node["epoch"].is_u64()), "{status}");
+        assert_eq!(outdated.ok(&["get", "k", "-o", "raw"]).await.stdout, b"v");
+    }
+}
+
 /// Finds all keys, and some of them at each of so many replicas.
 async fn replicated(client: &Client, replicas: usize) {
     for key in keys().step_by(10) {

@@ -41,6 +41,7 @@ impl Dispatcher {
         if view.topology.dc_by_name(&own_dc).is_none() {
             return Err(unknown_dc(&own_dc, &view.topology));
         }
+        let is_outdated = refresh::is_of_removed_node(&view);
         let own = own_dc.clone();
         let snapshot = runtime::compute(move || Snapshot::new(view, None, &own)).await;
         for link in &links {
@@ -63,6 +64,9 @@ impl Dispatcher {
             gate: Mutex::new(()),
             is_closed: AtomicBool::new(false),
         });
+        if is_outdated {
+            dispatcher.refresh_from_member().await;
+        }
         runtime::spawn(refresh::keep_fresh(Arc::downgrade(&dispatcher), stale));
         Ok(dispatcher)
     }

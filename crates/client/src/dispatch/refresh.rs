@@ -79,6 +79,19 @@ impl Dispatcher {
         Ok(view)
     }
 
+    /// Refreshes until a member of the cluster has answered, or nothing newer is learnt. Each removed node that answers drops out
+    /// of the snapshot, so that another one is asked next.
+    pub(super) async fn refresh_from_member(&self) {
+        loop {
+            let known = self.snapshot().epoch();
+            match self.refresh().await {
+                Ok(view) if is_of_removed_node(&view) && view.topology.epoch() > known => {}
+                // If no member can be reached, the first request says so.
+                Ok(_) | Err(_) => return,
+            }
+        }
+    }
+
     async fn fetch_view(&self) -> Result<ClusterView, Error> {
         let job = Job::control(Request::Cluster, Operation::Read, &Profile::new());
         view_in(self.run(&job).await?)
@@ -97,6 +110,12 @@ impl Dispatcher {
         assert!(snapshot.epoch() >= known.epoch(), "a snapshot never goes back");
         self.snapshot.store(Arc::new(snapshot));
     }
+}
+
+/// Whether the node that sent `view` was removed: it has heard of no change since.
+pub(super) fn is_of_removed_node(view: &ClusterView) -> bool {
+    let ClusterView { topology, answered_by, .. } = view;
+    topology.node_by_name(answered_by).is_none() && topology.was_removed(answered_by).is_some()
 }
 
 /// The view of the first of `links` that has one.
