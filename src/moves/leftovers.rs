@@ -11,6 +11,12 @@ use atoll_protocol::token::Partition;
 /// How long records are kept that other nodes own. Requests that were planned before are over by then, or refused.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
+/// Longest wait for more partitions to drop together. A drop costs a flush and a compaction, however few partitions it has.
+const BATCH_WAIT_MAX: Duration = Duration::from_secs(300);
+
+/// Longest wait for the next partition: a move may be stuck, for example while its new owner is down.
+const NEXT_WAIT_MAX: Duration = Duration::from_secs(30);
+
 /// The partitions that a node owns for each keyspace, or takes over. Keyspaces with the same replicas share them.
 pub(super) type Owned = BTreeMap<KeyspaceId, Arc<BTreeSet<Partition>>>;
 
@@ -54,6 +60,12 @@ impl Leftovers {
         due.map(|(partition, _)| *partition).partition(is_foreign)
     }
 
+    /// Whether all may still wait for more partitions.
+    pub(super) fn may_wait(&self, now: MonoTime) -> bool {
+        let waited = || self.since.values().map(|since| now.since(*since));
+        waited().any(|span| span < NEXT_WAIT_MAX) && waited().all(|span| span < BATCH_WAIT_MAX)
+    }
+
     /// Has them dropped once more after [`KEPT_FOR`].
     pub(super) fn postpone(&mut self, dropped: &[Partition], now: MonoTime) {
         self.since.extend(dropped.iter().map(|partition| (*partition, now)));
@@ -93,6 +105,19 @@ mod tests {
             leftovers.note(owned(of_a, of_b), &received.into_iter().collect(), at(seconds));
         }
         leftovers.due(at(17))
+    }
+
+    #[test]
+    fn the_wait_for_more_partitions_is_bounded() {
+        let at = |seconds| MonoTime::ZERO.after(Duration::from_secs(seconds));
+        let mut leftovers = Leftovers::default();
+        leftovers.note(owned(&[1, 2], &[1, 2]), &BTreeSet::new(), at(0));
+        leftovers.note(owned(&[2], &[2]), &BTreeSet::new(), at(10));
+        assert_eq!([39, 40].map(|now| leftovers.may_wait(at(now))), [true, false], "none follows");
+        leftovers.note(owned(&[], &[]), &BTreeSet::new(), at(300));
+        assert_eq!([309, 310].map(|now| leftovers.may_wait(at(now))), [true, false]);
+        leftovers.forget(&partitions(&[1]));
+        assert!(leftovers.may_wait(at(310)));
     }
 
     #[test]

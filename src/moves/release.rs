@@ -2,8 +2,9 @@
 //!
 //! 1. What this node does not own any more, and takes over from no other node, is dropped some time after it lost it
 //!    (`leftovers.rs`). After a start it may hold anything: it looks once which partitions it has.
-//! 2. Partitions of which it owns nothing are dropped as a whole.
-//! 3. If it still owns a partition, but not for all keyspaces any more, the records of the others are dropped one by one
+//! 2. While it hands over more, it waits and drops them together: each drop makes the engine rewrite its tables.
+//! 3. Partitions of which it owns nothing are dropped as a whole.
+//! 4. If it still owns a partition, but not for all keyspaces any more, the records of the others are dropped one by one
 //!    (`strays.rs`).
 //!
 //! Invariant: a partition is dropped only under a topology that gives it to others.
@@ -21,6 +22,7 @@ use super::Moves;
 use super::leftovers::{Leftovers, Owned};
 use super::plan::factor_in;
 use crate::cluster::View;
+use crate::conditions::Trouble;
 use crate::deps::Deps;
 use crate::replica::{Replica, ReplicaError};
 use crate::workers::{Next, Report, Worker};
@@ -71,8 +73,12 @@ impl Releaser {
     }
 
     /// Drops some of it; whether there was anything to drop.
-    async fn drop_some(&mut self) -> Result<bool, String> {
-        let Deps { env, replica, .. } = &self.moves.inner.deps;
+    async fn drop_some(&mut self, view: &View) -> Result<bool, String> {
+        let Deps { env, replica, conditions, .. } = &self.moves.inner.deps;
+        let has_room = !conditions.has(Trouble::DiskFull);
+        if has_room && self.leftovers.may_wait(env.mono()) && self.moves.is_handing_over(view) {
+            return Ok(false);
+        }
         // A full disk has refused them. They are written once it has room, in partitions that were dropped before, too.
         let may_return = replica.has_unwritten();
         let (foreign, shared) = self.leftovers.due(env.mono());
@@ -105,7 +111,7 @@ impl Worker for Releaser {
             return Next::Wait(LOOK_EVERY);
         }
         let dropped = match self.look(&view).await {
-            Ok(()) => self.drop_some().await,
+            Ok(()) => self.drop_some(&view).await,
             Err(error) => Err(error),
         };
         report.pending(self.leftovers.len() as u64);
@@ -142,6 +148,18 @@ impl Moves {
         let handovers = view.topology.handovers((dc, partition), factor_in(view, keyspace, dc));
         let mut all = replicas.chain(view.next_replicas(keyspace, partition));
         all.any(|(node, _)| node == own) || handovers.iter().any(|handover| handover.to == own)
+    }
+
+    /// Whether other nodes are taking partitions over from this one.
+    fn is_handing_over(&self, view: &View) -> bool {
+        let (own, dc) = (self.inner.deps.cluster.own(), self.inner.deps.cluster.own_dc());
+        let hands_over = |keyspace: &Keyspace| {
+            let factor = factor_in(view, keyspace, dc);
+            let here = view.topology.moves().filter(|((of, _), _)| *of == dc);
+            here.flat_map(|(place, _)| view.topology.handovers(place, factor))
+                .any(|handover| handover.from == own)
+        };
+        !view.topology.is_paused() && view.representatives().any(|(_, of)| hands_over(of))
     }
 
     /// Drops all data of `partitions`, which ascend, but for those that this node owns again.
