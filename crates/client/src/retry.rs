@@ -13,9 +13,12 @@
 //! A node that cannot be connected to is not in the table: nothing was sent, so the next one is asked and nothing is
 //! paid for it. Nor is anything for one that is not serving, because it stops or has just started.
 //!
+//! A node that dies takes all requests under way with it, however many. Their retries add no load, so they are free while the budget
+//! is not spent: after a broken connection, and after a timeout if nothing was heard since the timeout before.
+//!
 //! Invariants
 //! - A write whose outcome is unknown is never repeated: a second blind put would add a sibling.
-//! - Beyond a burst of [`BURST`], retries are at most the budget's share of requests.
+//! - Beyond a burst of [`BURST`], retries after a node's refusal are at most the budget's share of requests.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -26,8 +29,7 @@ use crate::error::Operation;
 /// A retry in thousandths.
 const RETRY_COST: u64 = 1_000;
 
-/// Retries that can be saved up: enough for the requests under way when a node dies, few enough that a cluster in
-/// trouble sees the difference only for a moment.
+/// Retries that can be saved up: few enough that a cluster in trouble sees the difference only for a moment.
 const BURST: u64 = 10;
 
 /// What came of one attempt, if not an answer.

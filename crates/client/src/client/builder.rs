@@ -166,7 +166,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Retries for every 100 requests, beyond a burst of 10; 10 by default, 0 for no retries at all.
+    /// Retries for every 100 requests, beyond a burst of 10; 10 by default, 0 for no retries at all. Gets that were under way
+    /// at a node that died do not count.
     pub fn retry_budget_percent(mut self, percent: u32) -> Self {
         self.retry_budget_percent = percent;
         self

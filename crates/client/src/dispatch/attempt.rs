@@ -13,7 +13,7 @@ use atoll_protocol::wire::{self, Envelope, Failure, Kind, Reply};
 use super::traced::traced;
 use super::{Answer, Job};
 use crate::error::Error;
-use crate::link::{CallError, Link};
+use crate::link::{CallError, Link, Silence};
 use crate::runtime;
 
 /// What came of an attempt.
@@ -32,7 +32,7 @@ pub(super) enum Attempt {
     /// The connection broke after it was sent.
     Lost(String),
     /// No answer came in time.
-    TimedOut,
+    TimedOut(Silence),
     /// The answer makes no sense, or the request cannot be framed.
     Hopeless(Error),
 }
@@ -55,10 +55,7 @@ pub(super) async fn attempt(link: &Link, job: &Job, epoch: Epoch, until: Instant
         Ok(Ok(frame)) => read(link, job, frame),
         Ok(Err(CallError::NotSent(reason))) => Attempt::NotSent(reason),
         Ok(Err(CallError::Lost(reason))) => Attempt::Lost(reason),
-        Err(_) => {
-            link.suspect(runtime::now());
-            Attempt::TimedOut
-        }
+        Err(_) => Attempt::TimedOut(link.suspect(runtime::now())),
     }
 }
 

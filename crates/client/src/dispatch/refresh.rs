@@ -137,7 +137,7 @@ pub(super) async fn first_view(
             Attempt::NotSent(reason) | Attempt::Lost(reason) => {
                 Error::unreachable(link.node().as_str(), &reason)
             }
-            Attempt::TimedOut => Error::unreachable(link.node().as_str(), &"no answer in time"),
+            Attempt::TimedOut(_) => Error::unreachable(link.node().as_str(), &"no answer in time"),
         };
     }
     Err(last)

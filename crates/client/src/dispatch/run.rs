@@ -2,7 +2,7 @@
 //!
 //! 1. Choose the best node that was not asked yet, get its link and a place on it, attempt.
 //! 2. A node that cannot be connected costs nothing: nothing was sent, the next one is asked.
-//! 3. Any other trouble goes to [`retry::decide`]; a retry needs an attempt and a token of the budget.
+//! 3. Any other trouble goes to [`retry::decide`]; a retry needs an attempt, and a token of the budget unless its node is gone.
 //! 4. When every node was asked and a retry is still due, pause (as long as an overloaded node asks for) and begin anew.
 //!
 //! Invariants
@@ -26,7 +26,7 @@ use super::attempt::{Attempt, attempt};
 use super::{Aim, Answer, Dispatcher, Job};
 use crate::cluster::Snapshot;
 use crate::error::{Error, Operation, Outcome};
-use crate::link::{Condition, Link, Peer};
+use crate::link::{Condition, Link, Peer, Silence};
 use crate::retry::{self, KeyspaceHere, Trouble, Verdict};
 use crate::routing::{self, Candidate, Reach};
 use crate::runtime;
@@ -109,7 +109,7 @@ impl Run<'_> {
                 return Some(Ok(answer));
             }
             Attempt::Hopeless(error) => return Some(Err(error)),
-            Attempt::TimedOut => return self.time_out(&link),
+            Attempt::TimedOut(silence) => return self.time_out(&link, silence),
             Attempt::NotSent(reason) => {
                 let error = Error::Backlog { node: link.node().clone(), reason };
                 (self.decide(&snapshot, Trouble::NotSent), error)
@@ -150,7 +150,8 @@ impl Run<'_> {
         // A node that stops refuses all requests at once, and is gone in a moment. Like a node that cannot be reached, it
         // costs nothing.
         let is_free = matches!(error.failure(), Some(Failure::NotServing { .. }));
-        if !is_free && !self.dispatcher.budget.spend() {
+        let is_gone = matches!(error, Error::Lost { .. }) && self.dispatcher.budget.can_spend();
+        if !is_free && !is_gone && !self.dispatcher.budget.spend() {
             return Some(Err(error));
         }
         tracing::debug!(%error, attempts = self.attempts, "asking another node");
@@ -231,7 +232,7 @@ impl Run<'_> {
     }
 
     /// No answer in time: whether a write was applied is unknown; a read may ask another node if there is time.
-    fn time_out(&mut self, link: &Link) -> Option<Result<Answer, Error>> {
+    fn time_out(&mut self, link: &Link, silence: Silence) -> Option<Result<Answer, Error>> {
         if self.job.operation == Operation::Write {
             return Some(Err(self.late(Outcome::Unknown)));
         }
@@ -240,7 +241,9 @@ impl Run<'_> {
         let error = Error::Lost { node, operation, reason };
         let is_late = self.job.limits.left().is_zero();
         self.last = Some(error);
-        if is_late || !self.may_retry() || !self.dispatcher.budget.spend() {
+        let budget = &self.dispatcher.budget;
+        let is_gone = silence == Silence::Lasts && budget.can_spend();
+        if is_late || !self.may_retry() || (!is_gone && !budget.spend()) {
             return Some(Err(self.late(Outcome::NotApplied)));
         }
         None

@@ -97,6 +97,15 @@ struct Shared {
     is_stopping: AtomicBool,
 }
 
+/// What a timeout says of its node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Silence {
+    /// It is the first since the last reply: the node may only be slow.
+    Begins,
+    /// Nothing was heard since the timeout before: the node is probably dead.
+    Lasts,
+}
+
 /// Why a call has no reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CallError {
@@ -246,8 +255,10 @@ impl Link {
     }
 
     /// Notes that a request timed out here.
-    pub(crate) fn suspect(&self, now: Instant) {
+    pub(crate) fn suspect(&self, now: Instant) -> Silence {
+        let silence = if self.is_suspect(now) { Silence::Lasts } else { Silence::Begins };
         *self.timed_out.lock() = Some((now, self.heard()));
+        silence
     }
 
     /// True if a request timed out here a moment ago and nothing was heard since.

@@ -131,6 +131,19 @@ async fn budget_bounds_the_retries() {
     within(careful.keyspace("default").get("k").into_future()).await.unwrap();
 }
 
+/// There are four times as many as the budget has saved up.
+#[tokio::test]
+async fn all_gets_under_way_at_a_dead_node_are_repeated() {
+    for last in [Act::Silence, Act::Break] {
+        let cluster = FakeCluster::new(&[up("eu", "n1")], 1);
+        let users = within(cluster.client()).await.keyspace("default");
+        cluster.script(std::iter::repeat_n(Act::Silence, 39).chain([last]));
+        let gets = (0..40).map(|_| users.get("k").deadline(Duration::from_secs(30)).into_future());
+        let answers = within(futures_util::future::join_all(gets)).await;
+        assert_eq!(answers.iter().filter(|answer| answer.is_err()).count(), 0, "{answers:?}");
+    }
+}
+
 #[tokio::test]
 async fn put_without_an_answer_is_unknown_at_its_deadline() {
     let cluster = FakeCluster::three();
