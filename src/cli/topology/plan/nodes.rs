@@ -11,8 +11,8 @@ use crate::disk::Room;
 /// Less than that tells nothing of how fast a node copies.
 const COPIED_MIN: u64 = 4 * 1_024 * 1_024;
 
-/// What a node copies in a second if none has copied anything yet.
-pub(super) const RATE_GUESSED: u64 = 20 * 1_024 * 1_024;
+/// What a node with few requests copies in a second, if none has copied anything yet.
+const RATE_GUESSED: u64 = 20 * 1_024 * 1_024;
 
 /// A node that has few requests copies so many times as fast as beside many, if only one of the two is known.
 const HASTE: u64 = 4;
@@ -43,11 +43,11 @@ pub(super) struct Rates {
 
 impl Measured {
     /// What it copies in a second from now on. Where it has not copied yet, it is as fast as `others`.
-    pub(super) fn rate(&self, others: Rates) -> Option<u64> {
+    pub(super) fn rate(&self, others: Rates) -> u64 {
         let Rates { calm, busy } = self.rates.or(others);
         match self.has_requests {
-            true => busy.or_else(|| calm.map(|rate| rate / HASTE)),
-            false => calm.or_else(|| busy.map(|rate| rate * HASTE)),
+            true => busy.unwrap_or(calm.unwrap_or(RATE_GUESSED) / HASTE),
+            false => calm.or(busy.map(|rate| rate * HASTE)).unwrap_or(RATE_GUESSED),
         }
     }
 }
@@ -119,11 +119,11 @@ mod tests {
         assert_eq!(rates(&told()), Rates::default());
         counters.add(Counter::MoveBytes, 1);
         let node = Measured { rates: rates(&told()), ..Measured::default() };
-        assert_eq!(node.rate(Rates::default()), Some(8 << 20));
+        assert_eq!(node.rate(Rates::default()), 8 << 20);
         let busy = Measured { has_requests: true, ..node };
-        assert_eq!(busy.rate(Rates::default()), Some(2 << 20), "it rests for requests");
+        assert_eq!(busy.rate(Rates::default()), 2 << 20, "it rests for requests");
         let others = Rates { calm: None, busy: Some(1 << 20) };
-        assert_eq!(busy.rate(others), Some(1 << 20));
+        assert_eq!(busy.rate(others), 1 << 20);
         assert_eq!(
             rates(&Activity::default()),
             Rates::default(),

@@ -9,7 +9,7 @@ use atoll_client::{ClusterView, Error as ClientError, Invalid, Topology};
 use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
 use serde::Serialize;
 
-use super::nodes::{Measured, RATE_GUESSED, Rates};
+use super::nodes::{Measured, Rates};
 use super::rows::{Row, Survives, rows, survives};
 use crate::cli::exit::Error;
 use crate::cli::output::{Align, Columns, Console, NOTHING, ReportFormat, size, span};
@@ -134,6 +134,12 @@ impl<'a> Known<'a> {
         Some(most / 10_000)
     }
 
+    /// Bytes a second that `node` copies from `sources`. Both sides rest for their requests, and a node that joins has none yet.
+    fn rate(&self, node: NodeIndex, sources: impl Iterator<Item = NodeIndex>) -> u64 {
+        let has_requests = sources.chain([node]).any(|of| self.of(of).has_requests);
+        Measured { has_requests, ..self.of(node) }.rate(self.rates)
+    }
+
     /// What so many replicas of partitions take at `node`.
     fn bytes(&self, node: NodeIndex, partitions: usize) -> u64 {
         let average = self.next.node(node).and_then(|node| self.averages.get(&node.dc));
@@ -188,7 +194,8 @@ impl Plan {
         let dc = |node| next.node(node).map(|node| node.dc);
         let far = links.iter().filter(|((from, to), _)| dc(*from) != dc(*to));
         let took = gained.iter().map(|(node, partitions)| {
-            let rate = known.of(*node).rate(known.rates).unwrap_or(RATE_GUESSED);
+            let sources = links.keys().filter(|(_, to)| to == node).map(|(from, _)| *from);
+            let rate = known.rate(*node, sources);
             Duration::from_secs(bytes(*node, *partitions) / rate.max(1)) + SWITCH
         });
         let least = nodes.iter().map(|of| of.partitions_after.saturating_sub(of.partitions));
@@ -290,10 +297,7 @@ fn summary(plan: &Plan, price: Option<f64>) -> Vec<String> {
         let took = span(Duration::from_secs(plan.seconds));
         lines.push(match plan.speed_is_known {
             true => format!("it takes about {took}, if nodes copy as fast as they did before"),
-            false => format!(
-                "it takes about {took}, if each node copies {} a second: none has copied any data yet",
-                size(RATE_GUESSED)
-            ),
+            false => format!("it takes about {took}, by a guess: no node has copied any data yet"),
         });
     }
     if *bytes_between_dcs > 0 {

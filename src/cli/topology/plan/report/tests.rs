@@ -103,6 +103,10 @@ fn time_follows_from_the_speed_of_earlier_changes() {
     assert_eq!(seconds(Some(1 << 20)), 128 + switch);
     assert_eq!(seconds(Some(32 << 20)), 4 + switch);
     assert_eq!(seconds(None), 6 + switch, "it is guessed");
+    let busy = |rate| Measured { has_requests: true, ..of_node(rate) };
+    let seconds = |rate| plan_with(&single(), &edits, busy(rate)).seconds;
+    assert_eq!(seconds(Some(32 << 20)), 16 + switch, "its source rests for requests");
+    assert_eq!(seconds(None), 25 + switch);
 }
 
 #[test]
