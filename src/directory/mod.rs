@@ -18,6 +18,8 @@
 
 mod fill;
 mod memory;
+#[cfg(test)]
+pub(crate) mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

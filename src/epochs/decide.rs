@@ -92,6 +92,7 @@ fn is_stored(stored: Result<(), MetaError>) -> bool {
 fn was_decided((epoch, digest): (Epoch, u64), topology: &Topology) -> Option<bool> {
     match topology.epoch().0.checked_sub(epoch.0) {
         None => Some(false),
+        Some(_) if seeded_bug(Mutant::DecidedAgain) => Some(false),
         Some(0) => Some(topology.digest() == digest),
         Some(1) => Some(topology.parent() == digest),
         Some(_) => None,
@@ -162,8 +163,7 @@ impl Epochs {
         let mut accepted: Option<(Epoch, u64)> = None;
         loop {
             let topology = cluster.view().topology.clone();
-            let tried = accepted.take().filter(|_| !seeded_bug(Mutant::DecidedAgain));
-            match tried.map(|next| was_decided(next, &topology)) {
+            match accepted.take().map(|next| was_decided(next, &topology)) {
                 None | Some(Some(false)) => {}
                 Some(Some(true)) => return Ok(topology),
                 Some(None) => {
@@ -270,31 +270,4 @@ impl Epochs {
 }
 
 #[cfg(test)]
-mod tests {
-    use atoll_protocol::topology::{Addresses, TopologyFile};
-
-    use super::*;
-
-    /// A node was added by an epoch whose proposer never heard of that, and removed by the next one.
-    #[test]
-    fn what_was_decided_and_taken_back_is_known() {
-        let text = include_str!("../../topology/single-dc.toml");
-        let founded = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
-        let name = |text: &str| text.parse().unwrap();
-        let add = |node| Edit::Add {
-            node: name(node),
-            dc: name("eu"),
-            rack: name("a"),
-            address: format!("{node}:1"),
-            capacity: 0,
-        };
-        let after = |topology: &Topology, edit| topology.after(&[edit]).unwrap();
-        let (added, other) = (after(&founded, add("eu-4")), after(&founded, add("eu-5")));
-        let removed = after(&added, Edit::Remove { node: name("eu-4") });
-        let later = after(&removed, add("eu-6"));
-        let proposed = (added.epoch(), added.digest());
-        let known = [&founded, &added, &other, &removed, &later];
-        let known = known.map(|topology| was_decided(proposed, topology));
-        assert_eq!(known, [Some(false), Some(true), Some(false), Some(true), None]);
-    }
-}
+mod tests;

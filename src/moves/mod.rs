@@ -26,18 +26,20 @@ mod leftovers;
 mod mover;
 mod plan;
 mod release;
+mod seal;
 mod strays;
 mod take_over;
+#[cfg(test)]
+mod tests;
 mod voters;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use atoll_protocol::directory::Standing;
-use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{MoveProgress, MoveReply, MoveRequest};
-use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use crate::counters::Counter;
@@ -72,8 +74,7 @@ struct Inner {
 }
 
 impl Moves {
-    /// Starts what moves data to and from this node.
-    pub fn start(deps: &Deps, repair: Repair, epochs: Epochs, directory: Directory) -> Self {
+    fn new(deps: &Deps, repair: Repair, epochs: Epochs, directory: Directory) -> Self {
         let inner = Inner {
             deps: deps.clone(),
             repair,
@@ -84,7 +85,12 @@ impl Moves {
             received: Mutex::default(),
             exclusive: tokio::sync::Mutex::default(),
         };
-        let moves = Self { inner: Arc::new(inner) };
+        Self { inner: Arc::new(inner) }
+    }
+
+    /// Starts what moves data to and from this node.
+    pub fn start(deps: &Deps, repair: Repair, epochs: Epochs, directory: Directory) -> Self {
+        let moves = Self::new(deps, repair, epochs, directory);
         let Deps { workers, tasks, .. } = &moves.inner.deps;
         workers.start(tasks, "move-copy", take_over::Copier::new(moves.clone()));
         workers.start(tasks, "move-finish", take_over::Finisher::new(moves.clone()));
@@ -100,7 +106,9 @@ impl Moves {
     pub async fn answer(&self, request: MoveRequest) -> MoveReply {
         match request {
             MoveRequest::Progress => MoveReply::Progress(self.progress()),
-            MoveRequest::Seal(partitions) => MoveReply::Sealed(self.seal(partitions).await),
+            MoveRequest::Seal(partitions) => {
+                MoveReply::Sealed(seal::seal(&self.inner.deps, partitions).await)
+            }
             MoveRequest::KeyspaceProgress => MoveReply::KeyspaceProgress(self.keyspace_progress()),
             MoveRequest::SealKeyspace(keyspace, since) => {
                 MoveReply::KeyspaceSealed(self.seal_keyspace(keyspace, since))
@@ -145,24 +153,5 @@ impl Moves {
             return MoveProgress::default();
         }
         self.inner.taken_over.progress(&self.inner.deps.cluster)
-    }
-
-    /// Refuses from now on what was planned before these partitions became joint. Those for which everything is durable that was
-    /// accepted before.
-    async fn seal(&self, partitions: Vec<(Partition, Epoch)>) -> Vec<Partition> {
-        let Deps { cluster, replica, .. } = &self.inner.deps;
-        if replica.standing() != Standing::Serving {
-            return Vec::new();
-        }
-        let view = cluster.view();
-        let is_joint = |(partition, since): &(Partition, Epoch)| {
-            let joint = view.topology.move_of((cluster.own_dc(), *partition));
-            joint.is_some_and(|next| next.joint() == Some(*since))
-        };
-        let sealed = partitions.into_iter().filter(is_joint).map(async |(partition, since)| {
-            cluster.seal(partition, since);
-            replica.minted_durably(partition).await.ok().map(|_| partition)
-        });
-        join_all(sealed).await.into_iter().flatten().collect()
     }
 }

@@ -7,6 +7,7 @@ use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, Place, Topology};
 use atoll_protocol::wire::{MoveProgress, MoveReply, MoveRequest};
+use atoll_seeded_bug::{Mutant, seeded_bug};
 
 use super::Moves;
 use crate::workers::{Next, Report, Worker};
@@ -24,22 +25,31 @@ pub(super) const JOINT_AWAY_MAX: Duration = Duration::from_secs(5);
 /// Has the voters decide.
 pub(super) struct Mover {
     moves: Moves,
+    planner: StepPlanner,
+}
+
+/// Chooses the next steps.
+#[derive(Default)]
+pub(super) struct StepPlanner {
     /// When this node first saw each joint partition.
     seen: BTreeMap<(Place, Epoch), MonoTime>,
 }
 
 impl Mover {
     pub(super) fn new(moves: Moves) -> Self {
-        Self { moves, seen: BTreeMap::new() }
+        Self { moves, planner: StepPlanner::default() }
     }
+}
 
-    /// The steps that can be taken now.
-    fn next_steps(
+impl StepPlanner {
+    /// The steps that can be taken `now`, by what new owners have `told`.
+    pub(super) fn next_steps(
         &mut self,
         topology: &Topology,
         told: &BTreeMap<NodeIndex, MoveProgress>,
+        lives: impl Fn(NodeIndex) -> bool,
+        now: MonoTime,
     ) -> Vec<Edit> {
-        let now = self.moves.inner.deps.env.mono();
         let (mut join, mut settle, mut take_back) = (Vec::new(), Vec::new(), Vec::new());
         let mut joint_now = BTreeSet::new();
         for (place, next) in topology.moves() {
@@ -48,7 +58,7 @@ impl Mover {
                 newcomers.iter().all(|node| told.get(node).is_some_and(has))
             };
             let mut owners = topology.owners_of(place).into_iter();
-            let is_whole = owners.all(|node| topology.is_lost(node) || self.moves.lives(node));
+            let is_whole = owners.all(|node| topology.is_lost(node) || lives(node));
             match next.joint() {
                 None if is_whole && all(&|of| of.copied.contains(&place.1)) => join.push(place),
                 None => {}
@@ -73,7 +83,7 @@ impl Mover {
         if !settle.is_empty() {
             edits.push(Edit::Settle(settle));
         }
-        if !take_back.is_empty() {
+        if !take_back.is_empty() && !seeded_bug(Mutant::JointNeverTakenBack) {
             edits.push(Edit::TakeBack(take_back));
         }
         if !join.is_empty() {
@@ -97,7 +107,8 @@ impl Worker for Mover {
             _ => None,
         };
         let told = self.moves.ask_all(newcomers, &MoveRequest::Progress, read).await;
-        let edits = self.next_steps(&topology, &told);
+        let (lives, now) = (|node| self.moves.lives(node), self.moves.inner.deps.env.mono());
+        let edits = self.planner.next_steps(&topology, &told, lives, now);
         if let Err(error) = self.moves.decide(edits).await {
             report.error(format!("the next step of a move is not decided: {error}"));
         }

@@ -17,6 +17,7 @@ use std::time::Duration;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::token::Partition;
+use atoll_seeded_bug::{Mutant, seeded_bug};
 
 use super::Moves;
 use super::leftovers::{Leftovers, Owned};
@@ -172,6 +173,9 @@ impl Moves {
         partitions.retain(|of| {
             !view.representatives().any(|(_, keyspace)| self.owns(&view, keyspace, *of))
         });
+        if seeded_bug(Mutant::LeaverKeepsData) {
+            return Ok(());
+        }
         // From here on requests are refused that still counted on the data.
         partitions.iter().for_each(|partition| cluster.forget_seal(*partition));
         let of = replica.frontiers().in_partitions(|partition| partitions.contains(&partition));

@@ -22,6 +22,7 @@ use atoll_protocol::put::Liveness;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{self, Envelope, PeerNotice};
 use atoll_quic::PathStatistics;
+use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -162,6 +163,11 @@ impl Peers {
         Self { env, epoch, calls: Calls::default(), slots, sequence: Box::new(sequence) }
     }
 
+    /// The epoch that the frames of a request have: that of its plan, however old. Owners refuse it if it is too old.
+    pub(super) fn epoch_of(&self, planned: Epoch) -> Epoch {
+        if seeded_bug(Mutant::FrameSaysNewestEpoch) { self.epoch() } else { planned }
+    }
+
     /// The epoch that frames are sent with.
     pub fn epoch(&self) -> Epoch {
         Epoch(self.epoch.load(Ordering::Relaxed))
@@ -218,7 +224,7 @@ impl Peers {
         payload: Bytes,
     ) -> Result<(), SendFailure> {
         let open = self.newest(to).ok_or(SendFailure::Closed)?;
-        let envelope = Envelope { epoch: planned, ..self.envelope_of_notice() };
+        let envelope = Envelope { epoch: self.epoch_of(planned), ..self.envelope_of_notice() };
         let frame = wire::to_frame(notice, payload, envelope);
         open.link.send(frame.map_err(|_| SendFailure::TooLarge)?)
     }

@@ -61,8 +61,11 @@ impl Peers {
             .register(open.id, Box::new(move |frame| then(peers.read_over((to, began), frame))));
         // From here on dropping `call` undoes both.
         let call = ReadCall { peers: self.clone(), to, id, began, deadline, link: open.link };
-        let envelope =
-            Envelope { request: id, epoch: planned, budget: Some(deadline.since(began)) };
+        let envelope = Envelope {
+            request: id,
+            epoch: self.epoch_of(planned),
+            budget: Some(deadline.since(began)),
+        };
         let frame =
             wire::to_frame(request, Bytes::new(), envelope).map_err(|_| SendFailure::TooLarge)?;
         call.link.send(frame)?;

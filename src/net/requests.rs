@@ -106,7 +106,7 @@ impl Peers {
         let (id, reply) = self.calls.register_waiting(link_id);
         let _forget = Forget { calls: &self.calls, id };
         let budget = Some(deadline.since(self.env.mono()));
-        let envelope = Envelope { request: id, epoch: planned, budget };
+        let envelope = Envelope { request: id, epoch: self.epoch_of(planned), budget };
         let frame = wire::to_frame(request, payload, envelope).map_err(|_| CallError::NotSent)?;
         let sent_bytes = bytes_of(&frame);
         link.send(frame).map_err(|_| CallError::NotSent)?;

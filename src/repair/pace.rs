@@ -9,6 +9,7 @@ use std::time::Duration;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{PeerRequest, RepairRequest};
+use atoll_seeded_bug::{Mutant, seeded_bug};
 
 use super::state::{Initiator, Responder};
 use crate::throttle::StepTime;
@@ -87,6 +88,25 @@ impl Responder {
         }
         let worked = self.local.env.mono().since(began);
         let rest = replica.rest_in_turn_after(began);
-        self.local.env.sleep(rest.min(worked * GIVING_REST_MAX).min(ANSWER_REST_MAX)).await;
+        self.local.env.sleep(giving_rest(worked, rest)).await;
+    }
+}
+
+/// How long a node rests after it has `worked` to give data away, if the throttle asks for `wanted`.
+fn giving_rest(worked: Duration, wanted: Duration) -> Duration {
+    let most = if seeded_bug(Mutant::ReliefStarves) { wanted } else { worked * GIVING_REST_MAX };
+    wanted.min(most).min(ANSWER_REST_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn giving_data_away_has_a_seventh_of_the_time_at_least() {
+        let millis = Duration::from_millis;
+        for (worked, wanted, rest) in [(10, 30, 30), (10, 320, 60), (500, 2_000, 1_000)] {
+            assert_eq!(giving_rest(millis(worked), millis(wanted)), millis(rest));
+        }
     }
 }

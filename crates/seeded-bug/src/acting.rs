@@ -16,6 +16,41 @@ macro_rules! acting {
             IncompleteCounts = "incomplete-counts", "moves dalmatinerdb#126", "P1", Cluster,
                 "a move is over although the new owner could not fetch everything";
 
+            /// A request is sent with the newest epoch, not the one that it was planned in (`src/net`).
+            /// Circumstance: a partition becomes joint between the plan of a request and one of its messages.
+            FrameSaysNewestEpoch = "frame-says-newest-epoch", "moves riak_kv#1754", "P3", OwnTests,
+                "a sealed owner serves a request that does not ask the new owner";
+
+            /// An owner that is being filled lets another node take a partition over from it (`src/moves/seal`).
+            /// Circumstance: the disk of an old owner is emptied while its partitions move.
+            EmptySource = "empty-source", "moves ambry#3223", "P1", OwnTests,
+                "a new owner counts with what it has copied from an emptied node";
+
+            /// An old owner drops a partition at its seal (`src/moves/seal`).
+            /// Circumstance: a write that the new owner has not copied yet.
+            DropBeforeSettled = "drop-before-settled", "moves scylladb#5045", "P1", Cluster,
+                "an old owner drops its data before the new one has all of it";
+
+            /// An old owner drops nothing (`src/moves/release`).
+            /// Circumstance: a partition with records moves.
+            LeaverKeepsData = "leaver-keeps-data", "moves scylladb#12220", "P9", Cluster,
+                "a node keeps partitions that others own";
+
+            /// A partition stays joint although one of its owners is away (`src/moves/mover`).
+            /// Circumstance: a new owner dies while its partitions are joint.
+            JointNeverTakenBack = "joint-never-taken-back", "moves scylladb#4488", "P1 for changes of the topology", OwnTests,
+                "requests go on needing a new owner that is dead";
+
+            /// A node that gives data away rests as long as other background work (`src/repair/pace`).
+            /// Circumstance: nodes join to relieve a node whose requests are slow.
+            ReliefStarves = "relief-starves", "moves without a guaranteed share", "P9", OwnTests,
+                "a busy node hands over so slowly that help comes after the peak";
+
+            /// A datacenter that a command does not name loses its replicas (`src/cli/topology/factor`).
+            /// Circumstance: the factor of one of several datacenters is changed.
+            UnnamedDcMeansZero = "unnamed-dc-means-zero", "moves scylladb#25549", "P1", OwnTests,
+                "a change of the factor in one datacenter drops the data of the others";
+
             /// A node that owns a partition again goes on under the counters of its earlier copy (`src/moves/take_over`).
             /// Circumstance: a partition that leaves a node and returns within one life of it.
             RegainedUnderOldIncarnation = "regained-under-old-incarnation", "A1 riak_kv#679", "P1", OwnTests,
@@ -38,7 +73,7 @@ macro_rules! acting {
 
             /// A change is made again after it was decided and taken back (`src/epochs/decide`).
             /// Circumstance: a node that is added by a proposer which does not hear of it, and removed at once.
-            DecidedAgain = "decided-again", "Atoll 2026-12", "P1 for changes of the topology", Cluster,
+            DecidedAgain = "decided-again", "Atoll 2026-12", "P1 for changes of the topology", OwnTests,
                 "a node that was removed comes back, because its addition is proposed once more";
 
             /// What was planned for servers by an old topology is made to a later one (`src/epochs/decide`).

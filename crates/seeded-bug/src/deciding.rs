@@ -88,6 +88,26 @@ macro_rules! deciding {
             StalePlanAccepted = "stale-plan-accepted", "moves riak_kv#1754", "P1", OwnTests,
                 "an owner that has handed a partition over goes on serving those who do not know";
 
+            /// A node is found by its name although it was removed (`protocol/topology`).
+            /// Circumstance: a removed node starts again, or a new one gets its name.
+            RemovedDirectoryReturns = "removed-directory-returns", "moves scylladb#11217", "P6", OwnTests,
+                "a removed node is a member again with its old data";
+
+            /// A server that does not tell its load has none (`protocol/scale`).
+            /// Circumstance: a server that is too busy to answer.
+            SilentNodeCountsIdle = "silent-node-counts-idle", "scaling kubernetes#104387", "P9", OwnTests,
+                "no servers come while the busiest ones are silent";
+
+            /// Refused requests are no load (`protocol/scale`).
+            /// Circumstance: a server that refuses most of what it is asked.
+            RefusedLoadNotCounted = "refused-load-not-counted", "scaling dynamic-dynamodb#319", "P9", OwnTests,
+                "too few servers come for traffic that is being refused";
+
+            /// Servers leave whatever the replication factor is (`protocol/scale`).
+            /// Circumstance: a quiet datacenter with more replicas than fixed servers.
+            ShrinksBelowFactor = "shrinks-below-factor", "scaling tidb-operator#3182", "P1", OwnTests,
+                "a datacenter is to have fewer servers than replicas";
+
             /// An order for more servers counts although another one was made meanwhile (`protocol/scale`).
             /// Circumstance: two nodes that both believe that they scale the datacenter.
             OrderedAgain = "ordered-again", "scaling kubernetes#78761", "P9", OwnTests,

@@ -8,6 +8,7 @@ use atoll_client::{
     Client, Error as ClientError, Invalid, KeyspaceDefinition, Role, Topology, TopologyEdit,
 };
 use atoll_protocol::ids::Name;
+use atoll_seeded_bug::{Mutant, seeded_bug};
 use clap::Args;
 
 use super::explained;
@@ -77,6 +78,9 @@ pub(super) fn named<'a>(
 /// Has `keyspace` get `factors`; it keeps its replicas in datacenters that are not named.
 pub(super) fn replication(keyspace: &KeyspaceDefinition, factors: &[(Name, u8)]) -> TopologyEdit {
     let mut wanted: BTreeMap<Name, u8> = keyspace.replication_factor.clone();
+    if seeded_bug(Mutant::UnnamedDcMeansZero) {
+        wanted.clear();
+    }
     wanted.extend(factors.iter().cloned());
     TopologyEdit::Replicate { keyspace: keyspace.id, factors: wanted.into_iter().collect() }
 }

@@ -1,4 +1,7 @@
-//! How places and shares are written.
+//! How places, shares and factors are written.
+
+use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::topology::{Addresses, TopologyFile};
 
 use super::*;
 
@@ -13,6 +16,18 @@ fn a_place_is_written_as_in_certificates() {
     for wrong in ["eu-4", "eu/a/b/c", "eu//eu-4"] {
         assert!(parse_place(wrong).is_err(), "{wrong}");
     }
+}
+
+#[test]
+fn a_datacenter_that_is_not_named_keeps_its_replicas() {
+    let text = include_str!("../../../topology/two-dcs.toml");
+    let topology = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
+    let keyspace = Keyspace::default_for(&topology);
+    let factors = vec![(name("eu"), 3), (name("us"), 1)];
+    assert_eq!(
+        factor::replication(&keyspace, &[(name("us"), 1)]),
+        TopologyEdit::Replicate { keyspace: keyspace.id, factors }
+    );
 }
 
 #[test]

@@ -59,6 +59,15 @@ async fn a_read_is_counted_while_it_is_under_way_and_timed_when_it_is_answered()
 }
 
 #[tokio::test]
+async fn a_read_has_the_epoch_of_its_plan() {
+    let link = Notebook::create();
+    let peers = Arc::new(Peers::new(RealEnv::create(), Arc::new(7.into()), 2, || 0));
+    peers.adopt(PEER, link.clone());
+    let _call = begin(&peers, PEER);
+    assert_eq!(link.sent.lock()[0].epoch, Epoch(1));
+}
+
+#[tokio::test]
 async fn who_is_called_off_is_told_and_waited_for_no_more() {
     let (peers, link) = connected();
     let (call, told) = begin(&peers, PEER);

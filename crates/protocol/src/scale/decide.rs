@@ -8,6 +8,8 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
+use atoll_seeded_bug::{Mutant, seeded_bug};
+
 use super::SERVER;
 use super::group::{Group, Kind, Server};
 use super::history::History;
@@ -293,7 +295,7 @@ fn fewer(rules: &Rules, group: &Group, moment: &Moment<'_>) -> Decision {
     let leaving: Vec<Name> = leaving.collect();
     assert!((1..=group.racks.len()).contains(&leaving.len()), "a rack loses one at a time");
     let left = group.serving().count().saturating_sub(leaving.len());
-    if left < group.replicas.max(1) {
+    if left < group.replicas.max(1) && !seeded_bug(Mutant::ShrinksBelowFactor) {
         return stay("the replicas need them");
     }
     if left < group.floor(rules) {

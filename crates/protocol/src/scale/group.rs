@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use atoll_seeded_bug::{Mutant, seeded_bug};
+
 use super::SERVER;
 use super::rules::Rules;
 use crate::ids::Name;
@@ -82,6 +84,7 @@ impl Group {
         let loads = || self.servers().filter_map(|server| server.told).map(|(load, _)| load);
         let busiest = loads().max()?;
         let silent = self.serving().filter(|server| server.told.is_none()).count() as u64;
+        let silent = if seeded_bug(Mutant::SilentNodeCountsIdle) { 0 } else { silent };
         let demand = loads().sum::<u64>() + silent * busiest + self.load_of_leaving;
         assert!(demand >= busiest, "a datacenter needs what its busiest server does");
         Some(demand)

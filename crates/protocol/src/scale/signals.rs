@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use atoll_seeded_bug::{Mutant, seeded_bug};
 use serde::{Deserialize, Serialize};
 
 /// Beyond that a load says nothing more.
@@ -37,10 +38,11 @@ impl Signals {
     /// but not if it has little to do: then something else is slow, which more servers do not change.
     pub fn load(&self, objective: Duration) -> u64 {
         let share = self.processors.min(LOAD_MAX);
-        let wanted = u128::from(share) * (u128::from(self.served) + u128::from(self.refused));
+        let refused = if seeded_bug(Mutant::RefusedLoadNotCounted) { 0 } else { self.refused };
+        let wanted = u128::from(share) * (u128::from(self.served) + u128::from(refused));
         let load = match wanted.checked_div(self.served.into()) {
             Some(load) => u64::try_from(load).unwrap_or(LOAD_MAX),
-            None if self.refused == 0 => share,
+            None if refused == 0 => share,
             None => LOAD_MAX,
         };
         let is_slow = self.p99 * 5 > objective * 4 && load >= LOAD_OF_IDLE;

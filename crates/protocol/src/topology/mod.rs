@@ -24,6 +24,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_seeded_bug::{Mutant, seeded_bug};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{DcIndex, Epoch, Name, NodeIndex};
@@ -195,6 +196,9 @@ impl Topology {
 
     /// The node called `name`. Cost: reads the list.
     pub fn node_by_name(&self, name: &Name) -> Option<(NodeIndex, &Node)> {
+        if seeded_bug(Mutant::RemovedDirectoryReturns) {
+            return (0..).map(NodeIndex).zip(&self.nodes).find(|(_, node)| node.name == *name);
+        }
         self.present().find(|(_, node)| node.name == *name)
     }
 

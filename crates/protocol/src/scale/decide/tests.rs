@@ -141,6 +141,14 @@ fn nothing_leaves_while_anything_speaks_against_it() {
 }
 
 #[test]
+fn a_silent_server_counts_as_the_busiest() {
+    let mut group = group(0, 100);
+    group.racks.get_mut(&name("a")).unwrap()[0].told = None;
+    group.racks.get_mut(&name("b")).unwrap()[0].told = Some((700, 100));
+    assert_eq!(group.demand(), Some(700 + 700 + 100));
+}
+
+#[test]
 fn one_server_is_a_spare() {
     let decide = |demand, group| Scene::steady(Duration::from_hours(2), demand).decide(&group);
     assert!(matches!(decide(900, group(0, 300)), Decision::Stay(_)));

@@ -61,6 +61,8 @@ enum Mistake {
     OldOwnersSuffice(Kind),
     /// Replicas serve every plan.
     StalePlanServed,
+    /// A request says the newest epoch, not that of its plan.
+    NewestEpochSent,
 }
 
 /// Some of the nodes.
@@ -285,7 +287,8 @@ impl Model {
         let done = if brings_record { request.holding } else { request.answered };
         let is_asked = self.view(request.planned).seats.iter().any(|seat| seat.has(node));
         let Replica { known, sealed, .. } = *state.replica(node);
-        let serving = self.view(known).serving[usize::from(sealed)][usize::from(request.planned)];
+        let sent = if self.has(Mistake::NewestEpochSent) { state.decided } else { request.planned };
+        let serving = self.view(known).serving[usize::from(sealed)][usize::from(sent)];
         let serves = serving.has(node) || self.has(Mistake::StalePlanServed);
         // What a lost owner did, it did before the second epoch.
         let is_lost = state.decided > 0 && self.view(state.decided).lost.has(node);
@@ -390,8 +393,9 @@ fn nor_if_an_owner_is_lost() {
 fn each_mistake_is_found() {
     let mut model = Model::new(&replace(1), (1, 3), &[join, Edit::Settle]);
     let counted = [Kind::Put, Kind::Get].map(Mistake::OldOwnersSuffice);
-    let others = [Mistake::CopiedBeforeSeal, Mistake::SettledIncomplete, Mistake::StalePlanServed];
-    for mistake in others.into_iter().chain(counted) {
+    let copied = [Mistake::CopiedBeforeSeal, Mistake::SettledIncomplete];
+    let fenced = [Mistake::StalePlanServed, Mistake::NewestEpochSent];
+    for mistake in [counted, copied, fenced].concat() {
         model.mistake = Some(mistake);
         let trace = model.explore().expect_err("a get misses the record");
         assert!(!trace.iter().any(|of| matches!(of, Step::Drop(_))), "{mistake:?}: {trace:?}");

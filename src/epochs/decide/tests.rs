@@ -1,0 +1,46 @@
+//! What a proposer concludes without the voters.
+
+use atoll_protocol::ids::DEFAULT_KEYSPACE_ID;
+use atoll_protocol::topology::{Addresses, KeyspaceEdit, Right, TopologyFile};
+
+use super::*;
+use crate::deps::tests::first_of_three;
+use crate::directory::tests::serving;
+
+/// A node was added by an epoch whose proposer never heard of that, and removed by the next one.
+#[test]
+fn what_was_decided_and_taken_back_is_known() {
+    let text = include_str!("../../../topology/single-dc.toml");
+    let founded = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
+    let name = |text: &str| text.parse().unwrap();
+    let add = |node| Edit::Add {
+        node: name(node),
+        dc: name("eu"),
+        rack: name("a"),
+        address: format!("{node}:1"),
+        capacity: 0,
+    };
+    let after = |topology: &Topology, edit| topology.after(&[edit]).unwrap();
+    let (added, other) = (after(&founded, add("eu-4")), after(&founded, add("eu-5")));
+    let removed = after(&added, Edit::Remove { node: name("eu-4") });
+    let later = after(&removed, add("eu-6"));
+    let proposed = (added.epoch(), added.digest());
+    let known = [&founded, &added, &other, &removed, &later];
+    let known = known.map(|topology| was_decided(proposed, topology));
+    assert_eq!(known, [Some(false), Some(true), Some(false), Some(true), None]);
+}
+
+/// The others may have granted the right again, in an epoch that this node has missed.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_reaches_no_voter_acknowledges_no_change_of_a_keyspace() {
+    let folder = tempfile::tempdir().unwrap();
+    let deps = first_of_three(&folder);
+    let change = |edit| Edit::Keyspace { keyspace: DEFAULT_KEYSPACE_ID, edit };
+    let grant = change(KeyspaceEdit::Grant("app".parse().unwrap(), Right::Read));
+    let revoke = change(KeyspaceEdit::Revoke("app".parse().unwrap()));
+    let revoked = deps.cluster.view().topology.after(&[grant, revoke.clone()]).unwrap();
+    deps.cluster.change_topology(revoked).unwrap();
+    let epochs = Epochs::start(&deps, serving(&deps));
+    let changed = epochs.change(vec![revoke], deps.env.mono()).await;
+    assert!(matches!(changed, Err(ChangeError::Undecided { .. })), "{changed:?}");
+}

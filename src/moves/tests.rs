@@ -1,0 +1,103 @@
+//! The steps of one partition that moves, and what its old owner drops.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use atoll_protocol::ids::{DEFAULT_KEYSPACE_ID, Epoch};
+use atoll_protocol::purge::PurgeFrontier;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::{Addresses, Edit, Place, Topology, TopologyFile};
+
+use super::mover::StepPlanner;
+use super::seal::seal;
+use super::*;
+use crate::deps::tests::first_of_three;
+use crate::directory::tests::serving;
+use crate::repair::RepairPacing;
+
+const NEWCOMER: NodeIndex = NodeIndex(3);
+
+/// The topology in which a partition is being copied, the one in which it is joint, and that partition.
+fn joining() -> (Topology, Topology, Place) {
+    let text = include_str!("../../topology/single-dc.toml");
+    let founded = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
+    let [node, dc, rack] = ["eu-4", "eu", "a"].map(|name| name.parse().unwrap());
+    let add = Edit::Add { node, dc, rack, address: "eu-4:1".to_owned(), capacity: 100 };
+    let copying = founded.after(&[add]).unwrap();
+    let (place, _) = copying.moves().next().unwrap();
+    let joint = copying.after(&[Edit::Join(vec![place])]).unwrap();
+    (copying, joint, place)
+}
+
+fn at(seconds: u64) -> MonoTime {
+    MonoTime::ZERO.after(Duration::from_secs(seconds))
+}
+
+#[test]
+fn a_partition_takes_a_step_once_its_new_owner_is_ready() {
+    let (copying, joint, place) = joining();
+    let steps = |topology, progress: &MoveProgress, away| {
+        let told = BTreeMap::from([(NEWCOMER, progress.clone())]);
+        StepPlanner::default().next_steps(topology, &told, |node| Some(node) != away, at(0))
+    };
+    let mut progress = MoveProgress::default();
+    assert_eq!(steps(&copying, &progress, None), []);
+    progress.copied.push(place.1);
+    assert_eq!(steps(&copying, &progress, None), [Edit::Join(vec![place])]);
+    assert_eq!(steps(&copying, &progress, Some(NodeIndex(1))), [], "an owner is away");
+    assert_eq!(steps(&joint, &progress, None), []);
+    progress.complete.push((place.1, joint.epoch()));
+    assert_eq!(steps(&joint, &progress, None), [Edit::Settle(vec![(place, joint.epoch())])]);
+}
+
+#[test]
+fn a_joint_partition_is_taken_back_if_an_owner_stays_away() {
+    let (_, joint, place) = joining();
+    let mut planner = StepPlanner::default();
+    let mut steps = |seconds, away| {
+        planner.next_steps(&joint, &BTreeMap::new(), |node| Some(node) != away, at(seconds))
+    };
+    assert_eq!([steps(0, Some(NEWCOMER)), steps(4, Some(NEWCOMER)), steps(5, None)], [[], [], []]);
+    assert_eq!(steps(5, Some(NEWCOMER)), [Edit::TakeBack(vec![(place, joint.epoch())])]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_an_owner_that_has_everything_seals() {
+    let folder = tempfile::tempdir().unwrap();
+    let deps = first_of_three(&folder);
+    let (_, joint, (_, partition)) = joining();
+    let asked = vec![(partition, joint.epoch())];
+    assert_eq!(seal(&deps, asked.clone()).await, [], "it does not know that epoch yet");
+    deps.cluster.change_topology(joint).unwrap();
+    for standing in [Standing::Undecided, Standing::Unconfirmed, Standing::Filling] {
+        deps.replica.set_standing(standing);
+        assert_eq!(seal(&deps, asked.clone()).await, [], "{standing:?}");
+    }
+    deps.replica.set_standing(Standing::Serving);
+    assert_eq!(seal(&deps, asked).await, [partition]);
+}
+
+/// With its frontier, a dropped record would pass for purged once the node owns it again.
+#[tokio::test(flavor = "multi_thread")]
+async fn purge_frontiers_are_dropped_with_their_records() {
+    let folder = tempfile::tempdir().unwrap();
+    let deps = first_of_three(&folder);
+    let keyspace = DEFAULT_KEYSPACE_ID;
+    for edit in [
+        Edit::Replicate { keyspace, factors: vec![("eu".parse().unwrap(), 1)] },
+        Edit::JoinKeyspace(keyspace),
+        Edit::SettleKeyspace(keyspace, Epoch(3)),
+    ] {
+        deps.cluster.change_topology(deps.cluster.view().topology.after(&[edit]).unwrap()).unwrap();
+    }
+    let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
+    let moves = Moves::new(&deps, repair, Epochs::start(&deps, serving(&deps)), serving(&deps));
+    let view = deps.cluster.view();
+    let is_owned = |of: &Partition| moves.owns(&view, view.keyspaces.by_id(keyspace).unwrap(), *of);
+    let (owned, lost): (Vec<_>, Vec<_>) = view.topology.partitions().iter().partition(is_owned);
+    for (partition, stays) in [(owned[0], true), (lost[0], false)] {
+        deps.replica.frontiers().adopt([((keyspace, partition), PurgeFrontier::default())]);
+        moves.drop_strays(partition).await.unwrap();
+        assert_eq!(deps.replica.frontiers().get(keyspace, partition).is_some(), stays);
+    }
+}
