@@ -150,6 +150,13 @@ impl Scenario {
         self
     }
 
+    /// Two nodes join at once, and leave in the end.
+    pub(crate) fn nodes_join(mut self) -> Self {
+        let workload = &mut self.plan.workload;
+        (workload.topology_changes, workload.newcomers, workload.keys) = (1, 2, 20);
+        self
+    }
+
     /// One keyspace is altered and another one erased, while a node joins.
     pub(crate) fn erases_a_keyspace(mut self) -> Self {
         let workload = &mut self.plan.workload;

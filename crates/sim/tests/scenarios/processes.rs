@@ -130,6 +130,20 @@ fn wiping_every_owner_is_a_permitted_loss() {
     }
 }
 
+/// Drawn plans change the topology only where no disk forgets.
+#[test]
+fn an_owner_that_is_wiped_while_nodes_join_loses_no_write() {
+    for at_ms in [500, 2_000, 3_500] {
+        Scenario::nodes(3)
+            .nodes_join()
+            .at(at_ms, wipe(1))
+            .seeds(1..=4)
+            .run()
+            .all_had(&["wipe", "node joined"])
+            .nothing_was_lost();
+    }
+}
+
 /// A node whose disk stalls cannot store the next topology, and asks the old owners of partitions. They must refuse.
 #[test]
 fn a_scan_at_a_node_that_missed_a_move_leaves_no_key_out() {
