@@ -117,3 +117,18 @@ pub(super) fn by_source<'a>(
     by_source.values_mut().for_each(|trees| trees.sort_unstable());
     by_source
 }
+
+/// The first `at_once` trees of each source in `left`, but no partition from two sources: a partition is repaired with one node at a
+/// time, and the other copy would wait. The partitions of a lost owner have several sources.
+pub(super) fn next_copies(
+    mut left: BTreeMap<NodeIndex, Vec<MerkleTreeId>>,
+    at_once: usize,
+) -> BTreeMap<NodeIndex, Vec<MerkleTreeId>> {
+    let mut taken = BTreeSet::new();
+    for trees in left.values_mut() {
+        trees.retain(|tree| !taken.contains(&tree.partition));
+        trees.truncate(at_once);
+        taken.extend(trees.iter().map(|tree| tree.partition));
+    }
+    left
+}

@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use super::Moves;
-use super::plan::{Copied, Incoming, by_source, incoming};
+use super::plan::{Copied, Incoming, by_source, incoming, next_copies};
 use crate::cluster::Cluster;
 use crate::deps::Deps;
 use crate::repair::{MerkleTreeId, Urgency};
@@ -106,10 +106,9 @@ impl Worker for Copier {
         if inner.deps.cluster.view().topology.is_paused() {
             return Next::Wait(LOOK_EVERY);
         }
-        let copies = left.into_iter().map(async |(from, mut trees)| {
-            trees.truncate(self.at_once);
-            (from, self.moves.copy(from, trees, Urgency::Paced).await)
-        });
+        let copies = next_copies(left, self.at_once)
+            .into_iter()
+            .map(async |(from, trees)| (from, self.moves.copy(from, trees, Urgency::Paced).await));
         let (mut has_copied, began) = (false, inner.deps.env.mono());
         for (from, trees) in self.moves.measured(join_all(copies)).await {
             has_copied |= !trees.is_empty();

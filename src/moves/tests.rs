@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use atoll_protocol::ids::{DEFAULT_KEYSPACE_ID, Epoch};
+use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::purge::PurgeFrontier;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Addresses, Edit, Place, Topology, TopologyFile};
 
 use super::mover::StepPlanner;
+use super::plan::next_copies;
 use super::seal::seal;
 use super::*;
 use crate::deps::tests::first_of_three;
@@ -59,6 +61,20 @@ fn a_joint_partition_is_taken_back_if_an_owner_stays_away() {
     };
     assert_eq!([steps(0, Some(NEWCOMER)), steps(4, Some(NEWCOMER)), steps(5, None)], [[], [], []]);
     assert_eq!(steps(5, Some(NEWCOMER)), [Edit::TakeBack(vec![(place, joint.epoch())])]);
+}
+
+#[test]
+fn two_sources_copy_different_partitions() {
+    let trees = |partitions: &[u32]| -> Vec<_> {
+        let tree = |of: &u32| MerkleTreeId { sets: PlacementGroup(0), partition: Partition(*of) };
+        partitions.iter().map(tree).collect()
+    };
+    let of = |first, second| {
+        BTreeMap::from([(NodeIndex(1), trees(first)), (NodeIndex(2), trees(second))])
+    };
+    assert_eq!(next_copies(of(&[0, 1, 2, 3, 4], &[0, 1, 2, 3, 4]), 2), of(&[0, 1], &[2, 3]));
+    assert_eq!(next_copies(of(&[2, 3, 4], &[0, 1, 4]), 2), of(&[2, 3], &[0, 1]));
+    assert_eq!(next_copies(of(&[4], &[4]), 2), of(&[4], &[]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
