@@ -8,8 +8,8 @@ use rig::{Failure, pause};
 /// Longest wait for replicas to become equal.
 const HEALING_MAX: Duration = Duration::from_secs(300);
 
-/// Questions about keys under way at once.
-pub(crate) const ASKED_AT_ONCE: usize = 64;
+/// Questions about keys under way at once: a node refuses more on one connection.
+pub(crate) const ASKED_AT_ONCE: usize = 8;
 
 /// Waits until `is_so`.
 pub(crate) async fn until<F: Future<Output = Result<bool, Failure>>>(
