@@ -4,10 +4,13 @@
 //! The load is an open loop: each put has its moment, and its latency counts from there, so that a stall is seen by all
 //! that had to wait for it. Puts whose moment has come are not begun beyond a bound; those count as errors.
 //!
-//! One scene measures no latencies: `recreate` looks for deletions that do not last.
+//! `change` measures changes of the topology in the same way. One scene measures no latencies: `recreate` looks for deletions
+//! that do not last.
 
+mod changes;
 mod healed;
 mod load;
+mod records;
 mod recreate;
 
 use std::path::{Path, PathBuf};
@@ -16,8 +19,10 @@ use std::time::{Duration, Instant};
 use atoll_client::Level;
 use clap::{Parser, Subcommand};
 
+use changes::Changing;
 use healed::{apart, pending, until, waiting};
-use load::{Load, Shape};
+use load::Load;
+use records::{Records, Shape};
 use recreate::Recreation;
 use rig::{DevCluster, Failure, Wan, pause};
 
@@ -75,6 +80,8 @@ enum Scene {
     },
     /// Keys are deleted and recreated while nodes are killed, frozen and cut off; nothing that was deleted comes back
     Recreate(Recreation),
+    /// The topology of a full cluster changes
+    Change(Changing),
 }
 
 #[tokio::main(worker_threads = 2)]
@@ -82,6 +89,7 @@ async fn main() -> Result<(), Failure> {
     let arguments = Arguments::parse();
     let (topology, lost, level, away) = match arguments.scene {
         Scene::Recreate(ref asked) => return recreate(&arguments, asked).await,
+        Scene::Change(ref asked) => return change(&arguments, asked).await,
         Scene::Kill { away } => ("topology/single-dc.toml", "eu-3", Level::Quorum, away),
         Scene::Slow { away } => ("topology/single-dc.toml", "eu-3", Level::LocalQuorum, away),
         Scene::DcLoss { away } => ("topology/three-dcs.toml", "us", Level::LocalQuorum, away),
@@ -102,6 +110,14 @@ async fn recreate(arguments: &Arguments, asked: &Recreation) -> Result<(), Failu
     outcome
 }
 
+async fn change(arguments: &Arguments, asked: &Changing) -> Result<(), Failure> {
+    let planned = (Path::new(asked.topology()), Wan::None);
+    let mut cluster = DevCluster::start(&arguments.atoll, planned, &arguments.dir).await?;
+    let outcome = asked.run(&cluster, arguments.value_bytes).await;
+    cluster.stop().await?;
+    outcome
+}
+
 async fn measure(
     arguments: &Arguments,
     cluster: &DevCluster,
@@ -110,8 +126,8 @@ async fn measure(
 ) -> Result<(), Failure> {
     let client = cluster.client().await?;
     let Arguments { rate, value_bytes, keys, gets_percent, .. } = *arguments;
-    let shape = Shape { rate, value_bytes, keys, gets_percent, level };
-    let load = Load::start(client.clone(), shape);
+    let records = Records::new(&client, Shape { value_bytes, keys, gets_percent, level });
+    let load = Load::start(records.clone(), rate);
     pause(Duration::from_secs(3)).await;
     load.phase("warm-up");
     pause(Duration::from_secs(arguments.before)).await;
@@ -145,7 +161,7 @@ async fn measure(
     pause(Duration::from_secs(arguments.after)).await;
     load.phase("after");
     load.stop().await;
-    let written = load.written();
+    let written = records.keys();
     let apart = until(returned, || async { Ok(apart(&client, &written).await? == 0) }).await;
     println!(
         "replicas of {} keys were found equal {:.1} s after the start, when the load had ended",

@@ -96,12 +96,9 @@ impl Run {
 }
 
 impl Loop {
-    /// A value that does not compress.
+    /// The first [`value`] of the key `number`.
     pub fn value(&self, number: u64) -> Vec<u8> {
-        let mut prng = Prng::process_stream(1, number, 0);
-        let mut value = vec![0; self.value_bytes];
-        value.as_chunks_mut().0.fill_with(|| prng.bits().to_le_bytes());
-        value
+        value(number, 0, self.value_bytes)
     }
 
     /// Checks that a get or scan for the key `number` has found as many keys as it should.
@@ -219,6 +216,14 @@ impl Loop {
 /// The key with this number: all are of the same length.
 pub fn key(number: u64) -> String {
     format!("key-{number:08}")
+}
+
+/// A value that does not compress, and that no other key or version has.
+pub fn value(number: u64, version: u32, bytes: usize) -> Vec<u8> {
+    let mut prng = Prng::process_stream(1 + u64::from(version), number, 0);
+    let mut value = vec![0; bytes];
+    value.as_chunks_mut().0.fill_with(|| prng.bits().to_le_bytes());
+    value
 }
 
 /// What the [`key`] with this number shares with the others of its group.

@@ -44,6 +44,10 @@ pub struct Seat {
     pub id: String,
     /// Its datacenter.
     pub dc: String,
+    /// Its rack.
+    pub rack: String,
+    /// Where it listens.
+    pub address: String,
 }
 
 impl DevCluster {
@@ -60,14 +64,11 @@ impl DevCluster {
         Ok(cluster)
     }
 
-    async fn all_up(&self) -> Result<(), Failure> {
-        let checked = Command::new(&self.atoll)
-            .args(["status", "--check", "--profile"])
-            .arg(self.profile())
-            .output()
-            .await?;
-        let said = String::from_utf8_lossy(&checked.stderr).into_owned();
-        if checked.status.success() { Ok(()) } else { Err(said.into()) }
+    /// Runs `atoll WORDS` against this cluster, and returns the JSON that it prints.
+    pub async fn command(&self, words: &[&str]) -> Result<Value, Failure> {
+        let mut command = Command::new(&self.atoll);
+        command.args(words).args(["-o", "json", "--profile"]).arg(self.profile());
+        Ok(serde_json::from_slice(&output_of(command).await?)?)
     }
 
     fn profile(&self) -> PathBuf {
@@ -94,15 +95,10 @@ impl DevCluster {
 
     /// Gives every node these settings in `[section]`, with which it is started again.
     pub async fn configure(&self, section: &str, settings: &str) -> Result<(), Failure> {
-        let (header, seats) = (format!("[{section}]\n"), self.seats()?);
+        let seats = self.seats()?;
         for Seat { id, .. } in &seats {
             self.steer("stop", id).await?;
-            let path = self.cluster.dir().join("nodes").join(id).join("atoll.toml");
-            let config = std::fs::read_to_string(&path)?;
-            if !config.contains(&header) {
-                return Err(format!("{} has no [{section}]", path.display()).into());
-            }
-            std::fs::write(&path, with_settings(&config, &header, settings))?;
+            self.edit_config(id, section, settings)?;
         }
         for Seat { id, .. } in &seats {
             self.steer("start", id).await?;
@@ -110,10 +106,31 @@ impl DevCluster {
         self.wait_until_up().await
     }
 
+    /// Stops `node` and empties its data directory. Its next start waits until it is added to the cluster.
+    pub async fn make_new(&self, node: &str) -> Result<(), Failure> {
+        self.steer("stop", node).await?;
+        std::fs::remove_dir_all(self.folder(node).join("data"))?;
+        self.edit_config(node, "node", "join = true")
+    }
+
+    /// Gives `node` these settings in `[section]`, from its next start on.
+    pub fn edit_config(&self, node: &str, section: &str, settings: &str) -> Result<(), Failure> {
+        let (header, path) = (format!("[{section}]\n"), self.folder(node).join("atoll.toml"));
+        let config = std::fs::read_to_string(&path)?;
+        if !config.contains(&header) {
+            return Err(format!("{} has no [{section}]", path.display()).into());
+        }
+        Ok(std::fs::write(&path, with_settings(&config, &header, settings))?)
+    }
+
+    fn folder(&self, node: &str) -> PathBuf {
+        self.cluster.dir().join("nodes").join(node)
+    }
+
     /// Waits until all nodes serve.
     pub async fn wait_until_up(&self) -> Result<(), Failure> {
         let since = Instant::now();
-        while let Err(error) = self.all_up().await {
+        while let Err(error) = self.command(&["status", "--check"]).await {
             if since.elapsed() > START_MAX {
                 return Err(format!("the cluster does not start: {error}").into());
             }
@@ -122,17 +139,11 @@ impl DevCluster {
         Ok(())
     }
 
-    /// `atoll dev kill|start NODES`.
+    /// `atoll dev kill|stop|start|add|remove NODES`.
     pub async fn steer(&self, verb: &str, nodes: &str) -> Result<(), Failure> {
-        let steered = Command::new(&self.atoll)
-            .args(["dev", verb, nodes, "--dir"])
-            .arg(self.cluster.dir())
-            .output()
-            .await?;
-        if steered.status.success() {
-            return Ok(());
-        }
-        Err(String::from_utf8_lossy(&steered.stderr).into_owned().into())
+        let mut command = Command::new(&self.atoll);
+        command.args(["dev", verb, nodes, "--dir"]).arg(self.cluster.dir());
+        output_of(command).await.map(drop)
     }
 
     /// For `span`, lets the process of `node` run for one millisecond in a hundred.
@@ -150,17 +161,7 @@ impl DevCluster {
 
     /// `atoll fault WORDS`; whether every node took it.
     pub async fn fault(&self, words: &[&str]) -> Result<bool, Failure> {
-        let told = Command::new(&self.atoll)
-            .arg("fault")
-            .args(words)
-            .args(["-o", "json", "--profile"])
-            .arg(self.profile())
-            .output()
-            .await?;
-        if !told.status.success() {
-            return Err(String::from_utf8_lossy(&told.stderr).into_owned().into());
-        }
-        let reports: Value = serde_json::from_slice(&told.stdout)?;
+        let reports = self.command(&[&["fault"], words].concat()).await?;
         let reports = reports.as_array().ok_or("no list of reports")?;
         Ok(reports.iter().all(|report| report["skipped"].is_null()))
     }
@@ -168,7 +169,12 @@ impl DevCluster {
     /// Its nodes, in the order of the topology.
     pub fn seats(&self) -> Result<Vec<Seat>, Failure> {
         let text = |node: &Value, member| node[member].as_str().unwrap_or_default().to_owned();
-        let seat = |node: &Value| Seat { id: text(node, "id"), dc: text(node, "dc") };
+        let seat = |node: &Value| Seat {
+            id: text(node, "id"),
+            dc: text(node, "dc"),
+            rack: text(node, "rack"),
+            address: text(node, "address"),
+        };
         Ok(self.roster()?.iter().map(seat).collect())
     }
 
@@ -190,6 +196,15 @@ impl DevCluster {
         self.cluster.process().terminate().await;
         Ok(())
     }
+}
+
+/// What `command` prints; its message if it fails.
+async fn output_of(mut command: Command) -> Result<Vec<u8>, Failure> {
+    let output = command.output().await?;
+    if output.status.success() {
+        return Ok(output.stdout);
+    }
+    Err(String::from_utf8_lossy(&output.stderr).into_owned().into())
 }
 
 /// The topology of one datacenter in which each of `count` nodes has every key.

@@ -10,7 +10,7 @@ mod processor;
 use std::time::Duration;
 
 pub use asker::AtollAsker;
-pub use closed::{Asked, Asker, Loop, Run, group, key};
+pub use closed::{Asked, Asker, Loop, Run, group, key, value};
 pub use cluster::{DevCluster, NODE_MEMORY, Seat, Wan, one_datacenter};
 pub use processor::{ProcessorTime, median};
 
