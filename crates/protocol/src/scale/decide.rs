@@ -26,6 +26,9 @@ const LOAD_AFTER: u64 = 330;
 /// Load that servers would have had, after some have left, in thousandths.
 const LOAD_LEFT_MAX: u64 = 360;
 
+const _: () = assert!(LOAD_AFTER < LOAD_WANTED, "servers that came are enough for a while");
+const _: () = assert!(LOAD_LEFT_MAX < LOAD_WANTED, "servers that left are not needed at once");
+
 /// So long it must last.
 const LASTS: Duration = Duration::from_secs(30);
 
