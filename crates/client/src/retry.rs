@@ -132,6 +132,11 @@ impl RetryBudget {
         self.saved.load(Ordering::Relaxed) >= RETRY_COST
     }
 
+    /// Allows a retry, or not. If the node that was asked `is_gone`, the retry adds no load: it needs a token, but spends none.
+    pub(crate) fn allows(&self, is_gone: bool) -> bool {
+        if is_gone { self.can_spend() } else { self.spend() }
+    }
+
     /// Pays for a retry; false if there is not enough.
     pub(crate) fn spend(&self) -> bool {
         let less = |saved: u64| saved.checked_sub(RETRY_COST);

@@ -150,8 +150,7 @@ impl Run<'_> {
         // A node that stops refuses all requests at once, and is gone in a moment. Like a node that cannot be reached, it
         // costs nothing.
         let is_free = matches!(error.failure(), Some(Failure::NotServing { .. }));
-        let is_gone = matches!(error, Error::Lost { .. }) && self.dispatcher.budget.can_spend();
-        if !is_free && !is_gone && !self.dispatcher.budget.spend() {
+        if !is_free && !self.dispatcher.budget.allows(matches!(error, Error::Lost { .. })) {
             return Some(Err(error));
         }
         tracing::debug!(%error, attempts = self.attempts, "asking another node");
@@ -242,8 +241,7 @@ impl Run<'_> {
         let is_late = self.job.limits.left().is_zero();
         self.last = Some(error);
         let budget = &self.dispatcher.budget;
-        let is_gone = silence == Silence::Lasts && budget.can_spend();
-        if is_late || !self.may_retry() || (!is_gone && !budget.spend()) {
+        if is_late || !self.may_retry() || !budget.allows(silence == Silence::Lasts) {
             return Some(Err(self.late(Outcome::NotApplied)));
         }
         None
