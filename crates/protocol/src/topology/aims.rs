@@ -167,6 +167,15 @@ mod tests {
     }
 
     #[test]
+    fn losing_a_node_without_partitions_changes_nothing() {
+        let drain = Edit::Weigh { node: name("eu-4"), capacity: 0 };
+        let grown = founders().after(&[add("eu-4", 1), drain]).unwrap();
+        let lost = grown.after(&[Edit::Lose { node: name("eu-4") }]).unwrap();
+        assert!(lost.has_same_nodes(&grown));
+        assert_eq!(Topology::from_document(&lost.to_document().unwrap()), Ok(lost));
+    }
+
+    #[test]
     fn a_pause_is_kept_with_the_topology() {
         let paused = founders().after(&[Edit::Pause]).unwrap();
         let read = Topology::from_document(&paused.to_document().unwrap()).unwrap();

@@ -283,6 +283,10 @@ impl Topology {
         let changed: Vec<DcIndex> =
             self.dc_indices().filter(|&dc| self.candidates(dc) != before.candidates(dc)).collect();
         if changed.is_empty() {
+            // A node without partitions is no lost owner. Its document would not say so, and have another digest.
+            if !self.owners.lost.is_subset(&self.owners.holders) {
+                Arc::make_mut(&mut self.owners).note_holders();
+            }
             return;
         }
         self.keep_aim(before);
