@@ -64,11 +64,14 @@ impl Topology {
             Some((index, _)) => Ok(index),
             None => Err(self.unknown(name)),
         });
-        let lost = lost.collect::<Result<Vec<NodeIndex>, Refusal>>()?;
+        let mut lost = lost.collect::<Result<Vec<NodeIndex>, Refusal>>()?;
         let era = self.epoch.0 / FORCED_STEP + 1 + chance % FORCED_CHANCES;
         let mut next = self.after(&[Edit::Directories(directories.to_vec())])?;
         next.epoch = Epoch(era * FORCED_STEP);
         assert!(next.epoch > self.epoch, "it overrules this one");
+        // The next decision would need the vote of a node that was added and never came.
+        let never_came = |member: Member| member.added.is_some() && member.directory.is_none();
+        lost.extend(next.node_indices().filter(|node| never_came(next.member(*node))));
         next.membership.voters = next.choose_voters_without(&lost);
         match next.voters().is_empty() {
             true => Err(Refusal::new(

@@ -198,6 +198,17 @@ fn a_forced_epoch_overrules_what_lost_voters_decide() {
 }
 
 #[test]
+fn a_node_that_never_came_gets_no_vote_by_force() {
+    let directory = DirectoryVersion { id: DirectoryId(1), generation: 0 };
+    let all: Vec<_> = founded().node_indices().map(|node| (node, directory)).collect();
+    let weigh = Edit::Weigh { node: name("extra"), capacity: 100 };
+    let before = founded().after(&[add("extra", &dc(), "h:1"), weigh]).unwrap();
+    let lost: Vec<Name> = founded().nodes()[1..].iter().map(|node| node.name.clone()).collect();
+    let forced = before.forced(&lost[1..], &all, 0).unwrap();
+    assert_eq!((forced.voters().len(), forced.votes_needed()), (1, 1));
+}
+
+#[test]
 fn voters_are_few_and_spread() {
     let topology = |dcs: &[usize]| {
         let mut text = "cluster = \"test\"\n".to_owned();
