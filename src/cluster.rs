@@ -129,6 +129,11 @@ impl Cluster {
         if view.topology.is_dropped_since(keyspace, planned) {
             return false;
         }
+        if view.topology.has_moved()
+            && self.seals.floors.since(partition).is_some_and(|floor| planned < floor)
+        {
+            return false;
+        }
         let mut sealed_keyspace = None;
         if view.topology.has_changed_factors() {
             sealed_keyspace = self.seals.keyspaces.since(keyspace);
@@ -194,6 +199,11 @@ impl Cluster {
     /// From now on refuses what was planned before `partition` became joint, in the epoch `since`.
     pub fn seal(&self, partition: Partition, since: Epoch) {
         self.seals.partitions.seal(partition, since);
+    }
+
+    /// The same where a lost owner of `partition` is replaced in another datacenter. This lasts: this node hands nothing over.
+    pub fn raise_floor(&self, partition: Partition, since: Epoch) {
+        self.seals.floors.raise(partition, since);
     }
 
     /// This node holds nothing of `partition` any more.

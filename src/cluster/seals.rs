@@ -17,6 +17,8 @@ use parking_lot::Mutex;
 pub(super) struct Seals {
     pub(super) partitions: Sealed<Partition>,
     pub(super) keyspaces: Sealed<KeyspaceId>,
+    /// Partitions that replace a lost owner in another datacenter.
+    pub(super) floors: Sealed<Partition>,
 }
 
 /// The epoch in which each became joint.
@@ -29,7 +31,14 @@ impl Seals {
         let here = topology.moves().filter(|((of, _), _)| *of == dc);
         let partitions = here.filter_map(|((_, partition), next)| Some((partition, next.joint()?)));
         let keyspaces = topology.factor_changes().filter_map(|(id, next)| Some((id, next.joint?)));
+        let floors = Sealed(Mutex::default());
+        for (place, next) in topology.moves().filter(|((of, _), _)| *of != dc) {
+            if let Some(since) = next.joint().filter(|_| topology.replaces_lost(place)) {
+                floors.raise(place.1, since);
+            }
+        }
         Self {
+            floors,
             partitions: Sealed(Mutex::new(partitions.collect())),
             keyspaces: Sealed(Mutex::new(keyspaces.collect())),
         }
@@ -39,6 +48,13 @@ impl Seals {
 impl<K: Ord> Sealed<K> {
     pub(super) fn seal(&self, what: K, since: Epoch) {
         self.0.lock().insert(what, since);
+    }
+
+    /// Seals it, unless it is sealed since a later epoch.
+    pub(super) fn raise(&self, what: K, since: Epoch) {
+        let mut sealed = self.0.lock();
+        let latest = sealed.entry(what).or_insert(since);
+        *latest = since.max(*latest);
     }
 
     pub(super) fn since(&self, what: K) -> Option<Epoch> {

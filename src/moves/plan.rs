@@ -32,8 +32,13 @@ pub(super) struct IncomingTree {
 pub(super) enum From {
     /// The owner that this node follows.
     Owner(NodeIndex),
-    /// That one is gone for good: the others, with their datacenters.
-    Others(Vec<(NodeIndex, DcIndex)>),
+    /// That one is gone for good.
+    Others {
+        /// The other owners in all datacenters.
+        left: Vec<(NodeIndex, DcIndex)>,
+        /// Where further owners are gone for good.
+        lost: Vec<DcIndex>,
+    },
 }
 
 /// Trees with the nodes that they were copied from.
@@ -44,7 +49,7 @@ impl IncomingTree {
     pub(super) fn nodes(&self) -> Vec<NodeIndex> {
         match &self.from {
             From::Owner(node) => vec![*node],
-            From::Others(nodes) => nodes.iter().map(|(node, _)| *node).collect(),
+            From::Others { left, .. } => left.iter().map(|(node, _)| *node).collect(),
         }
     }
 
@@ -53,14 +58,15 @@ impl IncomingTree {
         let is_copied_from = |node: NodeIndex| copied.contains(&(self.tree, node));
         match &self.from {
             From::Owner(node) => is_copied_from(*node),
-            From::Others(nodes) => {
+            From::Others { left, lost } => {
                 // Whatever a quorum has acknowledged is at one of these.
                 let source = |&(node, dc): &(NodeIndex, DcIndex)| Source {
                     dc,
                     standing: Standing::Serving,
                     is_repaired: is_copied_from(node),
                 };
-                CaughtUp::of(dc, &nodes.iter().map(source).collect::<Vec<_>>()) != CaughtUp::No
+                let sources = left.iter().map(source).chain(lost.iter().copied().map(Source::lost));
+                CaughtUp::of(dc, &sources.collect::<Vec<_>>()) != CaughtUp::No
             }
         }
     }
@@ -83,10 +89,11 @@ pub(super) fn incoming(cluster: &Cluster) -> Vec<Incoming> {
             let from = match view.topology.is_lost(handover.from) {
                 false => From::Owner(handover.from),
                 true => {
-                    let mut others =
-                        view.replicas(keyspace, place.1).complete().collect::<Vec<_>>();
-                    others.retain(|(node, _)| !view.topology.is_lost(*node));
-                    From::Others(others)
+                    let replicas = view.replicas(keyspace, place.1);
+                    let others = replicas.complete().filter(|(node, _)| *node != handover.from);
+                    let (lost, left): (Vec<_>, _) =
+                        others.partition(|(node, _)| view.topology.is_lost(*node));
+                    From::Others { left, lost: lost.into_iter().map(|(_, dc)| dc).collect() }
                 }
             };
             trees.push(IncomingTree { tree: MerkleTreeId { sets, partition: place.1 }, from });
@@ -118,17 +125,32 @@ pub(super) fn by_source<'a>(
     by_source
 }
 
+/// Takes out of `left` what a source that `is_near` still has to bring, for all others: it then crosses no ocean.
+pub(super) fn near_first(
+    left: &mut BTreeMap<NodeIndex, Vec<MerkleTreeId>>,
+    is_near: impl Fn(NodeIndex) -> bool,
+) {
+    let near = left.iter().filter(|(from, _)| is_near(**from));
+    let near: BTreeSet<MerkleTreeId> = near.flat_map(|(_, trees)| trees).copied().collect();
+    for (_, trees) in left.iter_mut().filter(|(from, _)| !is_near(**from)) {
+        trees.retain(|tree| !near.contains(tree));
+    }
+}
+
 /// The first `at_once` trees of each source in `left`, but no partition from two sources: a partition is repaired with one node at a
-/// time, and the other copy would wait. The partitions of a lost owner have several sources.
+/// time, and the other copy would wait. The partitions of a lost owner have several sources; one that is down reserves none of them.
 pub(super) fn next_copies(
     mut left: BTreeMap<NodeIndex, Vec<MerkleTreeId>>,
     at_once: usize,
+    lives: impl Fn(NodeIndex) -> bool,
 ) -> BTreeMap<NodeIndex, Vec<MerkleTreeId>> {
     let mut taken = BTreeSet::new();
-    for trees in left.values_mut() {
+    for (from, trees) in &mut left {
         trees.retain(|tree| !taken.contains(&tree.partition));
         trees.truncate(at_once);
-        taken.extend(trees.iter().map(|tree| tree.partition));
+        if lives(*from) {
+            taken.extend(trees.iter().map(|tree| tree.partition));
+        }
     }
     left
 }

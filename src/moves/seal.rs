@@ -1,8 +1,11 @@
 //! The old owner's side of a joint partition: it stops accepting writes that the new owner does not get.
+//!
+//! The successor of a lost owner has all other owners do so, in other datacenters too.
 
 use atoll_protocol::directory::Standing;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::token::Partition;
+use atoll_protocol::topology::Move;
 use atoll_seeded_bug::{Mutant, seeded_bug};
 use futures_util::future::join_all;
 
@@ -16,12 +19,21 @@ pub(super) async fn seal(deps: &Deps, partitions: Vec<(Partition, Epoch)>) -> Ve
         return Vec::new();
     }
     let view = cluster.view();
-    let is_joint = |(partition, since): &(Partition, Epoch)| {
-        let joint = view.topology.move_of((cluster.own_dc(), *partition));
-        joint.is_some_and(|next| next.joint() == Some(*since))
-    };
-    let sealed = partitions.into_iter().filter(is_joint).map(async |(partition, since)| {
-        cluster.seal(partition, since);
+    let sealed = partitions.into_iter().map(async |(partition, since)| {
+        let is_joint = |place| view.topology.move_of(place).and_then(Move::joint) == Some(since);
+        let is_joint_here = is_joint((cluster.own_dc(), partition));
+        let elsewhere = view.topology.dc_indices().filter(|dc| *dc != cluster.own_dc());
+        let mut elsewhere = elsewhere.map(|dc| (dc, partition));
+        let is_source = elsewhere.any(|of| is_joint(of) && view.topology.replaces_lost(of));
+        if !is_joint_here && !is_source {
+            return None;
+        }
+        if is_source {
+            cluster.raise_floor(partition, since);
+        }
+        if is_joint_here {
+            cluster.seal(partition, since);
+        }
         if seeded_bug(Mutant::DropBeforeSettled) {
             _ = replica.drop_ranges(replica.stored_range(partition, partition).as_slice());
         }

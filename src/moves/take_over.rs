@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use super::Moves;
-use super::plan::{Copied, Incoming, by_source, incoming, next_copies};
+use super::plan::{Copied, Incoming, by_source, incoming, near_first, next_copies};
 use crate::cluster::Cluster;
 use crate::deps::Deps;
 use crate::repair::{MerkleTreeId, Urgency};
@@ -101,12 +101,15 @@ impl Worker for Copier {
         let incoming = incoming(&inner.deps.cluster);
         inner.taken_over.retain(&incoming);
         let copied = inner.taken_over.copied.lock().clone();
-        let left = by_source(incoming.iter().flat_map(|of| &of.trees), &copied);
+        let mut left = by_source(incoming.iter().flat_map(|of| &of.trees), &copied);
         report.pending(left.values().map(|trees| trees.len() as u64).sum());
-        if inner.deps.cluster.view().topology.is_paused() {
+        let (view, dc) = (inner.deps.cluster.view(), inner.deps.cluster.own_dc());
+        if view.topology.is_paused() {
             return Next::Wait(LOOK_EVERY);
         }
-        let copies = next_copies(left, self.at_once)
+        let is_here = |node| view.topology.node(node).is_some_and(|node| node.dc == dc);
+        near_first(&mut left, |node| is_here(node) && self.moves.lives(node));
+        let copies = next_copies(left, self.at_once, |node| self.moves.lives(node))
             .into_iter()
             .map(async |(from, trees)| (from, self.moves.copy(from, trees, Urgency::Paced).await));
         let (mut has_copied, began) = (false, inner.deps.env.mono());

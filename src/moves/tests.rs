@@ -10,7 +10,7 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Addresses, Edit, Place, Topology, TopologyFile};
 
 use super::mover::StepPlanner;
-use super::plan::next_copies;
+use super::plan::{near_first, next_copies};
 use super::seal::seal;
 use super::*;
 use crate::deps::tests::first_of_three;
@@ -72,9 +72,21 @@ fn two_sources_copy_different_partitions() {
     let of = |first, second| {
         BTreeMap::from([(NodeIndex(1), trees(first)), (NodeIndex(2), trees(second))])
     };
-    assert_eq!(next_copies(of(&[0, 1, 2, 3, 4], &[0, 1, 2, 3, 4]), 2), of(&[0, 1], &[2, 3]));
-    assert_eq!(next_copies(of(&[2, 3, 4], &[0, 1, 4]), 2), of(&[2, 3], &[0, 1]));
-    assert_eq!(next_copies(of(&[4], &[4]), 2), of(&[4], &[]));
+    let next = |left| next_copies(left, 2, |_| true);
+    assert_eq!(next(of(&[0, 1, 2, 3, 4], &[0, 1, 2, 3, 4])), of(&[0, 1], &[2, 3]));
+    assert_eq!(next(of(&[2, 3, 4], &[0, 1, 4])), of(&[2, 3], &[0, 1]));
+    assert_eq!(next(of(&[4], &[4])), of(&[4], &[]));
+    let first_is_down = next_copies(of(&[4], &[4]), 2, |node| node == NodeIndex(2));
+    assert_eq!(first_is_down, of(&[4], &[4]));
+}
+
+#[test]
+fn a_partition_is_copied_from_a_near_source_first() {
+    let tree = |of| MerkleTreeId { sets: PlacementGroup(0), partition: Partition(of) };
+    let (near, far) = (NodeIndex(1), NodeIndex(2));
+    let mut left = BTreeMap::from([(near, vec![tree(1)]), (far, vec![tree(0), tree(1)])]);
+    near_first(&mut left, |node| node == near);
+    assert_eq!(left, BTreeMap::from([(near, vec![tree(1)]), (far, vec![tree(0)])]));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -91,6 +91,11 @@ impl CaughtUp {
 }
 
 impl Source {
+    /// An owner in `dc` that is gone for good. It is not waited for, but what it has acknowledged must come from others.
+    pub fn lost(dc: DcIndex) -> Self {
+        Self { dc, standing: Standing::Filling, is_repaired: true }
+    }
+
     fn is_complete(&self) -> bool {
         self.is_repaired && self.standing == Standing::Serving
     }

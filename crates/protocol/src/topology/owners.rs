@@ -114,6 +114,13 @@ impl Owners {
         leaving.zip(coming).map(|(&from, &to)| Handover { from, to }).collect()
     }
 
+    fn replaces_lost(&self, place: Place) -> bool {
+        let Some(next) = self.moves.get(&place) else { return false };
+        let mut handovers =
+            next.rows.keys().flat_map(|&factor| self.handovers(place, factor, next));
+        handovers.any(|handover| self.lost.contains(&handover.from))
+    }
+
     /// Plans how the owners in `dc` change from those of `before` to what fits the nodes of `after`.
     fn plan(&mut self, before: &Topology, after: &Topology, dc: DcIndex) {
         let (old, new) = (before.candidates(dc), after.candidates(dc));
@@ -193,6 +200,11 @@ impl Topology {
         self.owners.lost.contains(&index)
     }
 
+    /// Whether an owner of `place` that is gone for good gets a successor. That one copies from the owners in all datacenters.
+    pub fn replaces_lost(&self, place: Place) -> bool {
+        self.owners.replaces_lost(place)
+    }
+
     /// Notes that an owner is gone for good.
     pub(super) fn lose(&mut self, index: NodeIndex) {
         Arc::make_mut(&mut self.owners).lost.insert(index);
@@ -238,7 +250,9 @@ impl Topology {
             return true;
         }
         debug_assert!(sealed.is_none_or(|since| since <= self.epoch), "a seal names a known epoch");
-        if self.owners.floors.get(&place).is_some_and(|floor| planned < *floor) {
+        // A quorum of all datacenters may have counted an owner that is lost in another one.
+        let mut floors = self.dc_indices().filter_map(|dc| self.owners.floors.get(&(dc, place.1)));
+        if floors.any(|floor| planned < *floor) {
             return false;
         }
         let is_owner = match self.owners(place.0, factor) {
@@ -328,11 +342,7 @@ impl Topology {
             }
             let (dc, partition) = *place;
             let next = next.clone();
-            let replaces_lost = next.rows.keys().any(|&factor| {
-                let handovers = owners.handovers(*place, factor, &next);
-                handovers.iter().any(|handover| owners.lost.contains(&handover.from))
-            });
-            if replaces_lost {
+            if owners.replaces_lost(*place) {
                 owners.floors.insert(*place, *since);
             }
             for (factor, row) in next.rows {
