@@ -132,12 +132,15 @@ impl Directory {
     /// How far the partition has come that is furthest behind.
     fn caught_up(&self, passes: &Passes) -> FillProgress {
         let deps = &self.inner.deps;
-        let own_dc = deps.cluster.own_dc();
+        let (own_dc, view) = (deps.cluster.own_dc(), deps.cluster.view());
         let reached = |OwnedTree { tree, others }: OwnedTree| {
-            let source = |(node, dc)| Source {
-                dc,
-                standing: self.inner.others.standing(node),
-                is_repaired: passes.get(&(node, tree)).is_some_and(|count| *count >= PASSES),
+            let source = |(node, dc)| match view.topology.is_lost(node) {
+                true => Source::lost(dc),
+                false => Source {
+                    dc,
+                    standing: self.inner.others.standing(node),
+                    is_repaired: passes.get(&(node, tree)).is_some_and(|count| *count >= PASSES),
+                },
             };
             let sources: Vec<Source> = others.into_iter().map(source).collect();
             // A node that has just started may turn out to be complete: it is waited for.

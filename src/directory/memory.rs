@@ -100,8 +100,8 @@ impl Others {
 
     /// Whether all that coordinate puts count this process's directory, and no earlier one.
     pub(super) fn have_met(&self) -> bool {
-        let (coordinators, own) = (self.cluster.view().topology.holders(), self.cluster.own());
-        let mut others = coordinators.filter(|node| *node != own);
+        let (topology, own) = (&self.cluster.view().topology, self.cluster.own());
+        let mut others = topology.holders().filter(|node| *node != own && !topology.is_lost(*node));
         others.all(|node| self.nodes[node].lock().has_met)
     }
 

@@ -57,8 +57,13 @@ impl Service {
             (true, Feature::Epochs),
         ];
         let mut needed = needed.into_iter().filter(|(is_needed, _)| *is_needed);
+        let gone = edits.iter().filter_map(|edit| match edit {
+            Edit::Lose { node } | Edit::Remove { node } => Some(node),
+            _ => None,
+        });
+        let gone: Vec<&Name> = gone.collect();
         let checked = needed
-            .try_for_each(|(_, feature)| self.check_versions(feature))
+            .try_for_each(|(_, feature)| self.check_versions_without(&gone, feature))
             .and_then(|()| self.check_factors(&edits));
         if let Err(failure) = checked {
             return reply_to.fail(failure);
@@ -122,15 +127,24 @@ impl Service {
 
     /// Checks that every node understands later epochs, and `feature` in them.
     pub(super) fn check_versions(&self, feature: Feature) -> Result<(), Failure> {
+        self.check_versions_without(&[], feature)
+    }
+
+    /// The same, but for nodes that are lost, or `gone` after this change, if this one has never met them: it came after their end.
+    fn check_versions_without(&self, gone: &[&Name], feature: Feature) -> Result<(), Failure> {
         let (cluster, directory) = (&self.parts.deps.cluster, &self.parts.directory);
         if cluster.all_know(feature) {
             return Ok(());
         }
         let view = cluster.view();
         let others = view.topology.node_indices().filter(|node| *node != cluster.own());
+        let is_gone = |node| {
+            view.topology.is_lost(node) || view.node_name(node).is_some_and(|of| gone.contains(&of))
+        };
         // Who was added and never came cannot join with a release that does not read the topology.
         let may_come = |node: &NodeIndex| {
-            view.topology.member(*node).added.is_none() || directory.has_met(*node)
+            let is_founder = view.topology.member(*node).added.is_none();
+            directory.has_met(*node) || (is_founder && !is_gone(*node))
         };
         let older = others.filter(may_come).filter(|&node| !directory.knows(node, feature));
         let names: Vec<&str> =
