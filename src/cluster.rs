@@ -25,6 +25,7 @@ use crate::meta::{Meta, MetaError};
 
 mod quorums;
 mod replicas;
+mod removal;
 mod seals;
 mod view;
 
@@ -32,6 +33,7 @@ mod view;
 mod tests;
 
 pub(crate) use quorums::count_lacking;
+pub use removal::removal_reason;
 pub use replicas::{NextReplicas, PerReplica, Replicas};
 use seals::Seals;
 pub use view::View;
@@ -52,6 +54,8 @@ pub struct Cluster {
     /// What every node of the cluster understands.
     common: AtomicU64,
     seals: Seals,
+    /// The epoch in which this node was removed, as another one said; 0 if none did.
+    removed_in: AtomicU64,
 }
 
 impl Cluster {
@@ -68,7 +72,19 @@ impl Cluster {
         let view = ArcSwap::from_pointee(View::new(topology, keyspaces));
         let (change, in_doubt, common) =
             (Mutex::new(()), AtomicBool::default(), AtomicU64::default());
-        Self { own, own_dc, meta, view, epoch, epoch_changed, change, in_doubt, common, seals }
+        Self {
+            own,
+            own_dc,
+            meta,
+            view,
+            epoch,
+            epoch_changed,
+            change,
+            in_doubt,
+            common,
+            seals,
+            removed_in: AtomicU64::default(),
+        }
     }
 
     /// The current picture.

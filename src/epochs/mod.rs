@@ -35,6 +35,9 @@ use crate::meta::MetaError;
 
 use follow::Follower;
 
+/// What a node says that was removed.
+const REMOVED: &str = "this node was removed from the cluster: stop it. To have it back, empty its data directory and add it again";
+
 pub use decide::ChangeError;
 
 /// The epochs of one node. Cheap to clone.
@@ -83,10 +86,16 @@ impl Epochs {
             tracing::info!(%epoch, "the topology has changed");
         }
         if !view.topology.has(cluster.own()) {
-            let detail = "this node was removed from the cluster: stop it. To have it back, empty its data directory and add it \
-                          again";
-            conditions.raise(Trouble::Removed, "", detail);
+            conditions.raise(Trouble::Removed, "", REMOVED);
         }
         Ok(view)
+    }
+
+    /// Notes why a connection to another node ended: that one may know that this node was removed.
+    pub fn hear_of_close(&self, reason: &str) {
+        let Deps { cluster, conditions, .. } = &self.inner.deps;
+        if cluster.hear_of_removal(reason) {
+            conditions.raise(Trouble::Removed, "", REMOVED);
+        }
     }
 }

@@ -113,6 +113,7 @@ impl Membership {
             Some(Err(failure)) => failure.detail,
             None => format!("{} did not answer within {DIAL_DEADLINE:?}", address.address),
         };
+        self.links.on_dial_failed(&trouble);
         if self.peers.note_trouble(peer, &trouble) {
             tracing::warn!(peer = %address.identity, trouble, "cannot connect");
         }
@@ -121,7 +122,7 @@ impl Membership {
     /// Where `peer` is; `None` if one of the two nodes was removed.
     fn address_of(&self, peer: NodeIndex) -> Option<PeerAddress> {
         let view = self.cluster.view();
-        let are_members = [peer, self.cluster.own()].iter().all(|&node| view.topology.has(node));
+        let are_members = view.topology.has(peer) && !self.cluster.is_removed();
         let node = view.topology.node(peer).filter(|_| are_members)?;
         let role = Role::Node {
             dc: view.dc_name(node.dc)?.clone(),

@@ -68,6 +68,11 @@ impl LinkServer {
         self.stop_notice.send(notice)
     }
 
+    /// Notes why a connection to a peer could not be made.
+    pub fn on_dial_failed(&self, reason: &str) {
+        self.handler.on_peer_closed(reason);
+    }
+
     /// Takes a peer's link into use and reads it until it breaks.
     pub fn serve_peer(&self, peer: NodeIndex, link: Arc<dyn Link>) {
         let id = self.peers.adopt(peer, link.clone());
@@ -97,6 +102,7 @@ impl LinkServer {
                 }
             }
             let why = link.closed().await;
+            server.handler.on_peer_closed(&why);
             let after = server.peers.drop_link(peer, id, &why);
             tracing::info!(peer = %link.identity(), why, ?after, "peer disconnected");
             if after != AfterDrop::Unused {

@@ -218,6 +218,8 @@ pub trait Handler: Send + Sync + 'static {
     fn on_peer_link(&self, to: &PeerLink);
     /// A link to this peer broke: what was under way on it is lost.
     fn on_peer_lost(&self, peer: NodeIndex);
+    /// A connection to a peer has ended for this reason, perhaps before it was made.
+    fn on_peer_closed(&self, reason: &str);
     /// The index of the peer that this identity names, if it is a member.
     ///
     /// # Errors

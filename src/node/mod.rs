@@ -133,6 +133,11 @@ impl Node {
         !topology.has_known_voters() || named == Some(own)
     }
 
+    /// Whether it knows that it was removed from the cluster.
+    pub fn is_removed(&self) -> bool {
+        self.deps.cluster.is_removed()
+    }
+
     /// How often its data directory was filled again because it lacked something.
     pub fn refills(&self) -> u64 {
         self.directory.own().generation

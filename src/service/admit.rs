@@ -4,7 +4,7 @@ use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wire::{Failure, HintsCommand, RepairCommand, Request};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, removal_reason};
 
 /// The member that `identity` names.
 ///
@@ -24,10 +24,7 @@ pub(super) fn admit_peer(cluster: &Cluster, identity: &Identity) -> Result<NodeI
     let Some((index, member)) = view.topology.node_by_name(node) else {
         let epoch = view.topology.epoch();
         return Err(match view.topology.was_removed(node) {
-            Some(then) => format!(
-                "node {node} was removed from the cluster in epoch {then}; to have it back, empty its data directory and add \
-                 it again"
-            ),
+            Some(then) => removal_reason(node, then),
             None => format!("node {node} is not in the topology (epoch {epoch})"),
         });
     };

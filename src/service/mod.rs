@@ -207,6 +207,10 @@ impl Handler for Service {
         self.parts.coordinator.operations().on_peer_lost(peer);
     }
 
+    fn on_peer_closed(&self, reason: &str) {
+        self.parts.epochs.hear_of_close(reason);
+    }
+
     fn admit_peer(&self, identity: &Identity) -> Result<NodeIndex, String> {
         admit::admit_peer(&self.parts.deps.cluster, identity)
     }

@@ -16,11 +16,11 @@ impl Service {
     pub(super) fn check_membership(&self, view: &View, request: &Request) -> Result<(), Failure> {
         let deps = &self.parts.deps;
         let has_links = || view.topology.holders().any(|node| deps.peers.is_connected(node));
-        let is_served = view.topology.has(deps.cluster.own())
+        let is_served = !deps.cluster.is_removed()
             // The answer leads the client to the members.
             || matches!(request, Request::Cluster | Request::Features)
-            // Links stay for a few seconds, while clients learn of the change.
-            || (is_for_data(request) && has_links());
+            // Links stay for a few seconds, while clients learn of the change. Its topology must name the new owners.
+            || (is_for_data(request) && has_links() && !view.topology.has(deps.cluster.own()));
         if is_served {
             return Ok(());
         }

@@ -1,0 +1,64 @@
+//! A node that was removed while it was away. The others refuse its connections, so it cannot fetch the topology that says so. It
+//! learns of its removal from the reason that they give.
+
+use std::sync::atomic::Ordering;
+
+use atoll_protocol::ids::{Epoch, Name};
+
+use super::Cluster;
+
+/// Why the connections of `node` are refused, which was removed in `epoch`.
+///
+/// Other releases read and write the words up to the epoch: they are a format.
+pub fn removal_reason(node: &Name, epoch: Epoch) -> String {
+    format!("{}{epoch}; to have it back, empty its data directory and add it again", start(node))
+}
+
+fn start(node: &Name) -> String {
+    format!("node {node} was removed from the cluster in epoch ")
+}
+
+/// The epoch in which `node` was removed, if a connection ended for that `reason`.
+fn removal_in(reason: &str, node: &Name) -> Option<Epoch> {
+    let (_, rest) = reason.split_once(&start(node))?;
+    rest.split_once(';')?.0.parse().ok().map(Epoch)
+}
+
+impl Cluster {
+    /// Notes why a connection to another node ended; whether that says for the first time that this node was removed.
+    pub fn hear_of_removal(&self, reason: &str) -> bool {
+        let view = self.view.load();
+        let told = view.node_name(self.own).and_then(|own| removal_in(reason, own));
+        let was_removed = self.is_removed();
+        self.removed_in.fetch_max(told.unwrap_or_default().0, Ordering::Relaxed);
+        self.is_removed() && !was_removed
+    }
+
+    /// Whether this node was removed from the cluster. A refusal counts only if it names a later epoch than this node has: the name
+    /// may have been added again.
+    pub fn is_removed(&self) -> bool {
+        let topology = &self.view.load().topology;
+        !topology.has(self.own) || topology.epoch().0 < self.removed_in.load(Ordering::Relaxed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::deps::tests::first_of_three;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn only_a_later_removal_of_this_node_counts() {
+        let folder = tempfile::tempdir().unwrap();
+        let cluster = first_of_three(&folder).cluster;
+        let refusal = |node: &str, epoch| {
+            format!("closed by peer: {}", removal_reason(&node.parse().unwrap(), Epoch(epoch)))
+        };
+        for reason in ["timed out".to_owned(), refusal("eu-2", 7), refusal("eu-1", 1)] {
+            assert!(!cluster.hear_of_removal(&reason) && !cluster.is_removed(), "{reason}");
+        }
+        assert!(cluster.hear_of_removal(&refusal("eu-1", 7)));
+        assert!(!cluster.hear_of_removal(&refusal("eu-1", 7)), "that is no news");
+        assert!(cluster.is_removed());
+    }
+}
