@@ -1,4 +1,4 @@
-//! Removes a node from a cluster that serves: has it hand its data over, waits for that, and removes it.
+//! Removes a node from a cluster that serves: has it hand its data and its hints over, waits for that, and removes it.
 //!
 //! This is what `atoll topology remove`, `atoll dev remove` and the demo do. If it is interrupted, the data moves on, and the next
 //! attempt goes on from there.
@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use atoll_client::{Client, Error as ClientError, NodeReport, NodeState, Topology, TopologyEdit};
 use atoll_protocol::ids::{Epoch, Name};
+use atoll_protocol::wire::HintsCommand;
 
+use crate::handoff::due_before_leaving;
 use crate::moves::REPLICAS_COPY;
 
 /// Between two looks at how much is left.
@@ -68,11 +70,34 @@ pub(crate) async fn remove(
         tokio::time::sleep(LOOK_EVERY).await;
         topology = client.topology().await?;
     }
+    let mut told = String::new();
+    while fate == Fate::Leaving
+        && let Some(waits) = undelivered(client, &topology, &node).await
+    {
+        if waits != told {
+            told.clone_from(&waits);
+            tell(&Left { partitions: 0, waits });
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
     let topology = client.change_topology(vec![TopologyEdit::Remove { node }]).await?;
     if let Some(warning) = wait_until_known(client, topology.epoch()).await {
         tell(&Left { partitions: 0, waits: format!("; {warning}") });
     }
     Ok(topology)
+}
+
+/// The hints that `leaver` has to deliver first, as the end of a sentence. A node that does not answer cannot deliver them.
+async fn undelivered(client: &Client, topology: &Topology, leaver: &Name) -> Option<String> {
+    let (index, _) = topology.node_by_name(leaver)?;
+    let reports = client.hints(HintsCommand::List).await.ok()?;
+    let status = reports.into_iter().find(|report| report.node == *leaver)?.told.ok()?;
+    let due = due_before_leaving(topology, index, &status.waiting);
+    let targets: Vec<&str> = due.iter().map(|hints| hints.target.as_str()).collect();
+    (!targets.is_empty()).then(|| {
+        let targets = targets.join(" and ");
+        format!("; {leaver} still has hints for {targets}: `atoll hints` lists them")
+    })
 }
 
 /// Waits until all nodes that are up have `epoch`, for [`KNOWN_MAX`] at most. A node without it still needs the old replicas, so

@@ -133,6 +133,9 @@ impl Deliverer {
 impl Worker for Deliverer {
     async fn step(&mut self, report: &Report) -> Next {
         let (inner, target) = (&self.handoff.inner, self.target);
+        if !inner.cluster.view().topology.has(target) {
+            return Next::End;
+        }
         let backlog = inner.backlogs.of(target);
         self.handoff.expire(target, backlog).await;
         report.pending(backlog.waiting().hints);
@@ -140,8 +143,6 @@ impl Worker for Deliverer {
         if !self.is_alive() || backlog.waiting().hints == 0 {
             if backlog.waiting().hints > 0 {
                 self.handoff.pass_on_oldest(target).await;
-            } else if !inner.cluster.view().topology.has(target) {
-                return Next::End;
             }
             return Next::Wait(inner.env.jitter(LOOK_EVERY));
         }

@@ -15,7 +15,8 @@
 //! 4. A fallback of a sloppy put does not replicate the key: its hint has the record ([`Handoff::hold`]).
 //! 5. What cannot be hinted (no room, a disk that refuses, a replica that refused) and what ends otherwise than by being
 //!    delivered (too old, dropped) is owed: [`Repair::compare_soon`]. A start compares everything.
-//! 6. Once the target does not own the key any more, the present owners get what was kept (`pass_on.rs`).
+//! 6. Once the target does not own the key any more, the present owners get what was kept (`pass_on.rs`). A node that leaves
+//!    delivers its hints first (`leaver.rs`).
 //! 7. While hints for a peer are being delivered, anti-entropy with it waits, so that nothing is shipped twice.
 //!
 //! Invariants
@@ -27,6 +28,7 @@
 //! (docs/decisions/0010).
 
 mod deliver;
+mod leaver;
 mod pass_on;
 mod take;
 mod writer;
@@ -58,6 +60,8 @@ use crate::replica::{Replica, StoredKey};
 
 use backlog::Backlogs;
 use deliver::Deliverer;
+pub(crate) use leaver::due_before_leaving;
+use pass_on::RemovedTargets;
 use take::{Awaited, TAKEN_AT_ONCE};
 use writer::{Change, HintWriter};
 
@@ -128,6 +132,7 @@ impl Handoff {
         );
         let delivering = handoff.clone();
         deps.start_for_each_peer("handoff", move |to| Deliverer::new(delivering.clone(), to));
+        deps.workers.start(&deps.tasks, "handoff-removed", RemovedTargets(handoff.clone()));
         handoff
     }
 

@@ -10,10 +10,31 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 
-use super::Handoff;
 use super::store::Hint;
 use super::writer::HintEnd;
+use super::{Handoff, LOOK_EVERY};
 use crate::replica::StoredKey;
+use crate::workers::{Next, Report, Worker};
+
+/// Passes on the hints for all nodes that were removed. Such hints can come late, or be found at a start.
+pub(super) struct RemovedTargets(pub(super) Handoff);
+
+impl Worker for RemovedTargets {
+    async fn step(&mut self, report: &Report) -> Next {
+        let Self(handoff) = self;
+        let topology = handoff.inner.cluster.view().topology.clone();
+        let removed = handoff.inner.backlogs.all().filter(|(target, _)| !topology.has(*target));
+        let removed: Vec<_> = removed.collect();
+        let waiting = || removed.iter().map(|(_, of)| of.waiting().hints).sum::<u64>();
+        let before = waiting();
+        for (target, backlog) in removed.iter().filter(|(_, of)| of.waiting().hints > 0) {
+            handoff.pass_on_oldest(*target).await;
+            handoff.expire(*target, backlog).await;
+        }
+        report.pending(waiting());
+        if waiting() < before { Next::Step } else { Next::Wait(LOOK_EVERY) }
+    }
+}
 
 impl Handoff {
     /// Ends hints for `target` whose keys it does not own any more; returns the others, in order.

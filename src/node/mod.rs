@@ -195,7 +195,7 @@ impl Node {
         let certificates =
             parts.credentials.map(|loaded| Certificates::start(&deps, directory.clone(), loaded));
         let epochs = Epochs::start(&deps, directory.clone());
-        let scaling = Scaling::start(&deps, epochs.clone(), parts.scaling);
+        let scaling = Scaling::start(&deps, epochs.clone(), handoff.clone(), parts.scaling);
         let service = Service::new(ServiceParts {
             deps: deps.clone(),
             coordinator: coordinator.clone(),

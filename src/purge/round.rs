@@ -18,9 +18,7 @@ use atoll_protocol::put::Liveness;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::version::is_of_life;
-use atoll_protocol::wire::{
-    Cut, HintsCommand, HintsWaiting, PeerReply, PeerRequest, PurgeReply, PurgeRequest,
-};
+use atoll_protocol::wire::{Cut, HintsWaiting, PurgeReply, PurgeRequest};
 use atoll_seeded_bug::{Mutant, seeded_bug};
 use futures_util::future::join_all;
 
@@ -155,8 +153,9 @@ impl Purge {
         if round.left.is_empty() || seeded_bug(Mutant::HintsForgottenInPurge) {
             return;
         }
-        let asked =
-            round.view.topology.holders().map(async |holder| (holder, self.hints_of(holder).await));
+        let asked = round.view.topology.holders().map(async |holder| {
+            (holder, self.inner.handoff.waiting_at(holder, CALL_DEADLINE).await)
+        });
         for (holder, waiting) in join_all(asked).await {
             let waiting = match waiting {
                 Ok(waiting) => waiting,
@@ -175,19 +174,6 @@ impl Purge {
                 self.block(round, holder, |partition| owned.contains(&partition), &reason);
             }
         }
-    }
-
-    async fn hints_of(&self, holder: NodeIndex) -> Result<Vec<HintsWaiting>, String> {
-        if holder == self.deps().cluster.own() {
-            return Ok(self.inner.handoff.command(HintsCommand::List).await.waiting);
-        }
-        let deadline = self.deps().env.mono().after(CALL_DEADLINE);
-        let request = PeerRequest::Hints(HintsCommand::List);
-        let read = |reply| match reply {
-            PeerReply::Hints(status) => Some(status.waiting),
-            _ => None,
-        };
-        self.deps().peers.told(holder, &request, deadline, read).await
     }
 
     /// Repairs this node with every other owner.

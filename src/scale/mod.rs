@@ -38,6 +38,7 @@ use crate::config::Config;
 use crate::deps::Deps;
 use crate::durations::RequestDurations;
 use crate::epochs::{ChangeError, Epochs};
+use crate::handoff::Handoff;
 
 use meter::LoadMeter;
 use supply::Supplier;
@@ -87,6 +88,7 @@ pub struct Scaling {
 struct Inner {
     deps: Deps,
     epochs: Epochs,
+    handoff: Handoff,
     durations: Arc<RequestDurations>,
     cap: Option<Arc<RequestCap>>,
     meter: LoadMeter,
@@ -99,11 +101,12 @@ struct Inner {
 
 impl Scaling {
     /// Watches this node's datacenter from now on, if that is to scale.
-    pub fn start(deps: &Deps, epochs: Epochs, parts: ScalingParts) -> Self {
+    pub fn start(deps: &Deps, epochs: Epochs, handoff: Handoff, parts: ScalingParts) -> Self {
         let (ScalingParts { provider, cap, data_dir }, durations) = (parts, Arc::default());
         let inner = Inner {
             deps: deps.clone(),
             epochs,
+            handoff,
             meter: LoadMeter::new(deps.clone(), Arc::clone(&durations), cap.clone(), data_dir),
             durations,
             cap,

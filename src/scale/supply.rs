@@ -6,11 +6,12 @@ use std::time::Duration;
 use atoll_protocol::ids::Name;
 use atoll_protocol::scale::{DcScaling, Stage};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::{Provided, Topology};
+use atoll_protocol::topology::{Edit, Provided, Topology};
 use atoll_seeded_bug::{Mutant, seeded_bug};
 
 use super::{Machine, Order, Orders, PROVIDER_VERSION, Provider, Scaling, WantedMachine};
 use crate::epochs::ChangeError;
+use crate::handoff::due_before_leaving;
 use crate::workers::{Next, Report, Worker};
 
 /// Between two looks at the topology.
@@ -21,6 +22,9 @@ const CALL_EVERY: Duration = Duration::from_secs(5);
 
 /// The same while all is as it should be: a server may be there that the topology has forgotten.
 const CALL_WHEN_QUIET: Duration = Duration::from_mins(5);
+
+/// Longest wait for a node that leaves.
+const ANSWER_MAX: Duration = Duration::from_secs(2);
 
 /// Has servers started and ended.
 pub(super) struct Supplier {
@@ -59,6 +63,17 @@ impl Supplier {
         };
         (self.told, *self.scaling.inner.trouble.lock()) = (told, trouble);
     }
+
+    /// Whether `change` removes a node that has hints to deliver first. One that does not answer cannot deliver them.
+    async fn waits_for_hints(&self, topology: &Topology, change: &[Edit]) -> bool {
+        let leaver = change.iter().find_map(|edit| match edit {
+            Edit::Remove { node } => topology.node_by_name(node),
+            _ => None,
+        });
+        let Some((leaver, _)) = leaver else { return false };
+        let waiting = self.scaling.inner.handoff.waiting_at(leaver, ANSWER_MAX).await;
+        waiting.is_ok_and(|waiting| !due_before_leaving(topology, leaver, &waiting).is_empty())
+    }
 }
 
 impl Worker for Supplier {
@@ -83,7 +98,12 @@ impl Worker for Supplier {
         if let Some(trouble) = &*self.scaling.inner.trouble.lock() {
             report.error(trouble);
         }
-        let due = topology.due_changes(&dc, self.told.as_deref(), env.wall());
+        let mut due = Vec::new();
+        for change in topology.due_changes(&dc, self.told.as_deref(), env.wall()) {
+            if !self.waits_for_hints(&topology, &change).await {
+                due.push(change);
+            }
+        }
         // All at once, so that data moves once. If one is refused, the others are made without it.
         let changed = self.scaling.change(&topology, due.concat()).await;
         if matches!(changed, Err(ChangeError::Refused(_))) {

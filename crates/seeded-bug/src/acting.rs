@@ -61,6 +61,11 @@ macro_rules! acting {
             HeldForLeaverDropped = "held-for-leaver-dropped", "moves scylladb#20558", "P1", OwnTests,
                 "a record that is kept for a node is forgotten once that node does not own the key any more";
 
+            /// A node is removed whatever hints it keeps (`src/handoff/leaver`).
+            /// Circumstance: a fallback leaves before it has delivered the record of a sloppy put.
+            LeaverForgetsHints = "leaver-forgets-hints", "moves CASSANDRA-8132", "P1", OwnTests,
+                "a node leaves with records that it keeps for others";
+
             /// Purging goes on in partitions that move (`src/purge`).
             /// Circumstance: a value that a new owner has copied, then deleted and purged before the last comparison.
             PurgedWhileMoving = "purged-while-moving", "B1 scylla#8970", "P6", Cluster,

@@ -1,0 +1,74 @@
+//! A node leaves the cluster only when it has delivered its hints: as a fallback of a sloppy put, it may keep one of two copies.
+//!
+//! Only hints for its own datacenter count. A fallback stands in for no other one, and hints without a record lose nothing. So a node
+//! can leave while another datacenter is away.
+
+use std::time::Duration;
+
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::topology::Topology;
+use atoll_protocol::wire::{HintsCommand, HintsWaiting, PeerReply, PeerRequest};
+use atoll_seeded_bug::{Mutant, seeded_bug};
+
+use super::Handoff;
+
+/// Those of the hints `waiting` at `leaver` that it must deliver before it is removed.
+pub(crate) fn due_before_leaving<'a>(
+    topology: &Topology,
+    leaver: NodeIndex,
+    waiting: &'a [HintsWaiting],
+) -> Vec<&'a HintsWaiting> {
+    let dc = topology.node(leaver).map(|node| node.dc);
+    // Hints for a node that was removed are passed on to the present owners.
+    let is_near = |hints: &&HintsWaiting| {
+        topology.nodes().iter().any(|node| node.name == hints.target && Some(node.dc) == dc)
+    };
+    match seeded_bug(Mutant::LeaverForgetsHints) {
+        true => Vec::new(),
+        false => waiting.iter().filter(is_near).collect(),
+    }
+}
+
+impl Handoff {
+    /// The hints that wait at `holder`, which may be this node.
+    ///
+    /// # Errors
+    /// Why it does not say within `timeout`, in words.
+    pub async fn waiting_at(
+        &self,
+        holder: NodeIndex,
+        timeout: Duration,
+    ) -> Result<Vec<HintsWaiting>, String> {
+        if holder == self.inner.cluster.own() {
+            return Ok(self.status().waiting);
+        }
+        let deadline = self.inner.env.mono().after(timeout);
+        let read = |reply| match reply {
+            PeerReply::Hints(status) => Some(status.waiting),
+            _ => None,
+        };
+        self.inner.peers.told(holder, &PeerRequest::Hints(HintsCommand::List), deadline, read).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use atoll_protocol::topology::{Addresses, TopologyFile};
+
+    use super::*;
+
+    #[test]
+    fn a_leaver_waits_for_hints_in_its_own_datacenter_only() {
+        let text = include_str!("../../topology/two-dcs.toml");
+        let topology = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
+        let hints_for = |node: &atoll_protocol::topology::Node| HintsWaiting {
+            target: node.name.clone(),
+            hints: 1,
+            bytes: 100,
+            oldest: Duration::ZERO,
+        };
+        let nodes = topology.nodes();
+        let waiting = [hints_for(&nodes[1]), hints_for(&nodes[nodes.len() - 1])];
+        assert_eq!(due_before_leaving(&topology, NodeIndex(0), &waiting), [&waiting[0]]);
+    }
+}
