@@ -19,6 +19,7 @@
 //! | `faults` | only on nodes that allow them, only for admins |
 //! | `certificates` | renewed ones are taken, and revoked ones refused, without another failed request |
 //! | `topology` | nodes join, move and leave while the others serve |
+//! | `lost_machines` | they are replaced, and one that comes back serves nothing |
 //! | `storage` | `atoll storage` verifies and shows a store, and changes nothing |
 //! | `broken_disk` | a disk that fails stops the node or the request, and nothing acknowledged is lost |
 //! | `unwritable_log` | a log that cannot be written holds up neither requests nor the end of a node |
@@ -59,6 +60,7 @@ mod keyspaces_apart;
 
 mod certificates;
 mod topology;
+mod lost_machines;
 mod faults;
 
 mod storage;

@@ -5,7 +5,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use atoll_client::{Client, NodeState};
+use atoll_client::Client;
 use atoll_launcher::Process;
 use atoll_protocol::identity::Role;
 use atoll_protocol::ids::Incarnation;
@@ -18,15 +18,15 @@ use crate::harness::{
 };
 
 /// A node that is not in the founding file.
-struct Newcomer {
-    address: SocketAddr,
+pub(crate) struct Newcomer {
+    pub(crate) address: SocketAddr,
     config: PathBuf,
     log: PathBuf,
 }
 
 impl Newcomer {
     /// Its certificate and its configuration: that of the first node, with `join = true`.
-    fn prepare(cluster: &Cluster, [dc, rack, node]: [&str; 3]) -> Self {
+    pub(crate) fn prepare(cluster: &Cluster, [dc, rack, node]: [&str; 3]) -> Self {
         let first = &cluster.members[0];
         let role = Role::Node { dc: name(dc), rack: name(rack), node: name(node) };
         let issued = cluster.issue(role);
@@ -42,7 +42,7 @@ impl Newcomer {
         Self { address, config, log: cluster.log(node) }
     }
 
-    fn start(&self) -> Process {
+    pub(crate) fn start(&self) -> Process {
         spawn_node(&self.config, &self.log, &[])
     }
 
@@ -61,7 +61,7 @@ impl Newcomer {
 }
 
 /// Waits until the nodes have taken their first decision.
-async fn decided(cli: &Cli) {
+pub(crate) async fn decided(cli: &Cli) {
     until("the voters are known", async || {
         let topology = cli.ok(&["topology", "show", "-o", "json"]).await.json();
         if topology["epoch"] == 1 { Err(topology.to_string()) } else { Ok(()) }
@@ -70,7 +70,7 @@ async fn decided(cli: &Cli) {
 }
 
 /// Waits until a command succeeds.
-async fn succeeds(cli: &Cli, arguments: &[&str]) {
+pub(crate) async fn succeeds(cli: &Cli, arguments: &[&str]) {
     until(&format!("{arguments:?} succeeds"), async || {
         let outcome = cli.run(arguments).await;
         if outcome.code == Some(0) { Ok(()) } else { Err(outcome.to_string()) }
@@ -119,7 +119,7 @@ async fn a_node_joins_moves_and_leaves_under_load() {
 }
 
 /// Waits until no partition moves any more, and tells how much each node holds.
-async fn settled(cli: &Cli) -> Vec<(String, bool)> {
+pub(crate) async fn settled(cli: &Cli) -> Vec<(String, bool)> {
     let mut held = Vec::new();
     until("all data has moved", async || {
         let topology = cli.ok(&["topology", "show", "-o", "json"]).await.json();
@@ -139,7 +139,7 @@ fn keys() -> impl Iterator<Item = String> {
 }
 
 /// Writes all keys.
-async fn write_all(client: &Client) {
+pub(crate) async fn write_all(client: &Client) {
     for key in keys() {
         client.keyspace("default").set(&key, key.clone()).await.unwrap();
     }
@@ -157,7 +157,7 @@ async fn copied(client: &Client, prefix: &str) -> (u64, u64) {
 }
 
 /// Finds all of them.
-async fn read_all(client: &Client) {
+pub(crate) async fn read_all(client: &Client) {
     for key in keys() {
         let found = client.keyspace("default").get(&key).await.unwrap();
         assert_eq!(found.bytes().map(|value| &value[..]), Some(key.as_bytes()), "{key}");
@@ -196,31 +196,6 @@ async fn a_node_that_owns_a_partition_again_mints_under_another_incarnation() {
     assert_eq!(held, [("eu-0".to_owned(), true), ("eu-1".to_owned(), false)]);
     let after = minted(&client, "after-").await;
     assert!(before.is_disjoint(&after), "{before:?} and {after:?}");
-    client.close().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_lost_machine_is_replaced_with_one_command() {
-    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
-    let (client, cli) = (cluster.client().await, cluster.cli());
-    write_all(&client).await;
-    decided(&cli).await;
-    cluster.kill(1);
-    let newcomer = Newcomer::prepare(&cluster, ["eu", "b", "eu-4"]);
-    let _process = newcomer.start();
-    let address = newcomer.address.to_string();
-    let replace = ["topology", "replace", "eu-1", "eu/b/eu-4", &address, "--lost", "-o", "json"];
-    let epoch = cli.ok(&replace).await.json()["epoch"].as_u64().unwrap();
-    for report in client.status().await.unwrap() {
-        let is_behind = matches!(&report.state, NodeState::Up(node) if node.epoch.0 < epoch);
-        assert!(!is_behind, "the command ended before all nodes had epoch {epoch}: {report:?}");
-    }
-    let held = settled(&cli).await;
-    let expected = ["eu-0", "eu-2", "eu-4"].map(|node| (node.to_owned(), true));
-    assert_eq!(held, expected);
-    // What the new node has is needed from now on.
-    cluster.kill(0);
-    read_all(&client).await;
     client.close().await;
 }
 

@@ -1,0 +1,97 @@
+//! Machines that are lost for good are replaced, and one that comes back serves nothing.
+
+use std::fs;
+
+use atoll_client::NodeState;
+
+use crate::harness::{Cluster, Seats, replicas_equal};
+use crate::topology::{Newcomer, decided, read_all, settled, succeeds, write_all};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_machine_is_replaced_with_one_command() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
+    let (client, cli) = (cluster.client().await, cluster.cli());
+    write_all(&client).await;
+    decided(&cli).await;
+    cluster.kill(1);
+    let newcomer = Newcomer::prepare(&cluster, ["eu", "b", "eu-4"]);
+    let _process = newcomer.start();
+    let address = newcomer.address.to_string();
+    let replace = ["topology", "replace", "eu-1", "eu/b/eu-4", &address, "--lost", "-o", "json"];
+    let epoch = cli.ok(&replace).await.json()["epoch"].as_u64().unwrap();
+    for report in client.status().await.unwrap() {
+        let is_behind = matches!(&report.state, NodeState::Up(node) if node.epoch.0 < epoch);
+        assert!(!is_behind, "the command ended before all nodes had epoch {epoch}: {report:?}");
+    }
+    let held = settled(&cli).await;
+    let expected = ["eu-0", "eu-2", "eu-4"].map(|node| (node.to_owned(), true));
+    assert_eq!(held, expected);
+    // What the new node has is needed from now on.
+    cluster.kill(0);
+    read_all(&client).await;
+    client.close().await;
+}
+
+/// A quorum of all replicas may have counted the lost one, so that its successor needs the other datacenter, too.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_machine_is_replaced_beside_another_datacenter() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3), ("us", 1)], &[]).await;
+    let (client, cli) = (cluster.client().await, cluster.cli());
+    write_all(&client).await;
+    decided(&cli).await;
+    cluster.kill(3);
+    let newcomer = Newcomer::prepare(&cluster, ["us", "a", "us-9"]);
+    let _process = newcomer.start();
+    let (lost, address) = (&cluster.members[3].id, newcomer.address.to_string());
+    cli.ok(&["topology", "replace", lost, "us/a/us-9", &address, "--lost"]).await;
+    for key in ["key-0", "key-150", "key-299"] {
+        replicas_equal(&client, key, 4).await;
+    }
+    client.close().await;
+}
+
+/// The others refuse its connections, so that it never gets the topology without it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_was_removed_while_it_was_down_takes_no_requests() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 4)], &[]).await;
+    let cli = cluster.cli();
+    decided(&cli).await;
+    cluster.kill(3);
+    cli.ok(&["topology", "remove", &cluster.members[3].id, "--lost"]).await;
+    cluster.restart(3).await;
+    cluster.node(3).prints(&["this node was removed from the cluster"]).await;
+    let seed = cluster.members[3].address.to_string();
+    let outdated = cluster.cli_with(|profile| profile.seeds = vec![seed.clone()]);
+    // By its own topology it has most keys. It would keep them for itself.
+    for key in ["a", "b", "c", "d", "e", "f"] {
+        outdated.ok(&["set", key, "v", "--level", "ONE"]).await;
+        assert_eq!(cli.ok(&["get", key, "--level", "ALL", "-o", "raw"]).await.stdout, b"v");
+    }
+}
+
+/// The emptied node cannot catch up with the lost one, and the successor needs the emptied one.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_machine_and_an_emptied_disk_do_not_wait_for_each_other() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
+    let cli = cluster.cli();
+    cli.ok(&["set", "k", "v", "--level", "ALL"]).await;
+    decided(&cli).await;
+    cluster.kill(1);
+    cluster.kill(2);
+    fs::remove_dir_all(cluster.path("eu-2")).unwrap();
+    cluster.restart(2).await;
+    cluster.node(2).prints(&["it is filled from them"]).await;
+    // Only one of three voters has kept its data directory.
+    succeeds(&cli, &["topology", "force", "--lost", "eu-1"]).await;
+    let newcomer = Newcomer::prepare(&cluster, ["eu", "b", "eu-4"]);
+    let _process = newcomer.start();
+    let address = newcomer.address.to_string();
+    // The emptied node has never met the lost one, and does not know its release.
+    let emptied = cluster.members[2].address.to_string();
+    let at_emptied = cluster.cli_with(|profile| profile.seeds = vec![emptied.clone()]);
+    at_emptied.ok(&["topology", "replace", "eu-1", "eu/b/eu-4", &address, "--lost"]).await;
+    let client = cluster.client().await;
+    replicas_equal(&client, "k", 3).await;
+    assert_eq!(cli.ok(&["get", "k", "--level", "ALL", "-o", "raw"]).await.stdout, b"v");
+    client.close().await;
+}
