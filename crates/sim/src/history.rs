@@ -215,6 +215,15 @@ pub enum LossKind {
     Replaced,
     /// The disk lies, or `periodic` durability lost what was not synced.
     Unnoticed,
+    /// The node was declared lost, and may run all the same. Whatever it holds from now on is lost, too.
+    Abandoned,
+}
+
+impl Forgetting {
+    /// Whether the node forgot what it held at `held`.
+    pub fn takes(&self, held: MonoTime) -> bool {
+        held <= self.at || self.how == LossKind::Abandoned
+    }
 }
 
 /// What an owner of a key stores at the end.

@@ -163,7 +163,7 @@ impl<'a> KeyView<'a> {
             return false;
         };
         let forgot = |node: NodeIndex, last: MonoTime| {
-            self.history.forgettings.iter().any(|f| f.node == node && f.at >= last)
+            self.history.forgettings.iter().any(|f| f.node == node && f.takes(last))
         };
         !holders.is_empty() && holders.iter().all(|(&node, &last)| forgot(node, last))
     }
@@ -177,7 +177,7 @@ impl<'a> KeyView<'a> {
             let last = last.and_then(|of| of.get(node)).filter(|last| **last <= before);
             let held = *last.unwrap_or(first);
             let mut forgettings = self.history.forgettings.iter();
-            forgettings.any(|f| f.node == *node && held <= f.at && f.at <= before)
+            forgettings.any(|f| f.node == *node && f.takes(held) && f.at <= before)
         };
         holders.peek().is_some() && holders.all(forgot)
     }
@@ -251,7 +251,7 @@ impl<'a> KeyView<'a> {
         let (mut nodes, mut is_noticed) = (0, true);
         for (node, dc) in self.key.all_owners() {
             let forgettings = self.history.forgettings.iter();
-            let mut own = forgettings.filter(|f| f.node == node && from <= f.at && f.at <= to);
+            let mut own = forgettings.filter(|f| f.node == node && f.takes(from) && f.at <= to);
             let Some(first) = own.next() else { continue };
             is_noticed &=
                 first.how == LossKind::Replaced && own.all(|f| f.how == LossKind::Replaced);

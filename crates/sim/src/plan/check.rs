@@ -84,6 +84,8 @@ impl Plan {
         check.shape(&self.shape);
         check.knobs(&self.knobs, self.shape.nodes());
         check.workload(&self.workload);
+        let most = u64::from(self.lost_machines_max());
+        check.range("workload.lost_machines", self.workload.lost_machines, 0..=most);
         check.range("safety_ms", self.safety_ms, 1..=SAFETY_MS_MAX);
         check.faults(self);
         if check.problems.is_empty() { Ok(()) } else { Err(PlanError { problems: check.problems }) }

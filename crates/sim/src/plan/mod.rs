@@ -15,7 +15,7 @@ mod witness;
 use serde::{Deserialize, Serialize};
 
 pub use check::{PlanError, Problem};
-pub use draw::{ALTERATIONS, ELASTIC, HINTS_ALONE, MOVES, PURGES, SCANS, TOUCHES};
+pub use draw::{ALTERATIONS, ELASTIC, HINTS_ALONE, LOST_MACHINES, MOVES, PURGES, SCANS, TOUCHES};
 pub use file::{FailureFile, FileError};
 
 /// A whole run.
@@ -170,6 +170,9 @@ pub struct Workload {
     /// Servers that come by themselves in each rack of the last datacenter during the safety phase, and leave again.
     #[serde(default)]
     pub elastic: u32,
+    /// Founders whose machines are lost for good during the safety phase, and replaced. Each key keeps a replica.
+    #[serde(default)]
+    pub lost_machines: u32,
     /// What is done beside gets, puts and deletes.
     #[serde(default)]
     pub data: DataFeatures,

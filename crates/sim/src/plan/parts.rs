@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use super::{FaultKind, Healers, Knobs, Shape};
+use super::{FaultKind, Healers, Knobs, Plan, Shape};
 
 /// Capacity of a disk that no run fills: the simulated disk keeps only what is written.
 const ROOMY_DISK_BYTES: u64 = 1 << 30;
@@ -37,6 +37,15 @@ impl Shape {
     /// Replicas of each key in each datacenter.
     pub fn replicas(&self) -> Vec<u8> {
         self.dcs.iter().map(|dc| dc.replication_factor).collect()
+    }
+}
+
+impl Plan {
+    /// Machines that may be lost so that each key keeps a replica. Changes of factors leave two replicas at least.
+    pub(super) fn lost_machines_max(&self) -> u32 {
+        let replicas: u32 = self.shape.replicas().into_iter().map(u32::from).sum();
+        let fewest = if self.workload.factor_changes > 0 { replicas.min(2) } else { replicas };
+        fewest.saturating_sub(1)
     }
 }
 

@@ -12,7 +12,7 @@ use atoll_protocol::wire::PurgeRequest;
 
 use super::Recorder;
 use super::state::Waiting;
-use crate::history::{KeyId, Purge};
+use crate::history::{KeyId, LossKind, Purge};
 
 impl Recorder {
     /// `leader` is about to ask an owner something.
@@ -123,7 +123,13 @@ impl Recorder {
                 .filter_map(|(id, (_, stored, _))| Some((*id, stored.clone(), owners(id)?)))
                 .collect()
         };
-        let stores = self.state().held.stores();
+        let mut stores = self.state().held.stores();
+        // A node that was declared lost and came back delivers nothing once it is removed.
+        let is_abandoned = |node: &NodeIndex| {
+            let forgettings = &self.state().history.forgettings;
+            forgettings.iter().any(|of| of.node == *node && of.how == LossKind::Abandoned)
+        };
+        stores.retain(|holder, _| !is_abandoned(holder));
         let mut waiting = BTreeSet::new();
         for (holder, (store, disk)) in stores {
             for (id, stored, owners) in &keys {

@@ -26,7 +26,7 @@ use crate::world::{Newcomer, World};
 const PAUSE_MS_MAX: u64 = 2_000;
 
 /// Pause before a node is asked again.
-const AGAIN_AFTER: Duration = Duration::from_millis(300);
+pub(super) const AGAIN_AFTER: Duration = Duration::from_millis(300);
 
 /// Time in which a change that was given up is made after all, or never: a voter waits for five seconds after a start, and for two
 /// looks, before it proposes what it has accepted.

@@ -13,6 +13,7 @@ mod phases;
 mod keyspaces;
 mod epochs;
 mod factors;
+mod losses;
 mod scaling;
 mod scans;
 mod admin;

@@ -22,6 +22,7 @@ use super::alterations::{Altered, alter_keyspaces, check_altered};
 use super::epochs::{Changes, change_topology, check_topology};
 use super::factors::{change_factors, check_dropped, check_factors};
 use super::keyspaces::{Deeds, check_keyspaces, create_keyspaces};
+use super::losses::{Losses, check_losses, lose_machines};
 use super::rest::{
     check_belief, check_belief_stands, check_hints, check_repair, check_rest, heal_without_reads,
 };
@@ -38,6 +39,14 @@ const SETTLE: Duration = Duration::from_secs(8);
 
 /// Name of the keyspace with `lww`.
 pub(super) const LWW: &str = "lww";
+
+/// What administrators did during the safety phase.
+struct Done {
+    deeds: Deeds,
+    changes: Changes,
+    altered: Altered,
+    losses: Losses,
+}
 
 /// Everything from the first start to the last read.
 pub(super) fn carry_out(world: &mut World) {
@@ -144,7 +153,7 @@ fn add_key(world: &World, keyspace: &Keyspace, placement: &Placement, key: Bytes
 }
 
 /// Clients and faults; what administrators did meanwhile.
-fn safety(world: &mut World, keys: &[KeyId]) -> (Deeds, Changes, Altered) {
+fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     let workload = world.plan().workload.clone();
     let deadline = Duration::from_millis(workload.deadline_ms);
     let control = Control::new(workload.operations);
@@ -171,6 +180,7 @@ fn safety(world: &mut World, keys: &[KeyId]) -> (Deeds, Changes, Altered) {
         clients::start_scanner(client, control.clone(), draw, span);
     }
     let altered = alter_keyspaces(world, span);
+    let losses = lose_machines(world, &control, span);
     world.schedule_faults();
     let end = world.exec.now().after(span);
     world.run_until(end, |_| false);
@@ -181,18 +191,19 @@ fn safety(world: &mut World, keys: &[KeyId]) -> (Deeds, Changes, Altered) {
     if !world.run_until(over, |_| control.is_over()) {
         world.recorder.find("I13 liveness", "a client's operation did not end".to_owned());
     }
-    (deeds, changes, altered)
+    Done { deeds, changes, altered, losses }
 }
 
 /// Everything heals, comes back, and is read.
 fn liveness(
     world: &mut World,
-    (keys, (deeds, changes, altered)): (&[KeyId], &(Deeds, Changes, Altered)),
+    (keys, Done { deeds, changes, altered, losses }): (&[KeyId], &Done),
     resting: &[BTreeMap<&'static str, usize>],
 ) {
     world.heal();
     let healed = world.exec.now();
-    let end = healed.after(PATIENCE);
+    check_losses(world, losses, changes);
+    let end = world.exec.now().after(PATIENCE);
     if !world.run_until(end, World::is_connected) {
         let missing = world.describe_down();
         world.recorder.find("I13 liveness", format!("not every node came back: {missing}"));

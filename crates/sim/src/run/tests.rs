@@ -55,6 +55,7 @@ fn quiet(seed: u64) -> Plan {
             newcomers: 1,
             factor_changes: 1,
             elastic: 0,
+            lost_machines: 0,
             data: crate::plan::DataFeatures {
                 scans: 3,
                 groups: 1,
@@ -130,6 +131,21 @@ fn servers_come_and_leave_while_clients_write() {
     let reached = |what: &str| report.situations.get(what).copied().unwrap_or(0);
     assert!(reached("node joined") > 0, "{:?}", report.situations);
     assert_eq!(reached("node joined"), reached("machine ended"), "{:?}", report.situations);
+}
+
+/// Of three voters two are lost, and each key has a replica in another datacenter.
+#[test]
+fn lost_machines_are_replaced_while_clients_write() {
+    let mut plan = quiet(3);
+    let dc = DcShape { nodes: 1, racks: 1, replication_factor: 1 };
+    plan.shape.dcs = vec![dc; 3];
+    plan.workload.lost_machines = 2;
+    plan.safety_ms = 20_000;
+    let report = run(&plan, Trace::Hash);
+    assert!(report.violations.is_empty(), "{:?}", report.violations);
+    for situation in ["voters replaced by force", "lost machine replaced"] {
+        assert!(report.situations.contains_key(situation), "{:?}", report.situations);
+    }
 }
 
 #[test]

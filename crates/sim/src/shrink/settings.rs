@@ -28,7 +28,7 @@ type Simplification = fn(&mut Plan);
 
 /// Whatever can be usual becomes usual.
 pub(super) fn simplify(search: &mut impl Attempts) {
-    let changes: [(&str, Simplification); 18] = [
+    let changes: [(&str, Simplification); 19] = [
         ("no sessions", |plan| plan.workload.sessions = 0),
         ("no hot key", |plan| plan.workload.hot_per_mille = 0),
         ("no oversized values", |plan| plan.workload.oversize_per_mille = 0),
@@ -39,6 +39,7 @@ pub(super) fn simplify(search: &mut impl Attempts) {
         ("no touches", |plan| plan.workload.data.touch_per_mille = 0),
         ("no changes of keyspaces", |plan| plan.workload.data.keyspace_changes = 0),
         ("no elastic servers", |plan| plan.workload.elastic = 0),
+        ("no lost machines", |plan| plan.workload.lost_machines = 0),
         ("no changes of factors", |plan| plan.workload.factor_changes = 0),
         ("no changes of the topology", |plan| plan.workload.topology_changes = 0),
         ("one node that joins", |plan| plan.workload.newcomers = 1),

@@ -18,6 +18,7 @@
 
 mod copies;
 mod life;
+mod losses;
 mod start;
 mod strikes;
 mod nemesis;
@@ -47,6 +48,7 @@ use parking_lot::Mutex;
 
 use crate::disk::SimDisk;
 use crate::exec::{ClockSetting, Exec, Owner, ProcessId, Trace};
+use crate::history::LossKind;
 use crate::net::{Dial, Net};
 use crate::plan::{Plan, Tier};
 use crate::record::Recorder;
@@ -84,6 +86,10 @@ enum Command {
     Join(ProcessId),
     /// A node's machine ends.
     Retire(ProcessId),
+    /// A founder's machine is lost.
+    Lose { node: usize, how: LossKind },
+    /// It comes back.
+    Return(usize),
 }
 
 /// The world.
@@ -372,6 +378,8 @@ impl World {
             Command::Look => self.look(),
             Command::Join(process) => self.on_join(process),
             Command::Retire(process) => self.on_retire(process),
+            Command::Lose { node, how } => self.on_lose(node, how),
+            Command::Return(node) => self.on_return(node),
         }
     }
 

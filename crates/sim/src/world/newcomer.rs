@@ -32,19 +32,23 @@ pub struct Newcomer {
 
 impl World {
     /// Machines for `count` nodes that join.
-    ///
-    /// # Panics
-    /// Never: the names are names.
     pub fn prepare_newcomers(&self, count: u32) -> Vec<Newcomer> {
-        let prepare = |number| {
-            let name =
-                if number == 0 { "newcomer".to_owned() } else { format!("newcomer-{number}") };
-            let prng = Prng::stream(self.plan.seed, &format!("process/{name}"));
-            let process = self.exec.add_process(ClockSetting::default(), prng);
-            let name = Name::new(&name).expect("it is a name");
-            Newcomer { name, address: Net::address(process), process }
+        let prepare = |number| match number {
+            0 => self.prepare_newcomer("newcomer"),
+            _ => self.prepare_newcomer(&format!("newcomer-{number}")),
         };
         (0..count).map(prepare).collect()
+    }
+
+    /// A machine for a node called `name`.
+    ///
+    /// # Panics
+    /// If no node can have that name.
+    pub fn prepare_newcomer(&self, name: &str) -> Newcomer {
+        let prng = Prng::stream(self.plan.seed, &format!("process/{name}"));
+        let process = self.exec.add_process(ClockSetting::default(), prng);
+        let name = Name::new(name).expect("it is a name");
+        Newcomer { name, address: Net::address(process), process }
     }
 
     /// Has `newcomer` start, once it was added to the topology.

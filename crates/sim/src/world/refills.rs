@@ -14,7 +14,9 @@ impl World {
         if knobs.periodic_ms.is_some() || faults.iter().any(|fault| may_lose(&fault.kind)) {
             return;
         }
-        let lives = self.nodes.iter().filter_map(|member| member.life.as_ref());
+        // The others remember the lost directory of a founder that was added again under its name.
+        let founders = self.nodes.iter().filter(|member| member.own.0.0 < self.plan.shape.nodes());
+        let lives = founders.filter_map(|member| member.life.as_ref());
         let refills: Vec<u64> = lives.map(|(_, node)| node.refills()).collect();
         if refills.iter().any(|times| *times > 0) {
             let detail = format!("nodes have filled theirs {refills:?} times");

@@ -85,7 +85,8 @@ impl World {
     fn suspicions_of(&self, member: &Member) -> Option<std::sync::Arc<Suspicions>> {
         let (_, node) = member.life.as_ref()?;
         let is_running = self.condition(member) == Condition::Running;
-        is_running.then(|| node.detection().suspicions())
+        // The others refuse a node that was removed.
+        (is_running && !node.is_removed()).then(|| node.detection().suspicions())
     }
 
     fn condition(&self, member: &Member) -> Condition {
@@ -103,7 +104,7 @@ impl World {
         for (number, member) in self.nodes.iter().enumerate() {
             let node = member.own.0;
             // A newcomer is in the topology before its machine starts, and is down until then.
-            let is_newcomer = number >= usize::from(self.plan().shape.nodes());
+            let is_newcomer = node.0 >= self.plan().shape.nodes();
             if is_newcomer && !observed.lives.contains_key(&node) {
                 observed.disturbed.insert(node, now);
             }

@@ -62,6 +62,7 @@ impl Scenario {
             newcomers: 1,
             factor_changes: 0,
             elastic: 0,
+            lost_machines: 0,
             data: Default::default(),
         };
         let (seed, tier, faults, safety_ms) = (0, Tier::Messages, Vec::new(), SAFETY_MS);

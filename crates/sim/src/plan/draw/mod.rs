@@ -63,11 +63,18 @@ const FACTOR_CHANGES_PER_MILLE: u32 = 400;
 /// Runs of 1 000 in which servers come and go by themselves, if no disk forgets.
 const ELASTIC_PER_MILLE: u32 = 250;
 
+/// Runs of 1 000 in which a machine is lost for good, if the topology changes; and those of them that lose two.
+const LOST_PER_MILLE: u32 = 250;
+const TWO_LOST_PER_MILLE: u32 = 300;
+
 /// Servers come and go by themselves.
 pub const ELASTIC: &str = "elastic";
 
 /// Nodes join and leave.
 pub const MOVES: &str = "moves";
+
+/// Machines are lost for good, and replaced.
+pub const LOST_MACHINES: &str = "lost_machines";
 
 /// Deletions are purged.
 pub const PURGES: &str = "purges";
@@ -110,7 +117,16 @@ impl Plan {
     /// The kinds of trouble that [`draw_with`](Self::draw_with) knows.
     pub fn kinds() -> Vec<&'static str> {
         faults::names()
-            .chain([ELASTIC, MOVES, PURGES, HINTS_ALONE, SCANS, TOUCHES, ALTERATIONS])
+            .chain([
+                ELASTIC,
+                MOVES,
+                LOST_MACHINES,
+                PURGES,
+                HINTS_ALONE,
+                SCANS,
+                TOUCHES,
+                ALTERATIONS,
+            ])
             .collect()
     }
 
@@ -140,6 +156,7 @@ impl Plan {
         plan.draw_clone();
         plan.draw_changes(share(MOVES));
         plan.draw_elastic(share(ELASTIC));
+        plan.draw_losses(share(LOST_MACHINES));
         plan.draw_data(&share);
         debug_assert_eq!(plan.check(), Ok(()), "seed {seed} draws a plan that cannot be run");
         plan
@@ -209,6 +226,24 @@ impl Plan {
         let is_kept = self.faults.iter().all(|fault| !fault.kind.loses_data());
         if self.shape.nodes() >= 3 && is_kept && share.draws(&mut prng, ELASTIC_PER_MILLE) {
             self.workload.elastic = u32::try_from(prng.between(1, 2)).unwrap_or(1);
+        }
+    }
+
+    /// Each key keeps a replica, and no other disk forgets. Scaling has no part in these runs, and hints alone cannot heal them.
+    fn draw_losses(&mut self, share: Share) {
+        let mut prng = Prng::stream(self.seed, "plan/losses");
+        let is_drawn = prng.per_mille(LOST_PER_MILLE) && self.workload.topology_changes > 0;
+        let is_cloned = |fault: &Fault| matches!(fault.kind, FaultKind::Clone { .. });
+        let is_plain = self.workload.elastic == 0
+            && self.knobs.healers == Healers::All
+            && !self.faults.iter().any(is_cloned);
+        if !is_plain || !(is_drawn || share == Share::All) {
+            return;
+        }
+        let count = 1 + u32::from(prng.per_mille(TWO_LOST_PER_MILLE));
+        self.workload.lost_machines = count.min(self.lost_machines_max());
+        if self.workload.lost_machines > 0 {
+            self.faults.retain(|fault| !fault.kind.loses_data());
         }
     }
 

@@ -1,0 +1,290 @@
+//! Machines that are lost for good, and an administrator who replaces them while clients write and other nodes fail.
+//!
+//! 1. [`lose_machines`] has founders lose power and stay away. If too few voters are left, the administrator has others vote by force.
+//! 2. One change adds a new node for each, and declares the old ones lost. They are removed as soon as they own nothing.
+//! 3. A machine may come back with its old disk: while its partitions move, or after its removal. It must learn that it was removed.
+//! 4. [`check_losses`] looks, once everything has healed, whether all that ends. Then the founders' names are added again, with empty
+//!    disks, and the nodes that replaced them leave with all others that were added.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_prng::Prng;
+use atoll_protocol::ids::{Name, NodeIndex};
+use atoll_protocol::topology::{Edit, Topology};
+use atoll_protocol::wire::{Reply, Request};
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::admin::Admin;
+use super::epochs::{AGAIN_AFTER, Changes, Fate};
+use super::visitor::PATIENCE;
+use crate::clients::Control;
+use crate::exec::Owner;
+use crate::history::LossKind;
+use crate::record::Recorder;
+use crate::world::{Newcomer, World};
+
+/// Longest pause before each step of the administrator, and between two losses.
+const PAUSE_MS_MAX: u64 = 2_000;
+
+/// Between two attempts to remove the lost nodes.
+const REMOVE_EVERY: Duration = Duration::from_secs(1);
+
+/// Something that the world is to do.
+type Order = Box<dyn Fn() + Send + Sync>;
+
+/// When a lost machine comes back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Return {
+    Never,
+    /// Only where no force was needed: lost voters that come back would go on deciding.
+    WhileMoving,
+    AfterRemoval,
+}
+
+/// A founder whose machine is lost.
+#[derive(Clone)]
+struct Lost {
+    /// Its place in the plan.
+    number: usize,
+    name: Name,
+    capacity: u32,
+    /// The node that replaces it.
+    successor: Newcomer,
+    add_successor: Edit,
+    add_again: Edit,
+}
+
+/// The lost machines of a run.
+#[derive(Default)]
+pub(super) struct Losses {
+    /// Taken when they are added again.
+    lost: Mutex<Vec<Lost>>,
+    /// What the administrator waits for; nothing once they are removed.
+    waits_for: Arc<Mutex<Option<String>>>,
+}
+
+/// The administrator who replaces them.
+struct Replacer {
+    admin: Admin,
+    recorder: Recorder,
+    lost: Vec<Lost>,
+    /// The processes that it asks: the founders that are left, and the successors once they start.
+    seats: Vec<usize>,
+    waits_for: Arc<Mutex<Option<String>>>,
+}
+
+/// Has the plan's machines get lost within `span`, and an administrator replace them.
+pub(super) fn lose_machines(world: &World, control: &Control, span: Duration) -> Losses {
+    let count = world.plan().workload.lost_machines as usize;
+    if count == 0 {
+        return Losses::default();
+    }
+    let mut prng = Prng::stream(world.plan().seed, "losses");
+    let mut seats: Vec<usize> = (0..usize::from(world.plan().shape.nodes())).collect();
+    let numbers: Vec<usize> = (0..count).map(|_| seats.remove(prng.index(seats.len()))).collect();
+    let returns = [Return::Never, Return::Never, Return::WhileMoving, Return::AfterRemoval];
+    let returns = prng.pick(&returns).copied().unwrap_or(Return::Never);
+    let how = if returns == Return::Never { LossKind::Replaced } else { LossKind::Abandoned };
+    let (lost, joins): (Vec<_>, Vec<_>) = numbers.iter().map(|at| prepare(world, *at)).unzip();
+    let losses: Vec<_> = numbers.iter().map(|number| world.lose(*number, how)).collect();
+    let comebacks: Vec<_> = numbers.iter().map(|number| world.bring_back(*number)).collect();
+    let Some((mut replacer, owner)) = Replacer::new(world, &lost) else { return Losses::default() };
+    let waits_for = Arc::clone(&replacer.waits_for);
+    let (control, begin) = (control.clone(), span.mul_f64(prng.below(60) as f64 / 100.0));
+    let work = async move {
+        replacer.admin.env.sleep(begin).await;
+        for lose in losses {
+            lose();
+            replacer.pause().await;
+        }
+        let was_forced = replacer.declare_lost().await;
+        joins.iter().for_each(|join| join());
+        replacer.seats.extend(replacer.lost.iter().map(|lost| lost.successor.process.0));
+        if returns == Return::WhileMoving && !was_forced {
+            replacer.pause().await;
+            comebacks.iter().for_each(|comeback| comeback());
+            replacer.recorder.reach("lost machine came back");
+        }
+        replacer.remove(&control).await;
+        if returns == Return::AfterRemoval {
+            comebacks.iter().for_each(|comeback| comeback());
+            replacer.recorder.reach("removed node came back");
+        }
+        *replacer.waits_for.lock() = None;
+    };
+    world.exec.spawn(owner, "admin", Box::pin(work));
+    Losses { lost: Mutex::new(lost), waits_for }
+}
+
+/// The founder `number`, and what starts its successor.
+fn prepare(world: &World, number: usize) -> (Lost, Order) {
+    let founder = world.topology.nodes().get(number).expect("it is a founder");
+    let dc = world.topology.dc(founder.dc).expect("it is in a datacenter");
+    let add = |node: &Name, address: &str| Edit::Add {
+        node: node.clone(),
+        dc: dc.name.clone(),
+        rack: founder.rack.clone(),
+        address: address.to_owned(),
+        capacity: founder.capacity,
+    };
+    let successor = world.prepare_newcomer(&format!("successor-{number}"));
+    let lost = Lost {
+        number,
+        name: founder.name.clone(),
+        capacity: founder.capacity,
+        add_successor: add(&successor.name, &successor.address),
+        add_again: add(&founder.name, founder.address.as_deref().unwrap_or_default()),
+        successor: successor.clone(),
+    };
+    (lost, Box::new(world.join(&successor)))
+}
+
+impl Replacer {
+    fn new(world: &World, lost: &[Lost]) -> Option<(Self, Owner)> {
+        let (admin, owner) = Admin::new(world)?;
+        let mut seats: Vec<usize> = (0..usize::from(world.plan().shape.nodes())).collect();
+        seats.retain(|seat| lost.iter().all(|lost| lost.number != *seat));
+        let waits_for = Arc::new(Mutex::new(Some("a topology".to_owned())));
+        let (recorder, lost) = (world.recorder.clone(), lost.to_vec());
+        Some((Self { admin, recorder, lost, seats, waits_for }, owner))
+    }
+
+    async fn pause(&mut self) {
+        let pause = Duration::from_millis(self.admin.prng.below(PAUSE_MS_MAX));
+        self.admin.env.sleep(pause).await;
+    }
+
+    fn seat(&mut self) -> usize {
+        self.admin.prng.pick(&self.seats).copied().unwrap_or(0)
+    }
+
+    /// Asks any node that is left; the topology that has `edits`.
+    async fn change(&mut self, edits: Vec<Edit>) -> Option<Topology> {
+        let seat = self.seat();
+        self.admin.change(seat, edits, &self.recorder).await.ok()
+    }
+
+    fn names(&self) -> Vec<Name> {
+        self.lost.iter().map(|lost| lost.name.clone()).collect()
+    }
+
+    /// Adds the successors and declares the machines lost; whether it has tried force.
+    async fn declare_lost(&mut self) -> bool {
+        let names = self.names();
+        let adds = self.lost.iter().map(|lost| lost.add_successor.clone());
+        let edits: Vec<Edit> =
+            adds.chain(names.iter().cloned().map(|node| Edit::Lose { node })).collect();
+        let mut was_forced = false;
+        while self.change(edits.clone()).await.is_none() {
+            self.admin.env.sleep(AGAIN_AFTER).await;
+            let Some(topology) = self.change(Vec::new()).await else { continue };
+            *self.waits_for.lock() = Some(format!("the voters of epoch {}", topology.epoch()));
+            if has_majority(&topology, &names) {
+                continue;
+            }
+            was_forced = true;
+            let (seat, force) = (self.seat(), Request::ReplaceVoters { lost: names.clone() });
+            if let Some((Reply::Topology, _)) = self.admin.ask(seat, &force, Bytes::new()).await {
+                self.recorder.reach("voters replaced by force");
+            }
+        }
+        was_forced
+    }
+
+    /// Removes the lost nodes once they own nothing.
+    async fn remove(&mut self, control: &Control) {
+        let edits: Vec<Edit> = self.names().into_iter().map(|node| Edit::Remove { node }).collect();
+        while self.change(edits.clone()).await.is_none() {
+            self.admin.env.sleep(REMOVE_EVERY).await;
+            let Some(topology) = self.change(Vec::new()).await else { continue };
+            let (moves, epoch) = (topology.moves().len(), topology.epoch());
+            *self.waits_for.lock() = Some(format!("{moves} partitions in epoch {epoch}"));
+            if control.is_over() {
+                self.change(self.unblocking(&topology)).await;
+            }
+        }
+        self.recorder.reach("lost machine replaced");
+    }
+
+    /// Ends what other administrators have left in the way: a pause, shares of nodes that never came, and a return to the shares
+    /// of before the loss.
+    fn unblocking(&self, topology: &Topology) -> Vec<Edit> {
+        let drain = |index: NodeIndex| {
+            let (node, member) = (topology.node(index)?, topology.member(index));
+            let is_successor = self.lost.iter().any(|lost| lost.successor.name == node.name);
+            let never_came = member.added.is_some() && member.directory.is_none();
+            let edit = Edit::Weigh { node: node.name.clone(), capacity: 0 };
+            (never_came && !is_successor && node.capacity > 0).then_some(edit)
+        };
+        let resume = topology.is_paused().then_some(Edit::Resume);
+        let successors = self
+            .lost
+            .iter()
+            .map(|lost| Edit::Weigh { node: lost.successor.name.clone(), capacity: lost.capacity });
+        let lost = self.names().into_iter().map(|node| Edit::Lose { node });
+        topology
+            .node_indices()
+            .filter_map(drain)
+            .chain(resume)
+            .chain(successors)
+            .chain(lost)
+            .collect()
+    }
+}
+
+/// Whether enough voters are left without those that are `lost`.
+fn has_majority(topology: &Topology, lost: &[Name]) -> bool {
+    let voters = topology.voters().iter().filter_map(|voter| topology.node(*voter));
+    voters.filter(|voter| !lost.contains(&voter.name)).count() >= topology.votes_needed()
+}
+
+/// The lost machines are replaced, and those that came back know it. Then each founder is there again.
+pub(super) fn check_losses(world: &mut World, losses: &Losses, changes: &Changes) {
+    let lost = std::mem::take(&mut *losses.lost.lock());
+    if lost.is_empty() {
+        return;
+    }
+    let end = world.exec.now().after(PATIENCE);
+    if !world.run_until(end, |_| losses.waits_for.lock().is_none()) {
+        let detail = format!("the administrator waits for {:?}", losses.waits_for.lock());
+        return world.recorder.find("I18 a lost machine is replaced", detail);
+    }
+    let end = world.exec.now().after(PATIENCE);
+    if !world.run_until(end, |world| lost.iter().all(|lost| !world.misses_removal(lost.number))) {
+        let detail = "a node that came back takes itself for a member".to_owned();
+        return world.recorder.find("I9 a removed node learns that it was removed", detail);
+    }
+    changes.lock().extend(lost.iter().map(|lost| (lost.successor.name.clone(), Fate::There)));
+    add_again(world, &lost);
+}
+
+/// Adds the founders again, and starts them on empty disks.
+fn add_again(world: &mut World, lost: &[Lost]) {
+    let Some((mut replacer, owner)) = Replacer::new(world, lost) else { return };
+    let added: Arc<Mutex<Option<Arc<Topology>>>> = Arc::default();
+    let told = added.clone();
+    let work = async move {
+        let edits: Vec<Edit> = replacer.lost.iter().map(|lost| lost.add_again.clone()).collect();
+        while told.lock().is_none() {
+            replacer.admin.env.sleep(AGAIN_AFTER).await;
+            let changed = replacer.change(edits.clone()).await;
+            *told.lock() = changed.map(Arc::new);
+        }
+    };
+    world.exec.spawn(owner, "admin", Box::pin(work));
+    let end = world.exec.now().after(PATIENCE);
+    world.run_until(end, |_| added.lock().is_some());
+    let Some(added) = added.lock().take() else {
+        let detail = "the name of a removed node cannot be added again".to_owned();
+        return world.recorder.find("I13 changes of the topology end", detail);
+    };
+    // A node that joins gets the whole topology from a member. Clients are told only a part of it.
+    let whole = |world: &World| {
+        world.topologies().into_iter().find(|topology| topology.epoch() >= added.epoch())
+    };
+    world.run_until(end, |world| whole(world).is_some());
+    let Some(topology) = whole(world) else { return };
+    lost.iter().for_each(|lost| world.rejoin(lost.number, &topology));
+}

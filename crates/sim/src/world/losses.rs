@@ -1,0 +1,59 @@
+//! Machines that are lost for good, those that come back all the same, and new ones at their addresses.
+
+use std::sync::Arc;
+
+use atoll_protocol::topology::Topology;
+
+use super::member::Stop;
+use super::{Command, World};
+use crate::disk::Loss;
+use crate::history::{Forgetting, LossKind};
+
+impl World {
+    /// Has the machine of a founder lose power and stay away. `how` says whether it may come back.
+    pub fn lose(&self, node: usize, how: LossKind) -> impl Fn() + Send + Sync + use<> {
+        let commands = self.commands.clone();
+        move || commands.lock().push_back(Command::Lose { node, how })
+    }
+
+    /// Has a lost machine start again, with the disk that it had.
+    pub fn bring_back(&self, node: usize) -> impl Fn() + Send + Sync + use<> {
+        let commands = self.commands.clone();
+        move || commands.lock().push_back(Command::Return(node))
+    }
+
+    pub(super) fn on_lose(&mut self, number: usize, how: LossKind) {
+        self.count("machine lost");
+        self.kill(number, Loss::PowerLost);
+        let Some(member) = self.nodes.get_mut(number) else { return };
+        member.stop = Stop::ForGood;
+        let forgetting = Forgetting { node: member.own.0, at: self.exec.now(), how };
+        self.recorder.state().history.forgettings.push(forgetting);
+    }
+
+    pub(super) fn on_return(&mut self, number: usize) {
+        let Some(member) = self.nodes.get_mut(number) else { return };
+        member.stop = Stop::No;
+        self.boot(number);
+    }
+
+    /// Whether a machine is there whose node does not know yet that it was removed.
+    pub fn misses_removal(&self, number: usize) -> bool {
+        self.nodes.get(number).is_some_and(|member| {
+            let life = member.life.as_ref();
+            member.is_there() && life.is_none_or(|(_, node)| !node.is_removed())
+        })
+    }
+
+    /// Starts a node on an empty disk in the place of a lost one. `topology` has added it under the same name.
+    pub fn rejoin(&mut self, number: usize, topology: &Arc<Topology>) {
+        self.kill(number, Loss::PowerLost);
+        self.replace_disk(number);
+        let Some(member) = self.nodes.get_mut(number) else { return };
+        let added = topology.node(member.own.0).and_then(|old| topology.node_by_name(&old.name));
+        let Some((index, node)) = added else { return };
+        member.own = (index, node.dc);
+        self.topology = topology.clone();
+        self.on_return(number);
+    }
+}
