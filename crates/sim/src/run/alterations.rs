@@ -237,6 +237,10 @@ impl Alterer {
                 return self.recorder.find(INVARIANT, detail);
             }
         }
+        // The values were put at ONE: a machine that is lost may have had the only copy.
+        if !self.recorder.state().history.forgettings.is_empty() {
+            return;
+        }
         let end = self.admin.env.mono().after(PATIENCE / 2);
         for Deposit { key, value, .. } in std::mem::take(&mut self.deposits) {
             while !self.admin.values(&name, &key).await.contains(&value) {
