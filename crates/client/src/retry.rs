@@ -112,6 +112,15 @@ pub(crate) struct RetryBudget {
     saved: AtomicU64,
 }
 
+/// The state of the node that was asked before a retry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Asked {
+    /// It may be overloaded: the retry spends a token.
+    Alive,
+    /// The retry adds no load: it needs a token, but spends none.
+    Gone,
+}
+
 impl RetryBudget {
     /// A budget of `percent` retries for every 100 requests, and a full purse to start with. 0 allows none.
     pub(crate) fn new(percent: u32) -> Self {
@@ -132,9 +141,12 @@ impl RetryBudget {
         self.saved.load(Ordering::Relaxed) >= RETRY_COST
     }
 
-    /// Allows a retry, or not. If the node that was asked `is_gone`, the retry adds no load: it needs a token, but spends none.
-    pub(crate) fn allows(&self, is_gone: bool) -> bool {
-        if is_gone { self.can_spend() } else { self.spend() }
+    /// Allows a retry, or not.
+    pub(crate) fn allows(&self, asked: Asked) -> bool {
+        match asked {
+            Asked::Alive => self.spend(),
+            Asked::Gone => self.can_spend(),
+        }
     }
 
     /// Pays for a retry; false if there is not enough.

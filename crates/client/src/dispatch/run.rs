@@ -27,7 +27,7 @@ use super::{Aim, Answer, Dispatcher, Job};
 use crate::cluster::Snapshot;
 use crate::error::{Error, Operation, Outcome};
 use crate::link::{Condition, Link, Peer, Silence};
-use crate::retry::{self, KeyspaceHere, Trouble, Verdict};
+use crate::retry::{self, Asked, KeyspaceHere, Trouble, Verdict};
 use crate::routing::{self, Candidate, Reach};
 use crate::runtime;
 
@@ -150,7 +150,8 @@ impl Run<'_> {
         // A node that stops refuses all requests at once, and is gone in a moment. Like a node that cannot be reached, it
         // costs nothing.
         let is_free = matches!(error.failure(), Some(Failure::NotServing { .. }));
-        if !is_free && !self.dispatcher.budget.allows(matches!(error, Error::Lost { .. })) {
+        let asked = if matches!(error, Error::Lost { .. }) { Asked::Gone } else { Asked::Alive };
+        if !is_free && !self.dispatcher.budget.allows(asked) {
             return Some(Err(error));
         }
         tracing::debug!(%error, attempts = self.attempts, "asking another node");
@@ -240,8 +241,8 @@ impl Run<'_> {
         let error = Error::Lost { node, operation, reason };
         let is_late = self.job.limits.left().is_zero();
         self.last = Some(error);
-        let budget = &self.dispatcher.budget;
-        if is_late || !self.may_retry() || !budget.allows(silence == Silence::Lasts) {
+        let asked = if silence == Silence::Lasts { Asked::Gone } else { Asked::Alive };
+        if is_late || !self.may_retry() || !self.dispatcher.budget.allows(asked) {
             return Some(Err(self.late(Outcome::NotApplied)));
         }
         None
