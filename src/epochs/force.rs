@@ -31,8 +31,7 @@ impl Epochs {
         let own = cluster.view().topology.clone();
         let is_left = |&node: &NodeIndex| {
             let name = own.node(node).map(|node| &node.name);
-            let member = own.member(node);
-            let has_come = member.added.is_none() || member.directory.is_some();
+            let has_come = !own.member(node).never_came();
             node != cluster.own() && has_come && name.is_some_and(|name| !lost.contains(name))
         };
         let others = own.node_indices().filter(is_left);

@@ -35,10 +35,10 @@ use crate::meta::MetaError;
 
 use follow::Follower;
 
+pub use decide::ChangeError;
+
 /// What a node says that was removed.
 const REMOVED: &str = "this node was removed from the cluster: stop it. To have it back, empty its data directory and add it again";
-
-pub use decide::ChangeError;
 
 /// The epochs of one node. Cheap to clone.
 #[derive(Clone)]

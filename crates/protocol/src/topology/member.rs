@@ -27,6 +27,13 @@ pub struct Member {
     pub removed: Option<Epoch>,
 }
 
+impl Member {
+    /// Whether the node was added, and the cluster has not seen it since.
+    pub fn never_came(&self) -> bool {
+        self.added.is_some() && self.directory.is_none()
+    }
+}
+
 /// What changes with the epochs, beside the places of nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Membership {

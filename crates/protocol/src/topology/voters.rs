@@ -70,8 +70,7 @@ impl Topology {
         next.epoch = Epoch(era * FORCED_STEP);
         assert!(next.epoch > self.epoch, "it overrules this one");
         // The next decision would need the vote of a node that was added and never came.
-        let never_came = |member: Member| member.added.is_some() && member.directory.is_none();
-        lost.extend(next.node_indices().filter(|node| never_came(next.member(*node))));
+        lost.extend(next.node_indices().filter(|node| next.member(*node).never_came()));
         next.membership.voters = next.choose_voters_without(&lost);
         match next.voters().is_empty() {
             true => Err(Refusal::new(

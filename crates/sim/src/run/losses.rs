@@ -214,9 +214,8 @@ impl Replacer {
         let drain = |index: NodeIndex| {
             let (node, member) = (topology.node(index)?, topology.member(index));
             let is_successor = self.lost.iter().any(|lost| lost.successor.name == node.name);
-            let never_came = member.added.is_some() && member.directory.is_none();
             let edit = Edit::Weigh { node: node.name.clone(), capacity: 0 };
-            (never_came && !is_successor && node.capacity > 0).then_some(edit)
+            (member.never_came() && !is_successor && node.capacity > 0).then_some(edit)
         };
         let resume = topology.is_paused().then_some(Edit::Resume);
         let successors = self
