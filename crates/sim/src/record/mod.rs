@@ -15,6 +15,7 @@ mod purges;
 mod state;
 mod values;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
@@ -233,11 +234,16 @@ impl Recorder {
 
     /// A running node that stores a record of `key`, which need not be one of the workload.
     pub fn any_holder(&self, key: &StoredKey) -> Option<NodeIndex> {
-        let mut engines = self.state.lock().engines.clone().into_iter();
-        let holds = |(engine, disk): &(Arc<Engine>, SimDisk)| {
+        self.holdings(key).into_iter().find_map(|(node, holds)| holds.then_some(node))
+    }
+
+    /// For each running node, whether it stores a record of `key`.
+    pub fn holdings(&self, key: &StoredKey) -> BTreeMap<NodeIndex, bool> {
+        let engines = self.state.lock().engines.clone().into_iter();
+        let holds = |(engine, disk): (Arc<Engine>, SimDisk)| {
             matches!(disk.observe(|| engine.get(key.as_bytes())), Ok(Some(_)))
         };
-        engines.find(|(_, store)| holds(store)).map(|(node, _)| node)
+        engines.map(|(node, store)| (node, holds(store))).collect()
     }
 
     /// Notes what a node holds of a key, because it is about to say so.

@@ -4,10 +4,11 @@
 //! 1. The first one is as the last acknowledged change left it, or as a change with an unknown outcome did. It has all its values.
 //! 2. No node stores a record of the second one, and a new keyspace of its name is empty.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::ids::Name;
+use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::keyspace::{Conflict, Keyspace};
 use atoll_protocol::topology::KeyspaceEdit;
 use atoll_protocol::wire::{Reply, Request};
@@ -78,6 +79,8 @@ struct Alterer {
     limit: Possible<u32>,
     is_dropped: Possible<bool>,
     deposits: Vec<Deposit>,
+    /// By key: which running nodes stored a value of the first keyspace when its put was acknowledged.
+    holdings: BTreeMap<Bytes, BTreeMap<NodeIndex, bool>>,
 }
 
 /// Has an administrator make the changes of the workload, spread over `span`.
@@ -96,6 +99,7 @@ pub(super) fn alter_keyspaces(world: &World, span: Duration) -> Altered {
         limit: Possible::new(LIMITS[0]),
         is_dropped: Possible::new(false),
         deposits: Vec::new(),
+        holdings: BTreeMap::new(),
     };
     let stage = Arc::new(Mutex::new(Stage::UnderFaults));
     let (shared, env) = (stage.clone(), alterer.admin.env.clone());
@@ -162,7 +166,12 @@ impl Alterer {
         let keyspace = self.kept.name.clone();
         for name in [keyspace.clone(), self.erased.name.clone()] {
             let node = self.admin.prng.index(self.nodes);
-            self.deposits.extend(self.admin.deposit(node, name).await);
+            let Some(deposit) = self.admin.deposit(node, name).await else { continue };
+            if deposit.keyspace == keyspace {
+                let holdings = self.recorder.holdings(&StoredKey::new(self.kept.id, &deposit.key));
+                self.holdings.insert(deposit.key.clone(), holdings);
+            }
+            self.deposits.push(deposit);
         }
         let reply;
         if self.is_dropped.acknowledged {
@@ -225,6 +234,12 @@ impl Alterer {
         }
     }
 
+    /// Values are put at ONE. Whether the node that acknowledged the one of `key` may have lost its disk.
+    fn may_be_lost(&self, key: &Bytes) -> bool {
+        let lacked = |node| self.holdings.get(key).and_then(|of| of.get(node)) == Some(&false);
+        self.recorder.state().history.forgettings.iter().any(|forgot| !lacked(&forgot.node))
+    }
+
     async fn check_kept(&mut self) {
         let name = self.kept.name.clone();
         // Gossip brings the last change to all nodes.
@@ -237,12 +252,11 @@ impl Alterer {
                 return self.recorder.find(INVARIANT, detail);
             }
         }
-        // The values were put at ONE: a machine that is lost may have had the only copy.
-        if !self.recorder.state().history.forgettings.is_empty() {
-            return;
-        }
         let end = self.admin.env.mono().after(PATIENCE / 2);
         for Deposit { key, value, .. } in std::mem::take(&mut self.deposits) {
+            if self.may_be_lost(&key) {
+                continue;
+            }
             while !self.admin.values(&name, &key).await.contains(&value) {
                 if self.admin.env.mono() >= end {
                     return self.recorder.find(INVARIANT, format!("`{name}` has lost {key:?}"));

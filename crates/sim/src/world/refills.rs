@@ -1,5 +1,7 @@
 //! Looks whether nodes have filled data directories again that had lost nothing (I9).
 
+use atoll_protocol::ids::NodeIndex;
+
 use super::World;
 use crate::plan::{FaultKind, Plan};
 
@@ -15,8 +17,12 @@ impl World {
             return;
         }
         // The others remember the lost directory of a founder that was added again under its name.
-        let founders = self.nodes.iter().filter(|member| member.own.0.0 < self.plan.shape.nodes());
-        let lives = founders.filter_map(|member| member.life.as_ref());
+        let founders = self.plan.shape.nodes();
+        let is_added_again =
+            |slot: usize, index: NodeIndex| slot < usize::from(founders) && index.0 >= founders;
+        let members = self.nodes.iter().enumerate();
+        let judged = members.filter(|(slot, member)| !is_added_again(*slot, member.own.0));
+        let lives = judged.filter_map(|(_, member)| member.life.as_ref());
         let refills: Vec<u64> = lives.map(|(_, node)| node.refills()).collect();
         if refills.iter().any(|times| *times > 0) {
             let detail = format!("nodes have filled theirs {refills:?} times");
