@@ -145,7 +145,8 @@ impl Cluster {
         if view.topology.is_dropped_since(keyspace, planned) {
             return false;
         }
-        if view.topology.has_moved()
+        // No floor is later than this node's epoch, so a current plan takes no lock.
+        if planned < view.topology.epoch()
             && self.seals.floors.since(partition).is_some_and(|floor| planned < floor)
         {
             return false;
