@@ -255,13 +255,14 @@ impl Client {
         };
         let op = self.invoke(node, key, level, OpKind::Get);
         let index = self.nodes.get(node).map_or(NodeIndex(0), |(index, _)| *index);
-        let (before, began) = (self.recorder.wall(index), self.env.mono());
+        let (before, began, start) = (self.recorder.wall(index), self.env.mono(), self.exec.now());
         // A node with a wrong clock goes by the others while most of them agree, which may be for a moment only.
         let right = self.env.wall();
         let corrected = if agree(base(before, began), base(right, began)) { before } else { right };
         let reply = self.ask(node, &request, Bytes::new()).await;
         let after = self.recorder.wall(index);
-        let wall = (before.min(after).min(corrected), before.max(after));
+        let (first, last) = self.recorder.wall_since(index, start, before);
+        let wall = (first.min(corrected), last);
         let outcome = match reply {
             None => Outcome::NoAnswer,
             Some((Reply::Get { context, cells, answered }, payload)) => {

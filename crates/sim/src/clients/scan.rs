@@ -139,7 +139,7 @@ impl Client {
         let (start, before) = (self.exec.now(), self.recorder.wall(index));
         let answer = self.ask(node, &Request::Scan(request.clone()), Bytes::new()).await?;
         let (Reply::Page { items, cursor, .. }, mut values) = answer else { return None };
-        let after = self.recorder.wall(index);
+        let wall = self.recorder.wall_since(index, start, before);
         for item in items {
             let Some(key) = unseen.remove(&item.key) else {
                 let detail = format!("{:?} was not asked for, or comes twice", item.key);
@@ -150,8 +150,7 @@ impl Client {
                 continue;
             }
             let own = values.split_to(values.len().min(item.value_bytes as usize));
-            let (cells, wall) =
-                (read_cells(&item.cells, &own), (before.min(after), before.max(after)));
+            let cells = read_cells(&item.cells, &own);
             let outcome = match Context::decode(&item.context, self.names(key)?.2) {
                 Ok(_) if cells.is_empty() => internal("an item has no value"),
                 Ok(context) => Outcome::Got { context, cells, answered: 0, wall },

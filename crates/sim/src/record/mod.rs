@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::record::Record;
-use atoll_protocol::time::WallTime;
+use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::version::Dot;
@@ -182,6 +182,26 @@ impl Recorder {
     pub fn wall(&self, node: NodeIndex) -> WallTime {
         let env = self.state.lock().clocks.get(&node).cloned();
         env.map_or_else(|| self.exec.wall(ProcessId(usize::from(node.0))), |env| env.wall())
+    }
+
+    /// Notes the wall clock of a node: it jumps now, or has just jumped.
+    pub fn note_jump(&self, node: NodeIndex) {
+        let reading = (node, self.exec.now(), self.wall(node));
+        self.state.lock().jumps.push(reading);
+    }
+
+    /// The earliest and the latest time by the wall clock of a node since `start`, when it said `first`. It may have jumped and come
+    /// back.
+    pub fn wall_since(
+        &self,
+        node: NodeIndex,
+        start: MonoTime,
+        first: WallTime,
+    ) -> (WallTime, WallTime) {
+        let (last, state) = (self.wall(node), self.state.lock());
+        let jumps = state.jumps.iter().filter(|(of, at, _)| *of == node && *at >= start);
+        let widen = |(min, max): (WallTime, WallTime), wall| (min.min(wall), max.max(wall));
+        jumps.map(|(_, _, wall)| *wall).chain([last]).fold((first, first), widen)
     }
 
     /// Notes what the engines have come to that still run.

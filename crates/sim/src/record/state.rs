@@ -34,6 +34,8 @@ pub struct State {
     pub(super) engines: BTreeMap<NodeIndex, (Arc<Engine>, SimDisk)>,
     /// What running nodes go by: not always their machines' clocks.
     pub(super) clocks: BTreeMap<NodeIndex, Env>,
+    /// What they said right before and after each jump, and when.
+    pub(super) jumps: Vec<(NodeIndex, MonoTime, WallTime)>,
     pub(super) held: Held,
     pub(super) purges: Purges,
     pub(super) keys: BTreeMap<(KeyspaceId, Bytes), KeyId>,
