@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use atoll_protocol::ids::{DEFAULT_KEYSPACE_ID, Epoch};
+use atoll_protocol::ids::{DEFAULT_KEYSPACE_ID, Epoch, Incarnation};
+use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::purge::PurgeFrontier;
+use atoll_protocol::record::{Cell, CellBody, Record};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Addresses, Edit, Place, Topology, TopologyFile};
+use atoll_protocol::version::{Context, Dot, Timestamp};
 
 use super::mover::StepPlanner;
 use super::plan::{near_first, next_copies};
@@ -16,6 +19,7 @@ use super::*;
 use crate::deps::tests::first_of_three;
 use crate::directory::tests::serving;
 use crate::repair::RepairPacing;
+use crate::replica::StoredKey;
 
 const NEWCOMER: NodeIndex = NodeIndex(3);
 
@@ -105,11 +109,8 @@ async fn only_an_owner_that_has_everything_seals() {
     assert_eq!(seal(&deps, asked).await, [partition]);
 }
 
-/// With its frontier, a dropped record would pass for purged once the node owns it again.
-#[tokio::test(flavor = "multi_thread")]
-async fn purge_frontiers_are_dropped_with_their_records() {
-    let folder = tempfile::tempdir().unwrap();
-    let deps = first_of_three(&folder);
+/// Has each key of the default keyspace lose two of its three replicas.
+fn keep_one_replica(deps: &Deps) {
     let keyspace = DEFAULT_KEYSPACE_ID;
     for edit in [
         Edit::Replicate { keyspace, factors: vec![("eu".parse().unwrap(), 1)] },
@@ -118,6 +119,15 @@ async fn purge_frontiers_are_dropped_with_their_records() {
     ] {
         deps.cluster.change_topology(deps.cluster.view().topology.after(&[edit]).unwrap()).unwrap();
     }
+}
+
+/// With its frontier, a dropped record would pass for purged once the node owns it again.
+#[tokio::test(flavor = "multi_thread")]
+async fn purge_frontiers_are_dropped_with_their_records() {
+    let folder = tempfile::tempdir().unwrap();
+    let deps = first_of_three(&folder);
+    let keyspace = DEFAULT_KEYSPACE_ID;
+    keep_one_replica(&deps);
     let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
     let moves = Moves::new(&deps, repair, Epochs::start(&deps, serving(&deps)), serving(&deps));
     let view = deps.cluster.view();
@@ -128,4 +138,30 @@ async fn purge_frontiers_are_dropped_with_their_records() {
         moves.drop_strays(partition).await.unwrap();
         assert_eq!(deps.replica.frontiers().get(keyspace, partition).is_some(), stays);
     }
+}
+
+/// A peer with an old topology repairs what this node has dropped.
+#[tokio::test(flavor = "multi_thread")]
+async fn records_that_come_after_the_handover_are_noted_for_a_drop() {
+    let folder = tempfile::tempdir().unwrap();
+    let deps = first_of_three(&folder);
+    keep_one_replica(&deps);
+    let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
+    let mut record = Record::empty(Conflict::Siblings);
+    let cell =
+        Cell { timestamp: Timestamp(1), expires_at: None, body: CellBody::Value("v".into()) };
+    record.apply_put(Dot { incarnation: Incarnation(7), counter: 1 }, cell, &Context::new(0));
+    let (record, view) = (record.encode(), deps.cluster.view());
+    let keyspace = view.keyspaces.by_id(DEFAULT_KEYSPACE_ID).unwrap();
+    let mut seen = BTreeSet::new();
+    for number in 0..20 {
+        let key = StoredKey::new(keyspace.id, format!("key-{number}").as_bytes());
+        let partition = key.partition(deps.replica.partitions());
+        let length = u32::try_from(record.len()).unwrap();
+        repair.take_in(&[key.bytes().clone()], &[length], record.clone()).await.unwrap();
+        let is_owner = view.replicas(keyspace, partition).nodes[0].0 == deps.cluster.own();
+        assert_eq!(repair.take_strays().contains(&partition), !is_owner, "key-{number}");
+        seen.insert(is_owner);
+    }
+    assert_eq!(seen.len(), 2, "it owns some of the keys");
 }

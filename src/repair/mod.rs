@@ -48,7 +48,7 @@ mod records;
 mod trouble;
 mod pace;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -60,6 +60,7 @@ use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{Failure, RepairCommand, RepairReply, RepairRequest, RepairStatus};
 use atoll_storage::KeyRange;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::counters::Counter;
@@ -114,6 +115,7 @@ impl Repair {
             frontiers,
             counters: counters.clone(),
             trees,
+            strays: Mutex::default(),
         });
         let schedule = Arc::new(Schedule {
             env: env.clone(),
@@ -169,6 +171,12 @@ impl Repair {
         payload: Bytes,
     ) -> Result<usize, Failure> {
         self.initiator.local.take_in(keys, lengths, payload).await
+    }
+
+    /// The partitions that this node has handed over, and of which peers have sent records since the last call. A peer with an old
+    /// topology takes this node for an owner.
+    pub fn take_strays(&self) -> BTreeSet<Partition> {
+        std::mem::take(&mut *self.initiator.local.strays.lock())
     }
 
     /// Compares `partitions` with `peer` and repairs what differs; why it could not, by partition.

@@ -1,5 +1,6 @@
 //! Records on their way between replicas: collected into a message, and joined where they arrive.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
@@ -88,17 +89,22 @@ impl LocalReplica {
         records: Vec<(Bytes, Bytes)>,
     ) -> Result<Joined, Trouble> {
         let mut joins = Vec::with_capacity(records.len());
-        let topology = self.cluster.view().topology.clone();
+        let (topology, mut places) = (self.cluster.view().topology.clone(), BTreeSet::new());
         for (key, record) in records.into_iter().filter(|(_, record)| !record.is_empty()) {
             // The peer may not know of the erasure yet.
             if StoredKey::keyspace_in(&key).is_some_and(|id| topology.is_erased(id)) {
                 continue;
             }
             let key = StoredKey::parse(key).ok_or_else(malformed)?;
+            let partition = key.partition(self.replica.partitions());
+            places.extend(StoredKey::keyspace_in(key.as_bytes()).map(|id| (id, partition)));
             joins.push(self.join_one(key, record));
         }
         let records = joins.len();
-        let purged = join_all(joins).await.into_iter().collect::<Result<Vec<_>, _>>()?;
+        let joined = join_all(joins).await;
+        places.retain(|(keyspace, partition)| self.cluster.has_handed_over(*keyspace, *partition));
+        self.strays.lock().extend(places.into_iter().map(|(_, partition)| partition));
+        let purged = joined.into_iter().collect::<Result<Vec<_>, _>>()?;
         Ok(Joined { records, purged: purged.into_iter().flatten().collect() })
     }
 

@@ -8,10 +8,13 @@
 //!
 //! Invariant: a part uses only parts below it, and none holds a lock of its own while it calls another one.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::token::Partition;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::claims::Claims;
@@ -35,6 +38,8 @@ pub(super) struct LocalReplica {
     pub(super) frontiers: FrontierStore,
     pub(super) counters: Counters,
     pub(super) trees: Trees,
+    /// Partitions of which peers have sent records after this node had handed them over.
+    pub(super) strays: Mutex<BTreeSet<Partition>>,
 }
 
 /// What is to be compared, and whether.
