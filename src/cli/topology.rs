@@ -27,7 +27,7 @@ mod tests;
 use datacenter::{AddDcArgs, RemoveDcArgs};
 use factor::FactorArgs;
 pub(super) use factor::set_factors;
-use plan::PlanArgs;
+use plan::{Changes, PlanArgs, Purpose};
 use show::print;
 
 /// Show and change which nodes the cluster has
@@ -44,12 +44,18 @@ enum What {
     Show(ShowArgs),
     /// Show what several changes at once would move; with --apply, make them
     Plan(PlanArgs),
+    /// Make several changes at once; needs the profile's admin certificate
+    Apply(Changes),
     /// Add a node; needs the profile's admin certificate
     Add(AddArgs),
     /// Change how much data a node holds; needs the profile's admin certificate
     Weigh(WeighArgs),
+    /// Have a node hand over its data, and stay a member; needs the profile's admin certificate
+    Drain(DrainArgs),
     /// Have a node hand over its data, and remove it; needs the profile's admin certificate
     Remove(RemoveArgs),
+    /// Remove a node whose machine is gone for good; needs the profile's admin certificate
+    Lost(LostArgs),
     /// Have a new node take the place of another one; needs the profile's admin certificate
     Replace(ReplaceArgs),
     /// Change how many replicas a keyspace has; needs the profile's admin certificate
@@ -123,6 +129,28 @@ struct WeighArgs {
     /// Its share of the data, relative to an ordinary node
     #[arg(value_name = "SHARE", value_parser = parse_capacity)]
     capacity: u32,
+    #[command(flatten)]
+    reach: ReachArgs,
+}
+
+/// Have a node hand over its data, and stay a member; needs the profile's admin certificate
+///
+/// The same as `weigh NODE 0`. `atoll topology show --wait` waits until the data has moved.
+#[derive(Debug, Args)]
+struct DrainArgs {
+    /// Its name
+    node: Name,
+    #[command(flatten)]
+    reach: ReachArgs,
+}
+
+/// Remove a node whose machine is gone for good; needs the profile's admin certificate
+///
+/// The same as `remove NODE --lost`. Waits until other nodes have taken its data from the other replicas.
+#[derive(Debug, Args)]
+struct LostArgs {
+    /// Its name
+    node: Name,
     #[command(flatten)]
     reach: ReachArgs,
 }
@@ -219,6 +247,10 @@ pub(super) async fn topology(args: TopologyArgs, console: &mut Console) -> Resul
             (Request::Change(edit), reach)
         }
         What::Remove(RemoveArgs { node, lost, reach }) => (Request::Remove(node, lost), reach),
+        What::Lost(LostArgs { node, reach }) => (Request::Remove(node, Fate::Lost), reach),
+        What::Drain(DrainArgs { node, reach }) => {
+            (Request::Change(TopologyEdit::Weigh { node, capacity: 0 }), reach)
+        }
         What::Replace(ReplaceArgs { old, place, address, lost, reach }) => {
             (Request::Replace(old, lost, place, address), reach)
         }
@@ -226,7 +258,8 @@ pub(super) async fn topology(args: TopologyArgs, console: &mut Console) -> Resul
             (Request::Change(TopologyEdit::Weigh { node, capacity }), reach)
         }
         What::Factor(args) => return factor::change(args, console).await,
-        What::Plan(args) => return plan::plan(args, console).await,
+        What::Plan(args) => return plan::plan(args.changes, args.apply, console).await,
+        What::Apply(changes) => return plan::plan(changes, Purpose::Apply, console).await,
         What::AddDc(AddDcArgs { name, reach }) => (Request::AddDc(name), reach),
         What::RemoveDc(RemoveDcArgs { name, reach }) => (Request::RemoveDc(name), reach),
         What::Pause(reach) => (Request::Change(TopologyEdit::Pause), reach),

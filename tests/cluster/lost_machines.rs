@@ -57,7 +57,7 @@ async fn a_node_that_was_removed_while_it_was_down_takes_no_requests() {
     let cli = cluster.cli();
     decided(&cli).await;
     cluster.kill(3);
-    cli.ok(&["topology", "remove", &cluster.members[3].id, "--lost"]).await;
+    cli.ok(&["topology", "lost", &cluster.members[3].id]).await;
     cluster.restart(3).await;
     cluster.node(3).prints(&["this node was removed from the cluster"]).await;
     let seed = cluster.members[3].address.to_string();

@@ -218,9 +218,13 @@ async fn data_moves_to_new_nodes_under_load_and_is_all_there() {
     assert!(held.len() == 6 && held.iter().all(|(_, holds_data)| *holds_data), "{held:?}");
 
     // The founders leave, but for one.
-    for node in ["eu-1", "eu-2"] {
-        cli.ok(&["topology", "remove", node]).await;
-    }
+    cli.ok(&["topology", "drain", "eu-1"]).await;
+    until("the drained node is a member without data", async || {
+        let held = settled(&cli).await;
+        if held.contains(&("eu-1".to_owned(), false)) { Ok(()) } else { Err(format!("{held:?}")) }
+    })
+    .await;
+    cli.ok(&["topology", "apply", "--remove", "eu-1", "--remove", "eu-2"]).await;
     let held = settled(&cli).await;
     assert_eq!(held.len(), 4);
     read_all(&client).await;

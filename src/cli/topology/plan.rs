@@ -1,4 +1,4 @@
-//! `atoll topology plan`: what several changes at once would move, and with `--apply` these changes.
+//! `atoll topology plan`: what several changes at once would move, and `atoll topology apply`, which makes them.
 //!
 //! 1. The next epoch is computed here, by the same code as on the nodes; `rows.rs` tells who copies what from whom.
 //! 2. Each node says how much data and room it has, and how fast it copied before (`nodes.rs`). A partition counts as the average
@@ -34,6 +34,18 @@ use report::{Plan, print};
 /// All changes are made at once, so that data moves once. Waits for nodes that are removed.
 #[derive(Debug, Args)]
 pub(super) struct PlanArgs {
+    #[command(flatten)]
+    pub(super) changes: Changes,
+    /// Make the changes, as `atoll topology apply` does
+    #[arg(long, action = ArgAction::SetTrue, value_parser = flag(Purpose::Show, Purpose::Apply))]
+    pub(super) apply: Purpose,
+}
+
+/// Make several changes at once; needs the profile's admin certificate
+///
+/// Data moves once for all of them. Shows the plan first, and waits for nodes that are removed.
+#[derive(Debug, Args)]
+pub(super) struct Changes {
     /// Add a datacenter
     #[arg(long, value_name = "DC")]
     add_dc: Vec<Name>,
@@ -55,23 +67,24 @@ pub(super) struct PlanArgs {
     /// What a GiB between datacenters costs, to show the price of the changes
     #[arg(long, value_name = "PRICE", value_parser = parse_price)]
     price: Option<f64>,
-    /// Make the changes
-    #[arg(long, action = ArgAction::SetTrue, value_parser = flag(Purpose::Show, Purpose::Apply))]
-    apply: Purpose,
     #[command(flatten)]
     reach: ReachArgs,
 }
 
 /// What a plan is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Purpose {
+pub(super) enum Purpose {
     Show,
     Apply,
 }
 
-/// `atoll topology plan`.
-pub(super) async fn plan(args: PlanArgs, console: &mut Console) -> Result<(), Error> {
-    let role = if args.apply == Purpose::Apply { Role::Admin } else { Role::Client };
+/// `atoll topology plan` and `apply`.
+pub(super) async fn plan(
+    args: Changes,
+    purpose: Purpose,
+    console: &mut Console,
+) -> Result<(), Error> {
+    let role = if purpose == Purpose::Apply { Role::Admin } else { Role::Client };
     let client = connect(&args.reach.connect, role).await?;
     let edits = edits(&client, &args).await?;
     if edits.is_empty() {
@@ -82,7 +95,7 @@ pub(super) async fn plan(args: PlanArgs, console: &mut Console) -> Result<(), Er
     }
     let plan = compute(&client, &edits).await.map_err(explained)?;
     print(&plan, args.price, args.reach.output.output, console)?;
-    if args.apply == Purpose::Apply {
+    if purpose == Purpose::Apply {
         plan.refuse_full_disks().map_err(explained)?;
         client.change_topology(edits).await.map_err(explained)?;
         let mut meter = Meter::new(console, args.reach.output.output);
@@ -115,8 +128,8 @@ async fn compute(client: &Client, edits: &[TopologyEdit]) -> Result<Plan, Client
 }
 
 /// The changes that are named, in an order in which each is possible.
-async fn edits(client: &Client, args: &PlanArgs) -> Result<Vec<TopologyEdit>, Error> {
-    let PlanArgs { add_dc, add, weigh, remove, factor, revert, .. } = args;
+async fn edits(client: &Client, args: &Changes) -> Result<Vec<TopologyEdit>, Error> {
+    let Changes { add_dc, add, weigh, remove, factor, revert, .. } = args;
     let mut edits: Vec<TopologyEdit> =
         revert.iter().map(|epoch| TopologyEdit::Revert { to: Epoch(*epoch) }).collect();
     edits.extend(add_dc.iter().map(|dc| TopologyEdit::AddDc { dc: dc.clone() }));
