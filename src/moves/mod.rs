@@ -33,14 +33,11 @@ mod take_over;
 mod tests;
 mod voters;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use atoll_protocol::directory::Standing;
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{MoveProgress, MoveReply, MoveRequest};
-use parking_lot::Mutex;
 
 use crate::counters::Counter;
 use crate::deps::Deps;
@@ -67,8 +64,6 @@ struct Inner {
     directory: Directory,
     taken_over: TakenOver,
     keyspace_copies: KeyspaceCopies,
-    /// Partitions into which records were copied since `release.rs` looked last: they may be taken back before its next look.
-    received: Mutex<BTreeSet<Partition>>,
     /// Held while data is dropped, and while what is taken over is finished: of the two that came last counts.
     exclusive: tokio::sync::Mutex<()>,
 }
@@ -82,7 +77,6 @@ impl Moves {
             directory,
             taken_over: TakenOver::default(),
             keyspace_copies: KeyspaceCopies::default(),
-            received: Mutex::default(),
             exclusive: tokio::sync::Mutex::default(),
         };
         Self { inner: Arc::new(inner) }
@@ -126,10 +120,7 @@ impl Moves {
         trees: Vec<MerkleTreeId>,
         urgency: Urgency,
     ) -> Vec<MerkleTreeId> {
-        let partitions: Vec<Partition> = trees.iter().map(|tree| tree.partition).collect();
-        let copied = self.inner.repair.catch_up(from, trees, urgency).await;
-        self.inner.received.lock().extend(partitions);
-        copied
+        self.inner.repair.catch_up(from, trees, urgency).await
     }
 
     /// Notes how much the copies `under_way` bring, and in which time: a plan tells by that how long the next change takes.

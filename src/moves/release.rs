@@ -47,8 +47,7 @@ impl Releaser {
     /// Notes what this node has lost since the last look.
     async fn look(&mut self, view: &View) -> Result<(), String> {
         let Deps { env, replica, frontiers, .. } = &self.moves.inner.deps;
-        let mut received = std::mem::take(&mut *self.moves.inner.received.lock());
-        received.append(&mut self.moves.inner.repair.take_strays());
+        let mut received = self.moves.inner.repair.take_received();
         let current = (view.topology.epoch(), view.sets_digest());
         // Records can arrive before their keyspace is known, and it may be erased by the time that it is.
         let is_missed = |id| view.topology.is_erased(id) && !self.leftovers.knows(id);

@@ -1,6 +1,6 @@
 //! The steps of one partition that moves, and what its old owner drops.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use atoll_protocol::ids::{DEFAULT_KEYSPACE_ID, Epoch, Incarnation};
@@ -9,6 +9,7 @@ use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::purge::PurgeFrontier;
 use atoll_protocol::record::{Cell, CellBody, Record};
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::token::Partition;
 use atoll_protocol::topology::{Addresses, Edit, Place, Topology, TopologyFile};
 use atoll_protocol::version::{Context, Dot, Timestamp};
 
@@ -160,7 +161,7 @@ async fn records_that_come_after_the_handover_are_noted_for_a_drop() {
         let length = u32::try_from(record.len()).unwrap();
         repair.take_in(&[key.bytes().clone()], &[length], record.clone()).await.unwrap();
         let is_owner = view.replicas(keyspace, partition).nodes[0].0 == deps.cluster.own();
-        assert_eq!(repair.take_strays().contains(&partition), !is_owner, "key-{number}");
+        assert_eq!(repair.take_received().contains(&partition), !is_owner, "key-{number}");
         seen.insert(is_owner);
     }
     assert_eq!(seen.len(), 2, "it owns some of the keys");

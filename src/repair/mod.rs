@@ -115,7 +115,7 @@ impl Repair {
             frontiers,
             counters: counters.clone(),
             trees,
-            strays: Mutex::default(),
+            received: Mutex::default(),
         });
         let schedule = Arc::new(Schedule {
             env: env.clone(),
@@ -173,10 +173,10 @@ impl Repair {
         self.initiator.local.take_in(keys, lengths, payload).await
     }
 
-    /// The partitions that this node has handed over, and of which peers have sent records since the last call. A peer with an old
-    /// topology takes this node for an owner.
-    pub fn take_strays(&self) -> BTreeSet<Partition> {
-        std::mem::take(&mut *self.initiator.local.strays.lock())
+    /// The partitions that got records since the last call, and that this node may not own. It has caught up with them for a move
+    /// that can be taken back, or it has handed them over and a peer with an old topology still takes it for an owner.
+    pub fn take_received(&self) -> BTreeSet<Partition> {
+        std::mem::take(&mut *self.initiator.local.received.lock())
     }
 
     /// Compares `partitions` with `peer` and repairs what differs; why it could not, by partition.
@@ -202,7 +202,10 @@ impl Repair {
         trees: Vec<MerkleTreeId>,
         urgency: Urgency,
     ) -> Vec<MerkleTreeId> {
-        self.initiator.catch_up(peer, trees, urgency).await
+        let partitions: Vec<Partition> = trees.iter().map(|tree| tree.partition).collect();
+        let caught_up = self.initiator.catch_up(peer, trees, urgency).await;
+        self.initiator.local.received.lock().extend(partitions);
+        caught_up
     }
 
     /// Joins what all other replicas hold of `ranges` of stored keys into what is stored here.

@@ -103,7 +103,7 @@ impl LocalReplica {
         let records = joins.len();
         let joined = join_all(joins).await;
         places.retain(|(keyspace, partition)| self.cluster.has_handed_over(*keyspace, *partition));
-        self.strays.lock().extend(places.into_iter().map(|(_, partition)| partition));
+        self.received.lock().extend(places.into_iter().map(|(_, partition)| partition));
         let purged = joined.into_iter().collect::<Result<Vec<_>, _>>()?;
         Ok(Joined { records, purged: purged.into_iter().flatten().collect() })
     }

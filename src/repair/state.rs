@@ -38,8 +38,8 @@ pub(super) struct LocalReplica {
     pub(super) frontiers: FrontierStore,
     pub(super) counters: Counters,
     pub(super) trees: Trees,
-    /// Partitions of which peers have sent records after this node had handed them over.
-    pub(super) strays: Mutex<BTreeSet<Partition>>,
+    /// Partitions that got records which this node may not own; see [`Repair::take_received`](super::Repair::take_received).
+    pub(super) received: Mutex<BTreeSet<Partition>>,
 }
 
 /// What is to be compared, and whether.
