@@ -123,19 +123,20 @@ impl World {
             | FaultKind::BitRot { .. }
             | FaultKind::Misdirect { .. } => self.begin_disk_fault(kind),
             FaultKind::ClockJump { node, by_ms } => {
-                self.jump_clock(usize::from(*node), *by_ms);
+                self.jump_clock(*node, *by_ms);
                 return false;
             }
         }
         true
     }
 
-    fn jump_clock(&mut self, number: usize, by_ms: i64) {
-        self.count("clock jump");
-        let Some(member) = self.nodes.get(number) else { return };
-        self.recorder.note_jump(member.own.0);
-        self.exec.jump_clock(member.process, by_ms);
-        self.recorder.note_jump(member.own.0);
+    fn jump_clock(&mut self, node: u16, by_ms: i64) {
+        let Some(index) = self.nodes.get(usize::from(node)).map(|member| member.own.0) else {
+            return;
+        };
+        self.recorder.note_jump(index);
+        self.with(node, "clock jump", |world, process| world.exec.jump_clock(process, by_ms));
+        self.recorder.note_jump(index);
     }
 
     fn begin_process_fault(&mut self, kind: &FaultKind, lasting: Duration) {
