@@ -29,13 +29,14 @@ pub struct Hunt {
 }
 
 /// Kinds of trouble without which a mutant hardly ever shows. Plans for it have them for certain.
-const NEEDS: [(&str, &[&str]); 17] = [
+const NEEDS: [(&str, &[&str]); 18] = [
     ("corrupt-reads-as-absent", &["bit_rot"]),
     ("drop-before-settled", &[MOVES]),
     ("emptied-file-unlinked-early", &["kill_at_disk_call"]),
     ("extension-makes-sibling", &[TOUCHES]),
     ("fsync-retried", &["disk_errors", "kill"]),
     ("hint-removed-unacked", &[HINTS_ALONE, "slow", "disk_stall"]),
+    ("incomplete-counts", &[MOVES]),
     ("leaver-keeps-data", &[MOVES]),
     ("lone-key-left-out", &[SCANS]),
     ("machine-ends-with-data", &[ELASTIC]),

@@ -55,6 +55,7 @@ pub const KNOWN: &[&str] = &[
     "lost machine replaced",
     "removed node came back",
     "voters replaced by force",
+    "new owner compared with a sealed one",
     "node joined",
     "node marked down",
     "node stopped itself",

@@ -12,6 +12,7 @@ mod held;
 mod kept;
 mod owners;
 mod purges;
+mod seals;
 mod state;
 mod values;
 
@@ -254,16 +255,21 @@ impl Recorder {
 
     /// A running node that stores a record of `key`, which need not be one of the workload.
     pub fn any_holder(&self, key: &StoredKey) -> Option<NodeIndex> {
-        self.holdings(key).into_iter().find_map(|(node, holds)| holds.then_some(node))
+        self.look_up(key).find_map(|(node, holds)| holds.then_some(node))
     }
 
     /// For each running node, whether it stores a record of `key`.
     pub fn holdings(&self, key: &StoredKey) -> BTreeMap<NodeIndex, bool> {
+        self.look_up(key).collect()
+    }
+
+    /// Reads `key` at one running node after the other.
+    fn look_up(&self, key: &StoredKey) -> impl Iterator<Item = (NodeIndex, bool)> {
         let engines = self.state.lock().engines.clone().into_iter();
         let holds = |(engine, disk): (Arc<Engine>, SimDisk)| {
             matches!(disk.observe(|| engine.get(key.as_bytes())), Ok(Some(_)))
         };
-        engines.map(|(node, store)| (node, holds(store))).collect()
+        engines.map(move |(node, store)| (node, holds(store)))
     }
 
     /// Notes what a node holds of a key, because it is about to say so.

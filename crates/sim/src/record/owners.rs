@@ -10,6 +10,14 @@ use super::state::State;
 use crate::check::levels::{fewest, satisfies};
 use crate::history::{Key, KeyId, Op, Outcome};
 
+/// How the owners of a key have just changed.
+struct Moved {
+    /// The nodes that count for it from now on.
+    came: Vec<NodeIndex>,
+    /// Whether some do not count any more.
+    has_left: bool,
+}
+
 impl Recorder {
     /// Notes the owners of every key by a topology that was seen, if it is the latest.
     pub(super) fn note_owners(&self, topology: &Topology) {
@@ -22,12 +30,18 @@ impl Recorder {
             if !has_moved || latest.is_some_and(|latest| latest > topology.epoch()) {
                 return;
             }
+            if state.latest.as_ref().is_none_or(|known| known.epoch() != topology.epoch()) {
+                state.latest = Some(topology.clone());
+            }
             let keys = (0..state.history.keys.len()).map(KeyId);
-            keys.filter(|key| state.moves(*key, topology)).collect::<Vec<_>>()
+            keys.filter_map(|key| Some((key, state.moves(key, topology)?))).collect::<Vec<_>>()
         };
-        for key in moved {
-            self.reach("key moved to other owners");
-            self.check_moved(key);
+        for (key, Moved { came, has_left }) in moved {
+            came.into_iter().for_each(|node| self.check_purged_stays_gone(key, node));
+            if has_left {
+                self.reach("key moved to other owners");
+                self.check_moved(key);
+            }
         }
     }
 
@@ -81,24 +95,25 @@ impl Recorder {
 }
 
 impl State {
-    /// Notes the owners of a key; whether some have just left.
-    fn moves(&mut self, id: KeyId, topology: &Topology) -> bool {
-        let Some((keyspace, _, partition)) = self.ids.get(&id) else { return false };
-        let Some(key) = self.history.keys.get_mut(id.0) else { return false };
+    /// Notes the owners of a key; how they have changed.
+    fn moves(&mut self, id: KeyId, topology: &Topology) -> Option<Moved> {
+        let (keyspace, _, partition) = self.ids.get(&id)?;
+        let key = self.history.keys.get_mut(id.0)?;
         note_counts(topology, *keyspace, key);
         let now = owners(topology, *keyspace, key, Partition(*partition));
         let before = std::mem::replace(&mut key.owners, now);
         let is_in = |all: &[(NodeIndex, DcIndex)], node| all.iter().any(|(of, _)| *of == node);
         let gone: Vec<_> =
             before.iter().filter(|(node, _)| !is_in(&key.owners, *node)).copied().collect();
-        let news: Vec<_> = key.owners.iter().filter(|(node, _)| !is_in(&before, *node)).collect();
+        let came = key.owners.iter().map(|(node, _)| *node).filter(|node| !is_in(&before, *node));
+        let came: Vec<_> = came.collect();
         // What a node held before it left the owners is forgotten.
         let held = self.history.holders.iter_mut().filter(|((of, _), _)| *of == id);
-        held.for_each(|(_, nodes)| nodes.retain(|node, _| news.iter().all(|(of, _)| of != node)));
+        held.for_each(|(_, nodes)| nodes.retain(|node, _| !came.contains(node)));
         let has_left = !gone.is_empty();
         let known = &mut key.earlier_owners;
         known.extend(gone.into_iter().filter(|node| !known.contains(node)).collect::<Vec<_>>());
-        has_left
+        Some(Moved { came, has_left })
     }
 }
 
@@ -125,23 +140,37 @@ fn owners(
     key: &Key,
     partition: Partition,
 ) -> Vec<(NodeIndex, DcIndex)> {
-    let pairs = topology.dc_indices().zip(key.counts.iter().copied());
-    let pairs: Vec<_> = pairs.filter(|(_, factor)| *factor > 0).collect();
-    let placement = Placement::compute(topology, pairs.iter().copied());
     let mut owners = Vec::new();
-    for (dc, factor) in pairs {
-        let row = placement.replicas(partition, dc, factor).unwrap_or(&[]);
-        owners.extend(row.iter().map(|&node| (node, dc)));
+    for (dc, factor) in present_factors(topology, key) {
+        owners.extend(replicas(topology, [(dc, factor)], partition));
         let joint = topology.joint_handovers((dc, partition), factor);
         owners.extend(joint.into_iter().map(|handover| (handover.to, dc)));
     }
     let next = topology.next_factors(keyspace).filter(|next| next.joint.is_some());
-    for (dc, factor) in next.into_iter().flat_map(|next| &next.factors) {
-        let placement = Placement::compute(topology, [(*dc, *factor)]);
-        let row = placement.replicas(partition, *dc, *factor).unwrap_or(&[]);
-        let news = row.iter().map(|node| (*node, *dc));
-        let known = owners.clone();
-        owners.extend(news.filter(|node| !known.contains(node)));
-    }
+    let next = next.into_iter().flat_map(|next| &next.factors).map(|(dc, factor)| (*dc, *factor));
+    let mut next = replicas(topology, next, partition);
+    next.retain(|node| !owners.contains(node));
+    owners.extend(next);
     owners
+}
+
+/// The datacenters in which a key has replicas now, and how many.
+pub(super) fn present_factors(topology: &Topology, key: &Key) -> Vec<(DcIndex, u8)> {
+    let factors = topology.dc_indices().zip(key.counts.iter().copied());
+    factors.filter(|(_, factor)| *factor > 0).collect()
+}
+
+/// The replicas of a partition at these replication factors, without the nodes that follow them.
+pub(super) fn replicas(
+    topology: &Topology,
+    factors: impl IntoIterator<Item = (DcIndex, u8)>,
+    partition: Partition,
+) -> Vec<(NodeIndex, DcIndex)> {
+    let mut replicas = Vec::new();
+    for (dc, factor) in factors {
+        let placement = Placement::compute(topology, [(dc, factor)]);
+        let row = placement.replicas(partition, dc, factor).unwrap_or(&[]);
+        replicas.extend(row.iter().map(|node| (*node, dc)));
+    }
+    replicas
 }

@@ -91,6 +91,30 @@ impl Recorder {
         self.note_purges(key, &owners, forgotten);
     }
 
+    /// `node` counts for `key` from now on. It has no value whose deletion all other owners have forgotten: a get would return that.
+    pub(super) fn check_purged_stays_gone(&self, key: KeyId, node: NodeIndex) {
+        if !self.state().history.purges.contains_key(&key) {
+            return;
+        }
+        let owners = self.state().history.keys.get(key.0).map(|key| key.owners.clone());
+        let read = |(owner, _)| Some((owner, self.read(owner, key)?.ok()?));
+        let held: Option<BTreeMap<_, _>> = owners.into_iter().flatten().map(read).collect();
+        // An owner that cannot be read now may still have the deletion.
+        let Some(mut held) = held else { return };
+        let Some(Some(record)) = held.remove(&node) else { return };
+        let (wall, now, state) = (self.wall(node), self.exec.now(), self.state());
+        let back = record.cells().find(|(dot, cell)| {
+            cell.is_visible(wall)
+                && state.history.is_purged(key, (Some(cell.timestamp), *dot), now)
+                && held.values().flatten().all(|other| !state.is_in(key, other, *dot))
+        });
+        drop(state);
+        if let Some((dot, _)) = back {
+            let detail = format!("n{} becomes an owner with {dot}, which was purged", node.0);
+            self.find_for(key, "I8/P6 a new owner brings nothing back", detail);
+        }
+    }
+
     /// What of `purge` no earlier order had owners forget.
     fn not_purged_before(&self, key: KeyId, purge: &Purge) -> Purge {
         let state = self.state();

@@ -7,6 +7,7 @@ use atoll_protocol::ids::{Epoch, Incarnation, KeyspaceId, NodeIndex, OperationId
 use atoll_protocol::keyspace::{Conflict, Keyspace};
 use atoll_protocol::record::{Cell, CellBody, Record};
 use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::topology::Topology;
 use atoll_protocol::version::Dot;
 use atoll_storage::{Engine, Statistics};
 use atolldb::env::Env;
@@ -15,6 +16,7 @@ use atolldb::replica::StoredKey;
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::seals::Seals;
 use super::values::name_of;
 use crate::disk::SimDisk;
 use crate::history::{DotConflict, History, KeyId, OpKind, Outcome, Sighting};
@@ -36,6 +38,9 @@ pub struct State {
     pub(super) clocks: BTreeMap<NodeIndex, Env>,
     /// What they said right before and after each jump, and when.
     pub(super) jumps: Vec<(NodeIndex, MonoTime, WallTime)>,
+    /// The latest topology that was seen, once data has moved.
+    pub(super) latest: Option<Topology>,
+    pub(super) seals: Seals,
     pub(super) held: Held,
     pub(super) purges: Purges,
     pub(super) keys: BTreeMap<(KeyspaceId, Bytes), KeyId>,

@@ -64,7 +64,7 @@ impl Transport for TapTransport {
 }
 
 impl TapLink {
-    /// A request came: remember which key it writes.
+    /// A request came: remember which key it writes, or what it seals.
     fn on_received(&self, frame: &Frame) {
         let key = match Kind::from_byte(frame.kind) {
             Some(Kind::Request) => match wire::from_frame(frame) {
@@ -74,6 +74,10 @@ impl TapLink {
             Some(Kind::PeerRequest) => match wire::from_frame(frame) {
                 Ok(PeerRequest::Forward { request, .. }) => {
                     self.recorder.key_named(request.keyspace.as_str(), &request.key)
+                }
+                Ok(PeerRequest::Moves(request)) => {
+                    self.recorder.on_move_request(self.node, &request);
+                    None
                 }
                 Ok(_) | Err(_) => None,
             },
@@ -128,6 +132,7 @@ impl TapLink {
                         self.recorder.note_topology(&topology);
                     }
                 }
+                Ok(PeerReply::Moves(reply)) => self.recorder.on_move_reply(self.node, &reply),
                 Ok(PeerReply::Older { .. }) => self.recorder.reach("older record not sent"),
                 Ok(_) | Err(_) => {}
             },

@@ -1,0 +1,160 @@
+//! What old owners had acknowledged when they were sealed. A new owner that calls itself complete must have all of it (I14).
+//!
+//! The check looks at one old and one new owner. It therefore holds while other owners are down or have lost their disks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
+use atoll_protocol::token::Partition;
+use atoll_protocol::topology::{Move, Topology};
+use atoll_protocol::version::Dot;
+use atoll_protocol::wire::{MoveReply, MoveRequest};
+
+use super::Recorder;
+use super::owners::{present_factors, replicas};
+use super::state::State;
+use crate::history::KeyId;
+
+/// A node, the epoch in which a key became joint, and the key.
+type Joint = (NodeIndex, Epoch, KeyId);
+
+/// The seals that were asked for, and the new owners that were checked against them.
+#[derive(Default)]
+pub(super) struct Seals {
+    /// The cells that an old owner had acknowledged when it was first asked for a seal.
+    held: BTreeMap<Joint, Vec<Dot>>,
+    /// A new owner says many times that it is complete. Only the first time counts.
+    checked: BTreeSet<Joint>,
+}
+
+/// What becomes joint together.
+#[derive(Clone, Copy)]
+enum Change {
+    /// A partition gets other owners.
+    Partition(Partition),
+    /// A keyspace gets other replication factors.
+    Keyspace(KeyspaceId),
+}
+
+impl Recorder {
+    /// `node` has received a request about moves.
+    pub(super) fn on_move_request(&self, node: NodeIndex, request: &MoveRequest) {
+        let sealed = match request {
+            MoveRequest::Seal(partitions) => joint(partitions, Change::Partition),
+            MoveRequest::SealKeyspace(keyspace, since) => {
+                vec![(Change::Keyspace(*keyspace), *since)]
+            }
+            MoveRequest::Progress
+            | MoveRequest::KeyspaceProgress
+            | MoveRequest::KeyspaceCopied(_) => return,
+        };
+        let state = &mut *self.state();
+        for (change, since) in sealed {
+            for key in state.keys_in(change) {
+                let held = state.acknowledged(node, key);
+                state.seals.held.entry((node, since, key)).or_insert(held);
+            }
+        }
+    }
+
+    /// `node` is about to answer a request about moves.
+    pub(super) fn on_move_reply(&self, node: NodeIndex, reply: &MoveReply) {
+        let complete = match reply {
+            MoveReply::Progress(progress) => joint(&progress.complete, Change::Partition),
+            MoveReply::KeyspaceProgress(progress) => joint(&progress.complete, Change::Keyspace),
+            MoveReply::Sealed(_) | MoveReply::KeyspaceSealed(_) | MoveReply::KeyspaceCopied(_) => {
+                return;
+            }
+        };
+        for (change, since) in complete {
+            let keys = self.state().keys_in(change);
+            for key in keys {
+                if self.state().seals.checked.insert((node, since, key)) {
+                    self.check_complete((node, since, key), change);
+                }
+            }
+        }
+    }
+
+    /// A new owner has what its sources had acknowledged at their seals. One that was never sealed counts with all that it has.
+    fn check_complete(&self, (node, since, key): Joint, change: Change) {
+        let Some(Ok(record)) = self.read(node, key) else { return };
+        let (state, now) = (self.state(), self.exec.now());
+        let forgot = |node| state.history.forgettings.iter().any(|forgot| forgot.node == node);
+        let mut sources = state.sources((node, since, key), change).unwrap_or_default();
+        sources.retain(|source| !forgot(*source) && !forgot(node));
+        let is_missing = |dot: &Dot| {
+            let timestamp = state.history.cells.get(&(key, *dot)).map(|cell| cell.timestamp);
+            !record.as_ref().is_some_and(|record| state.is_in(key, record, *dot))
+                && !state.history.is_purged(key, (timestamp, *dot), now)
+        };
+        let missing = sources.iter().find_map(|&source| {
+            let held = state.seals.held.get(&(source, since, key)).cloned();
+            let held = held.unwrap_or_else(|| state.acknowledged(source, key));
+            held.into_iter().find(is_missing).map(|dot| (source, dot))
+        });
+        drop(state);
+        if !sources.is_empty() {
+            self.reach("new owner compared with a sealed one");
+        }
+        if let Some((source, dot)) = missing {
+            let detail = format!(
+                "n{} is complete since epoch {since} without {dot}, which n{} has acknowledged",
+                node.0, source.0
+            );
+            self.find_for(key, "I14/P1 a complete owner has what sealed ones had", detail);
+        }
+    }
+}
+
+impl State {
+    /// The keys of the workload that a change concerns.
+    fn keys_in(&self, change: Change) -> Vec<KeyId> {
+        let keys = self.ids.iter().filter(|(_, (keyspace, _, partition))| match change {
+            Change::Partition(of) => of.0 == *partition,
+            Change::Keyspace(of) => of == *keyspace,
+        });
+        keys.map(|(key, _)| *key).collect()
+    }
+
+    /// The cells of `key` that `node` was seen to hold durably since it became an owner.
+    fn acknowledged(&self, node: NodeIndex, key: KeyId) -> Vec<Dot> {
+        let is_held = |dot: &Dot| {
+            self.history.holders.get(&(key, *dot)).is_some_and(|nodes| nodes.contains_key(&node))
+        };
+        self.known(key).map(|(dot, _)| dot).filter(is_held).collect()
+    }
+
+    /// The owners whose records of a key a new owner must have. `None` if the latest topology does not show that change.
+    fn sources(&self, (node, since, id): Joint, change: Change) -> Option<Vec<NodeIndex>> {
+        let topology: &Topology = self.latest.as_ref()?;
+        let (key, (_, _, partition)) = (self.history.keys.get(id.0)?, self.ids.get(&id)?);
+        let partition = Partition(*partition);
+        let mut sources: Vec<NodeIndex> = match change {
+            Change::Partition(_) => {
+                let dc = topology.node(node)?.dc;
+                let factor = *key.counts.get(usize::from(dc.0))?;
+                topology
+                    .move_of((dc, partition))
+                    .and_then(Move::joint)
+                    .filter(|of| *of == since)?;
+                let handovers = topology.handovers((dc, partition), factor).into_iter();
+                handovers.filter(|of| of.to == node).map(|of| of.from).collect()
+            }
+            Change::Keyspace(keyspace) => {
+                let next = topology.next_factors(keyspace).filter(|of| of.joint == Some(since))?;
+                let factors = next.factors.iter().map(|(dc, factor)| (*dc, *factor));
+                replicas(topology, factors, partition).iter().find(|(of, _)| *of == node)?;
+                let present = replicas(topology, present_factors(topology, key), partition);
+                present.into_iter().map(|(of, _)| of).filter(|of| *of != node).collect()
+            }
+        };
+        sources.retain(|source| !topology.is_lost(*source));
+        Some(sources)
+    }
+}
+
+/// What a message names as joint, with the epoch beside each.
+fn joint<T: Copy>(named: &[(T, Epoch)], change: fn(T) -> Change) -> Vec<(Change, Epoch)> {
+    named.iter().map(|(of, since)| (change(*of), *since)).collect()
+}
