@@ -8,7 +8,7 @@ use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, Refusal, Topology};
-use atoll_protocol::wire::{Failure, Invalid, PeerReply, PeerRequest};
+use atoll_protocol::wire::{Failure, Feature, Invalid, PeerReply, PeerRequest};
 use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -104,6 +104,18 @@ fn always_needs_vote(edits: &[Edit]) -> bool {
     edits.iter().any(Edit::changes_keyspace) && !seeded_bug(Mutant::StaleNodeSkipsChange)
 }
 
+/// Whether the moves that `edits` cause are planned with [`Edit::Scatter`]: each node that may see the vote must be able to read it.
+/// `knows` tells that of a node, and `None` if it has never said who it is. Such a newcomer proposes nothing yet.
+fn may_scatter(
+    topology: &Topology,
+    edits: &[Edit],
+    knows: impl Fn(NodeIndex) -> Option<bool>,
+) -> bool {
+    let mut nodes = topology.node_indices().filter(|node| !topology.is_lost(*node));
+    edits.iter().any(Edit::moves_data)
+        && nodes.all(|node| knows(node).unwrap_or(!topology.voters().contains(&node)))
+}
+
 impl Epochs {
     /// Makes `edits` to the topology; returns the one that has them. The voters keep what they have decided: if this node cannot store
     /// it, the answer is the same, and this node fetches it later.
@@ -180,6 +192,9 @@ impl Epochs {
             {
                 edits.insert(0, Edit::Directories(directories));
             }
+            if may_scatter(&topology, &edits, |node| self.knows_scatter(node)) {
+                edits.push(Edit::Scatter);
+            }
             let wanted = self.after(&topology, edits.clone()).await?;
             if wanted.has_same_nodes(&topology) && !always_needs_vote(&edits) {
                 return Ok(topology);
@@ -216,6 +231,14 @@ impl Epochs {
             }
             env.sleep(env.jitter(AGAIN_AFTER)).await;
         }
+    }
+
+    fn knows_scatter(&self, node: NodeIndex) -> Option<bool> {
+        let super::Inner { deps, directory, .. } = &*self.inner;
+        if node == deps.cluster.own() {
+            return Some(true);
+        }
+        directory.has_met(node).then(|| directory.knows(node, Feature::Scatter))
     }
 
     /// The next epoch. With many nodes and partitions that takes seconds.

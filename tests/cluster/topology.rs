@@ -8,7 +8,8 @@ use std::path::PathBuf;
 use atoll_client::Client;
 use atoll_launcher::Process;
 use atoll_protocol::identity::Role;
-use atoll_protocol::ids::Incarnation;
+use atoll_protocol::ids::{DcIndex, Incarnation};
+use atoll_protocol::topology::Placement;
 use atoll_protocol::version::Context;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -199,6 +200,18 @@ async fn a_node_that_owns_a_partition_again_mints_under_another_incarnation() {
     client.close().await;
 }
 
+/// How many partitions have owners both among the first three nodes and among later ones, and how many there are.
+async fn partitions_of_founders_and_newcomers(client: &Client) -> (usize, usize) {
+    let topology = client.topology().await.unwrap();
+    let placement = Placement::compute(&topology, [(DcIndex(0), 3)]);
+    let founders = |partition| {
+        let owners = placement.replicas(partition, DcIndex(0), 3).unwrap();
+        owners.iter().filter(|owner| owner.0 < 3).count()
+    };
+    let founders: Vec<usize> = topology.partitions().iter().map(founders).collect();
+    (founders.iter().filter(|count| (1..3).contains(*count)).count(), founders.len())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn data_moves_to_new_nodes_under_load_and_is_all_there() {
     let cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
@@ -216,6 +229,8 @@ async fn data_moves_to_new_nodes_under_load_and_is_all_there() {
     }
     let held = settled(&cli).await;
     assert!(held.len() == 6 && held.iter().all(|(_, holds_data)| *holds_data), "{held:?}");
+    let (mixed, all) = partitions_of_founders_and_newcomers(&client).await;
+    assert!(4 * mixed > all, "newcomers share only {mixed} of {all} partitions with founders");
 
     // The founders leave, but for one.
     cli.ok(&["topology", "drain", "eu-1"]).await;

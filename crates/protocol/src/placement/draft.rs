@@ -19,7 +19,8 @@
 //!
 //! Partitions and nodes enter the network in hash order. That decides between equally cheap flows: a fresh table
 //! pairs every node with many others, so that the work of a dead node spreads, and successive changes do not
-//! always disturb the same partitions.
+//! always disturb the same partitions. With [`Handing::Scattered`] each node first keeps the partitions that come first in a hash
+//! order of its own, so that a table that has grown does the same.
 
 #![expect(clippy::indexing_slicing, reason = "positions and rack numbers are minted in this file")]
 
@@ -27,7 +28,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::flow::{EdgeId, Network, Vertex};
 use super::target::{self, Weighted};
-use super::{Candidate, Table};
+use super::{Candidate, Handing, Table};
 use crate::ids::{Name, NodeIndex};
 use crate::limits::REPLICATION_FACTOR_MAX;
 use crate::token::{Partition, Partitions};
@@ -41,6 +42,15 @@ const BREADTH: usize = 32;
 
 /// A node by its position in the sorted candidates.
 pub(super) type Member = usize;
+
+/// A node that a partition may choose.
+#[derive(Clone)]
+struct Choice {
+    member: Member,
+    /// From the partition to its rack, where the rack rule binds.
+    through_rack: Option<EdgeId>,
+    to_node: EdgeId,
+}
 
 /// Everything `assign` knows before it decides.
 pub(super) struct Draft {
@@ -102,6 +112,11 @@ impl Draft {
         self.nodes.len()
     }
 
+    /// The number of rows.
+    pub(super) fn partitions(&self) -> Partitions {
+        self.partitions
+    }
+
     /// Length of a row.
     pub(super) fn replication_factor(&self) -> usize {
         self.replication_factor
@@ -125,13 +140,13 @@ impl Draft {
     }
 
     /// The members of every row, in the partition's hash order.
-    pub(super) fn solve(&self) -> Vec<Vec<Member>> {
+    pub(super) fn solve(&self, handing: Handing) -> Vec<Vec<Member>> {
         if self.replication_factor == self.nodes.len() {
             return self.partitions.iter().map(|p| self.hash_order(p, self.nodes.len())).collect();
         }
         let mut breadth = BREADTH;
         loop {
-            if let Some(rows) = self.solve_among(breadth) {
+            if let Some(rows) = self.solve_among(breadth, handing) {
                 return rows;
             }
             assert!(breadth < self.nodes.len(), "with all nodes to choose from the flow is full");
@@ -141,30 +156,41 @@ impl Draft {
 
     /// The same if each partition chooses among its previous nodes and the first `breadth` of its hash order; `None` if these do not
     /// do.
-    fn solve_among(&self, breadth: usize) -> Option<Vec<Vec<Member>>> {
+    fn solve_among(&self, breadth: usize, handing: Handing) -> Option<Vec<Vec<Member>>> {
         let mut network = Network::default();
         let source = network.add_vertex();
         let sink = network.add_vertex();
-        let mut node_vertices = Vec::with_capacity(self.nodes.len());
+        let (mut node_vertices, mut to_sink) = (Vec::new(), Vec::new());
         for target in self.targets() {
             let vertex = network.add_vertex();
-            network.add_edge(vertex, sink, target, 0);
+            to_sink.push(network.add_edge(vertex, sink, target, 0));
             node_vertices.push(vertex);
         }
-        let mut choices: Vec<Vec<(Member, EdgeId)>> =
-            vec![Vec::new(); self.partitions.count() as usize];
+        let mut choices: Vec<Vec<Choice>> = vec![Vec::new(); self.partitions.count() as usize];
+        let mut stays: Vec<(u64, Vec<EdgeId>)> = Vec::new();
         for partition in self.shuffled_partitions() {
             let vertex = network.add_vertex();
-            network.add_edge(source, vertex, small(self.replication_factor), 0);
-            choices[partition.0 as usize] =
-                self.add_choices(&mut network, &node_vertices, (partition, vertex), breadth);
+            let from_source = network.add_edge(source, vertex, small(self.replication_factor), 0);
+            let row = self.add_choices(&mut network, &node_vertices, (partition, vertex), breadth);
+            let previous = self.previous_row(partition);
+            for stay in row.iter().filter(|choice| previous.contains(&Some(choice.member))) {
+                let path = [from_source, stay.to_node, to_sink[stay.member]];
+                let path = path.into_iter().chain(stay.through_rack).collect();
+                stays.push((self.hash(partition, stay.member), path));
+            }
+            choices[partition.0 as usize] = row;
         }
-        let placed = network.solve(source, sink);
+        let mut placed = 0;
+        if handing == Handing::Scattered {
+            stays.sort_by_key(|(hash, _)| *hash);
+            placed += stays.iter().map(|(_, path)| network.send_free(path)).sum::<u32>();
+        }
+        placed += network.solve(source, sink);
         if (placed as usize) < choices.len() * self.replication_factor {
             return None;
         }
-        let chosen = |row: &Vec<(Member, EdgeId)>| {
-            row.iter().filter(|(_, edge)| network.carries(*edge)).map(|(m, _)| *m).collect()
+        let chosen = |row: &Vec<Choice>| {
+            row.iter().filter(|of| network.carries(of.to_node)).map(|of| of.member).collect()
         };
         Some(choices.iter().map(chosen).collect())
     }
@@ -176,9 +202,9 @@ impl Draft {
         node_vertices: &[Vertex],
         (partition, vertex): (Partition, Vertex),
         breadth: usize,
-    ) -> Vec<(Member, EdgeId)> {
+    ) -> Vec<Choice> {
         let cap = target::rack_cap(&self.rack_sizes, self.replication_factor);
-        let mut rack_vertices: Vec<Option<Vertex>> = vec![None; self.rack_sizes.len()];
+        let mut rack_vertices: Vec<Option<(Vertex, EdgeId)>> = vec![None; self.rack_sizes.len()];
         let previous = self.previous_row(partition);
         let mut members = self.hash_order(partition, breadth);
         let others = previous.iter().flatten().filter(|member| !members.contains(member));
@@ -186,30 +212,23 @@ impl Draft {
         let mut choices = Vec::with_capacity(members.len());
         for member in members {
             let rack = self.weighted[member].rack;
-            let from = if self.rack_sizes[rack] <= cap {
-                vertex
-            } else if let Some(known) = rack_vertices[rack] {
-                known
-            } else {
-                let new = network.add_vertex();
-                network.add_edge(vertex, new, small(cap), 0);
-                rack_vertices[rack] = Some(new);
-                new
-            };
+            let through = (self.rack_sizes[rack] > cap).then(|| {
+                *rack_vertices[rack].get_or_insert_with(|| {
+                    let new = network.add_vertex();
+                    (new, network.add_edge(vertex, new, small(cap), 0))
+                })
+            });
+            let from = through.map_or(vertex, |(rack_vertex, _)| rack_vertex);
             let stays = previous.contains(&Some(member));
-            let edge = network.add_edge(from, node_vertices[member], 1, u8::from(!stays));
-            choices.push((member, edge));
+            let to_node = network.add_edge(from, node_vertices[member], 1, u8::from(!stays));
+            choices.push(Choice { member, through_rack: through.map(|(_, edge)| edge), to_node });
         }
         choices
     }
 
     /// The first `count` nodes in an order of this partition's own, heavier ones earlier on average.
     fn hash_order(&self, partition: Partition, count: usize) -> Vec<Member> {
-        let rank = |member: Member| {
-            let seed = u64::from(partition.0);
-            let hash = xxh3_64_with_seed(&self.nodes[member].0.to_le_bytes(), seed);
-            (hash / self.weighted[member].weight, member)
-        };
+        let rank = |member| (self.hash(partition, member) / self.weighted[member].weight, member);
         let mut ranked: Vec<(u64, Member)> = (0..self.nodes.len()).map(rank).collect();
         if count < ranked.len() {
             ranked.select_nth_unstable(count);
@@ -217,6 +236,10 @@ impl Draft {
         }
         ranked.sort_unstable();
         ranked.into_iter().map(|(_, member)| member).collect()
+    }
+
+    fn hash(&self, partition: Partition, member: Member) -> u64 {
+        xxh3_64_with_seed(&self.nodes[member].0.to_le_bytes(), u64::from(partition.0))
     }
 
     fn shuffled_partitions(&self) -> Vec<Partition> {

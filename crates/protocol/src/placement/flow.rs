@@ -72,7 +72,21 @@ impl Network {
         EdgeId(edge)
     }
 
-    /// Sends as much as fits from `source` to `sink`, as cheaply as that much can be sent; returns how much.
+    /// Sends one unit along `path` if all of its edges have room; returns how much. They lead from the source to the sink and cost
+    /// nothing, so that [`solve`](Self::solve) still ends with the cheapest flow.
+    pub(super) fn send_free(&mut self, path: &[EdgeId]) -> u32 {
+        assert!(path.iter().all(|edge| self.edges[edge.0].cost == 0), "the path is free");
+        if path.iter().any(|edge| self.edges[edge.0].room == 0) {
+            return 0;
+        }
+        for &EdgeId(edge) in path {
+            self.edges[edge].room -= 1;
+            self.edges[edge ^ 1].room += 1;
+        }
+        1
+    }
+
+    /// Sends as much as still fits from `source` to `sink`, as cheaply as that much can be sent; returns how much.
     pub(super) fn solve(&mut self, source: Vertex, sink: Vertex) -> u32 {
         let mut potential = vec![0i32; self.lists.len()];
         let mut sent = 0;

@@ -86,7 +86,17 @@ pub enum TableError {
     },
 }
 
-/// Computes the table of one datacenter.
+/// Which partitions the nodes hand over that hold too many. Both ways move equally many replicas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Handing {
+    /// All hand over the same ones. Nodes that join together then share their partitions only with each other, and the work of a dead
+    /// one goes to those few. Nodes without [`Feature::Scatter`](crate::wire::Feature::Scatter) compute this.
+    Together,
+    /// Each hands over other ones. Every node then shares partitions with many, and the work of a dead one spreads.
+    Scattered,
+}
+
+/// Computes the table of one datacenter, with [`Handing::Together`].
 ///
 /// `nodes` may come in any order. A `replication_factor` above their number counts as their number.
 /// `previous` is the table that now holds the data; its replication factor may differ. A table with another number of partitions is ignored.
@@ -101,11 +111,24 @@ pub fn assign(
     replication_factor: u8,
     previous: Option<&Table>,
 ) -> Table {
-    let draft = Draft::new(nodes, partitions, replication_factor, previous);
-    let mut rows = draft.solve();
-    order::order(&draft, &mut rows);
+    table_of(&Draft::new(nodes, partitions, replication_factor, previous), Handing::Together)
+}
+
+/// Computes the table that follows `previous`. Arguments, cost and panics are those of [`assign`].
+pub fn reassign(
+    nodes: &[Candidate],
+    replication_factor: u8,
+    previous: &Table,
+    handing: Handing,
+) -> Table {
+    table_of(&Draft::new(nodes, previous.partitions, replication_factor, Some(previous)), handing)
+}
+
+fn table_of(draft: &Draft, handing: Handing) -> Table {
+    let mut rows = draft.solve(handing);
+    order::order(draft, &mut rows);
     let rows: Vec<NodeIndex> = rows.iter().flatten().map(|&member| draft.node(member)).collect();
-    let replication_factor = draft.replication_factor_u8();
+    let (partitions, replication_factor) = (draft.partitions(), draft.replication_factor_u8());
     assert_eq!(rows.len(), expected_len(partitions, replication_factor), "all rows are full");
     Table { partitions, replication_factor, rows }
 }

@@ -104,6 +104,9 @@ fn checked_moves(nodes: &[Candidate], replication_factor: u8, previous: &Table) 
     let moved = moved(previous, &table);
     let bound = movement_bound(nodes, replication_factor, previous);
     assert!(moved >= bound, "the bound is none: moved {moved}, bound {bound}");
+    let scattered = reassign(nodes, replication_factor, previous, Handing::Scattered);
+    check(nodes, &scattered, Some(previous));
+    assert_eq!(self::moved(previous, &scattered), moved, "scattering costs no move");
     (moved, bound)
 }
 
@@ -245,6 +248,34 @@ fn a_fresh_table_scatters() {
         let both = |row: &[NodeIndex]| row.contains(&NodeIndex(a)) && row.contains(&NodeIndex(b));
         let shared = table.partitions().iter().filter(|p| both(table.row(*p))).count();
         assert!((14..=43).contains(&shared), "{a} and {b} share {shared}, expected about 28");
+    }
+}
+
+/// Most partitions that two nodes share, in hundredths of those that one of them has.
+fn most_shared(nodes: &[Candidate], table: &Table) -> usize {
+    let rows_with = |all: &[NodeIndex]| {
+        let rows = table.partitions().iter().map(|partition| table.row(partition));
+        rows.filter(|row| all.iter().all(|node| row.contains(node))).count()
+    };
+    let pairs = nodes.iter().flat_map(|a| nodes.iter().map(|b| [a.node, b.node]));
+    let shares =
+        pairs.filter(|[a, b]| a != b).map(|two| rows_with(&two) * 100 / rows_with(&two[..1]));
+    shares.max().unwrap()
+}
+
+/// A datacenter gets one more node in each of its three racks, again and again.
+#[test]
+fn a_grown_table_scatters() {
+    let nodes = candidates(&(0..12).map(|node| (node % 3, 100)).collect::<Vec<_>>());
+    let founded = assign(&nodes[..3], partitions(256), 3, None);
+    let together = reassign(&nodes[..6], 3, &founded, Handing::Together);
+    assert_eq!(most_shared(&nodes[..6], &together), 100, "released nodes compute this");
+    let mut table = founded;
+    for per_rack in 2..=4 {
+        let nodes = &nodes[..3 * per_rack];
+        table = reassign(nodes, 3, &table, Handing::Scattered);
+        let (most, even) = (most_shared(nodes, &table), 100 / per_rack);
+        assert!(most <= even + 20, "{per_rack} in each rack share {most}%, expected about {even}%");
     }
 }
 

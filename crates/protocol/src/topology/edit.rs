@@ -16,6 +16,7 @@ use super::raw::broken_rule;
 use super::{Dc, DirectoryVersion, Place, Topology};
 use crate::ids::{Epoch, KeyspaceId, Name, NodeIndex};
 use crate::limits::DCS_MAX;
+use crate::placement::Handing;
 use crate::scale::ScaleEdit;
 
 /// A change of the topology.
@@ -110,6 +111,9 @@ pub enum Edit {
         /// What changes.
         edit: KeyspaceEdit,
     },
+    /// Has the moves that the other edits cause planned with [`Handing::Scattered`]. It is an edit because every node must compute
+    /// the same epoch from the same edits. The proposer adds it, if all have [`Feature::Scatter`](crate::wire::Feature::Scatter).
+    Scatter,
 }
 
 impl Edit {
@@ -120,7 +124,8 @@ impl Edit {
             Self::Remove { .. }
             | Self::Move { .. }
             | Self::Directories(_)
-            | Self::Keyspace { .. } => false,
+            | Self::Keyspace { .. }
+            | Self::Scatter => false,
             Self::Weigh { .. }
             | Self::Lose { .. }
             | Self::Join(_)
@@ -162,7 +167,8 @@ impl Topology {
     /// [`Refusal`] of the first edit that cannot be made.
     pub fn after(&self, edits: &[Edit]) -> Result<Self, Refusal> {
         let mut next = self.edited(edits)?;
-        next.plan_moves(self);
+        let is_scattered = edits.contains(&Edit::Scatter);
+        next.plan_moves(self, if is_scattered { Handing::Scattered } else { Handing::Together });
         next.renew_voters();
         let voter = next.voters().iter().find(|voter| !next.has(**voter));
         if let Some(node) = voter.and_then(|voter| next.node(*voter)) {
@@ -266,6 +272,7 @@ impl Topology {
             Edit::Revert { to } => self.revert(*to),
             Edit::Scale { dc, edit } => self.scale(dc, edit),
             Edit::Keyspace { keyspace, edit } => self.change_keyspace(*keyspace, edit),
+            Edit::Scatter => Ok(()),
         }
     }
 

@@ -24,7 +24,7 @@ use atoll_seeded_bug::{Mutant, seeded_bug};
 use super::Topology;
 use crate::ids::{DcIndex, Epoch, NodeIndex};
 use crate::limits::REPLICATION_FACTOR_MAX;
-use crate::placement::{Table, assign};
+use crate::placement::{Handing, Table, assign, reassign};
 use crate::token::Partition;
 
 /// A partition in one datacenter.
@@ -122,7 +122,7 @@ impl Owners {
     }
 
     /// Plans how the owners in `dc` change from those of `before` to what fits the nodes of `after`.
-    fn plan(&mut self, before: &Topology, after: &Topology, dc: DcIndex) {
+    fn plan(&mut self, before: &Topology, after: &Topology, dc: DcIndex, handing: Handing) {
         let (old, new) = (before.candidates(dc), after.candidates(dc));
         let most =
             |count: usize| u8::try_from(count).unwrap_or(u8::MAX).min(REPLICATION_FACTOR_MAX);
@@ -134,7 +134,7 @@ impl Owners {
                 .tables
                 .entry((dc, factor))
                 .or_insert_with(|| Arc::new(assign(&old, partitions, factor, None)));
-            let wanted = assign(&new, partitions, factor, Some(table));
+            let wanted = reassign(&new, factor, table, handing);
             for partition in partitions.iter() {
                 let (row, next) = (table.row(partition), wanted.row(partition));
                 if row == next {
@@ -293,7 +293,7 @@ impl Topology {
     }
 
     /// Plans moves wherever other nodes are to hold data than `before`. What is joint is taken back: it begins again.
-    pub(super) fn plan_moves(&mut self, before: &Self) {
+    pub(super) fn plan_moves(&mut self, before: &Self, handing: Handing) {
         let changed: Vec<DcIndex> =
             self.dc_indices().filter(|&dc| self.candidates(dc) != before.candidates(dc)).collect();
         if changed.is_empty() {
@@ -306,7 +306,7 @@ impl Topology {
         self.keep_aim(before);
         let mut owners = self.owners.as_ref().clone();
         for dc in changed {
-            owners.plan(before, self, dc);
+            owners.plan(before, self, dc, handing);
         }
         owners.note_holders();
         self.owners = Arc::new(owners);

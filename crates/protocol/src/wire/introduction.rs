@@ -31,6 +31,8 @@ pub enum Feature {
     Scans = 7,
     /// Keyspaces that change: topologies with other settings, grants and dropped keyspaces; and lifetimes that are extended.
     Keyspaces = 8,
+    /// Votes on edits that contain [`Edit::Scatter`](crate::topology::Edit::Scatter).
+    Scatter = 9,
 }
 
 /// A set of [features](Feature).
@@ -65,7 +67,8 @@ impl Features {
         .with(Feature::Scaling)
         .with(Feature::CopiesNearby)
         .with(Feature::Scans)
-        .with(Feature::Keyspaces);
+        .with(Feature::Keyspaces)
+        .with(Feature::Scatter);
 
     /// These, and `feature`.
     #[must_use]
@@ -91,12 +94,12 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0b1_1111_1111));
+        assert_eq!(Features::OWN, Features(0b11_1111_1111));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");
         // A later version knows more.
-        assert_eq!(Features(0b11_1111_1111).common(Features::OWN), Features::OWN);
-        assert_eq!(Features(0b10_0000_0000).common(Features::OWN), Features::NONE);
+        assert_eq!(Features(0b111_1111_1111).common(Features::OWN), Features::OWN);
+        assert_eq!(Features(0b100_0000_0000).common(Features::OWN), Features::NONE);
     }
 }

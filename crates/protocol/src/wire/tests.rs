@@ -44,7 +44,7 @@ use crate::quorum::Level;
 use crate::record::{Cell, CellBody, Record};
 use crate::time::WallTime;
 use crate::token::Partition;
-use crate::topology::{Addresses, Topology, TopologyFile};
+use crate::topology::{Addresses, Edit, Topology, TopologyFile};
 use crate::version::{Context, Dot, Timestamp};
 
 const ENVELOPE: Envelope =
@@ -625,7 +625,9 @@ fn messages_within_messages_are_complete() {
     check_variants(&handoff_replies());
     check_variants(&moves::requests());
     check_variants(&moves::replies());
-    check_variants(&[&epochs::edits()[..], &keyspaces::topology_edits()].concat());
+    check_variants(
+        &[&epochs::edits()[..], &keyspaces::topology_edits(), &[Edit::Scatter]].concat(),
+    );
     check_variants(&keyspaces::edits());
     check_variants(&scaling::scale_edits());
     check_variants(&scaling::requests());
