@@ -14,12 +14,14 @@
 //! that what a quorum has acknowledged may be at any majority of the present ones: a next replica compares itself with all of them.
 
 mod decide;
+mod pass;
+mod share;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use atoll_protocol::directory::Standing;
-use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, NodeIndex};
+use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::{Factors, NextFactors};
@@ -31,22 +33,19 @@ use parking_lot::Mutex;
 use super::Moves;
 use super::plan::Copied;
 use super::take_over::{COPIED_AT_ONCE, LOOK_EVERY, SEAL_MAX, SPREAD};
-use crate::cluster::{Cluster, View};
+use crate::cluster::View;
 use crate::deps::Deps;
 use crate::repair::{MerkleTreeId, Urgency};
 use crate::workers::{Next, Report, Worker};
+
+use pass::Pass;
+use share::{Role, Share, shares};
 
 pub(super) use decide::FactorDecider;
 
 /// How long replicas that leave take part in what was planned while the keyspace was joint. By then no partition can have moved and
 /// been dropped.
 const LEAVING_FOR: Duration = Duration::from_secs(10);
-
-/// A pass over everything that took no longer leaves little for the joint stage.
-const PASS_SHORT: Duration = Duration::from_secs(5);
-
-/// How long a copy counts as a late one. Then another pass follows: the keyspace is not joint yet, perhaps because a node is away.
-const FRESH_FOR: Duration = Duration::from_secs(30);
 
 /// What this node has copied of keyspaces whose factors change.
 #[derive(Default)]
@@ -60,62 +59,6 @@ struct KeyspaceCopy {
     pass: Pass,
     /// The joint epoch since which this node has compared itself with all replicas.
     complete: Option<Epoch>,
-}
-
-/// One look at everything that this node copies of a keyspace.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Pass {
-    began: MonoTime,
-    /// How long the one before took.
-    before: Option<Duration>,
-    /// When the last pass that is needed ended.
-    ended: Option<MonoTime>,
-}
-
-impl Pass {
-    fn first(now: MonoTime) -> Self {
-        Self { began: now, before: None, ended: None }
-    }
-
-    /// What follows once everything is copied. Another pass does, unless this one was short, or not much shorter than the one before.
-    fn after(self, now: MonoTime) -> Self {
-        if let Some(ended) = self.ended {
-            return if now.since(ended) > FRESH_FOR { Self::first(now) } else { self };
-        }
-        let took = now.since(self.began);
-        let is_last = took <= PASS_SHORT || self.before.is_some_and(|before| took * 4 > before * 3);
-        match is_last {
-            true => Self { ended: Some(now), ..self },
-            false => Self { began: now, before: Some(took), ended: None },
-        }
-    }
-}
-
-/// What this node is to hold of a keyspace, with the present replicas. It may be one of them.
-struct Share {
-    tree: MerkleTreeId,
-    /// Without this node, and those that are gone for good.
-    others: Vec<(NodeIndex, DcIndex)>,
-    role: Role,
-    /// The node that copies it from afar, if this datacenter has no replica yet.
-    first: Option<NodeIndex>,
-}
-
-impl Share {
-    /// The replica to copy from: one in datacenter `own`, if there is any. Partitions are spread over them.
-    fn source(&self, own: DcIndex) -> Option<NodeIndex> {
-        let (near, far): (Vec<_>, Vec<_>) = self.others.iter().partition(|(_, dc)| *dc == own);
-        let among = if near.is_empty() { far } else { near };
-        among.get(self.tree.partition.0 as usize % among.len().max(1)).map(|(node, _)| *node)
-    }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Role {
-    /// It has no part in the keyspace yet.
-    Newcomer,
-    /// It is a replica now.
-    Replica,
 }
 
 /// Copies, and finishes what is joint.
@@ -249,30 +192,6 @@ impl KeyspaceCopies {
     }
 }
 
-/// What this node is to hold of `keyspace`; `None` while it has not heard of that.
-fn shares(cluster: &Cluster, view: &View, keyspace: KeyspaceId) -> Option<Vec<Share>> {
-    let (own, dc) = (cluster.own(), cluster.own_dc());
-    let definition = view.keyspaces.by_id(keyspace)?;
-    let share = |partition: Partition| {
-        let next = view.next_replicas(definition, partition).filter(|(_, of)| *of == dc);
-        let next: Vec<NodeIndex> = next.map(|(node, _)| node).collect();
-        if !next.contains(&own) {
-            return None;
-        }
-        let replicas = view.replicas(definition, partition);
-        let is_replica = replicas.is_complete(own);
-        let others = replicas.complete();
-        let others: Vec<_> =
-            others.filter(|(of, _)| *of != own && !view.topology.is_lost(*of)).collect();
-        let tree = MerkleTreeId { sets: view.replica_sets(definition), partition };
-        let role = if is_replica { Role::Replica } else { Role::Newcomer };
-        let is_new_here = !is_replica && others.iter().all(|(_, of)| *of != dc);
-        let first = next.get(partition.0 as usize % next.len()).filter(|_| is_new_here).copied();
-        Some(Share { tree, others, role, first })
-    };
-    Some(view.topology.partitions().iter().filter_map(share).collect())
-}
-
 impl Moves {
     /// How far this node is with keyspaces whose factors change.
     pub(super) fn keyspace_progress(&self) -> KeyspaceProgress {
@@ -395,28 +314,5 @@ impl Moves {
             _ => None,
         });
         sealed.await.unwrap_or(false)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn passes_follow_until_one_is_short_or_no_shorter() {
-        let at = |seconds| MonoTime::ZERO.after(Duration::from_secs(seconds));
-        let first = Pass::first(at(0));
-        assert_eq!(first.after(at(3)).ended, Some(at(3)), "it was short");
-        let second = first.after(at(1_000));
-        assert_eq!(
-            second,
-            Pass { began: at(1_000), before: Some(at(1_000).since(at(0))), ended: None }
-        );
-        let third = second.after(at(1_100));
-        assert_eq!((third.began, third.ended), (at(1_100), None));
-        let last = third.after(at(1_190));
-        assert_eq!(last.ended, Some(at(1_190)), "as much is written as is copied");
-        assert_eq!(last.after(at(1_200)), last);
-        assert_eq!(last.after(at(1_300)), Pass::first(at(1_300)), "that was long ago");
     }
 }

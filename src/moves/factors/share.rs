@@ -1,0 +1,58 @@
+//! Which partitions of a keyspace this node is to hold, and where it can copy them from.
+
+use atoll_protocol::ids::{DcIndex, KeyspaceId, NodeIndex};
+use atoll_protocol::token::Partition;
+
+use crate::cluster::{Cluster, View};
+use crate::repair::MerkleTreeId;
+
+/// What this node is to hold of a keyspace, with the present replicas. It may be one of them.
+pub(super) struct Share {
+    pub(super) tree: MerkleTreeId,
+    /// Without this node, and those that are gone for good.
+    pub(super) others: Vec<(NodeIndex, DcIndex)>,
+    pub(super) role: Role,
+    /// The node that copies it from afar, if this datacenter has no replica yet.
+    pub(super) first: Option<NodeIndex>,
+}
+
+impl Share {
+    /// The replica to copy from: one in datacenter `own`, if there is any. Partitions are spread over them.
+    pub(super) fn source(&self, own: DcIndex) -> Option<NodeIndex> {
+        let (near, far): (Vec<_>, Vec<_>) = self.others.iter().partition(|(_, dc)| *dc == own);
+        let among = if near.is_empty() { far } else { near };
+        among.get(self.tree.partition.0 as usize % among.len().max(1)).map(|(node, _)| *node)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    /// It has no part in the keyspace yet.
+    Newcomer,
+    /// It is a replica now.
+    Replica,
+}
+
+/// What this node is to hold of `keyspace`; `None` while it has not heard of that.
+pub(super) fn shares(cluster: &Cluster, view: &View, keyspace: KeyspaceId) -> Option<Vec<Share>> {
+    let (own, dc) = (cluster.own(), cluster.own_dc());
+    let definition = view.keyspaces.by_id(keyspace)?;
+    let share = |partition: Partition| {
+        let next = view.next_replicas(definition, partition).filter(|(_, of)| *of == dc);
+        let next: Vec<NodeIndex> = next.map(|(node, _)| node).collect();
+        if !next.contains(&own) {
+            return None;
+        }
+        let replicas = view.replicas(definition, partition);
+        let is_replica = replicas.is_complete(own);
+        let others = replicas.complete();
+        let others: Vec<_> =
+            others.filter(|(of, _)| *of != own && !view.topology.is_lost(*of)).collect();
+        let tree = MerkleTreeId { sets: view.replica_sets(definition), partition };
+        let role = if is_replica { Role::Replica } else { Role::Newcomer };
+        let is_new_here = !is_replica && others.iter().all(|(_, of)| *of != dc);
+        let first = next.get(partition.0 as usize % next.len()).filter(|_| is_new_here).copied();
+        Some(Share { tree, others, role, first })
+    };
+    Some(view.topology.partitions().iter().filter_map(share).collect())
+}
