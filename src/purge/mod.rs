@@ -62,6 +62,9 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_
 /// Why nothing is purged in a partition that moves.
 const MOVING: &str = "data moves to new owners; what was deleted there is purged afterwards";
 
+/// Why a round ends whose leader may not know the present owners.
+const CHANGED: &str = "the topology has changed meanwhile; the next round uses the new one";
+
 /// How purging is paced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PurgePacing {
@@ -162,7 +165,7 @@ impl Purge {
     /// Asks a node; this one without a message.
     async fn ask(&self, node: NodeIndex, request: PurgeRequest) -> Result<PurgeReply, String> {
         if node == self.deps().cluster.own() {
-            return Ok(self.answer(request).await);
+            return Ok(self.answer(request, self.deps().cluster.view().topology.epoch()).await);
         }
         let deadline = self.deps().env.mono().after(CALL_DEADLINE);
         let request = PeerRequest::Purge(request);

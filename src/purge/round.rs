@@ -6,9 +6,10 @@
 //! 4. The leader repairs itself with every owner: it has seen all cuts. Once more: every owner has.
 //! 5. The frontier covers the cuts, for every incarnation of an owner's life that the dead records name; and, of incarnations
 //!    that are not minted under any more, what these records name: what no owner has of them by now was never acknowledged by one.
-//! 6. Every owner stores it.
+//! 6. No owner knows a later topology. Otherwise one may have handed the partition over, and lack what its successor has.
+//! 7. Every owner stores the frontier.
 //!
-//! Invariant: an owner that restarts or loses records in between refuses step 6, because its cut is gone.
+//! Invariant: an owner that restarts or loses records in between refuses step 7, because its cut is gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +24,7 @@ use atoll_seeded_bug::{Mutant, seeded_bug};
 use futures_util::future::join_all;
 
 use super::ledger::{Agreed, Obstacle};
-use super::{CALL_DEADLINE, Family, MOVING, Purge, is_moving, owners_of};
+use super::{CALL_DEADLINE, CHANGED, Family, MOVING, Purge, is_moving, owners_of};
 use crate::cluster::View;
 use crate::repair::MerkleTreeId;
 
@@ -71,6 +72,7 @@ impl Purge {
                 self.repair_all(&mut round).await;
             }
         }
+        self.confirm_owners(&mut round).await;
         let left =
             round.left.iter().map(|partition| (*partition, self.frontier(&round, *partition)));
         let mut frontiers: BTreeMap<Partition, PurgeFrontier> = left.collect();
@@ -121,14 +123,18 @@ impl Purge {
         }
     }
 
+    async fn cut_at(&self, owner: NodeIndex, partitions: Vec<Partition>) -> Result<Cut, String> {
+        let count = partitions.len();
+        match self.ask(owner, PurgeRequest::Cut { partitions }).await? {
+            PurgeReply::Cut(cut) if cut.minted.len() == count => Ok(cut),
+            PurgeReply::Refused(reason) => Err(reason),
+            _ => Err("it answered something else".to_owned()),
+        }
+    }
+
     async fn cut_all(&self, round: &mut Round<'_>) {
         let asked = round.by_owner().into_iter().map(async |(owner, partitions)| {
-            let request = PurgeRequest::Cut { partitions: partitions.clone() };
-            let cut = match self.ask(owner, request).await {
-                Ok(PurgeReply::Cut(cut)) if cut.minted.len() == partitions.len() => Ok(cut),
-                Ok(PurgeReply::Refused(reason)) | Err(reason) => Err(reason),
-                Ok(_) => Err("it answered something else".to_owned()),
-            };
+            let cut = self.cut_at(owner, partitions.clone()).await;
             (owner, partitions, cut)
         });
         let keyspaces = round.view.keyspaces.digest();
@@ -188,6 +194,25 @@ impl Purge {
                 let reason = format!("it cannot be compared: {reason}");
                 self.block(round, owner, |of| of == partition, &reason);
             }
+        }
+    }
+
+    /// Takes out partitions of which an owner knows a later topology than the round. Such an owner refuses a cut, even of nothing.
+    async fn confirm_owners(&self, round: &mut Round<'_>) {
+        let asked = round.by_owner().into_iter().map(async |(owner, partitions)| {
+            (owner, partitions, self.cut_at(owner, Vec::new()).await)
+        });
+        for (owner, partitions, cut) in join_all(asked).await {
+            if let Err(reason) = cut
+                && !seeded_bug(Mutant::PurgeWhileAway)
+            {
+                self.block(round, owner, |of| partitions.contains(&of), &reason);
+            }
+        }
+        // The requests had this node's latest epoch.
+        let cluster = &self.deps().cluster;
+        if cluster.view().topology.epoch() != round.view.topology.epoch() {
+            self.block(round, cluster.own(), |_| true, CHANGED);
         }
     }
 

@@ -5,23 +5,26 @@
 //! - A frontier is stored durably before it is gone by, and gone by before that is said.
 //! - Nothing is deleted under a frontier that this owner has not stored.
 //! - An owner whose data directory is being filled agrees to nothing.
+//! - A leader with an older topology gets no cut: it may take nodes for owners that have handed the partition over.
 
 use std::sync::Arc;
 
-use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::ids::{Epoch, KeyspaceId};
 use atoll_protocol::purge::{PurgeFrontier, Trimmed};
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{Cut, PURGE_PARTITIONS_MAX, PurgeReply, PurgeRequest, RECORDS_MAX};
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use super::{MOVING, Purge, is_moving};
+use super::{CHANGED, MOVING, Purge, is_moving};
 use crate::replica::{Reach, StoredKey};
 
 impl Purge {
-    /// Answers the leader of a partition.
-    pub async fn answer(&self, request: PurgeRequest) -> PurgeReply {
+    /// Answers the leader of a partition, whose topology has the epoch `planned`.
+    pub async fn answer(&self, request: PurgeRequest, planned: Epoch) -> PurgeReply {
+        let is_outdated = planned < self.deps().cluster.view().topology.epoch();
         let answered = match request {
+            PurgeRequest::Cut { .. } if is_outdated => Err(CHANGED.to_owned()),
             PurgeRequest::Cut { partitions } => self.cut(&partitions).await.map(PurgeReply::Cut),
             PurgeRequest::Adopt { cut, keyspaces, frontiers } => {
                 self.adopt(cut, &keyspaces, &frontiers).await.map(|()| PurgeReply::Adopted)

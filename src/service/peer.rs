@@ -216,7 +216,7 @@ impl Service {
                 (PeerReply::Hints(self.parts.handoff.command(command).await), nothing)
             }
             PeerRequest::Purge(request) => {
-                (PeerReply::Purge(self.parts.purge.answer(request).await), nothing)
+                (PeerReply::Purge(self.parts.purge.answer(request, planned).await), nothing)
             }
             PeerRequest::Introduce(theirs) => {
                 (self.answer_introduction(from, theirs).await, nothing)

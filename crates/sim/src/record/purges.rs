@@ -18,6 +18,8 @@ impl Recorder {
     /// `leader` is about to ask an owner something.
     pub(super) fn on_purge_request(&self, leader: NodeIndex, request: &PurgeRequest) {
         match request {
+            // It only asks whether the topology has changed.
+            PurgeRequest::Cut { partitions } if partitions.is_empty() => {}
             PurgeRequest::Cut { partitions } => {
                 let waiting =
                     self.hints_in(|_, partition| partitions.iter().any(|p| p.0 == partition));
