@@ -175,18 +175,20 @@ impl LocalReplica {
         self.frontiers.adopt(news, is_true).await.map_err(Trouble::Failed)
     }
 
-    /// Forgets what a peer has purged of what this node sent, as far as it is dead. A replica that is being filled, or takes the
-    /// partition over, may have an older copy, which holds what was deleted and purged since: it forgets whatever was refused.
+    /// Forgets what a peer has purged of what this node sent, as far as it is dead. A node that is being filled, or is no
+    /// complete replica of the key, may have an older copy, which holds what was deleted and purged since: it forgets whatever was
+    /// refused.
     pub(super) async fn forget_purged(&self, purged: Vec<Purged>) {
         let (replica, cluster) = (&self.replica, &self.cluster);
-        let topology = cluster.view().topology.clone();
+        let view = cluster.view();
         let forgettings = purged.into_iter().filter_map(|Purged { key, dots }| {
             let key = StoredKey::parse(key)?;
             let frontier = replica.frontiers().of(&key, replica.partitions())?;
-            let place = (cluster.own_dc(), key.partition(replica.partitions()));
-            let takes_over = topology.newcomers(place).contains(&cluster.own());
+            let keyspace = view.keyspaces.by_id(StoredKey::keyspace_in(key.as_bytes())?)?;
+            let replicas = view.replicas(keyspace, key.partition(replica.partitions()));
+            let is_complete = replicas.is_complete(cluster.own());
             Some(async move {
-                let is_copy = takes_over || replica.standing() == Standing::Filling;
+                let is_copy = !is_complete || replica.standing() == Standing::Filling;
                 if is_copy && !seeded_bug(Mutant::PurgedCopyKept) {
                     return replica.discard(key, &frontier, dots).await;
                 }
