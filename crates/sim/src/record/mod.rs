@@ -144,7 +144,7 @@ impl Recorder {
             let detail = format!("epoch {epoch}: {seen:x?}, {known:x?} after {before:x?}");
             self.find("I9 one history of epochs", detail);
         }
-        self.note_owners(topology);
+        self.note_owners(topology, seen.0);
     }
 
     /// Whether each node that holds data has lost it at some time.

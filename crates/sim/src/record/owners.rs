@@ -20,7 +20,7 @@ struct Moved {
 
 impl Recorder {
     /// Notes the owners of every key by a topology that was seen, if it is the latest.
-    pub(super) fn note_owners(&self, topology: &Topology) {
+    pub(super) fn note_owners(&self, topology: &Topology, digest: u64) {
         let moved = {
             let state = &mut *self.state();
             let latest = state.topologies.keys().next_back().copied();
@@ -30,9 +30,12 @@ impl Recorder {
             if !has_moved || latest.is_some_and(|latest| latest > topology.epoch()) {
                 return;
             }
-            if state.latest.as_ref().is_none_or(|known| known.epoch() != topology.epoch()) {
-                state.latest = Some(topology.clone());
+            // Every node shows it four times a second.
+            let noted = Some((digest, state.history.keys.len()));
+            if std::mem::replace(&mut state.noted, noted) == noted {
+                return;
             }
+            state.latest = Some(topology.clone());
             let keys = (0..state.history.keys.len()).map(KeyId);
             keys.filter_map(|key| Some((key, state.moves(key, topology)?))).collect::<Vec<_>>()
         };

@@ -40,6 +40,8 @@ pub struct State {
     pub(super) jumps: Vec<(NodeIndex, MonoTime, WallTime)>,
     /// The latest topology that was seen, once data has moved.
     pub(super) latest: Option<Topology>,
+    /// Its digest, and how many keys there were when their owners were noted.
+    pub(super) noted: Option<(u64, usize)>,
     pub(super) seals: Seals,
     pub(super) held: Held,
     pub(super) purges: Purges,
