@@ -26,6 +26,8 @@ mod sweep;
 mod serve;
 mod census;
 mod ledger;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
