@@ -12,6 +12,8 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::{Addresses, Edit, Place, Topology, TopologyFile};
 use atoll_protocol::version::{Context, Dot, Timestamp};
+use atoll_protocol::wire::{Purged, RepairRequest};
+use bytes::Bytes;
 
 use super::mover::StepPlanner;
 use super::plan::{near_first, next_copies};
@@ -141,6 +143,20 @@ async fn purge_frontiers_are_dropped_with_their_records() {
     }
 }
 
+/// The write that [`receive_value`] brings.
+const WRITE: Dot = Dot { incarnation: Incarnation(7), counter: 1 };
+
+/// Has a peer send a value of `key`.
+async fn receive_value(repair: &Repair, key: &StoredKey) {
+    let mut record = Record::empty(Conflict::Siblings);
+    let cell =
+        Cell { timestamp: Timestamp(1), expires_at: None, body: CellBody::Value("v".into()) };
+    record.apply_put(WRITE, cell, &Context::new(0));
+    let record = record.encode();
+    let length = u32::try_from(record.len()).unwrap();
+    repair.take_in(&[key.bytes().clone()], &[length], record).await.unwrap();
+}
+
 /// A peer with an old topology repairs what this node has dropped.
 #[tokio::test(flavor = "multi_thread")]
 async fn records_that_come_after_the_handover_are_noted_for_a_drop() {
@@ -148,20 +164,45 @@ async fn records_that_come_after_the_handover_are_noted_for_a_drop() {
     let deps = first_of_three(&folder);
     keep_one_replica(&deps);
     let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
-    let mut record = Record::empty(Conflict::Siblings);
-    let cell =
-        Cell { timestamp: Timestamp(1), expires_at: None, body: CellBody::Value("v".into()) };
-    record.apply_put(Dot { incarnation: Incarnation(7), counter: 1 }, cell, &Context::new(0));
-    let (record, view) = (record.encode(), deps.cluster.view());
+    let view = deps.cluster.view();
     let keyspace = view.keyspaces.by_id(DEFAULT_KEYSPACE_ID).unwrap();
     let mut seen = BTreeSet::new();
     for number in 0..20 {
         let key = StoredKey::new(keyspace.id, format!("key-{number}").as_bytes());
         let partition = key.partition(deps.replica.partitions());
-        let length = u32::try_from(record.len()).unwrap();
-        repair.take_in(&[key.bytes().clone()], &[length], record.clone()).await.unwrap();
+        receive_value(&repair, &key).await;
         let is_owner = view.replicas(keyspace, partition).nodes[0].0 == deps.cluster.own();
         assert_eq!(repair.take_received().contains(&partition), !is_owner, "key-{number}");
+        seen.insert(is_owner);
+    }
+    assert_eq!(seen.len(), 2, "it owns some of the keys");
+}
+
+/// A keyspace gets its replicas back. Meanwhile the owner has deleted and purged a value of which this node kept a leftover.
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_complete_replica_keeps_a_value_that_a_peer_has_purged() {
+    let folder = tempfile::tempdir().unwrap();
+    let deps = first_of_three(&folder);
+    keep_one_replica(&deps);
+    let before = deps.cluster.view();
+    let keyspace = before.keyspaces.by_id(DEFAULT_KEYSPACE_ID).unwrap();
+    let raise =
+        Edit::Replicate { keyspace: keyspace.id, factors: vec![("eu".parse().unwrap(), 3)] };
+    deps.cluster.change_topology(before.topology.after(&[raise]).unwrap()).unwrap();
+    let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
+    let mut frontier = PurgeFrontier::default();
+    frontier.raise(WRITE.incarnation, WRITE.counter);
+    let mut seen = BTreeSet::new();
+    for number in 0..20 {
+        let key = StoredKey::new(keyspace.id, format!("key-{number}").as_bytes());
+        let partition = key.partition(deps.replica.partitions());
+        deps.replica.frontiers().forget(&[(keyspace.id, partition)]);
+        receive_value(&repair, &key).await;
+        deps.replica.frontiers().adopt([((keyspace.id, partition), frontier.clone())]);
+        let purged = vec![Purged { key: key.bytes().clone(), dots: vec![WRITE] }];
+        repair.answer(NodeIndex(1), RepairRequest::Forget { purged }, Bytes::new()).await.unwrap();
+        let is_owner = before.replicas(keyspace, partition).nodes[0].0 == deps.cluster.own();
+        assert_eq!(deps.replica.read_own(&key).await.unwrap().is_some(), is_owner, "key-{number}");
         seen.insert(is_owner);
     }
     assert_eq!(seen.len(), 2, "it owns some of the keys");

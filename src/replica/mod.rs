@@ -286,7 +286,7 @@ impl Replica {
     }
 
     /// Forgets the writes `dots` of `key` that `frontier` covers, whether a reader sees them or not: an owner with all records
-    /// has refused them. Only while this replica is being filled.
+    /// has refused them. Only while this replica is being filled, or is not complete.
     ///
     /// # Errors
     /// As [`purge`](Replica::purge).
