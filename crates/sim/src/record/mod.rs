@@ -185,10 +185,10 @@ impl Recorder {
         env.map_or_else(|| self.exec.wall(ProcessId(usize::from(node.0))), |env| env.wall())
     }
 
-    /// Notes the wall clock of a node: it jumps now, or has just jumped.
-    pub fn note_jump(&self, node: NodeIndex) {
+    /// Notes the wall clock of a node: it jumps now, has just jumped, or the node answers by it.
+    pub fn note_clock(&self, node: NodeIndex) {
         let reading = (node, self.exec.now(), self.wall(node));
-        self.state.lock().jumps.push(reading);
+        self.state.lock().readings.push(reading);
     }
 
     /// The earliest and the latest time by the wall clock of a node since `start`, when it said `first`. It may have jumped and come
@@ -200,9 +200,9 @@ impl Recorder {
         first: WallTime,
     ) -> (WallTime, WallTime) {
         let (last, state) = (self.wall(node), self.state.lock());
-        let jumps = state.jumps.iter().filter(|(of, at, _)| *of == node && *at >= start);
+        let readings = state.readings.iter().filter(|(of, at, _)| *of == node && *at >= start);
         let widen = |(min, max): (WallTime, WallTime), wall| (min.min(wall), max.max(wall));
-        jumps.map(|(_, _, wall)| *wall).chain([last]).fold((first, first), widen)
+        readings.map(|(_, _, wall)| *wall).chain([last]).fold((first, first), widen)
     }
 
     /// Notes what the engines have come to that still run.

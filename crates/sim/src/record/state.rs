@@ -36,8 +36,8 @@ pub struct State {
     pub(super) engines: BTreeMap<NodeIndex, (Arc<Engine>, SimDisk)>,
     /// What running nodes go by: not always their machines' clocks.
     pub(super) clocks: BTreeMap<NodeIndex, Env>,
-    /// What they said right before and after each jump, and when.
-    pub(super) jumps: Vec<(NodeIndex, MonoTime, WallTime)>,
+    /// What they said right before and after each jump and at each answer to a client, and when.
+    pub(super) readings: Vec<(NodeIndex, MonoTime, WallTime)>,
     /// The latest topology that was seen, once data has moved.
     pub(super) latest: Option<Topology>,
     /// Its digest, and how many keys there were when their owners were noted.

@@ -118,6 +118,8 @@ impl TapLink {
                 Ok(_) | Err(_) => {}
             },
             Some(Kind::Reply) => {
+                // While it hears of the others' clocks, it may go by one of them for a moment.
+                self.recorder.note_clock(self.node);
                 if matches!(wire::from_frame(frame), Ok(Reply::Put(_))) {
                     self.on_put_answered(frame.request);
                 }

@@ -134,9 +134,9 @@ impl World {
         let Some(index) = self.nodes.get(usize::from(node)).map(|member| member.own.0) else {
             return;
         };
-        self.recorder.note_jump(index);
+        self.recorder.note_clock(index);
         self.with(node, "clock jump", |world, process| world.exec.jump_clock(process, by_ms));
-        self.recorder.note_jump(index);
+        self.recorder.note_clock(index);
     }
 
     fn begin_process_fault(&mut self, kind: &FaultKind, lasting: Duration) {
