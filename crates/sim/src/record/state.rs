@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use atoll_protocol::ids::{Epoch, Incarnation, KeyspaceId, NodeIndex, OperationId};
+use atoll_protocol::ids::{Epoch, Incarnation, KeyspaceId, Name, NodeIndex, OperationId};
 use atoll_protocol::keyspace::{Conflict, Keyspace};
 use atoll_protocol::record::{Cell, CellBody, Record};
 use atoll_protocol::time::{MonoTime, WallTime};
@@ -30,6 +30,10 @@ pub struct State {
     pub situations: BTreeMap<String, u64>,
     /// Digests of the topologies that were seen, and of their parents, by epoch.
     pub topologies: BTreeMap<Epoch, (u64, u64)>,
+    /// The epochs that each node was seen to have.
+    pub epochs_had: BTreeSet<(Epoch, NodeIndex)>,
+    /// By node, the epoch with which it was last acknowledged as added or removed.
+    pub nodes_acked: BTreeMap<Name, Epoch>,
     /// Keyspaces whose creation was acknowledged, as the node that did so knew them then.
     pub keyspaces_acked: Vec<Arc<Keyspace>>,
     /// The engine of each node that runs.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::ids::Name;
+use atoll_protocol::ids::{Epoch, Name};
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_NAME;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::topology::{Edit, Topology};
@@ -21,6 +21,9 @@ use super::visitor::PATIENCE;
 use crate::clients::Control;
 use crate::record::Recorder;
 use crate::world::{Newcomer, World};
+
+/// More epochs than any run decides on. Replacing voters by force skips far more.
+const EPOCHS_MAX: u64 = 10_000;
 
 /// Longest pause before an administrator makes the next change.
 const PAUSE_MS_MAX: u64 = 2_000;
@@ -176,6 +179,11 @@ impl Admin {
         edits: Vec<Edit>,
         recorder: &Recorder,
     ) -> Result<Topology, Applied> {
+        let named = edits.iter().filter_map(|edit| match edit {
+            Edit::Add { node, .. } | Edit::Remove { node } => Some(node.clone()),
+            _ => None,
+        });
+        let named: Vec<Name> = named.collect();
         let request = match edits.iter().any(Edit::scales) {
             true => Request::EditTopologyWithScaling(edits),
             false => Request::EditTopology(edits),
@@ -184,6 +192,8 @@ impl Admin {
             Some((Reply::Topology, document)) => {
                 let topology = Topology::from_document(&document).map_err(|_| Applied::Unknown)?;
                 recorder.reach("topology changed");
+                let acked = named.into_iter().map(|node| (node, topology.epoch()));
+                recorder.state().nodes_acked.extend(acked);
                 if self.sees_all {
                     recorder.note_topology(&topology);
                 }
@@ -218,12 +228,24 @@ pub(super) fn check_topology(world: &mut World, changes: &Changes) {
     let Some(topology) = world.topologies().pop() else { return };
     for (name, fate) in changes.lock().iter() {
         let is_there = topology.node_by_name(name).is_some();
-        if *fate == if is_there { Fate::Gone } else { Fate::There } {
+        let is_lost = *fate == if is_there { Fate::Gone } else { Fate::There };
+        if is_lost && !went_with_voters(&world.recorder, name, topology.epoch()) {
             let detail = format!("{name} should be {fate:?} in epoch {}", topology.epoch());
             world.recorder.find("I9 no lost change of the topology", detail);
         }
     }
     remove_all(world, &topology, changes);
+}
+
+/// Whether the last change of `node` may be gone by the epoch `last`: voters were replaced by force since, and it had reached only
+/// nodes that have lost their disks.
+fn went_with_voters(recorder: &Recorder, node: &Name, last: Epoch) -> bool {
+    let state = recorder.state();
+    let Some(&decided) = state.nodes_acked.get(node) else { return false };
+    let forced = Epoch(decided.0 + EPOCHS_MAX);
+    let forgot = |node| state.history.forgettings.iter().any(|forgot| forgot.node == node);
+    let mut had = state.epochs_had.iter().filter(|(epoch, _)| (decided..forced).contains(epoch));
+    last >= forced && had.all(|(_, node)| forgot(*node))
 }
 
 /// Removes all nodes that were added.

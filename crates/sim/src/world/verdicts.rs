@@ -59,6 +59,10 @@ impl World {
         self.observations = observed;
         let topologies = self.topologies();
         topologies.iter().for_each(|topology| self.recorder.note_topology(topology));
+        for member in &self.nodes {
+            let had = member.life.as_ref().map(|(_, node)| (node.topology().epoch(), member.own.0));
+            self.recorder.state().epochs_had.extend(had);
+        }
         self.strike_moves(&topologies);
         self.watch_verdicts();
     }
