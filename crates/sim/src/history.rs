@@ -316,6 +316,11 @@ pub struct Violation {
 }
 
 impl History {
+    /// Whether `node` has lost what its disk held, at any time and in any way.
+    pub fn has_forgotten(&self, node: NodeIndex) -> bool {
+        self.forgettings.iter().any(|forgetting| forgetting.node == node)
+    }
+
     /// Notes that `node` was seen to hold the cell under `dot` of `key` durably.
     pub fn hold(&mut self, (key, dot): (KeyId, Dot), node: NodeIndex, at: MonoTime) {
         self.held_since.entry((key, dot)).or_default().entry(node).or_insert(at);

@@ -150,8 +150,7 @@ impl Recorder {
     /// Whether each node that holds data has lost it at some time.
     fn have_all_forgotten(&self, topology: &Topology) -> bool {
         let state = self.state.lock();
-        let forgettings = &state.history.forgettings;
-        topology.holders().all(|node| forgettings.iter().any(|forgetting| forgetting.node == node))
+        topology.holders().all(|node| state.history.has_forgotten(node))
     }
 
     /// A node runs on this engine now, or does not run any more.

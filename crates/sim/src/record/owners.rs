@@ -53,10 +53,8 @@ impl Recorder {
         let (key, ops) = {
             let state = self.state();
             let Some(key) = state.history.keys.get(id.0).cloned() else { return };
-            let owners = || key.all_owners().map(|(node, _)| node);
-            let forgettings = &state.history.forgettings;
             // What disks lost, and what was purged, need not be there.
-            if forgettings.iter().any(|forgot| owners().any(|node| node == forgot.node))
+            if key.all_owners().any(|(node, _)| state.history.has_forgotten(node))
                 || state.history.purges.contains_key(&id)
             {
                 return;

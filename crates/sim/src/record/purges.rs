@@ -84,7 +84,7 @@ impl Recorder {
             let left = if was_told { self.not_purged_before(key, whole) } else { whole.clone() };
             let has_seen = record.as_ref().map_or(was_told, |record| has_seen(record, &left));
             // A disk that forgot is repaired before the next round.
-            let forgot = self.state().history.forgettings.iter().any(|forgot| forgot.node == *node);
+            let forgot = self.state().history.has_forgotten(*node);
             if !has_seen && !forgot {
                 let detail = format!("n{} has purged what n{} has not seen", leader.0, node.0);
                 self.find_for(key, "I8/P6 every owner has seen what is purged", detail);

@@ -80,7 +80,7 @@ impl Recorder {
     fn check_complete(&self, (node, since, key): Joint, change: Change) {
         let Some(Ok(record)) = self.read(node, key) else { return };
         let (state, now) = (self.state(), self.exec.now());
-        let forgot = |node| state.history.forgettings.iter().any(|forgot| forgot.node == node);
+        let forgot = |node| state.history.has_forgotten(node);
         let mut sources = state.sources((node, since, key), change).unwrap_or_default();
         sources.retain(|source| !forgot(*source) && !forgot(node));
         let is_missing = |dot: &Dot| {

@@ -243,9 +243,8 @@ fn went_with_voters(recorder: &Recorder, node: &Name, last: Epoch) -> bool {
     let state = recorder.state();
     let Some(&decided) = state.nodes_acked.get(node) else { return false };
     let forced = Epoch(decided.0 + EPOCHS_MAX);
-    let forgot = |node| state.history.forgettings.iter().any(|forgot| forgot.node == node);
     let mut had = state.epochs_had.iter().filter(|(epoch, _)| (decided..forced).contains(epoch));
-    last >= forced && had.all(|(_, node)| forgot(*node))
+    last >= forced && had.all(|(_, node)| state.history.has_forgotten(*node))
 }
 
 /// Removes all nodes that were added.
