@@ -14,6 +14,9 @@ use crate::telemetry::{Family, Metric};
 /// What a node tells beside its counters: 1 while background work rests for requests, else 0.
 pub const HAS_REQUESTS: &str = "has_requests";
 
+/// The same for the requests of the last second by which that is decided.
+pub const TIMED_REQUESTS: &str = "timed_requests";
+
 /// The same for the part of its processors that requests took in the last seconds, in thousandths.
 pub const REQUESTS_LOAD: &str = "requests_load";
 

@@ -83,6 +83,11 @@ impl Replica {
         self.inner.throttle.has_requests(self.inner.env.mono())
     }
 
+    /// The requests of the last second by which that is decided: puts, and gets that read the disk.
+    pub fn timed_requests(&self) -> u32 {
+        self.inner.throttle.timed_requests(self.inner.env.mono())
+    }
+
     /// For how long background work that has just worked for `took` is to rest.
     pub fn rest_after(&self, took: Duration) -> Duration {
         self.inner.throttle.rest(self.inner.env.mono(), took)

@@ -11,6 +11,6 @@ mod traffic;
 mod work;
 
 pub use rate::RateLimit;
-pub use requests::BackgroundThrottle;
+pub use requests::{BackgroundThrottle, SAMPLES_MIN};
 pub use traffic::Traffic;
 pub use work::{StepTime, WorkTimes};

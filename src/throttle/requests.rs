@@ -29,8 +29,8 @@ const WINDOW: Duration = Duration::from_secs(1);
 /// Buckets of the histogram: four to each power of two, from 1 µs to an hour.
 const BUCKETS: usize = 128;
 
-/// Fewer requests in a window tell nothing of its 99th percentile.
-const SAMPLES_MIN: u32 = 50;
+/// Fewer requests in a window of a second tell nothing of its 99th percentile. From so many on, background work rests for them.
+pub const SAMPLES_MIN: u32 = 50;
 
 /// Slower than so many hundredths of calm, requests need room: below the 1.5 times that is promised.
 const STRAINED_PERCENT: u64 = 130;
@@ -69,8 +69,8 @@ struct State {
     calm: Calm,
     /// Rest per time of work, in quarters.
     factor: u64,
-    /// Whether the last window had enough requests to tell.
-    requests: Requests,
+    /// The requests of the last window.
+    last_total: u32,
     /// When the rests end that are one after the other.
     rested: MonoTime,
 }
@@ -83,12 +83,6 @@ enum Calm {
     Guessed(u64),
     /// A moving average.
     Known(u64),
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Requests {
-    Few,
-    Many,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,7 +103,7 @@ impl Default for State {
             background: Background::Idle,
             calm: Calm::Unknown,
             factor: FACTOR.0,
-            requests: Requests::Few,
+            last_total: 0,
             rested: MonoTime::ZERO,
         }
     }
@@ -129,9 +123,14 @@ impl BackgroundThrottle {
 
     /// Whether the last second had so many requests that background work rests for them.
     pub fn has_requests(&self, now: MonoTime) -> bool {
+        self.timed_requests(now) >= SAMPLES_MIN
+    }
+
+    /// How many requests the last second had, of those that are timed.
+    pub fn timed_requests(&self, now: MonoTime) -> u32 {
         let mut state = self.state.lock();
         state.turn(now);
-        state.requests == Requests::Many
+        state.last_total
     }
 
     /// How long background work rests after a step that took `took` and ended at `now`.
@@ -152,7 +151,7 @@ impl BackgroundThrottle {
 impl State {
     fn rest(&mut self, now: MonoTime, took: Duration) -> Duration {
         self.turn(now);
-        if self.background == Background::Idle && self.requests == Requests::Many {
+        if self.background == Background::Idle && self.last_total >= SAMPLES_MIN {
             self.factor = self.factor.max(FACTOR_FIRST);
         }
         self.background = Background::Works;
@@ -171,15 +170,14 @@ impl State {
             let is_strained = now_micros * 100 > self.calm.micros() * STRAINED_PERCENT;
             let factor = if is_strained { self.factor * 2 } else { self.factor * 3 / 4 };
             self.factor = factor.clamp(FACTOR_BESIDE, FACTOR.1);
-            self.requests = Requests::Many;
         } else {
             self.factor = (self.factor * 3 / 4).max(FACTOR.0);
-            self.requests = Requests::Few;
         }
         self.background = match self.background {
             Background::Works => Background::Was,
             Background::Was | Background::Idle => Background::Idle,
         };
+        self.last_total = self.total;
         (self.began, self.counts, self.total) = (now, [0; BUCKETS], 0);
     }
 

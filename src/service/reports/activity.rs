@@ -6,7 +6,7 @@ use atoll_protocol::wire::{
 };
 
 use super::{Reports, Told};
-use crate::counters::{HAS_REQUESTS, REQUESTS_LOAD};
+use crate::counters::{HAS_REQUESTS, REQUESTS_LOAD, TIMED_REQUESTS};
 use crate::disk::Room;
 
 impl Reports {
@@ -27,10 +27,12 @@ impl Reports {
         let room = self.parts.facts.data_dir.as_deref().and_then(Room::of);
         let mut counters = self.parts.deps.counters.list();
         counters.extend(room.into_iter().flat_map(Room::counters));
-        let has_requests = u64::from(self.parts.deps.replica.has_requests());
-        for (name, value) in
-            [(HAS_REQUESTS, has_requests), (REQUESTS_LOAD, self.parts.scaling.load_lately())]
-        {
+        let replica = &self.parts.deps.replica;
+        for (name, value) in [
+            (HAS_REQUESTS, replica.has_requests().into()),
+            (TIMED_REQUESTS, replica.timed_requests().into()),
+            (REQUESTS_LOAD, self.parts.scaling.load_lately()),
+        ] {
             counters.push(CounterStatus { name: name.to_owned(), unit: Unit::Count, value });
         }
         Activity { workers: self.parts.deps.workers.list(), counters }

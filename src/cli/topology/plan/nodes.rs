@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use atoll_client::{Activity, Client, Error as ClientError, NodeState};
 use atoll_protocol::ids::Name;
 
-use crate::counters::{Counter, Counters, HAS_REQUESTS, REQUESTS_LOAD};
+use crate::counters::{Counter, Counters, HAS_REQUESTS, REQUESTS_LOAD, TIMED_REQUESTS};
 use crate::disk::Room;
 
 /// Less than that tells nothing of how fast a node copies.
@@ -14,8 +14,26 @@ const COPIED_MIN: u64 = 4 * 1_024 * 1_024;
 /// What a node with few requests copies in a second, if none has copied anything yet.
 const RATE_GUESSED: u64 = 20 * 1_024 * 1_024;
 
-/// A node that has few requests copies so many times as fast as beside many, if only one of the two is known.
-const HASTE: u64 = 4;
+/// Which side rests for requests while a node copies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Resting {
+    Neither,
+    /// The nodes that give the data. Their rests have a low limit.
+    Sources,
+    /// The node that copies.
+    Itself,
+}
+
+impl Resting {
+    /// The speed of copying, in times of the slowest. It stands in for what was not measured. Source: `healing change resize`.
+    fn speed(self) -> u64 {
+        match self {
+            Self::Neither => 8,
+            Self::Sources => 3,
+            Self::Itself => 1,
+        }
+    }
+}
 
 /// What one node has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,6 +46,8 @@ pub(super) struct Measured {
     pub(super) rates: Rates,
     /// Whether it has so many requests now that copying rests for them.
     pub(super) has_requests: bool,
+    /// The requests a second by which that is decided; `None` if it does not say.
+    pub(super) timed_requests: Option<u64>,
     /// The part of its processors that requests take, in thousandths; `None` if it does not say.
     pub(super) load: Option<u64>,
 }
@@ -42,13 +62,15 @@ pub(super) struct Rates {
 }
 
 impl Measured {
-    /// What it copies in a second from now on. Where it has not copied yet, it is as fast as `others`.
-    pub(super) fn rate(&self, others: Rates) -> u64 {
+    /// What it copies in a second. Where it has not copied yet, it is as fast as `others`.
+    pub(super) fn rate(&self, resting: Resting, others: Rates) -> u64 {
         let Rates { calm, busy } = self.rates.or(others);
-        match self.has_requests {
-            true => busy.unwrap_or(calm.unwrap_or(RATE_GUESSED) / HASTE),
-            false => calm.or(busy.map(|rate| rate * HASTE)).unwrap_or(RATE_GUESSED),
-        }
+        let scaled = |rate: u64, of: Resting| rate.saturating_mul(resting.speed()) / of.speed();
+        let by_calm = calm.map(|rate| scaled(rate, Resting::Neither));
+        let by_busy = busy.map(|rate| scaled(rate, Resting::Itself));
+        let known =
+            if resting == Resting::Neither { by_calm.or(by_busy) } else { by_busy.or(by_calm) };
+        known.unwrap_or(scaled(RATE_GUESSED, Resting::Neither))
     }
 }
 
@@ -88,6 +110,7 @@ pub(super) async fn measure(client: &Client) -> Result<BTreeMap<Name, Measured>,
             node.room = Room::told(&activity);
             node.rates = rates(&activity);
             node.has_requests = activity.counter(HAS_REQUESTS) == Some(1);
+            node.timed_requests = activity.counter(TIMED_REQUESTS);
             node.load = activity.counter(REQUESTS_LOAD);
         }
     }
@@ -119,11 +142,10 @@ mod tests {
         assert_eq!(rates(&told()), Rates::default());
         counters.add(Counter::MoveBytes, 1);
         let node = Measured { rates: rates(&told()), ..Measured::default() };
-        assert_eq!(node.rate(Rates::default()), 8 << 20);
-        let busy = Measured { has_requests: true, ..node };
-        assert_eq!(busy.rate(Rates::default()), 2 << 20, "it rests for requests");
-        let others = Rates { calm: None, busy: Some(1 << 20) };
-        assert_eq!(busy.rate(others), 1 << 20);
+        let all = [Resting::Neither, Resting::Sources, Resting::Itself];
+        let mibs = |others| all.map(|resting| node.rate(resting, others) >> 20);
+        assert_eq!(mibs(Rates::default()), [8, 3, 1]);
+        assert_eq!(mibs(Rates { calm: None, busy: Some(2 << 20) }), [8, 6, 2]);
         assert_eq!(
             rates(&Activity::default()),
             Rates::default(),

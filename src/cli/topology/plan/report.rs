@@ -9,10 +9,11 @@ use atoll_client::{ClusterView, Error as ClientError, Invalid, Topology};
 use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
 use serde::Serialize;
 
-use super::nodes::{Measured, Rates};
+use super::nodes::{Measured, Rates, Resting};
 use super::rows::{Row, Survives, rows, survives};
 use crate::cli::exit::Error;
 use crate::cli::output::{Align, Columns, Console, NOTHING, ReportFormat, size, span};
+use crate::throttle::SAMPLES_MIN;
 
 /// From the last copy to the end: the new owners are counted beside the old ones for some seconds.
 const SWITCH: Duration = Duration::from_secs(4);
@@ -134,10 +135,36 @@ impl<'a> Known<'a> {
         Some(most / 10_000)
     }
 
-    /// Bytes a second that `node` copies from `sources`. Both sides rest for their requests, and a node that joins has none yet.
-    fn rate(&self, node: NodeIndex, sources: impl Iterator<Item = NodeIndex>) -> u64 {
-        let has_requests = sources.chain([node]).any(|of| self.of(of).has_requests);
-        Measured { has_requests, ..self.of(node) }.rate(self.rates)
+    /// How long `node` copies so many replicas of partitions from `sources`. Both sides rest for their requests. A node that joins has
+    /// none at first, and gets more with each partition.
+    fn copy_time(
+        &self,
+        (node, gained): (NodeIndex, usize),
+        mut sources: impl Iterator<Item = NodeIndex>,
+    ) -> Duration {
+        let calm = self.gained_while_calm(node).unwrap_or(0).min(gained);
+        let at_first = match sources.any(|of| self.of(of).has_requests) {
+            true => Resting::Sources,
+            false => Resting::Neither,
+        };
+        let seconds = |resting, partitions| {
+            self.bytes(node, partitions) / self.of(node).rate(resting, self.rates).max(1)
+        };
+        Duration::from_secs(seconds(at_first, calm) + seconds(Resting::Itself, gained - calm))
+    }
+
+    /// How many replicas of partitions `node` gets before their requests are so many that copying rests for them. `None` if it rests
+    /// already.
+    fn gained_while_calm(&self, node: NodeIndex) -> Option<usize> {
+        let own = Some(self.of(node)).filter(|own| !own.has_requests)?;
+        // In thousandths. An older release only says whether it has many.
+        let timed = |of: Measured| {
+            let many = if of.has_requests { SAMPLES_MIN.into() } else { 0 };
+            Some(of.timed_requests.unwrap_or(many) * 1_000)
+        };
+        let room = (u64::from(SAMPLES_MIN) * 1_000).saturating_sub(timed(own)?);
+        let each = self.average(self.next.node(node)?.dc, timed).unwrap_or(0);
+        Some(room.checked_div(each).and_then(|count| count.try_into().ok()).unwrap_or(usize::MAX))
     }
 
     /// What so many replicas of partitions take at `node`.
@@ -195,8 +222,7 @@ impl Plan {
         let far = links.iter().filter(|((from, to), _)| dc(*from) != dc(*to));
         let took = gained.iter().map(|(node, partitions)| {
             let sources = links.keys().filter(|(_, to)| to == node).map(|(from, _)| *from);
-            let rate = known.rate(*node, sources);
-            Duration::from_secs(bytes(*node, *partitions) / rate.max(1)) + SWITCH
+            known.copy_time((*node, *partitions), sources) + SWITCH
         });
         let least = nodes.iter().map(|of| of.partitions_after.saturating_sub(of.partitions));
         Self {

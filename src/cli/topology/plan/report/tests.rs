@@ -103,10 +103,25 @@ fn time_follows_from_the_speed_of_earlier_changes() {
     assert_eq!(seconds(Some(1 << 20)), 128 + switch);
     assert_eq!(seconds(Some(32 << 20)), 4 + switch);
     assert_eq!(seconds(None), 6 + switch, "it is guessed");
-    let busy = |rate| Measured { has_requests: true, ..of_node(rate) };
-    let seconds = |rate| plan_with(&single(), &edits, busy(rate)).seconds;
-    assert_eq!(seconds(Some(32 << 20)), 16 + switch, "its source rests for requests");
-    assert_eq!(seconds(None), 25 + switch);
+}
+
+#[test]
+fn a_node_copies_faster_until_its_partitions_bring_it_many_requests() {
+    let of_node = |timed_requests| Measured {
+        data: 768 << 20,
+        rates: Rates { calm: None, busy: Some(1 << 20) },
+        has_requests: true,
+        timed_requests,
+        ..Measured::default()
+    };
+    let seconds = |edit, timed| plan_with(&single(), &[edit], of_node(timed)).seconds;
+    let switch = SWITCH.as_secs();
+    // It gets 128 partitions of 3 MiB, and half of the requests of the node in its rack.
+    let joining = |timed| seconds(add("eu/a/eu-4=10.0.0.4:7400"), timed) - switch;
+    assert_eq!(joining(Some(100)), 128, "only its source rests");
+    assert_eq!(joining(Some(200)), 64 + 192, "it rests itself for the second half");
+    assert_eq!(joining(Some(100_000)), 384);
+    assert_eq!(joining(None), 128, "an older release does not tell how many");
 }
 
 #[test]
