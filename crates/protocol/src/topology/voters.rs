@@ -18,6 +18,13 @@ const VOTERS_MAX: usize = 5;
 const FORCED_STEP: u64 = 1_000_000;
 const FORCED_CHANCES: u64 = 1_000;
 
+impl Epoch {
+    /// Grows whenever voters are replaced by force ([`Topology::forced`]), and stays the same through all other changes.
+    pub fn era(self) -> u64 {
+        self.0 / FORCED_STEP
+    }
+}
+
 impl Topology {
     /// Who decides on the next epoch.
     pub fn voters(&self) -> &[NodeIndex] {
@@ -65,7 +72,7 @@ impl Topology {
             None => Err(self.unknown(name)),
         });
         let mut lost = lost.collect::<Result<Vec<NodeIndex>, Refusal>>()?;
-        let era = self.epoch.0 / FORCED_STEP + 1 + chance % FORCED_CHANCES;
+        let era = self.epoch.era() + 1 + chance % FORCED_CHANCES;
         let mut next = self.after(&[Edit::Directories(directories.to_vec())])?;
         next.epoch = Epoch(era * FORCED_STEP);
         assert!(next.epoch > self.epoch, "it overrules this one");
@@ -92,10 +99,9 @@ impl Topology {
         if !self.has_known_voters() {
             return;
         }
-        let era = |epoch: Epoch| epoch.0 / FORCED_STEP;
         let may_vote = |node: &NodeIndex| {
             let Member { directory, added, .. } = self.member(*node);
-            let is_new = added.is_some_and(|added| era(added) == era(self.epoch));
+            let is_new = added.is_some_and(|added| added.era() == self.epoch.era());
             directory.is_some() && (is_new || self.voters().contains(node))
         };
         let others: Vec<NodeIndex> = self.node_indices().filter(|node| !may_vote(node)).collect();

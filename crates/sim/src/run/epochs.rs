@@ -22,9 +22,6 @@ use crate::clients::Control;
 use crate::record::Recorder;
 use crate::world::{Newcomer, World};
 
-/// More epochs than any run decides on. Replacing voters by force skips far more.
-const EPOCHS_MAX: u64 = 10_000;
-
 /// Longest pause before an administrator makes the next change.
 const PAUSE_MS_MAX: u64 = 2_000;
 
@@ -242,9 +239,9 @@ pub(super) fn check_topology(world: &mut World, changes: &Changes) {
 fn went_with_voters(recorder: &Recorder, node: &Name, last: Epoch) -> bool {
     let state = recorder.state();
     let Some(&decided) = state.nodes_acked.get(node) else { return false };
-    let forced = Epoch(decided.0 + EPOCHS_MAX);
-    let mut had = state.epochs_had.iter().filter(|(epoch, _)| (decided..forced).contains(epoch));
-    last >= forced && had.all(|(_, node)| state.history.has_forgotten(*node))
+    let has_change = |epoch: Epoch| epoch >= decided && epoch.era() == decided.era();
+    let mut had = state.epochs_had.iter().filter(|(epoch, _)| has_change(*epoch));
+    last.era() > decided.era() && had.all(|(_, node)| state.history.has_forgotten(*node))
 }
 
 /// Removes all nodes that were added.
