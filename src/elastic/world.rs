@@ -79,8 +79,7 @@ impl<'a> World<'a> {
             .flat_map(|number| racks.iter().map(move |rack| addition(rack, u32::from(number))))
             .collect::<Option<_>>()?;
         if !more.is_empty() {
-            topology =
-                settled(topology.after(&[more, vec![Edit::Scatter]].concat()).ok()?, |_| true)?;
+            topology = settled(topology.after_proposal(&more).ok()?, |_| true)?;
         }
         let rows = rows_of(&topology)?;
         let nodes =
@@ -245,7 +244,7 @@ impl<'a> World<'a> {
         let copying: BTreeSet<usize> =
             self.copies.values().flatten().map(|copy| copy.partition).collect();
         let present = settled(self.topology.clone(), |partition| !copying.contains(&partition))?;
-        self.topology = present.after(&[edits, &[Edit::Scatter]].concat()).ok()?;
+        self.topology = present.after_proposal(edits).ok()?;
         self.rows = rows_of(&self.topology)?;
         self.shares.clear();
         self.copies.clear();

@@ -122,8 +122,7 @@ async fn compute(client: &Client, edits: &[TopologyEdit]) -> Result<Plan, Client
     let refused = |refusal: atoll_protocol::topology::Refusal| Invalid::Message {
         detail: refusal.to_string(),
     };
-    // The node that proposes the change does the same.
-    let next = topology.after(&[edits, &[TopologyEdit::Scatter]].concat()).map_err(refused)?;
+    let next = topology.after_proposal(edits).map_err(refused)?;
     let view = client.cluster().await?;
     Ok(Plan::compute((&topology, &next), &view, &nodes::measure(client).await?))
 }

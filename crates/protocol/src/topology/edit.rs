@@ -161,6 +161,14 @@ impl Refusal {
 }
 
 impl Topology {
+    /// What a cluster of this release makes of `edits`: the node that proposes them adds [`Edit::Scatter`].
+    ///
+    /// # Errors
+    /// Those of [`Self::after`].
+    pub fn after_proposal(&self, edits: &[Edit]) -> Result<Self, Refusal> {
+        self.after(&[edits, &[Edit::Scatter]].concat())
+    }
+
     /// The next epoch, with these edits made. Cost: where other nodes are to hold data, that of ten [`assign`](crate::placement::assign)s.
     ///
     /// # Errors
