@@ -173,18 +173,18 @@ impl Draft {
             let from_source = network.add_edge(source, vertex, small(self.replication_factor), 0);
             let row = self.add_choices(&mut network, &node_vertices, (partition, vertex), breadth);
             let previous = self.previous_row(partition);
-            for stay in row.iter().filter(|choice| previous.contains(&Some(choice.member))) {
+            let stays_first = |choice: &&Choice| {
+                handing == Handing::Scattered && previous.contains(&Some(choice.member))
+            };
+            for stay in row.iter().filter(stays_first) {
                 let path = [from_source, stay.to_node, to_sink[stay.member]];
                 let path = path.into_iter().chain(stay.through_rack).collect();
                 stays.push((self.hash(partition, stay.member), path));
             }
             choices[partition.0 as usize] = row;
         }
-        let mut placed = 0;
-        if handing == Handing::Scattered {
-            stays.sort_by_key(|(hash, _)| *hash);
-            placed += stays.iter().map(|(_, path)| network.send_free(path)).sum::<u32>();
-        }
+        stays.sort_by_key(|(hash, _)| *hash);
+        let mut placed: u32 = stays.iter().map(|(_, path)| network.send_free(path)).sum();
         placed += network.solve(source, sink);
         if (placed as usize) < choices.len() * self.replication_factor {
             return None;
