@@ -132,26 +132,36 @@ impl Purge {
         }
     }
 
-    async fn cut_all(&self, round: &mut Round<'_>) {
-        let asked = round.by_owner().into_iter().map(async |(owner, partitions)| {
-            let cut = self.cut_at(owner, partitions.clone()).await;
-            (owner, partitions, cut)
-        });
-        let keyspaces = round.view.keyspaces.digest();
-        for (owner, partitions, cut) in join_all(asked).await {
-            let cut = cut.and_then(|cut| match cut.keyspaces == keyspaces {
-                true => Ok(cut),
-                false => Err("it knows other keyspaces; they are being spread".to_owned()),
-            });
-            match cut {
-                Ok(cut) => drop(round.cuts.insert(owner, (partitions, cut))),
+    /// Asks all owners at once, each for what it owns. Takes out the partitions of those who refuse, and gives the other answers.
+    async fn ask_owners<T, Answer: Future<Output = Result<T, String>>>(
+        &self,
+        round: &mut Round<'_>,
+        ask: impl Fn(NodeIndex, Vec<Partition>) -> Answer,
+    ) -> BTreeMap<NodeIndex, (Vec<Partition>, T)> {
+        let owned = round.by_owner();
+        let answers = join_all(owned.iter().map(|(owner, of)| ask(*owner, of.clone()))).await;
+        let mut agreed = BTreeMap::new();
+        for ((owner, partitions), answer) in owned.into_iter().zip(answers) {
+            match answer {
+                Ok(answer) => drop(agreed.insert(owner, (partitions, answer))),
                 // A mutant goes on without the owner.
                 Err(_) if seeded_bug(Mutant::PurgeWhileAway) => {}
-                Err(reason) => {
-                    self.block(round, owner, |of| partitions.contains(&of), &reason);
-                }
+                Err(reason) => self.block(round, owner, |of| partitions.contains(&of), &reason),
             }
         }
+        agreed
+    }
+
+    async fn cut_all(&self, round: &mut Round<'_>) {
+        let keyspaces = round.view.keyspaces.digest();
+        let ask = |owner, partitions| async move {
+            let cut = self.cut_at(owner, partitions).await?;
+            match cut.keyspaces == keyspaces {
+                true => Ok(cut),
+                false => Err("it knows other keyspaces; they are being spread".to_owned()),
+            }
+        };
+        round.cuts = self.ask_owners(round, ask).await;
     }
 
     /// Takes out partitions for whose owners a node keeps hints.
@@ -199,16 +209,7 @@ impl Purge {
 
     /// Takes out partitions of which an owner knows a later topology than the round. Such an owner refuses a cut, even of nothing.
     async fn confirm_owners(&self, round: &mut Round<'_>) {
-        let asked = round.by_owner().into_iter().map(async |(owner, partitions)| {
-            (owner, partitions, self.cut_at(owner, Vec::new()).await)
-        });
-        for (owner, partitions, cut) in join_all(asked).await {
-            if let Err(reason) = cut
-                && !seeded_bug(Mutant::PurgeWhileAway)
-            {
-                self.block(round, owner, |of| partitions.contains(&of), &reason);
-            }
-        }
+        self.ask_owners(round, |owner, _| self.cut_at(owner, Vec::new())).await;
         // The requests had this node's latest epoch.
         let cluster = &self.deps().cluster;
         if cluster.view().topology.epoch() != round.view.topology.epoch() {
@@ -221,33 +222,23 @@ impl Purge {
         round: &mut Round<'_>,
         frontiers: &BTreeMap<Partition, PurgeFrontier>,
     ) {
-        let keyspaces = round.family.keyspaces.clone();
-        let asked = round.by_owner().into_iter().map(async |(owner, partitions)| {
-            let Some((_, cut)) = round.cuts.get(&owner) else {
-                return (owner, partitions, Err("it is away".to_owned()));
-            };
+        let (cuts, family) = (&std::mem::take(&mut round.cuts), round.family);
+        let ask = |owner, partitions: Vec<Partition>| async move {
+            let (_, cut) = cuts.get(&owner).ok_or("it is away")?;
             let frontiers =
                 partitions.iter().filter_map(|of| Some((*of, frontiers.get(of)?.clone())));
             let request = PurgeRequest::Adopt {
                 cut: cut.id,
-                keyspaces: keyspaces.clone(),
+                keyspaces: family.keyspaces.clone(),
                 frontiers: frontiers.collect(),
             };
-            let adopted = match self.ask(owner, request).await {
-                Ok(PurgeReply::Adopted) => Ok(()),
-                Ok(PurgeReply::Refused(reason)) | Err(reason) => Err(reason),
-                Ok(_) => Err("it answered something else".to_owned()),
-            };
-            (owner, partitions, adopted)
-        });
-        let adopted = join_all(asked).await;
-        for (owner, partitions, adopted) in adopted {
-            if let Err(reason) = adopted
-                && !seeded_bug(Mutant::PurgeWhileAway)
-            {
-                self.block(round, owner, |of| partitions.contains(&of), &reason);
+            match self.ask(owner, request).await? {
+                PurgeReply::Adopted => Ok(()),
+                PurgeReply::Refused(reason) => Err(reason),
+                _ => Err("it answered something else".to_owned()),
             }
-        }
+        };
+        self.ask_owners(round, ask).await;
     }
 
     /// What the cuts of `partition` come to.
