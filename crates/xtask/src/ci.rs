@@ -3,7 +3,7 @@
 //! The steps are data (`plan`), running them is a loop (`run`). Each step prints its command before it starts and its
 //! duration when it ends. Needed are a C compiler, and a registry for cargo.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 use std::time::Instant;
 
@@ -31,6 +31,9 @@ enum Step {
     Tidy,
     /// `cargo clippy` in a workspace beside this one: its folder, and its features. Only what its lints deny is an error.
     Beside(&'static str, &'static [&'static str]),
+    /// The simulator that was built with the tests, with these arguments. `cargo xtask sim` would build the node a second time:
+    /// its dependencies have fewer features without the rest of the workspace.
+    Simulator(&'static [&'static str]),
     /// A script of the repository, and its arguments. It says itself what it lacks, and succeeds then.
     Script(&'static str),
     /// cargo-deny with these arguments; it is installed first where it is missing.
@@ -97,9 +100,10 @@ fn plan(scope: Scope) -> Vec<Step> {
     if scope != Scope::WithoutTests {
         steps.extend([
             Step::Script("terraform/tests/run quick"),
-            Step::Cargo(&["xtask", "sim", "--seeds", "1000", "--time", "3m"]),
-            Step::Cargo(&["xtask", "sim", "--tier", "quic", "--seeds", "100", "--time", "1m"]),
-            Step::Cargo(&["xtask", "sim", "enumerate", "--images", "30000"]),
+            Step::Cargo(&["test", "--workspace", "--no-run"]),
+            Step::Simulator(&["run", "--seeds", "1000", "--time", "3m"]),
+            Step::Simulator(&["run", "--tier", "quic", "--seeds", "100", "--time", "1m"]),
+            Step::Simulator(&["enumerate", "--images", "30000"]),
             Step::Cargo(&["test", "--workspace"]),
         ]);
     }
@@ -116,6 +120,7 @@ impl Step {
                 format!("RUSTDOCFLAGS='{RUSTDOCFLAGS}' cargo {}", arguments.join(" "))
             }
             Self::Tidy => "cargo xtask tidy".to_owned(),
+            Self::Simulator(arguments) => format!("cargo xtask sim {}", arguments.join(" ")),
             Self::Script(line) => line.to_owned(),
             Self::Beside(folder, features) => {
                 let words = [&["cd", folder, "&& cargo clippy --all-targets"], features].concat();
@@ -132,6 +137,10 @@ impl Step {
                 exit_code(cargo(root).args(arguments).env("RUSTDOCFLAGS", RUSTDOCFLAGS))
             }
             Self::Tidy => u8::from(tidy::report(root) != 0),
+            Self::Simulator(arguments) => {
+                let mut simulator = Command::new(target(root).join("debug/atoll-sim"));
+                exit_code(simulator.args(arguments).current_dir(root))
+            }
             Self::Script(line) => {
                 let (path, arguments) = line.split_once(' ').unwrap_or((line, ""));
                 let mut script = Command::new(root.join(path));
@@ -158,11 +167,15 @@ fn cargo(root: &Path) -> Command {
     command
 }
 
+/// Where cargo puts what it builds.
+fn target(root: &Path) -> PathBuf {
+    root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
+}
+
 /// Checks the workspace in `folder`, with the target directory of this one.
 fn beside(root: &Path, folder: &str, features: &[&str]) -> Command {
-    let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
     let mut command = cargo(&root.join(folder));
-    command.env("CARGO_TARGET_DIR", root.join(target));
+    command.env("CARGO_TARGET_DIR", target(root));
     command.args(["clippy", "--all-targets"]).args(PROFILE).args(features);
     command
 }

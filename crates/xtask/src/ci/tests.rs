@@ -6,12 +6,12 @@ use super::{Scope, Step, plan};
 fn fast_leaves_out_the_tests_and_nothing_else() {
     let is_test = |step: &Step| {
         let described = step.describe();
-        described == "cargo test --workspace"
+        described.starts_with("cargo test --workspace")
             || described.starts_with("cargo xtask sim")
             || described == "terraform/tests/run quick"
     };
     let mut full = plan(Scope::Full);
-    assert_eq!(full.iter().filter(|step| is_test(step)).count(), 5);
+    assert_eq!(full.iter().filter(|step| is_test(step)).count(), 6);
     full.retain(|step| !is_test(step));
     assert_eq!(full, plan(Scope::WithoutTests));
 }
@@ -50,8 +50,9 @@ fn every_step_says_what_it_runs() {
         "monitoring/tests/run quick",
         "cargo deny check --hide-inclusion-graph bans licenses sources",
         "terraform/tests/run quick",
-        "cargo xtask sim --seeds 1000 --time 3m",
-        "cargo xtask sim --tier quic --seeds 100 --time 1m",
+        "cargo test --workspace --no-run",
+        "cargo xtask sim run --seeds 1000 --time 3m",
+        "cargo xtask sim run --tier quic --seeds 100 --time 1m",
         "cargo xtask sim enumerate --images 30000",
         "cargo test --workspace",
     ];
