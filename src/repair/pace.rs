@@ -3,9 +3,12 @@
 //! What one side works for the other is paced by the one who asks, because its requests are usually those of both. But who takes data
 //! over may have no requests yet: then the one who gives ([`Responder::rest_for_requests`]) rests by itself, before it answers, and
 //! the one who asks counts its own work only.
+//!
+//! While a replica is missing, repair has a guaranteed share of the time: the next failure may lose data.
 
 use std::time::Duration;
 
+use atoll_protocol::directory::Standing;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{PeerRequest, RepairRequest};
@@ -14,9 +17,9 @@ use atoll_seeded_bug::{Mutant, seeded_bug};
 use super::state::{Initiator, Responder};
 use crate::throttle::StepTime;
 
-/// Longest rest of a node that gives data away, in times of its work: others take it over to relieve this one, which must not wait
-/// until it is calm.
-const GIVING_REST_MAX: u32 = 6;
+/// Longest rest of work that must not wait until requests are calm, in times of the work. Such work gives data to nodes that come to
+/// relieve this one, or restores a replica.
+const GUARANTEED_REST_MAX: u32 = 6;
 
 /// Longest rest before an answer: who asks waits for it.
 const ANSWER_REST_MAX: Duration = Duration::from_secs(1);
@@ -28,6 +31,24 @@ pub enum Urgency {
     Paced,
     /// It does neither: little is left, and until it ends, requests need one replica more.
     Urgent,
+}
+
+/// Whether all replicas are there, as far as this node knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Redundancy {
+    Full,
+    /// This node is being filled, or an owner is gone for good and not replaced yet.
+    Reduced,
+}
+
+impl Redundancy {
+    /// How long repair rests after it has `worked`, if the throttle asks for `wanted`.
+    fn rest(self, worked: Duration, wanted: Duration) -> Duration {
+        match self {
+            Self::Full => wanted,
+            Self::Reduced => wanted.min(worked * GUARANTEED_REST_MAX),
+        }
+    }
 }
 
 /// A step with one peer.
@@ -56,16 +77,26 @@ impl Initiator {
     /// Ends a step: lets requests go before the next one.
     pub(super) async fn rest_after(&self, step: Step) {
         let worked = self.worked(step);
-        self.sleep(step, worked, self.local.replica.rest_after(worked)).await;
+        self.sleep(step, worked, self.rest(worked)).await;
     }
 
     /// The same for a replica that is being filled: where there are no requests to speak of, it does not rest.
     pub(super) async fn rest_beside_requests(&self, step: Step) {
         let worked = self.worked(step);
-        let rest = self.local.replica.rest_after(worked);
+        let rest = self.rest(worked);
         if rest > worked {
             self.sleep(step, worked, rest).await;
         }
+    }
+
+    fn rest(&self, worked: Duration) -> Duration {
+        let (view, replica) = (self.cluster.view(), &self.local.replica);
+        let has_lost = view.topology.holders().any(|node| view.topology.is_lost(node));
+        let redundancy = match has_lost || replica.standing() == Standing::Filling {
+            true => Redundancy::Reduced,
+            false => Redundancy::Full,
+        };
+        redundancy.rest(worked, replica.rest_after(worked))
     }
 
     fn worked(&self, step: Step) -> Duration {
@@ -94,7 +125,8 @@ impl Responder {
 
 /// How long a node rests after it has `worked` to give data away, if the throttle asks for `wanted`.
 fn giving_rest(worked: Duration, wanted: Duration) -> Duration {
-    let most = if seeded_bug(Mutant::ReliefStarves) { wanted } else { worked * GIVING_REST_MAX };
+    let most =
+        if seeded_bug(Mutant::ReliefStarves) { wanted } else { worked * GUARANTEED_REST_MAX };
     wanted.min(most).min(ANSWER_REST_MAX)
 }
 
@@ -108,5 +140,14 @@ mod tests {
         for (worked, wanted, rest) in [(10, 30, 30), (10, 320, 60), (500, 2_000, 1_000)] {
             assert_eq!(giving_rest(millis(worked), millis(wanted)), millis(rest));
         }
+    }
+
+    #[test]
+    fn restoring_a_replica_has_a_seventh_of_the_time_at_least() {
+        let millis = Duration::from_millis;
+        let rest = |redundancy: Redundancy, wanted| redundancy.rest(millis(10), millis(wanted));
+        assert_eq!(rest(Redundancy::Reduced, 320), millis(60));
+        assert_eq!(rest(Redundancy::Reduced, 30), millis(30));
+        assert_eq!(rest(Redundancy::Full, 320), millis(320));
     }
 }
