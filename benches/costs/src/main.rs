@@ -36,7 +36,7 @@ enum Arguments {
 async fn main() -> Result<(), Failure> {
     match Arguments::parse() {
         Arguments::Clients { profile, count } => idle::be_clients(&profile, count).await,
-        Arguments::Run(arguments) => run(&arguments).await,
+        Arguments::Run(arguments) => rig::until_signal(run(&arguments)).await,
     }
 }
 

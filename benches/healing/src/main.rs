@@ -86,7 +86,10 @@ enum Scene {
 
 #[tokio::main(worker_threads = 2)]
 async fn main() -> Result<(), Failure> {
-    let arguments = Arguments::parse();
+    rig::until_signal(run(Arguments::parse())).await
+}
+
+async fn run(arguments: Arguments) -> Result<(), Failure> {
     let (topology, lost, level, away) = match arguments.scene {
         Scene::Recreate(ref asked) => return recreate(&arguments, asked).await,
         Scene::Change(ref asked) => return change(&arguments, asked).await,

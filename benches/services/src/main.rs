@@ -19,7 +19,6 @@ use std::path::PathBuf;
 use clap::{Parser, ValueEnum};
 use mimalloc::MiMalloc;
 use rig::Failure;
-use tokio::signal::unix::{SignalKind, signal};
 
 use self::redis::Redis;
 use atoll::Atoll;
@@ -89,15 +88,7 @@ enum Rival {
 
 #[tokio::main(worker_threads = 2)]
 async fn main() -> Result<(), Failure> {
-    let arguments = Arguments::parse();
-    let (mut interrupt, mut terminate) =
-        (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-    // Whichever ends first: what is dropped with the run kills its processes.
-    tokio::select! {
-        outcome = run(&arguments) => outcome,
-        _ = interrupt.recv() => Err("interrupted".into()),
-        _ = terminate.recv() => Err("terminated".into()),
-    }
+    rig::until_signal(run(&Arguments::parse())).await
 }
 
 async fn run(arguments: &Arguments) -> Result<(), Failure> {

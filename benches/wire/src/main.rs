@@ -112,7 +112,7 @@ struct Measured {
 async fn main() -> Result<(), Failure> {
     match Arguments::parse() {
         Arguments::Echo => ceiling::serve().await,
-        Arguments::Run(arguments) => run(&arguments).await,
+        Arguments::Run(arguments) => rig::until_signal(run(&arguments)).await,
     }
 }
 
