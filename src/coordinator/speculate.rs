@@ -58,7 +58,12 @@ impl Coordinator {
             .iter()
             .filter(|read| overdue.contains(&read.node))
             .filter(|read| self.is_silent(read.node, read.since));
-        let replaced = u64::try_from(gone.count()).unwrap_or(0).min(reads.into());
+        let replaced = match gone.count() {
+            0 => 0,
+            // Two partners may replace one peer.
+            all if all == overdue.len() => reads.into(),
+            some => u64::try_from(some).unwrap_or(0).min(reads.into()),
+        };
         let charged = u64::from(reads) - replaced;
         let counters = &self.inner.counters;
         match self.inner.hedges.pay(charged) {

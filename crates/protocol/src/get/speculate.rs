@@ -61,22 +61,39 @@ impl GetMachine {
         }
     }
 
-    /// Places of the idle replicas that would satisfy the level if no overdue one ever answered.
+    /// Places of the idle replicas that would satisfy the level if no overdue one ever answered. Two partners count as one replica,
+    /// and may take two reads: they come last.
     fn backups(&self) -> Vec<usize> {
         let mut without_overdue = self.tally(|s| matches!(s, ReplicaState::Holds { .. }));
         let mut backups = Vec::new();
-        for (index, replica) in self.plan.replicas.iter().enumerate() {
-            let is_idle =
-                self.states.get(index) == Some(&ReplicaState::Idle) && replica.partner.is_none();
-            if is_idle
+        let replicas = || self.plan.replicas.iter().enumerate();
+        let alone = replicas().filter(|(_, of)| of.partner.is_none());
+        let pairs = replicas().filter(|(_, of)| of.partner.is_some_and(|other| other < of.node));
+        for (index, replica) in alone.chain(pairs) {
+            let unread = self.unread(index, replica);
+            if !unread.is_empty()
                 && self.plan.spec.shortfall(&without_overdue).is_some()
                 && self.plan.spec.wants(&without_overdue, replica.dc)
             {
                 without_overdue.ack(replica.dc);
-                backups.push(index);
+                backups.extend(unread);
             }
         }
         backups
+    }
+
+    /// The places to read so that `replica`, which is at `index`, counts. None if it or its partner is overdue or has failed.
+    fn unread(&self, index: usize, replica: &Replica) -> Vec<usize> {
+        let partner = replica.partner.map(|node| self.position(node));
+        let mut unread = Vec::new();
+        for place in [Some(index)].into_iter().chain(partner) {
+            match place.and_then(|place| self.states.get(place)) {
+                Some(ReplicaState::Idle) => unread.extend(place),
+                Some(ReplicaState::Holds { .. }) => {}
+                _ => return Vec::new(),
+            }
+        }
+        unread
     }
 
     /// Speculative reads that answered while one that they backed up has not.
