@@ -3,11 +3,11 @@
 //! The steps are data (`plan`), running them is a loop (`run`). Each step prints its command before it starts and its
 //! duration when it ends. Needed are a C compiler, and a registry for cargo.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 use std::time::Instant;
 
-use crate::{say, tidy};
+use crate::{say, target_dir, tidy};
 
 /// How much of the plan to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -138,7 +138,7 @@ impl Step {
             }
             Self::Tidy => u8::from(tidy::report(root) != 0),
             Self::Simulator(arguments) => {
-                let mut simulator = Command::new(target(root).join("debug/atoll-sim"));
+                let mut simulator = Command::new(target_dir(root).join("debug/atoll-sim"));
                 exit_code(simulator.args(arguments).current_dir(root))
             }
             Self::Script(line) => {
@@ -167,15 +167,10 @@ fn cargo(root: &Path) -> Command {
     command
 }
 
-/// Where cargo puts what it builds.
-fn target(root: &Path) -> PathBuf {
-    root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
-}
-
 /// Checks the workspace in `folder`, with the target directory of this one.
 fn beside(root: &Path, folder: &str, features: &[&str]) -> Command {
     let mut command = cargo(&root.join(folder));
-    command.env("CARGO_TARGET_DIR", target(root));
+    command.env("CARGO_TARGET_DIR", target_dir(root));
     command.args(["clippy", "--all-targets"]).args(PROFILE).args(features);
     command
 }

@@ -7,7 +7,7 @@
 //! - `tidy` checks the rules of the project that compilers and linters do not know.
 //! - `timezones SOURCE_DIR` rebuilds `data/time-zones.tsv` from a time zone database.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 mod ci;
@@ -74,11 +74,16 @@ fn refuse() -> ExitCode {
 /// The nearest folder above this one that holds the workspace's manifest.
 fn workspace_root() -> Option<PathBuf> {
     let here = std::env::current_dir().ok()?;
-    let declares_workspace = |folder: &std::path::Path| {
+    let declares_workspace = |folder: &Path| {
         std::fs::read_to_string(folder.join("Cargo.toml"))
             .is_ok_and(|manifest| manifest.lines().any(|line| line.trim() == "[workspace]"))
     };
     here.ancestors().find(|folder| declares_workspace(folder)).map(PathBuf::from)
+}
+
+/// Where cargo puts what it builds.
+fn target_dir(root: &Path) -> PathBuf {
+    root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
 }
 
 /// Prints one result line on stdout.

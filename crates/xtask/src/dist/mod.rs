@@ -23,7 +23,7 @@ use std::process::{Command, ExitCode};
 
 use sha2::{Digest, Sha256};
 
-use crate::say;
+use crate::{say, target_dir};
 
 mod archive;
 mod contents;
@@ -132,8 +132,7 @@ fn build(root: &Path) -> io::Result<PathBuf> {
     if !status.success() {
         return Err(failed("the programs cannot be built: see above".to_owned()));
     }
-    let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
-    Ok(root.join(target).join("release/atoll"))
+    Ok(target_dir(root).join("release/atoll"))
 }
 
 /// Reads `atoll` and the programs that lie beside it.
