@@ -46,7 +46,7 @@ impl Redundancy {
     fn rest(self, worked: Duration, wanted: Duration) -> Duration {
         match self {
             Self::Full => wanted,
-            Self::Reduced => wanted.min(worked * GUARANTEED_REST_MAX),
+            Self::Reduced => guaranteed_rest(worked, wanted),
         }
     }
 }
@@ -125,9 +125,14 @@ impl Responder {
 
 /// How long a node rests after it has `worked` to give data away, if the throttle asks for `wanted`.
 fn giving_rest(worked: Duration, wanted: Duration) -> Duration {
-    let most =
-        if seeded_bug(Mutant::ReliefStarves) { wanted } else { worked * GUARANTEED_REST_MAX };
-    wanted.min(most).min(ANSWER_REST_MAX)
+    let rest =
+        if seeded_bug(Mutant::ReliefStarves) { wanted } else { guaranteed_rest(worked, wanted) };
+    rest.min(ANSWER_REST_MAX)
+}
+
+/// As much of the rest that is `wanted` as leaves the work its guaranteed share.
+fn guaranteed_rest(worked: Duration, wanted: Duration) -> Duration {
+    wanted.min(worked * GUARANTEED_REST_MAX)
 }
 
 #[cfg(test)]
