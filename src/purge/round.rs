@@ -222,13 +222,14 @@ impl Purge {
         round: &mut Round<'_>,
         frontiers: &BTreeMap<Partition, PurgeFrontier>,
     ) {
-        let (cuts, family) = (&std::mem::take(&mut round.cuts), round.family);
+        let ids = round.cuts.iter().map(|(owner, (_, cut))| (*owner, cut.id));
+        let (cuts, family) = (&ids.collect::<BTreeMap<_, _>>(), round.family);
         let ask = |owner, partitions: Vec<Partition>| async move {
-            let (_, cut) = cuts.get(&owner).ok_or("it is away")?;
+            let cut = *cuts.get(&owner).ok_or("it is away")?;
             let frontiers =
                 partitions.iter().filter_map(|of| Some((*of, frontiers.get(of)?.clone())));
             let request = PurgeRequest::Adopt {
-                cut: cut.id,
+                cut,
                 keyspaces: family.keyspaces.clone(),
                 frontiers: frontiers.collect(),
             };
