@@ -297,14 +297,26 @@ impl GetMachine {
             if coordinator_reads && self.hedge != Hedge::Spent {
                 return;
             }
-            let next = self.plan.replicas.iter().zip(&self.states).position(|(replica, state)| {
-                *state == ReplicaState::Idle && self.plan.spec.wants(&hopeful, replica.dc)
-            });
-            let Some(next) = next else {
+            let Some(next) = self.next_to_ask(&hopeful) else {
                 return self.finish(Err(self.why_none_is_left(short)), out);
             };
             self.read(next, ReadReason::Needed, out);
         }
+    }
+
+    /// The place of the nearest idle replica that helps the level. The partner of one that was asked comes first: a get speculates
+    /// once, and half a pair would be no backup then.
+    fn next_to_ask(&self, hopeful: &Tally) -> Option<usize> {
+        let is_asked = |node| {
+            let state = self.position(node).and_then(|index| self.states.get(index));
+            state.is_some_and(|state| state.has_answered() || state.is_under_way())
+        };
+        let slots = self.plan.replicas.iter().zip(&self.states).enumerate();
+        let helpful = slots.filter(|(_, (replica, state))| {
+            **state == ReplicaState::Idle && self.plan.spec.wants(hopeful, replica.dc)
+        });
+        let next = helpful.min_by_key(|(_, (replica, _))| !replica.partner.is_some_and(is_asked));
+        next.map(|(index, _)| index)
     }
 
     /// Asks the idle replica at `index`.

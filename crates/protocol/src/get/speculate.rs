@@ -70,11 +70,11 @@ impl GetMachine {
         let alone = replicas().filter(|(_, of)| of.partner.is_none());
         let pairs = replicas().filter(|(_, of)| of.partner.is_some_and(|other| other < of.node));
         for (index, replica) in alone.chain(pairs) {
+            if self.plan.spec.shortfall(&without_overdue).is_none() {
+                break;
+            }
             let unread = self.unread(index, replica);
-            if !unread.is_empty()
-                && self.plan.spec.shortfall(&without_overdue).is_some()
-                && self.plan.spec.wants(&without_overdue, replica.dc)
-            {
+            if !unread.is_empty() && self.plan.spec.wants(&without_overdue, replica.dc) {
                 without_overdue.ack(replica.dc);
                 backups.extend(unread);
             }
