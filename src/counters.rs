@@ -42,6 +42,8 @@ counters! {
     Gets = "gets", Count, "atoll.coordinator.gets" "{get}";
     /// Replicas that missed a put.
     ReplicasMissed = "replicas_missed", Count, "atoll.coordinator.replicas_missed" "{replica}";
+    /// Puts and gets that began again because the topology had changed.
+    Replanned = "requests_replanned", Count, "atoll.coordinator.replanned" "{request}";
     /// Pages of scans that it answered.
     ScanPages = "scan_pages", Count, "atoll.coordinator.scan_pages" "{page}";
     /// Stored keys that were looked at for these pages: deleted ones and those of other keyspaces, too.

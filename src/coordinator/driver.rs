@@ -50,7 +50,7 @@ pub(super) trait Operation: Sized + Send + Sync + 'static {
     /// What changes beside the machine.
     type State: Default + Send;
     /// What the client gets.
-    type Output;
+    type Output: 'static;
 
     /// What it is, for its report.
     fn subject(&self) -> Subject<'_>;
@@ -186,10 +186,16 @@ impl<O: Operation> Run<O> {
 
     /// Answers the client, unless it has its answer.
     pub(super) fn answer(&mut self, result: Result<O::Output, Failure>) {
-        if let Some(answer) = self.answer.take() {
-            self.timeline.finish(result.as_ref().err());
+        if let Some(answer) = self.take_answer(result.as_ref().err()) {
             answer(result);
         }
+    }
+
+    /// Ends this operation for its client, with or without a `failure`. The caller must answer, unless the client has its answer.
+    pub(super) fn take_answer(&mut self, failure: Option<&Failure>) -> Option<Answer<O::Output>> {
+        let answer = self.answer.take()?;
+        self.timeline.finish(failure);
+        Some(answer)
     }
 
     pub(super) fn is_answered(&self) -> bool {

@@ -22,8 +22,7 @@ impl Coordinator {
         answer: impl FnOnce(Result<GetAnswer, Failure>) + Send + 'static,
     ) {
         if let Some(record) = self.read_alone(&get) {
-            self.inner.counters.increment(Counter::Gets);
-            self.inner.hedges.earn();
+            self.count_get();
             return answer(Ok(GetAnswer { record, answered: 1, touched_at: None }));
         }
         let slot = match self.enter() {
@@ -31,7 +30,7 @@ impl Coordinator {
             Err(failure) => return answer(Err(failure)),
         };
         let answer = Box::new(answer);
-        self.inner.counters.increment(Counter::Gets);
+        self.count_get();
         let session = get.at_least.as_ref();
         let Some(unpurged) = session.and_then(|session| self.unpurged(&get.target, session)) else {
             return self.begin_get(slot, get, answer);
@@ -47,7 +46,13 @@ impl Coordinator {
         });
     }
 
-    fn begin_get(&self, slot: OperationSlot, get: Get, answer: Answer<GetAnswer>) {
+    /// A get earns its share of a speculative read once, however often it is planned.
+    fn count_get(&self) {
+        self.inner.counters.increment(Counter::Gets);
+        self.inner.hedges.earn();
+    }
+
+    pub(super) fn begin_get(&self, slot: OperationSlot, get: Get, answer: Answer<GetAnswer>) {
         match self.admit_get(&get) {
             Ok(machine) => {
                 RunningGet::new(self.clone(), slot, get, machine, answer).take(GetInput::Start);
@@ -97,8 +102,6 @@ impl Coordinator {
                 Extension { now, until: now.after(ttl) }
             }),
         };
-        let machine = GetMachine::admit(plan).map_err(|error| get_failure(error, get))?;
-        self.inner.hedges.earn();
-        Ok(machine)
+        GetMachine::admit(plan).map_err(|error| get_failure(error, get))
     }
 }

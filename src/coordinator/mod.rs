@@ -6,7 +6,8 @@
 //!                 └── answer          └── Operations ◀─ Applied notices, lost peers
 //! ```
 //!
-//! 1. A request takes its view of the cluster once ([`Target::locate`]).
+//! 1. A request takes its view of the cluster once ([`Target::locate`]). It takes another one only if it fails and
+//!    the topology has changed (`replan.rs`).
 //! 2. The machine admits it or fails it before anything is written.
 //! 3. One driver runs both machines until they are closed (`driver.rs`); `running_put.rs` and `running_get.rs` carry out
 //!    their effects. An operation is not a task: the thread that receives an answer moves it on.
@@ -26,6 +27,7 @@ mod operations;
 mod speculate;
 mod running_get;
 mod running_put;
+mod replan;
 mod driver;
 mod report;
 mod timeline;

@@ -5,10 +5,10 @@ use atoll_protocol::put::{Liveness, PutMachine, PutPlan, Replica as ReplicaSlot}
 use atoll_protocol::wire::{Acknowledged, Failure, QuorumKind};
 
 use super::failure::put_failure;
-use super::request::Put;
+use super::request::{Put, PutTerms};
 use super::running_put::{PutOperation, RunningPut};
 use super::slots::OperationSlot;
-use super::{Answer, Coordinator, quorum_spec};
+use super::{Answer, Coordinator, Target, quorum_spec};
 use crate::counters::Counter;
 use crate::replica::{CLOCK_AHEAD_MAX, MintRequest};
 
@@ -24,10 +24,10 @@ impl Coordinator {
             Err(failure) => return answer(Err(failure)),
         };
         self.inner.counters.increment(Counter::Puts);
-        let machine = match self.admit_put(&put) {
+        let machine = match self.admit_put(&put.target, &put.terms()) {
             Ok(machine) => machine,
             Err(failure) => {
-                self.report_refused(put.subject(), &failure);
+                self.report_refused(put.terms().subject(&put.target), &failure);
                 return answer(Err(failure));
             }
         };
@@ -60,37 +60,38 @@ impl Coordinator {
         slot: OperationSlot,
         answer: Answer<Acknowledged>,
     ) {
-        let Put { target, level, body, context, expiry, deadline, arrival, .. } = put;
+        let terms = put.terms();
+        let Put { target, body, context, expiry, deadline, .. } = put;
         let conflict = target.keyspace.conflict;
         let id = self.inner.operations.next_id();
-        let operation = PutOperation::new(id, target, (level, arrival), context.clone(), &body);
+        let operation = PutOperation::new(id, (target, terms), context.clone(), &body);
         let request = MintRequest { conflict, body, context, expiry, deadline };
         RunningPut::new(self.clone(), slot, operation, machine, answer).begin(request);
     }
 
-    fn admit_put(&self, put: &Put) -> Result<PutMachine, Failure> {
-        let spec = quorum_spec(&put.target, put.level, put.local)?;
+    pub(super) fn admit_put(&self, target: &Target, put: &PutTerms) -> Result<PutMachine, Failure> {
+        let spec = quorum_spec(target, put.level, put.local)?;
         let now = self.inner.env.mono();
-        let (replicas, slow_replicas) = self.preference_list(&put.target, now);
+        let (replicas, slow_replicas) = self.preference_list(target, now);
         let plan = PutPlan {
             spec,
             coordinator: self.inner.cluster.own(),
             rerelay_after: self.patience(&replicas, &slow_replicas, put.deadline.since(now)),
             replicas,
-            fallbacks: self.fallbacks(put),
+            fallbacks: self.fallbacks(target, put.quorum),
             deadline: put.deadline,
         };
-        PutMachine::admit(plan).map_err(|error| put_failure(error, &put.target, put.level))
+        PutMachine::admit(plan).map_err(|error| put_failure(error, target, put.level))
     }
 
     /// The nodes that may stand in for replicas of a sloppy put, in the partition's own order.
-    fn fallbacks(&self, put: &Put) -> Vec<ReplicaSlot> {
-        if put.quorum == QuorumKind::Strict {
+    fn fallbacks(&self, target: &Target, quorum: QuorumKind) -> Vec<ReplicaSlot> {
+        if quorum == QuorumKind::Strict {
             return Vec::new();
         }
         // Only datacenters with replicas have something to stand in for.
-        let has_replicas = |dc| put.target.replicas.nodes.iter().any(|(_, of)| *of == dc);
-        let fallbacks = put.target.fallbacks().filter(|(_, dc)| has_replicas(*dc));
+        let has_replicas = |dc| target.replicas.nodes.iter().any(|(_, of)| *of == dc);
+        let fallbacks = target.fallbacks().filter(|(_, dc)| has_replicas(*dc));
         let slots = fallbacks.map(|(node, dc)| self.slot(node, dc));
         slots.filter(|slot| slot.liveness == Liveness::Alive).collect()
     }

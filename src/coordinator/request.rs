@@ -39,6 +39,7 @@ pub struct Put {
 }
 
 /// A get of a key.
+#[derive(Clone)]
 pub struct Get {
     /// The key.
     pub target: Target,
@@ -56,10 +57,26 @@ pub struct Get {
     pub arrival: Arrival,
 }
 
+/// What a [`Put`] is planned by, beside its key.
+#[derive(Clone, Copy)]
+pub(super) struct PutTerms {
+    pub(super) level: Level,
+    pub(super) local: DcIndex,
+    pub(super) quorum: QuorumKind,
+    pub(super) deadline: MonoTime,
+    pub(super) arrival: Arrival,
+}
+
 impl Put {
-    pub(super) fn subject(&self) -> Subject<'_> {
-        let Self { target, level, arrival, .. } = self;
-        Subject { operation: "put", target, level: *level, arrival: *arrival }
+    pub(super) fn terms(&self) -> PutTerms {
+        let Self { level, local, quorum, deadline, arrival, .. } = *self;
+        PutTerms { level, local, quorum, deadline, arrival }
+    }
+}
+
+impl PutTerms {
+    pub(super) fn subject<'a>(&self, target: &'a Target) -> Subject<'a> {
+        Subject { operation: "put", target, level: self.level, arrival: self.arrival }
     }
 }
 

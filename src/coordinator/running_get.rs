@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use atoll_protocol::get::{GetEffect, GetInput, GetMachine, GetOutcome, ReadReason};
+use atoll_protocol::get::{GetEffect, GetError, GetInput, GetMachine, GetOutcome, ReadReason};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::record::{PIECE_BYTES_MIN, Record};
@@ -22,8 +22,10 @@ use atoll_protocol::wire::{Failure, Known, PeerReply, PeerRequest};
 use bytes::Bytes;
 use smallvec::SmallVec;
 
+use super::Coordinator;
 use super::driver::{Machine, Operation, Run, Running};
 use super::failure::get_failure;
+use super::replan::Attempt;
 use super::report::Subject;
 use super::request::{Get, GetAnswer};
 use super::timeline::{Asked, Told};
@@ -136,6 +138,9 @@ impl Operation for Get {
                 let touched_at = run.machine.touched_at();
                 run.answer(Ok(GetAnswer { record, answered, touched_at }));
             }
+            GetEffect::Finish(Err(error @ GetError::Unavailable(_))) => {
+                get.fail_or_replan(run, get_failure(error, &get.operation));
+            }
             GetEffect::Finish(Err(error)) => run.answer(Err(get_failure(error, &get.operation))),
         }
     }
@@ -147,6 +152,15 @@ impl Operation for Get {
 }
 
 impl RunningGet {
+    fn fail_or_replan(&self, run: &mut Run<Get>, failure: Failure) {
+        let get = self.operation.clone();
+        let planned = (&self.operation.target, get.deadline);
+        let again = move |coordinator: &Coordinator, Attempt { target, slot, answer }| {
+            coordinator.begin_get(slot, Get { target, ..get }, answer);
+        };
+        self.coordinator.fail_or_replan(run, planned, failure, again);
+    }
+
     /// Reads the own record: from memory at once, from the disk in a task. What the machine gets at once.
     fn read_own(self: &Arc<Self>) -> Option<GetInput> {
         let stored = &self.operation.target.stored;

@@ -17,7 +17,6 @@ use std::sync::{Arc, OnceLock};
 use atoll_protocol::ids::{DcIndex, NodeIndex, OperationId};
 use atoll_protocol::limits::Limit;
 use atoll_protocol::put::{Miss, PutEffect, PutInput, PutMachine, PutOutcome};
-use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{CellBody, Record};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::version::Context;
@@ -27,11 +26,12 @@ use atoll_seeded_bug::{Mutant, seeded_bug};
 use super::Target;
 use super::driver::{Machine, Operation, Run, Running};
 use super::failure::{overloaded, put_failure};
+use super::replan::Attempt;
 use super::report::Subject;
+use super::request::PutTerms;
 use super::timeline::{Asked, Told};
 use crate::counters::Counter;
 use crate::replica::{MintError, MintRequest, Minted, Minter, WriteOutcome};
-use crate::telemetry::Arrival;
 
 /// One put.
 pub(super) type RunningPut = Running<PutOperation>;
@@ -40,8 +40,7 @@ pub(super) type RunningPut = Running<PutOperation>;
 pub(super) struct PutOperation {
     id: OperationId,
     target: Target,
-    level: Level,
-    arrival: Arrival,
+    terms: PutTerms,
     /// What the client had seen.
     context: Context,
     is_deletion: bool,
@@ -61,13 +60,17 @@ pub(super) struct PutState {
 impl PutOperation {
     pub(super) fn new(
         id: OperationId,
-        target: Target,
-        (level, arrival): (Level, Arrival),
+        (target, terms): (Target, PutTerms),
         context: Context,
         body: &CellBody,
     ) -> Self {
         let is_deletion = *body == CellBody::Tombstone;
-        Self { id, target, level, arrival, context, is_deletion, minted: OnceLock::new() }
+        Self { id, target, terms, context, is_deletion, minted: OnceLock::new() }
+    }
+
+    /// The same put as the operation `id`, for other owners.
+    fn again(&self, id: OperationId, target: Target) -> Self {
+        Self { id, target, context: self.context.clone(), minted: OnceLock::new(), ..*self }
     }
 }
 
@@ -100,8 +103,7 @@ impl Operation for PutOperation {
     type Output = Acknowledged;
 
     fn subject(&self) -> Subject<'_> {
-        let Self { target, level, arrival, .. } = self;
-        Subject { operation: "put", target, level: *level, arrival: *arrival }
+        self.terms.subject(&self.target)
     }
 
     fn carry_out(put: &Arc<RunningPut>, run: &mut Run<Self>, effect: PutEffect) {
@@ -142,7 +144,11 @@ impl Operation for PutOperation {
             PutEffect::WakeAt(at) => run.wake_at(at),
             PutEffect::Finish(Ok(outcome)) => run.answer(Ok(put.acknowledged(outcome))),
             PutEffect::Finish(Err(error)) => {
-                run.answer(Err(put_failure(error, target, put.operation.level)));
+                let PutTerms { level, deadline, .. } = put.operation.terms;
+                let (failure, first) = (put_failure(error, target, level), put.clone());
+                let unknown = failure.clone();
+                let again = move |_: &_, attempt| first.resend(attempt, unknown);
+                put.coordinator.fail_or_replan(run, (target, deadline), failure, again);
             }
         }
     }
@@ -180,17 +186,33 @@ impl RunningPut {
         }
     }
 
+    /// Sends the record to the owners of a later topology, this node among them. If they do not acknowledge it, the answer is the
+    /// `failure` of this attempt.
+    fn resend(&self, Attempt { target, slot, answer }: Attempt<Acknowledged>, failure: Failure) {
+        let (coordinator, stored) = (&self.coordinator, target.stored.clone());
+        let is_replica = target.replicas.is_complete(coordinator.inner.cluster.own());
+        let admitted = is_replica.then(|| coordinator.admit_put(&target, &self.operation.terms));
+        let Some(Ok(machine)) = admitted else { return answer(Err(failure)) };
+        let operation = self.operation.again(coordinator.inner.operations.next_id(), target);
+        let answer = Box::new(|result: Result<_, _>| answer(result.map_err(|_| failure)));
+        let put = Self::new(coordinator.clone(), slot, operation, machine, answer);
+        put.clone().minted(Ok(self.own_mint().clone()));
+        coordinator.inner.replica.apply_then(stored, self.own_mint().bytes.clone(), |applied| {
+            put.settled(applied.map_or(WriteOutcome::Refused, |_| WriteOutcome::Durable));
+        });
+    }
+
     fn fail_unminted(&self, run: &mut Run<PutOperation>, failure: Failure) {
         debug_assert!(self.operation.minted.get().is_none(), "a put that was sent is waited for");
         self.fail(run, failure);
     }
 
-    fn minted(&self) -> &Minted {
+    fn own_mint(&self) -> &Minted {
         self.operation.minted.get().expect("the machine gets no input before the mint")
     }
 
     fn send(&self, run: &mut Run<PutOperation>, to: NodeIndex, notice: &PeerNotice) {
-        let record = self.minted().bytes.clone();
+        let record = self.own_mint().bytes.clone();
         let to_planned = (to, self.operation.target.planned());
         if self.coordinator.inner.peers.notify_planned(to_planned, notice, record).is_err() {
             run.push(Some(PutInput::Failed { from: to }));
@@ -200,7 +222,7 @@ impl RunningPut {
     /// When it came, and the datacenters that are not known to store its record.
     pub(super) fn unstored(&self) -> (MonoTime, Vec<DcIndex>) {
         let lacking = self.lock().machine.lacking();
-        (self.operation.arrival.at, lacking.into_iter().map(|(dc, _)| dc).collect())
+        (self.operation.terms.arrival.at, lacking.into_iter().map(|(dc, _)| dc).collect())
     }
 
     /// Notes which datacenters are not known to store the record. Few puts are missed at all.
@@ -209,7 +231,7 @@ impl RunningPut {
             return;
         }
         let inner = &self.coordinator.inner;
-        let age = inner.env.mono().since(self.operation.arrival.at);
+        let age = inner.env.mono().since(self.operation.terms.arrival.at);
         for replicas in run.machine.lacking() {
             inner.operations.lag().give_up(self.operation.id, replicas, inner.env.wall(), age);
         }
@@ -230,7 +252,7 @@ impl RunningPut {
     }
 
     fn acknowledged(&self, PutOutcome { acked, held }: PutOutcome) -> Acknowledged {
-        let record = &self.minted().record;
+        let record = &self.own_mint().record;
         Acknowledged {
             context: self.seen(record).encode(),
             siblings: self.siblings(record),
@@ -272,7 +294,7 @@ impl RunningPut {
 
     /// The failure of a put whose deadline passed while it waited for the own replica.
     fn nothing_acked(&self) -> Failure {
-        Failure::Unknown { level: self.operation.level, dc: None, needed: 1, acked: 0 }
+        Failure::Unknown { level: self.operation.terms.level, dc: None, needed: 1, acked: 0 }
     }
 }
 

@@ -31,7 +31,7 @@ const HOUR: Duration = Duration::from_secs(3_600);
 const TRACEPARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
 /// A coordinator with a place for hints in `folder`.
-fn coordinator(folder: &TempDir, deps: &Deps) -> Coordinator {
+pub(super) fn coordinator(folder: &TempDir, deps: &Deps) -> Coordinator {
     let repair = Repair::new(deps, RepairPacing { cycle: HOUR });
     let disk = deps::tests::disk_of(folder, "hints");
     let hints = HintStore::open(&disk, &Options::default()).unwrap();
@@ -40,7 +40,7 @@ fn coordinator(folder: &TempDir, deps: &Deps) -> Coordinator {
 }
 
 /// A get and a put of `k` at ALL.
-fn requests(deps: &Deps, trace: Option<TraceContext>) -> (Get, Put) {
+pub(super) fn requests(deps: &Deps, trace: Option<TraceContext>) -> (Get, Put) {
     let at = deps.env.mono();
     let (arrival, deadline) = (Arrival { at, trace }, at.after(HOUR));
     let (name, key) = (Name::new("default").unwrap(), Bytes::from_static(b"k"));

@@ -32,6 +32,8 @@ pub(crate) fn first_of_three(folder: &TempDir) -> Deps {
     let replica = Replica::start(env.clone(), &tasks, Arc::new(engine), partitions, life);
     let meta = Arc::new(Meta::open(&folder.path().join("meta.redb")).unwrap());
     let own = (NodeIndex(0), DcIndex(0));
+    let nodes = topology.nodes().len();
+    let cluster = Arc::new(Cluster::new(own, topology, keyspaces, meta.clone()));
     Deps {
         storage_tasks: tasks.clone(),
         tasks,
@@ -39,8 +41,8 @@ pub(crate) fn first_of_three(folder: &TempDir) -> Deps {
         counters: Counters::default(),
         conditions: Conditions::new(env.clone()),
         tracer: Tracer::new(env.clone(), TraceSettings::default(), Arc::default()),
-        peers: Arc::new(Peers::new(env.clone(), Arc::default(), topology.nodes().len(), || 0)),
-        cluster: Arc::new(Cluster::new(own, topology, keyspaces, meta.clone())),
+        peers: Arc::new(Peers::new(env.clone(), cluster.epoch(), nodes, || 0)),
+        cluster,
         frontiers: FrontierStore::new(env.clone(), replica.clone(), meta.clone()),
         meta,
         replica,

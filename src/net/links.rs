@@ -147,7 +147,12 @@ impl LinkServer {
     }
 
     fn on_peer_frame(&self, from: &PeerLink, frame: Frame) -> Result<(), String> {
-        match Kind::from_byte(frame.kind) {
+        let kind = Kind::from_byte(frame.kind);
+        // A request has the epoch of its plan, not that of its sender.
+        if kind != Some(Kind::PeerRequest) && self.peers.hear_epoch(frame.epoch) {
+            self.handler.on_later_epoch(from.peer);
+        }
+        match kind {
             Some(Kind::PeerReply) => self.peers.complete(frame),
             Some(Kind::PeerNotice | Kind::PeerRequest) => self.handler.on_peer_frame(from, frame),
             Some(Kind::Request | Kind::Reply) | None => {

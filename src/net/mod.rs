@@ -212,6 +212,8 @@ pub trait Handler: Send + Sync + 'static {
     fn on_client_frame(&self, client: &Arc<ClientLink>, frame: Frame);
     /// A request or notice of a peer; replies are matched before.
     fn on_peer_frame(&self, from: &PeerLink, frame: Frame);
+    /// This peer has a later topology than this node.
+    fn on_later_epoch(&self, peer: NodeIndex);
     /// A datagram of a peer.
     fn on_peer_datagram(&self, from: &PeerLink, datagram: Bytes);
     /// A link to this peer was taken into use.

@@ -43,6 +43,8 @@ pub struct Peers {
     pub(super) env: Env,
     /// The topology's, for the frames that are sent.
     epoch: Arc<AtomicU64>,
+    /// The latest epoch that a peer was heard to have.
+    latest_epoch: AtomicU64,
     pub(super) calls: Calls,
     pub(super) slots: PerNode<Slot>,
     /// How far this node's store is: told along with every notice.
@@ -160,7 +162,8 @@ impl Peers {
             judged: AtomicU64::new(0),
         };
         let slots = PerNode::new(count, slot);
-        Self { env, epoch, calls: Calls::default(), slots, sequence: Box::new(sequence) }
+        let (latest_epoch, calls) = (AtomicU64::default(), Calls::default());
+        Self { env, epoch, latest_epoch, calls, slots, sequence: Box::new(sequence) }
     }
 
     /// The epoch that the frames of a request have: that of its plan, however old. Owners refuse it if it is too old.
@@ -171,6 +174,20 @@ impl Peers {
     /// The epoch that frames are sent with.
     pub fn epoch(&self) -> Epoch {
         Epoch(self.epoch.load(Ordering::Relaxed))
+    }
+
+    /// Notes that a peer has `epoch`; whether that is later than this node's.
+    pub fn hear_epoch(&self, epoch: Epoch) -> bool {
+        let is_later = epoch > self.epoch();
+        if is_later {
+            self.latest_epoch.fetch_max(epoch.0, Ordering::Relaxed);
+        }
+        is_later
+    }
+
+    /// The latest epoch that this node or a peer is known to have.
+    pub fn latest_epoch(&self) -> Epoch {
+        self.epoch().max(Epoch(self.latest_epoch.load(Ordering::Relaxed)))
     }
 
     /// Smoothed round-trip time to `peer`, if it is connected.

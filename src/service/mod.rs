@@ -193,6 +193,10 @@ impl Handler for Service {
         self.serve_peer(from, frame);
     }
 
+    fn on_later_epoch(&self, peer: NodeIndex) {
+        self.parts.epochs.hear_of_later(peer);
+    }
+
     fn on_peer_datagram(&self, from: &PeerLink, bytes: Bytes) {
         self.parts.detection.tell(Input::Datagram { from: from.peer, bytes });
     }

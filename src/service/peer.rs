@@ -20,7 +20,7 @@ use super::apply::Incoming;
 use super::client::{Origin, Terms};
 use crate::coordinator::{Answer, overloaded};
 use crate::deps::Deps;
-use crate::net::PeerLink;
+use crate::net::{PeerLink, Peers};
 use crate::replica::{Reach, ReplicaError};
 use crate::telemetry::{Arrival, SpanKind};
 
@@ -28,7 +28,6 @@ use crate::telemetry::{Arrival, SpanKind};
 struct Asker {
     from: PeerLink,
     request: u64,
-    epoch: Epoch,
 }
 
 impl Service {
@@ -36,12 +35,8 @@ impl Service {
         if Kind::from_byte(frame.kind) == Some(Kind::PeerNotice) {
             match wire::from_frame::<PeerNotice>(&frame) {
                 Ok(notice) => {
-                    let peers = &self.parts.deps.peers;
                     // How far the sender's store is (`Peers::envelope_of_notice`).
-                    peers.note_sequence(from, frame.request);
-                    if frame.epoch > peers.epoch() {
-                        self.parts.epochs.hear_of_later(from.peer);
-                    }
+                    self.parts.deps.peers.note_sequence(from, frame.request);
                     self.on_notice(from, frame.epoch, notice, frame.payload);
                 }
                 Err(error) => tracing::warn!(peer = ?from.peer, %error, "malformed notice dropped"),
@@ -53,7 +48,8 @@ impl Service {
 
     /// Answers a request of a peer: a read from memory at once, everything else in a task of its own.
     fn on_request(&self, from: &PeerLink, frame: Frame) {
-        let to = Asker { from: from.clone(), request: frame.request, epoch: frame.epoch };
+        let to = Asker { from: from.clone(), request: frame.request };
+        let peers = &self.parts.deps.peers;
         if self.cancelled.take(to.from.id, to.request) {
             return;
         }
@@ -61,18 +57,18 @@ impl Service {
             Ok(request) => request,
             Err(error) => {
                 let invalid = Invalid::Message { detail: error.to_string() };
-                return to.tell(&PeerReply::Failed(invalid.into()), Bytes::new());
+                return to.tell(peers, &PeerReply::Failed(invalid.into()), Bytes::new());
             }
         };
         if request == PeerRequest::Probe {
-            return to.tell(&PeerReply::Noted, Bytes::new());
+            return to.tell(peers, &PeerReply::Noted, Bytes::new());
         }
         if let PeerRequest::Read { keyspace, key, known } = &request {
             match self.read_at_once((*keyspace, key), frame.epoch) {
                 Err(ReplicaError::NotInMemory) => {}
                 stored => {
                     let (reply, payload) = answer_read(stored, known.as_ref());
-                    return to.tell(&reply, payload);
+                    return to.tell(peers, &reply, payload);
                 }
             }
         }
@@ -83,10 +79,11 @@ impl Service {
             if is_cancelled() {
                 return;
             }
-            let (reply, payload) =
-                service.answer_peer(&to.from, (request, frame.payload), (deadline, to.epoch)).await;
+            let (reply, payload) = service
+                .answer_peer(&to.from, (request, frame.payload), (deadline, frame.epoch))
+                .await;
             if !is_cancelled() {
-                to.tell_in_turn(&reply, payload).await;
+                to.tell_in_turn(&service.parts.deps.peers, &reply, payload).await;
             }
         });
     }
@@ -295,24 +292,25 @@ impl Service {
 
 impl Asker {
     /// Answers at once. There is room, unless this node has more to answer than to ask (`net/room.rs`).
-    fn tell(&self, reply: &PeerReply, payload: Bytes) {
+    fn tell(&self, peers: &Peers, reply: &PeerReply, payload: Bytes) {
         let sent = self
-            .frame(reply, payload)
+            .frame(peers.epoch(), reply, payload)
             .and_then(|frame| self.from.link.send(frame).map_err(|error| error.to_string()));
         self.note(sent);
     }
 
     /// Answers as soon as there is room.
-    async fn tell_in_turn(&self, reply: &PeerReply, payload: Bytes) {
-        let sent = match self.frame(reply, payload) {
+    async fn tell_in_turn(&self, peers: &Peers, reply: &PeerReply, payload: Bytes) {
+        let sent = match self.frame(peers.epoch(), reply, payload) {
             Ok(frame) => self.from.link.send_wait(frame).await.map_err(|error| error.to_string()),
             Err(error) => Err(error),
         };
         self.note(sent);
     }
 
-    fn frame(&self, reply: &PeerReply, payload: Bytes) -> Result<Frame, String> {
-        let envelope = Envelope { request: self.request, epoch: self.epoch, budget: None };
+    /// `epoch` is this node's own: a peer whose plan was refused learns from it that there is a later topology.
+    fn frame(&self, epoch: Epoch, reply: &PeerReply, payload: Bytes) -> Result<Frame, String> {
+        let envelope = Envelope { request: self.request, epoch, budget: None };
         wire::to_frame(reply, payload, envelope).map_err(|error| error.to_string())
     }
 

@@ -21,6 +21,11 @@ macro_rules! acting {
             FrameSaysNewestEpoch = "frame-says-newest-epoch", "moves riak_kv#1754", "P3", OwnTests,
                 "a sealed owner serves a request that does not ask the new owner";
 
+            /// A request fails when replicas refuse its plan, and is not planned anew (`src/coordinator`).
+            /// Circumstance: one replica is down, and the owners of the key change.
+            OldPlanKept = "old-plan-kept", "moves beside a node that is down", "P9", OwnTests,
+                "a request fails although the present owners could meet its level";
+
             /// An owner that is being filled lets another node take a partition over from it (`src/moves/seal`).
             /// Circumstance: the disk of an old owner is emptied while its partitions move.
             EmptySource = "empty-source", "moves ambry#3223", "P1", OwnTests,

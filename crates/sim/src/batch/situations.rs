@@ -69,6 +69,7 @@ pub const KNOWN: &[&str] = &[
     "record refused by a replica",
     "record relayed to another datacenter",
     "replication factors changed",
+    "request planned anew",
     "moves paused",
     "moves resumed",
     "earlier shares restored",

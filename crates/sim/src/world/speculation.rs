@@ -32,6 +32,7 @@ impl World {
             (count(Counter::ReplacementReads), "read beside a silent replica"),
             (count(Counter::SpeculativeReadsWon), "speculative read won"),
             (count(Counter::SpeculativeReadsRefused), "speculative read refused by the budget"),
+            (count(Counter::Replanned), "request planned anew"),
         ];
         for (count, situation) in situations {
             if count > 0 {

@@ -1,0 +1,178 @@
+//! A partition is joint, one owner is down, and the move is taken back. The coordinator hears of that from the refusal of the
+//! newcomer.
+
+use std::sync::Arc;
+
+use atoll_protocol::frame::Frame;
+use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::quorum::Level;
+use atoll_protocol::topology::{Edit, Topology};
+use atoll_protocol::version::Context;
+use atoll_protocol::wire::{self, ApplyOutcome, Envelope, PeerNotice, PeerReply};
+use bytes::Bytes;
+use tempfile::TempDir;
+use tokio::sync::oneshot;
+
+use super::*;
+use crate::coordinator::tests::{coordinator, requests};
+use crate::coordinator::{Get, Put};
+use crate::deps::Deps;
+use crate::deps::tests::first_of_three;
+use crate::net::notebook::Notebook;
+
+const NEWCOMER: NodeIndex = NodeIndex(3);
+
+/// The cluster as node 0 sees it. The owner that has no partner is not connected.
+struct Joint {
+    deps: Deps,
+    coordinator: Coordinator,
+    target: Target,
+    leaver: (NodeIndex, Arc<Notebook>),
+    newcomer: Arc<Notebook>,
+    /// The topology that node 0 does not have yet.
+    taken_back: Topology,
+}
+
+impl Joint {
+    fn new(folder: &TempDir) -> Self {
+        let deps = first_of_three(folder);
+        let [node, dc, rack] = ["eu-4", "eu", "b"].map(|name| name.parse().unwrap());
+        let add = Edit::Add { node, dc, rack, address: "eu-4:1".to_owned(), capacity: 100 };
+        let copying = deps.cluster.view().topology.after(&[add]).unwrap();
+        let places: Vec<_> = copying.moves().map(|(place, _)| place).collect();
+        let joint = copying.after(&[Edit::Join(places.clone())]).unwrap();
+        let back = places.iter().map(|place| (*place, joint.epoch())).collect();
+        let taken_back = joint.after(&[Edit::TakeBack(back)]).unwrap();
+        deps.cluster.change_topology(joint).unwrap();
+
+        let name = "default".parse().unwrap();
+        let locate = |key: u32| Target::locate(&deps.cluster, &name, key.to_string().into());
+        let leaver = |of: &Target| of.replicas.partner(NEWCOMER).filter(|node| node.0 != 0);
+        let mut targets = (0..1_000).map(|key| locate(key).unwrap());
+        let (leaver, target) = targets.find_map(|of| Some((leaver(&of)?, of))).unwrap();
+        let [to_leaver, newcomer] = [leaver, NEWCOMER].map(|peer| {
+            let link = Notebook::create();
+            deps.peers.adopt(peer, link.clone());
+            link
+        });
+        let coordinator = coordinator(folder, &deps);
+        Self { deps, coordinator, target, leaver: (leaver, to_leaver), newcomer, taken_back }
+    }
+
+    fn get(&self) -> oneshot::Receiver<Result<u16, Failure>> {
+        let (get, _) = requests(&self.deps, None);
+        let get = Get { target: self.target.clone(), level: Level::Quorum, ..get };
+        let (sender, answered) = oneshot::channel();
+        self.coordinator.get(get, |got| drop(sender.send(got.map(|got| got.answered))));
+        answered
+    }
+
+    fn put(&self) -> oneshot::Receiver<Result<u16, Failure>> {
+        let (_, put) = requests(&self.deps, None);
+        let context = Context::new(self.target.stored.token().0);
+        let put = Put { target: self.target.clone(), level: Level::Quorum, context, ..put };
+        let (sender, answered) = oneshot::channel();
+        let answer = Box::new(|put: Result<wire::Acknowledged, _>| {
+            drop(sender.send(put.map(|put| put.acked)));
+        });
+        self.coordinator.put(put, answer);
+        answered
+    }
+
+    /// The next frame on `link` that was planned in `epoch`.
+    async fn sent(&self, link: &Notebook, epoch: Epoch) -> Frame {
+        // bounded poll: the runner ends a test that hangs.
+        loop {
+            if let Some(frame) = link.sent.lock().drain(..).find(|of| of.epoch == epoch) {
+                return frame;
+            }
+            self.deps.env.sleep(Duration::from_millis(1)).await;
+        }
+    }
+
+    fn reply(&self, to: &Frame, reply: &PeerReply) {
+        let envelope = Envelope { request: to.request, epoch: to.epoch, budget: None };
+        self.deps.peers.complete(wire::to_frame(reply, Bytes::new(), envelope).unwrap());
+    }
+
+    fn acknowledge(&self, from: NodeIndex, apply: &Frame, outcome: ApplyOutcome) {
+        let Ok(PeerNotice::Apply { operation, .. }) = wire::from_frame(apply) else {
+            panic!("{apply:?}")
+        };
+        self.coordinator.operations().on_applied(from, operation, outcome);
+    }
+
+    /// The newcomer refuses the put that is under way; what it was sent.
+    async fn refuse_put(&self) -> Frame {
+        let apply = self.sent(&self.newcomer, self.target.planned()).await;
+        assert!(self.deps.peers.hear_epoch(self.taken_back.epoch()));
+        self.acknowledge(NEWCOMER, &apply, ApplyOutcome::Refused);
+        apply
+    }
+
+    /// Node 0 gets the later topology; what it then sends to the old owner.
+    async fn follow(&self) -> Frame {
+        self.deps.cluster.change_topology(self.taken_back.clone()).unwrap();
+        self.sent(&self.leaver.1, self.taken_back.epoch()).await
+    }
+}
+
+fn refusal() -> PeerReply {
+    PeerReply::Failed(Failure::Storage { detail: "moved".to_owned() })
+}
+
+#[tokio::test]
+async fn a_get_that_is_refused_for_its_old_plan_asks_the_present_owners() {
+    let folder = TempDir::new().unwrap();
+    let joint = Joint::new(&folder);
+    let mut answered = joint.get();
+    let read = joint.sent(&joint.newcomer, joint.target.planned()).await;
+    assert!(joint.deps.peers.hear_epoch(joint.taken_back.epoch()));
+    joint.reply(&read, &refusal());
+    assert!(answered.try_recv().is_err(), "the get waits for the topology");
+    joint.reply(&joint.follow().await, &PeerReply::Absent);
+    assert_eq!(answered.await.unwrap(), Ok(2));
+    joint.deps.tasks.stop().await;
+}
+
+#[tokio::test]
+async fn a_get_fails_at_once_if_no_node_has_a_later_topology() {
+    let folder = TempDir::new().unwrap();
+    let joint = Joint::new(&folder);
+    let mut answered = joint.get();
+    joint.reply(&joint.sent(&joint.newcomer, joint.target.planned()).await, &refusal());
+    assert!(matches!(answered.try_recv(), Ok(Err(Failure::Unavailable { .. }))));
+    joint.deps.tasks.stop().await;
+}
+
+#[tokio::test]
+async fn a_put_that_is_refused_for_its_old_plan_sends_the_same_record_again() {
+    for outcome in [ApplyOutcome::Durable, ApplyOutcome::Refused] {
+        let folder = TempDir::new().unwrap();
+        let joint = Joint::new(&folder);
+        let mut answered = joint.put();
+        let first = joint.refuse_put().await;
+        assert!(answered.try_recv().is_err(), "the put waits for the topology");
+        let second = joint.follow().await;
+        assert_eq!(second.payload, first.payload);
+        // What the first attempt was told counts for nothing.
+        joint.acknowledge(joint.leaver.0, &first, ApplyOutcome::Durable);
+        joint.acknowledge(joint.leaver.0, &second, outcome);
+        match (outcome, answered.await.unwrap()) {
+            (ApplyOutcome::Durable, Ok(2))
+            | (ApplyOutcome::Refused, Err(Failure::Unknown { .. })) => {}
+            other => panic!("{other:?}"),
+        }
+        joint.deps.tasks.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_put_is_unknown_if_the_later_topology_does_not_come() {
+    let folder = TempDir::new().unwrap();
+    let joint = Joint::new(&folder);
+    let answered = joint.put();
+    joint.refuse_put().await;
+    assert!(matches!(answered.await.unwrap(), Err(Failure::Unknown { .. })));
+    joint.deps.tasks.stop().await;
+}
