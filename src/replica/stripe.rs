@@ -6,7 +6,8 @@
 //!    (`fetch.rs`).
 //! 3. Mint in order; an overlay holds what this batch has already decided per key, so that two puts of one key in one
 //!    batch see each other.
-//! 4. Write one engine batch: a whole record where one was read and joined, a merge operand where not.
+//! 4. Write one engine batch: a whole record where one was read and joined, a merge operand where not. During its sync, mint
+//!    for the next batch (`overlap.rs`).
 //! 5. Tell every waiter. Purges are jobs, too (`purge.rs`).
 //!
 //! A mint is shipped before it is written here. Should the engine then refuse the write (a full disk), peers may hold a
@@ -20,6 +21,7 @@ mod draft;
 mod fetch;
 mod hot;
 mod image;
+mod overlap;
 mod purge;
 mod write;
 
@@ -43,6 +45,7 @@ use draft::{Draft, Waiter, Write};
 use fetch::Fetched;
 use hot::HotKeys;
 use image::Image;
+use overlap::Overlap;
 
 pub use draft::Applied;
 pub(super) use draft::{Forget, Job, Then};
@@ -59,29 +62,39 @@ const BATCH_BYTES_MAX: usize = PAYLOAD_BYTES_MAX / 4;
 const UNWRITTEN_KEYS_MAX: usize = 1_024;
 
 /// Works until every sender is gone or the node stops; queued jobs are finished first.
-pub(super) async fn run(worker: Worker, mut jobs: mpsc::Receiver<Job>, tasks: Tasks) {
+pub(super) async fn run(worker: Worker, jobs: mpsc::Receiver<Job>, tasks: Tasks) {
     let Worker { inner, committer } = worker;
-    let (hot_keys, unwritten) = (HotKeys::new(), BTreeMap::new());
-    let fetched = Fetched::new();
-    let mut stripe = Stripe { inner, committer, hot_keys, unwritten, fetched };
-    let mut queued = Vec::with_capacity(BATCH_JOBS_MAX);
+    let mut stripe = Stripe {
+        inner,
+        committer,
+        jobs,
+        taken: Vec::new(),
+        next: Draft::default(),
+        hot_keys: HotKeys::new(),
+        unwritten: BTreeMap::new(),
+        fetched: Fetched::new(),
+    };
+    let mut batch = Vec::with_capacity(BATCH_JOBS_MAX);
     loop {
-        let received = tokio::select! {
-            biased;
-            count = jobs.recv_many(&mut queued, BATCH_JOBS_MAX) => count,
-            () = tasks.cancelled() => 0,
-        };
-        if received == 0 {
-            return;
+        batch.append(&mut stripe.taken);
+        if batch.is_empty() && stripe.next.waiters.is_empty() {
+            let received = tokio::select! {
+                biased;
+                count = stripe.jobs.recv_many(&mut batch, BATCH_JOBS_MAX) => count,
+                () = tasks.cancelled() => 0,
+            };
+            if received == 0 {
+                return;
+            }
         }
         // Other tasks that are ready may have jobs, too: one append for all of them.
         tokio::task::yield_now().await;
-        while queued.len() < BATCH_JOBS_MAX
-            && let Ok(job) = jobs.try_recv()
+        while batch.len() + stripe.next.waiters.len() < BATCH_JOBS_MAX
+            && let Ok(job) = stripe.jobs.try_recv()
         {
-            queued.push(job);
+            batch.push(job);
         }
-        stripe.work(&mut queued).await;
+        stripe.work(&mut batch).await;
     }
 }
 
@@ -94,6 +107,11 @@ pub(super) struct Worker {
 struct Stripe {
     inner: Arc<Inner>,
     committer: Committer,
+    jobs: mpsc::Receiver<Job>,
+    /// Jobs that came during the last write, and were not begun.
+    taken: Vec<Job>,
+    /// What was minted during the last write.
+    next: Draft,
     hot_keys: HotKeys,
     /// Records that were minted and shipped, and that the engine refused.
     unwritten: BTreeMap<StoredKey, Record>,
@@ -104,19 +122,24 @@ struct Stripe {
 impl Stripe {
     /// Does all `jobs`: first those whose records are in memory, then, after one visit to the disk, the others.
     async fn work(&mut self, jobs: &mut Vec<Job>) {
-        while !jobs.is_empty() {
-            let (mut draft, mut cold) = (Draft::default(), Vec::new());
+        loop {
+            let (mut draft, mut cold) = (std::mem::take(&mut self.next), Vec::new());
             for job in jobs.drain(..) {
-                cold.extend(self.begin(&mut draft, job));
                 if draft.bytes > BATCH_BYTES_MAX {
-                    self.write(std::mem::take(&mut draft)).await;
+                    self.write(std::mem::take(&mut draft), Overlap::Nothing).await;
                     // A fetched record may be outdated by what was written.
                     self.fetched.clear();
                 }
+                cold.extend(self.begin(&mut draft, job));
             }
-            self.write(draft).await;
+            self.fetched.clear();
+            if cold.is_empty() {
+                let overlap = Overlap::beside(&draft);
+                return self.write(draft, overlap).await;
+            }
+            self.write(draft, Overlap::Nothing).await;
             let keys = cold.iter().filter_map(Job::key).cloned().collect();
-            self.fetched = self.fetch(keys).await;
+            self.fetch(keys).await;
             *jobs = cold;
         }
     }

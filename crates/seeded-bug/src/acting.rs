@@ -245,6 +245,11 @@ macro_rules! acting {
             RefusedMintForgotten = "refused-mint-forgotten", "Atoll 2026-11", "P2", Cluster,
                 "a context claims a write that its coordinator shipped and never stored";
 
+            /// A put is minted while an earlier write of its key is synced, and does not see that one (`src/replica`).
+            /// Circumstance: two puts of one key at one coordinator within a sync.
+            MintedBesideOwnWrite = "minted-beside-own-write", "pipelined commits", "P1", Cluster,
+                "a put replaces a concurrent one that the same node has acknowledged";
+
             /// Records of other coordinators do not mark their leaves (`src/replica/stripe`).
             /// Circumstance: a tree that was hashed before the record came.
             LeafMarkLost = "leaf-mark-lost", "E1 riak_kv PR#473", "P7", Cluster,

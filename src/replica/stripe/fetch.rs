@@ -15,10 +15,7 @@ pub(super) type Fetched = BTreeMap<StoredKey, Result<Option<Record>, ReplicaErro
 
 impl Stripe {
     /// Reads the first of `keys`, up to the bytes of a batch.
-    pub(super) async fn fetch(&self, keys: BTreeSet<StoredKey>) -> Fetched {
-        if keys.is_empty() {
-            return Fetched::new();
-        }
+    pub(super) async fn fetch(&mut self, keys: BTreeSet<StoredKey>) {
         let inner = self.inner.clone();
         let read = move || {
             let (mut fetched, mut bytes) = (Fetched::new(), 0);
@@ -32,7 +29,7 @@ impl Stripe {
             }
             fetched
         };
-        self.inner.env.blocking(read).await
+        self.fetched = self.inner.env.blocking(read).await;
     }
 
     /// What is stored of a key.

@@ -11,10 +11,10 @@ use atoll_seeded_bug::{Mutant, seeded_bug};
 use atoll_storage::Batch;
 
 use super::super::{ReplicaError, StoredKey, WriteOutcome};
-use super::{Draft, Stripe, Waiter, Write};
+use super::{Draft, Overlap, Stripe, Waiter, Write};
 
 impl Stripe {
-    pub(super) async fn write(&mut self, draft: Draft) {
+    pub(super) async fn write(&mut self, draft: Draft, overlap: Overlap) {
         if draft.waiters.is_empty() {
             return;
         }
@@ -25,9 +25,10 @@ impl Stripe {
         let dead_from = draft.dead_from();
         let (batch, minted) = self.encode(draft.writes, &draft.minted);
         let bytes = batch.encoded_len() as u64;
+        let committer = self.committer.clone();
         let result = match self.inner.engine.try_write(batch) {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(batch)) => match self.committer.write(batch).await {
+            Ok(Err(batch)) => match self.mint_during(overlap, committer.write(batch)).await {
                 Some(result) => result,
                 // The committer ends after its last stripe, unless the node is torn down around both.
                 None => return,

@@ -1,0 +1,67 @@
+//! Mints while the batch before is synced, so that a put reaches the other replicas without waiting for this disk.
+//!
+//! Such mints begin the next batch. All other jobs wait, and so do mints of keys that are being written.
+//!
+//! Invariants
+//! - No key is in both batches: a mint must see what is being written, and the engine shows it only after the sync.
+//! - Nothing is minted beside a batch with a cut: the cut names the last counter, and claims that it is durable.
+
+#[cfg(test)]
+mod tests;
+
+use atoll_protocol::token::Token;
+use atoll_seeded_bug::{Mutant, seeded_bug};
+
+use super::super::StoredKey;
+use super::{BATCH_BYTES_MAX, BATCH_JOBS_MAX, Draft, Job, Stripe, Waiter};
+
+/// What may be minted while a batch is written.
+pub(super) enum Overlap {
+    Nothing,
+    /// Keys whose tokens are not among these, which are sorted.
+    OtherTokens(Vec<Token>),
+}
+
+impl Overlap {
+    /// As much as `draft` permits.
+    pub(super) fn beside(draft: &Draft) -> Self {
+        if draft.waiters.iter().any(|waiter| matches!(waiter, Waiter::Cut(..))) {
+            return Self::Nothing;
+        }
+        let tokens: Vec<Token> = draft.writes.keys().map(StoredKey::token).collect();
+        debug_assert!(tokens.is_sorted(), "stored keys begin with their token");
+        Self::OtherTokens(tokens)
+    }
+}
+
+impl Stripe {
+    /// Waits for `write`, and meanwhile takes up to one batch of jobs.
+    pub(super) async fn mint_during<T>(
+        &mut self,
+        overlap: Overlap,
+        write: impl Future<Output = T>,
+    ) -> T {
+        let Overlap::OtherTokens(written) = overlap else { return write.await };
+        let is_free = |key: &StoredKey| {
+            written.binary_search(&key.token()).is_err() || seeded_bug(Mutant::MintedBesideOwnWrite)
+        };
+        let mut next = std::mem::take(&mut self.next);
+        tokio::pin!(write);
+        let outcome = loop {
+            let has_room = next.waiters.len() + self.taken.len() < BATCH_JOBS_MAX
+                && next.bytes <= BATCH_BYTES_MAX;
+            let job = tokio::select! {
+                biased;
+                outcome = &mut write => break outcome,
+                Some(job) = self.jobs.recv(), if has_room => job,
+            };
+            let waits = match &job {
+                Job::Mint { key, .. } if is_free(key) => self.begin(&mut next, job),
+                _ => Some(job),
+            };
+            self.taken.extend(waits);
+        };
+        self.next = next;
+        outcome
+    }
+}
