@@ -52,7 +52,9 @@ impl Worker for Follower {
     async fn step(&mut self, report: &Report) -> Next {
         let env = self.epochs.inner.deps.env.clone();
         let ahead = self.epochs.inner.ahead.lock().take();
-        if let Some(node) = ahead
+        // What was heard during the last fetch is mostly known by now.
+        if let Some((node, epoch)) = ahead
+            && epoch > self.epochs.inner.deps.peers.epoch()
             && let Err(error) = self.epochs.follow(node).await
         {
             report.error(format!("the newest topology is not stored: {error}"));

@@ -22,7 +22,7 @@ mod vote;
 
 use std::sync::Arc;
 
-use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::topology::Topology;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -51,8 +51,8 @@ struct Inner {
     directory: Directory,
     /// Held while a vote is read, answered and stored.
     voting: tokio::sync::Mutex<()>,
-    /// A node that has a later epoch than this one.
-    ahead: Mutex<Option<NodeIndex>>,
+    /// A node that had a later epoch than this one, and that epoch.
+    ahead: Mutex<Option<(NodeIndex, Epoch)>>,
     heard: Notify,
 }
 
@@ -71,9 +71,9 @@ impl Epochs {
         this
     }
 
-    /// Notes that `node` has a later epoch than this one.
-    pub fn hear_of_later(&self, node: NodeIndex) {
-        *self.inner.ahead.lock() = Some(node);
+    /// Notes that `node` has `epoch`, which is later than this one's.
+    pub fn hear_of_later(&self, node: NodeIndex, epoch: Epoch) {
+        *self.inner.ahead.lock() = Some((node, epoch));
         self.inner.heard.notify_one();
     }
 

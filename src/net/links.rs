@@ -150,7 +150,7 @@ impl LinkServer {
         let kind = Kind::from_byte(frame.kind);
         // A request has the epoch of its plan, not that of its sender.
         if kind != Some(Kind::PeerRequest) && self.peers.hear_epoch(frame.epoch) {
-            self.handler.on_later_epoch(from.peer);
+            self.handler.on_later_epoch(from.peer, frame.epoch);
         }
         match kind {
             Some(Kind::PeerReply) => self.peers.complete(frame),

@@ -38,7 +38,7 @@ use std::time::Duration;
 
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Identity;
-use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_quic::PathStatistics;
 use bytes::Bytes;
 
@@ -213,7 +213,7 @@ pub trait Handler: Send + Sync + 'static {
     /// A request or notice of a peer; replies are matched before.
     fn on_peer_frame(&self, from: &PeerLink, frame: Frame);
     /// This peer has a later topology than this node.
-    fn on_later_epoch(&self, peer: NodeIndex);
+    fn on_later_epoch(&self, peer: NodeIndex, epoch: Epoch);
     /// A datagram of a peer.
     fn on_peer_datagram(&self, from: &PeerLink, datagram: Bytes);
     /// A link to this peer was taken into use.

@@ -45,7 +45,7 @@ use std::time::Duration;
 
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Identity;
-use atoll_protocol::ids::{Name, NodeIndex};
+use atoll_protocol::ids::{Epoch, Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use bytes::Bytes;
 
@@ -193,8 +193,8 @@ impl Handler for Service {
         self.serve_peer(from, frame);
     }
 
-    fn on_later_epoch(&self, peer: NodeIndex) {
-        self.parts.epochs.hear_of_later(peer);
+    fn on_later_epoch(&self, peer: NodeIndex, epoch: Epoch) {
+        self.parts.epochs.hear_of_later(peer, epoch);
     }
 
     fn on_peer_datagram(&self, from: &PeerLink, bytes: Bytes) {

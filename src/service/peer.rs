@@ -257,7 +257,7 @@ impl Service {
         let Deps { env, cluster, .. } = &self.parts.deps;
         let known = Epoch(planned.0.saturating_sub(1));
         if cluster.view().topology.epoch() < planned {
-            self.parts.epochs.hear_of_later(from.peer);
+            self.parts.epochs.hear_of_later(from.peer, planned);
             // Without it the put fails, and nothing was written.
             let _ = env.until(deadline, cluster.later_epoch(known)).await;
         }
