@@ -3,6 +3,7 @@
 //!
 //! Client and nodes share the machine, as the two sides of the ceiling do. Rounds alternate, and medians are printed.
 
+mod calls;
 mod scans;
 mod ceiling;
 mod commit;
@@ -17,6 +18,7 @@ use mimalloc::MiMalloc;
 use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, NODE_MEMORY, ProcessorTime, Wan, median};
 use rustix::process::Pid;
 
+use calls::Probes;
 use ceiling::{Echo, Exchange};
 
 /// That of `atoll`, for the client and both sides of the ceiling.
@@ -65,6 +67,9 @@ struct RunArguments {
     /// Different keys
     #[arg(long, default_value_t = 10_000)]
     keys: u64,
+    /// Count allocations and clock readings per request, and measure nothing else; needs perf and root
+    #[arg(long)]
+    count: bool,
 }
 
 /// A cluster and what it is asked.
@@ -123,7 +128,11 @@ async fn run(arguments: &RunArguments) -> Result<(), Failure> {
         "{} under way, values of {} bytes, {} rounds of {} s; medians",
         arguments.under_way, arguments.value_bytes, arguments.rounds, arguments.seconds
     );
-    if arguments.scenes != [Scene::Scans] {
+    if arguments.count {
+        println!(
+            "request              allocations: client   nodes  clock readings: client   nodes"
+        );
+    } else if arguments.scenes != [Scene::Scans] {
         println!(
             "request               rate/s   p50 us   p99 us  CPU us  errors  ceiling/s  ceiling p99 us  ratio  p99 ratio"
         );
@@ -216,6 +225,19 @@ async fn measure_cluster(
             span,
         };
         lap.fill(&mut askers).await?;
+        if arguments.count {
+            let probes = Probes::set(&arguments.atoll)?;
+            let [client, nodes] = probes.count(&lap, &mut askers, &pids).await?;
+            println!(
+                "{:<20} {:>19.1} {:>7.1} {:>23.1} {:>7.1}",
+                request.name,
+                client.allocations,
+                nodes.allocations,
+                client.clock_readings,
+                nodes.clock_readings
+            );
+            continue;
+        }
         let (mut ceilings, mut ours) = (Vec::new(), Vec::new());
         for _ in 0..arguments.rounds {
             ceilings.push(ceiling_of(arguments, request).await?);
