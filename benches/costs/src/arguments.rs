@@ -16,7 +16,7 @@ pub(crate) struct RunArguments {
     /// Folder of the clusters; must not exist
     #[arg(long, default_value = "costs-clusters")]
     pub(crate) dir: PathBuf,
-    /// Seconds of each measurement of `nodes` and `wan`
+    /// Seconds of each measurement of `nodes`, `wan` and `growth`
     #[arg(long, default_value_t = 8)]
     pub(crate) seconds: u64,
     /// Rounds of `nodes`
@@ -31,7 +31,7 @@ pub(crate) struct RunArguments {
     /// Bytes of a value
     #[arg(long, default_value_t = 1_024)]
     pub(crate) value_bytes: usize,
-    /// Records of `memory`
+    /// Records of `memory` and `growth`
     #[arg(long, default_value_t = 1_000_000)]
     pub(crate) records: u64,
     /// Clients of `idle`
@@ -49,6 +49,8 @@ pub(crate) enum Scene {
     Memory,
     /// Memory of a node per idle client
     Idle,
+    /// Memory, compaction, latencies and time to open as a node grows; only if it is named
+    Growth,
 }
 
 impl RunArguments {

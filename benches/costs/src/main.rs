@@ -2,6 +2,7 @@
 //! records and a thousand idle clients in memory. Each scene prints its figures, their ratio and its target.
 
 mod arguments;
+mod growth;
 mod idle;
 mod memory;
 mod nodes;
@@ -43,13 +44,12 @@ async fn main() -> Result<(), Failure> {
 async fn run(arguments: &RunArguments) -> Result<(), Failure> {
     std::fs::create_dir(&arguments.dir)?;
     let all = [Scene::Nodes, Scene::Wan, Scene::Memory, Scene::Idle];
-    for scene in
-        all.into_iter().filter(|of| arguments.scenes.is_empty() || arguments.scenes.contains(of))
-    {
+    for scene in if arguments.scenes.is_empty() { &all[..] } else { &arguments.scenes } {
         match scene {
             Scene::Nodes => nodes::measure(arguments).await?,
             Scene::Wan => wan::measure(arguments).await?,
             Scene::Memory => memory::measure(arguments).await?,
+            Scene::Growth => growth::measure(arguments).await?,
             Scene::Idle => idle::measure(arguments).await?,
         }
     }
