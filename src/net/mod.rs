@@ -22,6 +22,7 @@ mod room;
 mod reads;
 mod peer_state;
 mod requests;
+mod epoch;
 mod peers;
 mod latency;
 mod health;

@@ -14,7 +14,7 @@
 //! - No lock is held across an await.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use atoll_protocol::ids::{Epoch, NodeIndex};
@@ -22,7 +22,6 @@ use atoll_protocol::put::Liveness;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{self, Envelope, PeerNotice};
 use atoll_quic::PathStatistics;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -42,9 +41,9 @@ const SETTLED_AFTER: Duration = Duration::from_secs(5);
 pub struct Peers {
     pub(super) env: Env,
     /// The topology's, for the frames that are sent.
-    epoch: Arc<AtomicU64>,
+    pub(super) epoch: Arc<AtomicU64>,
     /// The latest epoch that a peer was heard to have.
-    latest_epoch: AtomicU64,
+    pub(super) latest_epoch: AtomicU64,
     pub(super) calls: Calls,
     pub(super) slots: PerNode<Slot>,
     /// How far this node's store is: told along with every notice.
@@ -164,30 +163,6 @@ impl Peers {
         let slots = PerNode::new(count, slot);
         let (latest_epoch, calls) = (AtomicU64::default(), Calls::default());
         Self { env, epoch, latest_epoch, calls, slots, sequence: Box::new(sequence) }
-    }
-
-    /// The epoch that the frames of a request have: that of its plan, however old. Owners refuse it if it is too old.
-    pub(super) fn epoch_of(&self, planned: Epoch) -> Epoch {
-        if seeded_bug(Mutant::FrameSaysNewestEpoch) { self.epoch() } else { planned }
-    }
-
-    /// The epoch that frames are sent with.
-    pub fn epoch(&self) -> Epoch {
-        Epoch(self.epoch.load(Ordering::Relaxed))
-    }
-
-    /// Notes that a peer has `epoch`; whether that is later than this node's.
-    pub fn hear_epoch(&self, epoch: Epoch) -> bool {
-        let is_later = epoch > self.epoch();
-        if is_later {
-            self.latest_epoch.fetch_max(epoch.0, Ordering::Relaxed);
-        }
-        is_later
-    }
-
-    /// The latest epoch that this node or a peer is known to have.
-    pub fn latest_epoch(&self) -> Epoch {
-        self.epoch().max(Epoch(self.latest_epoch.load(Ordering::Relaxed)))
     }
 
     /// Smoothed round-trip time to `peer`, if it is connected.

@@ -81,11 +81,11 @@ impl Joint {
 
     /// The next frame on `link` that was planned in `epoch`.
     async fn sent(&self, link: &Notebook, epoch: Epoch) -> Frame {
-        // bounded poll: the runner ends a test that hangs.
         loop {
             if let Some(frame) = link.sent.lock().drain(..).find(|of| of.epoch == epoch) {
                 return frame;
             }
+            // bounded poll: the runner ends a test that hangs.
             self.deps.env.sleep(Duration::from_millis(1)).await;
         }
     }

@@ -1,0 +1,34 @@
+//! The epochs on frames: those that this node sends, and the latest that it has received.
+
+use std::sync::atomic::Ordering;
+
+use atoll_protocol::ids::Epoch;
+use atoll_seeded_bug::{Mutant, seeded_bug};
+
+use super::peers::Peers;
+
+impl Peers {
+    /// The epoch that the frames of a request have: that of its plan, however old. Owners refuse it if it is too old.
+    pub(super) fn epoch_of(&self, planned: Epoch) -> Epoch {
+        if seeded_bug(Mutant::FrameSaysNewestEpoch) { self.epoch() } else { planned }
+    }
+
+    /// The epoch that frames are sent with.
+    pub fn epoch(&self) -> Epoch {
+        Epoch(self.epoch.load(Ordering::Relaxed))
+    }
+
+    /// Notes that a peer has `epoch`; whether that is later than this node's.
+    pub fn hear_epoch(&self, epoch: Epoch) -> bool {
+        let is_later = epoch > self.epoch();
+        if is_later {
+            self.latest_epoch.fetch_max(epoch.0, Ordering::Relaxed);
+        }
+        is_later
+    }
+
+    /// The latest epoch that this node or a peer is known to have.
+    pub fn latest_epoch(&self) -> Epoch {
+        self.epoch().max(Epoch(self.latest_epoch.load(Ordering::Relaxed)))
+    }
+}
