@@ -16,10 +16,10 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_storage::{Budget, Engine, Error, Pending, Progress, Statistics, Work};
+use atoll_storage::{Budget, Debt, Engine, Error, Pending, Progress, Work};
 use parking_lot::Mutex;
 
-use super::pace::{Debt, Held, Pacing, Turn, plan_pause, plan_turn};
+use super::pace::{Held, Pacing, Turn, plan_pause, plan_turn};
 use crate::config::Durability;
 use crate::env::Env;
 use crate::replica::WriteSignal;
@@ -117,7 +117,7 @@ impl Worker for LogSync {
 
 impl Maintenance {
     async fn step(&self, shared: &Mutex<Shared>, report: &Report) -> Next {
-        let turn = self.take_turn(shared).await;
+        let turn = self.take_turn(shared);
         if let Turn::Wait(span) = turn {
             return Next::Wait(span.min(IDLE_PAUSE));
         }
@@ -157,14 +157,9 @@ impl Maintenance {
     }
 
     /// What this worker does next. [`Turn::Flush`] is given to one worker at a time.
-    async fn take_turn(&self, shared: &Mutex<Shared>) -> Turn {
-        if shared.lock().held.is_over(self.env.mono()) {
-            return Turn::Everything;
-        }
-        let engine = self.engine.clone();
-        let debt = self.env.blocking(move || debt(&engine.statistics())).await;
+    fn take_turn(&self, shared: &Mutex<Shared>) -> Turn {
         let mut shared = shared.lock();
-        match plan_turn(self.env.mono(), shared.held, debt, &self.pacing) {
+        match plan_turn(self.env.mono(), shared.held, self.engine.debt(), &self.pacing) {
             Turn::Flush if shared.is_flushing => Turn::Wait(IDLE_PAUSE),
             Turn::Flush => {
                 shared.is_flushing = true;
@@ -185,11 +180,15 @@ impl Maintenance {
             let after = is_paced.then(|| {
                 let statistics = engine.statistics();
                 let bytes = statistics.compacted_bytes + statistics.relocated_bytes;
-                (bytes, debt(&statistics))
+                (bytes, engine.debt())
             });
             Visit { progress, after }
         };
-        self.env.background(job).await
+        // Writers would soon wait for this job, and beside them a job of low priority takes ten times as long.
+        match self.pacing.is_near_bound(self.engine.debt()) {
+            true => self.env.blocking(job).await,
+            false => self.env.background(job).await,
+        }
     }
 
     /// Holds compaction back for as long as what was just written asks for, behind what it was held back for already.
@@ -200,9 +199,4 @@ impl Maintenance {
         let pause = plan_pause(written, took, debt, &self.pacing);
         shared.held.paced_until = shared.held.paced_until.max(self.env.mono()).after(pause);
     }
-}
-
-fn debt(statistics: &Statistics) -> Debt {
-    let Statistics { tables_l0, memtables_sealed, .. } = *statistics;
-    Debt { tables_l0, memtables_sealed }
 }

@@ -17,7 +17,7 @@ mod tests;
 use std::time::Duration;
 
 use atoll_protocol::time::MonoTime;
-use atoll_storage::Options;
+use atoll_storage::{Debt, Options};
 
 use crate::throttle::RateLimit;
 
@@ -30,15 +30,6 @@ pub struct Pacing {
     tables_l0_max: u64,
     /// Sealed memtables beyond which writers flush themselves.
     memtables_sealed_max: u64,
-}
-
-/// Work that waits, of the kinds that writers would have to do themselves.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Debt {
-    /// Tables in level 0.
-    pub(super) tables_l0: u64,
-    /// Memtables that wait for a flush.
-    pub(super) memtables_sealed: u64,
 }
 
 /// What holds background work back.
@@ -72,17 +63,10 @@ impl Pacing {
     }
 
     /// Whether `debt` is near a bound: two thirds of the tables in level 0, or one memtable short of the bound.
-    fn is_near_bound(&self, debt: Debt) -> bool {
+    pub(super) fn is_near_bound(&self, debt: Debt) -> bool {
         let sealed_near = self.memtables_sealed_max.saturating_sub(1).max(1);
         debt.tables_l0.saturating_mul(3) >= self.tables_l0_max.saturating_mul(2)
             || debt.memtables_sealed >= sealed_near
-    }
-}
-
-impl Held {
-    /// Whether nothing holds anything back at `now`.
-    pub(super) fn is_over(&self, now: MonoTime) -> bool {
-        now >= self.paced_until && now >= self.failed_until
     }
 }
 

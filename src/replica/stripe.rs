@@ -27,6 +27,7 @@ mod write;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
@@ -73,6 +74,7 @@ pub(super) async fn run(worker: Worker, jobs: mpsc::Receiver<Job>, tasks: Tasks)
         hot_keys: HotKeys::new(),
         unwritten: BTreeMap::new(),
         fetched: Fetched::new(),
+        pause: Duration::ZERO,
     };
     let mut batch = Vec::with_capacity(BATCH_JOBS_MAX);
     loop {
@@ -95,6 +97,7 @@ pub(super) async fn run(worker: Worker, jobs: mpsc::Receiver<Job>, tasks: Tasks)
             batch.push(job);
         }
         stripe.work(&mut batch).await;
+        stripe.slow_down().await;
     }
 }
 
@@ -117,6 +120,8 @@ struct Stripe {
     unwritten: BTreeMap<StoredKey, Record>,
     /// What the disk holds of the keys that this batch needs and that are not in memory.
     fetched: Fetched,
+    /// How long the engine has asked this stripe to wait, since it last did.
+    pause: Duration,
 }
 
 impl Stripe {

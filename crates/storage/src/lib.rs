@@ -86,7 +86,7 @@ pub use batch::Batch;
 pub use cache::{CacheStatistics, CacheUsage};
 pub use disk::{Disk, DiskFile, Lock, LockError, OpenHow, RealDisk, SyncError};
 pub use engine::{
-    Budget, DigestPage, Engine, LevelShape, Pending, Progress, Salvaged, ScanLimit, ScanPage,
+    Budget, Debt, DigestPage, Engine, LevelShape, Pending, Progress, Salvaged, ScanLimit, ScanPage,
     ScrubPosition, ScrubStep, Snapshot, Statistics, Status, Survey, Work,
 };
 pub use error::{Error, Limit, exhausted};

@@ -106,16 +106,16 @@ async fn while_compaction_is_paused_one_worker_flushes() {
         let mut bench = Bench::new(1);
         let shared = Mutex::new(Shared::default());
         let maintenance = bench.maintenance.clone();
-        assert_eq!(maintenance.take_turn(&shared).await, Turn::Everything);
+        assert_eq!(maintenance.take_turn(&shared), Turn::Everything);
         shared.lock().held.paced_until = MonoTime::from_nanos(u64::MAX);
-        assert!(matches!(maintenance.take_turn(&shared).await, Turn::Wait(_)), "nothing is sealed");
+        assert!(matches!(maintenance.take_turn(&shared), Turn::Wait(_)), "nothing is sealed");
         bench.write_until(|now| now.memtables_sealed == 1);
-        assert_eq!(maintenance.take_turn(&shared).await, Turn::Flush);
-        assert_eq!(maintenance.take_turn(&shared).await, Turn::Wait(IDLE_PAUSE), "one is enough");
+        assert_eq!(maintenance.take_turn(&shared), Turn::Flush);
+        assert_eq!(maintenance.take_turn(&shared), Turn::Wait(IDLE_PAUSE), "one is enough");
         shared.lock().is_flushing = false;
-        assert_eq!(maintenance.take_turn(&shared).await, Turn::Flush);
+        assert_eq!(maintenance.take_turn(&shared), Turn::Flush);
         bench.write_until(|now| now.memtables_sealed == 2);
-        assert_eq!(maintenance.take_turn(&shared).await, Turn::Everything, "debt comes first");
+        assert_eq!(maintenance.take_turn(&shared), Turn::Everything, "debt comes first");
     })
     .await;
 }

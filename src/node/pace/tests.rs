@@ -85,10 +85,6 @@ fn a_held_task_flushes_or_waits() {
     ];
     for (now, held, debt, turn) in rows {
         assert_eq!(plan_turn(at(now), held, debt, &pacing(MIB)), turn, "{now} {held:?} {debt:?}");
-        assert_eq!(
-            held.is_over(at(now)),
-            now >= 6_000 || held == free || (held == paced && now >= 1_500)
-        );
     }
 }
 

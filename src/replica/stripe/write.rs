@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use atoll_protocol::record::{CellBody, Record};
 use atoll_protocol::token::Token;
@@ -12,6 +13,12 @@ use atoll_storage::Batch;
 
 use super::super::{ReplicaError, StoredKey, WriteOutcome};
 use super::{Draft, Overlap, Stripe, Waiter, Write};
+
+/// Shorter pauses are added up: the timer ticks once a millisecond.
+const PAUSE_MIN: Duration = Duration::from_millis(1);
+
+/// Longest pause after one batch: a put behind a few batches still meets the default deadline of a second.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 impl Stripe {
     pub(super) async fn write(&mut self, draft: Draft, overlap: Overlap) {
@@ -36,6 +43,7 @@ impl Stripe {
             Err(error) => Err(error),
         };
         self.inner.writes.add(bytes);
+        self.pause += self.inner.engine.write_pause(bytes);
         tokens.into_iter().for_each(|token| self.inner.marks.mark(token));
         dead_from.into_iter().for_each(|(token, at)| self.inner.deletions.note(token, at));
         if !self.inner.refusal.note(&result)
@@ -66,6 +74,13 @@ impl Stripe {
                     then(Err(ReplicaError::Storage(error.to_string())));
                 }
             }
+        }
+    }
+
+    /// Waits while compaction is behind. Jobs queue up meanwhile, and the queue refuses what is too much.
+    pub(super) async fn slow_down(&mut self) {
+        if self.pause >= PAUSE_MIN {
+            self.inner.env.sleep(std::mem::take(&mut self.pause).min(PAUSE_MAX)).await;
         }
     }
 

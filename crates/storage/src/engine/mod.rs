@@ -26,6 +26,8 @@ mod recovery;
 
 mod read;
 
+mod debt;
+
 mod writer;
 
 mod flusher;
@@ -73,6 +75,7 @@ use crate::options::Options;
 use crate::version::LEVELS;
 
 pub use compactor::Salvaged;
+pub use debt::Debt;
 pub use health::Status;
 pub use progress::{Budget, Pending, Progress, Work};
 pub(crate) use recovery::{live_segments, refuse_headless_store};

@@ -1,0 +1,68 @@
+//! Work that waits for maintenance, and how writers slow down before they would have to do it themselves.
+//!
+//! A writer that finds level 0 full stalls for a whole compaction, which takes seconds in a large store. So from two thirds of that
+//! bound on, writers should pause after each write, and twice as long with about each further table.
+//!
+//! Source: RocksDB's `level0_slowdown_writes_trigger`.
+
+use std::time::Duration;
+
+use super::Engine;
+use crate::options::Options;
+
+/// The first pause for each byte: it limits a writer to 250 MB/s.
+const PAUSE_NANOS_PER_BYTE: u64 = 4;
+
+/// Lengths of the pause between the first one and a full level 0. The last limits a writer to 4 MB/s.
+const PAUSE_STEPS: usize = 7;
+
+/// Work that waits, of the kinds that writers would have to do themselves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Debt {
+    /// Tables in level 0.
+    pub tables_l0: u64,
+    /// Memtables that wait for a flush.
+    pub memtables_sealed: u64,
+}
+
+impl Engine {
+    /// The debt of this moment. Unlike [`statistics`](Engine::statistics), it takes no lock and looks at no file.
+    pub fn debt(&self) -> Debt {
+        let tree = self.store.tree.load();
+        let tables_l0 = tree.version.level(0).len() as u64;
+        Debt { tables_l0, memtables_sealed: tree.sealed.len() as u64 }
+    }
+
+    /// How long a writer should wait after it has written `bytes`, so that compaction catches up. Mostly zero.
+    pub fn write_pause(&self, bytes: u64) -> Duration {
+        let tables_l0 = self.store.tree.load().version.level(0).len();
+        write_pause(&self.store.options, tables_l0, bytes)
+    }
+}
+
+fn write_pause(options: &Options, tables_l0: usize, bytes: u64) -> Duration {
+    let full = options.tables_l0_max;
+    let first = (full - full / 3).max(options.tables_l0_trigger);
+    // A full level 0 stalls writers anyway, unless a table is damaged. Then no pause would help.
+    if !(first..full).contains(&tables_l0) {
+        return Duration::ZERO;
+    }
+    let step = (tables_l0 - first).saturating_mul(PAUSE_STEPS) / (full - first);
+    debug_assert!(step < PAUSE_STEPS);
+    Duration::from_nanos(bytes.saturating_mul(PAUSE_NANOS_PER_BYTE << step))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writers_slow_down_from_two_thirds_of_level_0_on() {
+        let millis = |options, tables| write_pause(options, tables, 1_000_000).as_millis();
+        let shipped = Options::default();
+        let pauses = [0, 15, 16, 17, 18, 19, 22, 23, 24, 30].map(|tables| millis(&shipped, tables));
+        assert_eq!(pauses, [0, 0, 4, 4, 8, 16, 128, 256, 0, 0]);
+        let late = Options { tables_l0_trigger: 20, ..Options::default() };
+        assert_eq!([19, 20].map(|tables| millis(&late, tables)), [0, 4], "no compaction is due");
+    }
+}
