@@ -26,8 +26,8 @@ use crate::throttle::RateLimit;
 pub struct Pacing {
     /// What compaction and relocation may write.
     limit: RateLimit,
-    /// Tables in level 0 at which writers compact themselves.
-    tables_l0_max: u64,
+    /// Tables in level 0 from which on writers are throttled.
+    tables_l0_near_max: u64,
     /// Sealed memtables beyond which writers flush themselves.
     memtables_sealed_max: u64,
 }
@@ -57,16 +57,15 @@ impl Pacing {
     pub fn new(options: &Options, bytes_per_second_max: u64) -> Self {
         Self {
             limit: RateLimit { bytes_per_second_max },
-            tables_l0_max: options.tables_l0_max as u64,
+            tables_l0_near_max: options.tables_l0_near_max() as u64,
             memtables_sealed_max: options.memtables_sealed_max as u64,
         }
     }
 
-    /// Whether `debt` is near a bound: two thirds of the tables in level 0, or one memtable short of the bound.
+    /// Whether `debt` is near a bound: level 0 is nearly full, or the sealed memtables are one short of theirs.
     pub(super) fn is_near_bound(&self, debt: Debt) -> bool {
         let sealed_near = self.memtables_sealed_max.saturating_sub(1).max(1);
-        debt.tables_l0.saturating_mul(3) >= self.tables_l0_max.saturating_mul(2)
-            || debt.memtables_sealed >= sealed_near
+        debt.tables_l0 >= self.tables_l0_near_max || debt.memtables_sealed >= sealed_near
     }
 }
 

@@ -129,6 +129,11 @@ impl Default for Options {
 }
 
 impl Options {
+    /// Tables in level 0 from which on it is nearly full: two thirds of [`tables_l0_max`](Options::tables_l0_max).
+    pub fn tables_l0_near_max(&self) -> usize {
+        self.tables_l0_max - self.tables_l0_max / 3
+    }
+
     /// Checks the rules between fields.
     ///
     /// # Errors

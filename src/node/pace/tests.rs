@@ -4,7 +4,7 @@ const MIB: u64 = 1 << 20;
 
 fn pacing(bytes_per_second_max: u64) -> Pacing {
     let limit = RateLimit { bytes_per_second_max };
-    Pacing { limit, tables_l0_max: 12, memtables_sealed_max: 3 }
+    Pacing { limit, tables_l0_near_max: 8, memtables_sealed_max: 3 }
 }
 
 fn debt(tables_l0: u64, memtables_sealed: u64) -> Debt {
@@ -24,7 +24,7 @@ fn pacing_takes_the_bounds_of_the_engine() {
     let options = Options::default();
     let bounds = Pacing {
         limit: RateLimit { bytes_per_second_max: MIB },
-        tables_l0_max: options.tables_l0_max as u64,
+        tables_l0_near_max: 16,
         memtables_sealed_max: options.memtables_sealed_max as u64,
     };
     assert_eq!(Pacing::new(&options, MIB), bounds);

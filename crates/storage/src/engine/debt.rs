@@ -42,7 +42,7 @@ impl Engine {
 
 fn write_pause(options: &Options, tables_l0: usize, bytes: u64) -> Duration {
     let full = options.tables_l0_max;
-    let first = (full - full / 3).max(options.tables_l0_trigger);
+    let first = options.tables_l0_near_max().max(options.tables_l0_trigger);
     // A full level 0 stalls writers anyway, unless a table is damaged. Then no pause would help.
     if !(first..full).contains(&tables_l0) {
         return Duration::ZERO;
