@@ -16,32 +16,33 @@ use super::super::StoredKey;
 use super::{BATCH_BYTES_MAX, BATCH_JOBS_MAX, Draft, Job, Stripe, Waiter};
 
 /// What may be minted while a batch is written.
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Overlap {
     Nothing,
-    /// Keys whose tokens are not among these, which are sorted.
-    OtherTokens(Vec<Token>),
+    /// Keys whose tokens are not in the batch.
+    OtherTokens,
 }
 
 impl Overlap {
     /// As much as `draft` permits.
     pub(super) fn beside(draft: &Draft) -> Self {
-        if draft.waiters.iter().any(|waiter| matches!(waiter, Waiter::Cut(..))) {
-            return Self::Nothing;
-        }
-        let tokens: Vec<Token> = draft.writes.keys().map(StoredKey::token).collect();
-        debug_assert!(tokens.is_sorted(), "stored keys begin with their token");
-        Self::OtherTokens(tokens)
+        let has_cut = draft.waiters.iter().any(|waiter| matches!(waiter, Waiter::Cut(..)));
+        if has_cut { Self::Nothing } else { Self::OtherTokens }
     }
 }
 
 impl Stripe {
-    /// Waits for `write`, and meanwhile takes up to one batch of jobs.
+    /// Waits for `write`, which has the tokens `written`, and meanwhile takes up to one batch of jobs.
     pub(super) async fn mint_during<T>(
         &mut self,
         overlap: Overlap,
+        written: &[Token],
         write: impl Future<Output = T>,
     ) -> T {
-        let Overlap::OtherTokens(written) = overlap else { return write.await };
+        if overlap == Overlap::Nothing {
+            return write.await;
+        }
+        debug_assert!(written.is_sorted(), "stored keys begin with their token");
         let is_free = |key: &StoredKey| {
             written.binary_search(&key.token()).is_err() || seeded_bug(Mutant::MintedBesideOwnWrite)
         };

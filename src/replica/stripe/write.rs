@@ -25,25 +25,27 @@ impl Stripe {
         if draft.waiters.is_empty() {
             return;
         }
-        let is_marked =
-            |key: &&StoredKey| draft.minted.contains(*key) || !seeded_bug(Mutant::LeafMarkLost);
-        let tokens: Vec<Token> =
-            draft.writes.keys().filter(is_marked).map(StoredKey::token).collect();
+        let mut tokens: Vec<Token> = draft.writes.keys().map(StoredKey::token).collect();
         let dead_from = draft.dead_from();
         let (batch, minted) = self.encode(draft.writes, &draft.minted);
         let bytes = batch.encoded_len() as u64;
         let committer = self.committer.clone();
         let result = match self.inner.engine.try_write(batch) {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(batch)) => match self.mint_during(overlap, committer.write(batch)).await {
-                Some(result) => result,
-                // The committer ends after its last stripe, unless the node is torn down around both.
-                None => return,
-            },
+            Ok(Err(batch)) => {
+                match self.mint_during(overlap, &tokens, committer.write(batch)).await {
+                    Some(result) => result,
+                    // The committer ends after its last stripe, unless the node is torn down around both.
+                    None => return,
+                }
+            }
             Err(error) => Err(error),
         };
         self.inner.writes.add(bytes);
         self.pause += self.inner.engine.write_pause(bytes);
+        if seeded_bug(Mutant::LeafMarkLost) {
+            tokens = draft.minted.iter().map(StoredKey::token).collect();
+        }
         tokens.into_iter().for_each(|token| self.inner.marks.mark(token));
         dead_from.into_iter().for_each(|(token, at)| self.inner.deletions.note(token, at));
         if !self.inner.refusal.note(&result)
