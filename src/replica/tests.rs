@@ -23,7 +23,7 @@ use crate::counters::Counter;
 use crate::env::RealEnv;
 use crate::tasks::Tasks;
 
-pub(super) const FAR: MonoTime = MonoTime::from_nanos(u64::MAX);
+const FAR: MonoTime = MonoTime::from_nanos(u64::MAX);
 const KEYSPACE: KeyspaceId = KeyspaceId(1);
 
 pub(super) struct Bench {
@@ -50,6 +50,23 @@ impl Bench {
         let partitions = Partitions::new(16).unwrap();
         let replica = Replica::start(env, &tasks, Arc::new(engine), partitions, life);
         Self { replica, _folder: folder }
+    }
+
+    /// Queues a put without a context. Its steps go to `steps` under `name`.
+    pub(super) fn begin_put(&self, name: &'static str, key: StoredKey, steps: &mpsc::Sender<Step>) {
+        let body = CellBody::Value(Bytes::from_static(b"new"));
+        let (conflict, context) = (Conflict::Siblings, blind(&key));
+        let request = MintRequest { conflict, body, context, expiry: None, deadline: FAR };
+        let steps = steps.clone();
+        let tell = move |told| {
+            let step = match told {
+                Told::Minted(minted) => Step::Minted(name, minted.unwrap().record.sibling_count()),
+                Told::Settled(WriteOutcome::Durable) => Step::Durable(name),
+                Told::Settled(refused) => panic!("{name}: {refused:?}"),
+            };
+            steps.try_send(step).unwrap();
+        };
+        self.replica.mint(key, request, Arc::new(Listener(tell))).unwrap();
     }
 
     async fn put(&self, key: &StoredKey, value: &'static [u8], context: Context) -> Minted {
@@ -82,21 +99,29 @@ enum Told {
     Settled(WriteOutcome),
 }
 
-struct Listener(mpsc::Sender<Told>);
+/// A step of a named put that succeeds.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// Its record has so many siblings.
+    Minted(&'static str, usize),
+    Durable(&'static str),
+}
 
-impl Minter for Listener {
+struct Listener<F>(F);
+
+impl<F: Fn(Told) + Send + Sync> Minter for Listener<F> {
     fn minted(self: Arc<Self>, minted: Result<Minted, MintError>) {
-        self.0.try_send(Told::Minted(minted)).unwrap();
+        self.0(Told::Minted(minted));
     }
 
     fn settled(self: Arc<Self>, outcome: WriteOutcome) {
-        self.0.try_send(Told::Settled(outcome)).unwrap();
+        self.0(Told::Settled(outcome));
     }
 }
 
-fn told() -> (Arc<Listener>, mpsc::Receiver<Told>) {
+fn told() -> (Arc<dyn Minter>, mpsc::Receiver<Told>) {
     let (sender, told) = mpsc::channel(2);
-    (Arc::new(Listener(sender)), told)
+    (Arc::new(Listener(move |told| sender.try_send(told).unwrap())), told)
 }
 
 pub(super) fn key(name: &str) -> StoredKey {

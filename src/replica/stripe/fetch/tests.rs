@@ -11,27 +11,11 @@ use bytes::Bytes;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
-use crate::replica::tests::{Bench, FAR, blind, key};
-use crate::replica::{
-    JoinRecords, MintError, MintRequest, Minted, Minter, Reach, ReplicaError, StoredKey,
-    WriteOutcome,
-};
+use crate::replica::tests::{Bench, Step, blind, key};
+use crate::replica::{JoinRecords, Reach, ReplicaError, StoredKey};
 
 /// More than is looked for in the system's page cache, so that the value counts as on the disk although it was just written.
 const VALUE_BYTES: usize = 64 * 1_024;
-
-/// Tells which put was minted, and how many siblings its record has.
-struct Named(&'static str, mpsc::Sender<(&'static str, usize)>);
-
-impl Minter for Named {
-    fn minted(self: Arc<Self>, minted: Result<Minted, MintError>) {
-        self.1.try_send((self.0, minted.unwrap().record.sibling_count())).unwrap();
-    }
-
-    fn settled(self: Arc<Self>, outcome: WriteOutcome) {
-        assert_eq!(outcome, WriteOutcome::Durable);
-    }
-}
 
 fn folder_with(key: &StoredKey) -> TempDir {
     let folder = TempDir::new().unwrap();
@@ -54,15 +38,13 @@ async fn a_batch_does_what_is_in_memory_first_and_then_all() {
     let bench = Bench::on(folder_with(&cold));
     let in_memory = bench.replica.read(&cold, Reach::Memory);
     assert!(matches!(in_memory, Err(ReplicaError::NotInMemory)), "{in_memory:?}");
-    let (sender, mut minted) = mpsc::channel(3);
+    let (sender, mut steps) = mpsc::channel(6);
     // The stripe's task does not run before this one waits: all are in one batch.
     for (name, key) in [("cold", &cold), ("hot", &hot), ("cold again", &cold)] {
-        let body = CellBody::Value(Bytes::from_static(b"new"));
-        let (conflict, context) = (Conflict::Siblings, blind(key));
-        let request = MintRequest { conflict, body, context, expiry: None, deadline: FAR };
-        bench.replica.mint(key.clone(), request, Arc::new(Named(name, sender.clone()))).unwrap();
+        bench.begin_put(name, key.clone(), &sender);
     }
-    assert_eq!(minted.recv().await, Some(("hot", 1)));
-    assert_eq!(minted.recv().await, Some(("cold", 2)), "joined with what the disk holds");
-    assert_eq!(minted.recv().await, Some(("cold again", 3)));
+    assert_eq!(steps.recv().await, Some(Step::Minted("hot", 1)));
+    assert_eq!(steps.recv().await, Some(Step::Durable("hot")));
+    assert_eq!(steps.recv().await, Some(Step::Minted("cold", 2)), "joined with what is stored");
+    assert_eq!(steps.recv().await, Some(Step::Minted("cold again", 3)));
 }
