@@ -122,6 +122,9 @@ async fn main() -> Result<(), Failure> {
 }
 
 async fn run(arguments: &RunArguments) -> Result<(), Failure> {
+    if arguments.count && arguments.scenes.contains(&Scene::Scans) {
+        return Err("--count counts gets and puts only: leave out the scene `scans`".into());
+    }
     std::fs::create_dir(&arguments.dir)?;
     let all = [Scene::Node, Scene::Periodic, Scene::Fsync];
     println!(
