@@ -200,7 +200,9 @@ impl Stack {
                 Ok(Ok(joined)) => {
                     let base =
                         settled || floor == Floor::Bottom || seeded_bug(Mutant::OperandsBecomePut);
-                    let joined = Payload::Inline(joined.value);
+                    // A join that equals the newest operand stays where that one is written.
+                    let kept = newest.value.payload().filter(|_| joined.is_newest);
+                    let joined = kept.cloned().unwrap_or(Payload::Inline(joined.value));
                     let value = if base { Value::Put(joined) } else { Value::Merge(joined) };
                     Fold::One(Entry { sequence, value })
                 }

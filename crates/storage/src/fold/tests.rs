@@ -66,7 +66,7 @@ fn stack(oldest_first: &[&str]) -> Stack {
 #[test]
 fn table_of_folds() {
     let one = |sequence, text: &str| Fold::One(Entry { sequence, value: value(text) });
-    let cases: [(&[&str], Option<&str>, Fold, Fold); 12] = [
+    let cases: [(&[&str], Option<&str>, Fold, Fold); 14] = [
         (&[], None, Fold::Nothing, Fold::Nothing),
         (&["=a"], Some("a"), one(1, "=a"), one(1, "=a")),
         (&["-"], None, one(1, "-"), Fold::Nothing),
@@ -79,6 +79,9 @@ fn table_of_folds() {
         (&["+@7"], Some("7"), one(1, "+@7"), one(1, "=@7")),
         (&["-", "+@7"], Some("7"), one(2, "=@7"), one(2, "=@7")),
         (&["=@7", "+b", "+@8"], Some("7b8"), one(3, "=7b8"), one(3, "=7b8")),
+        // The older entries add nothing, so that the pointer is kept.
+        (&["=", "+@7"], Some("7"), one(2, "=@7"), one(2, "=@7")),
+        (&["+", "+@7"], Some("7"), one(2, "+@7"), one(2, "=@7")),
     ];
     for (entries, read, above, bottom) in cases {
         let resolved = stack(entries).resolve(b"k", &Concat, &Digits).unwrap().into_value();
