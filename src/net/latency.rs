@@ -15,6 +15,7 @@ mod tests;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use atoll_protocol::burst::Burst;
 use atoll_protocol::time::MonoTime;
 use parking_lot::Mutex;
 
@@ -49,18 +50,21 @@ struct State {
     total: u32,
     smoothed: Option<Duration>,
     last: MonoTime,
+    burst: Burst,
 }
 
 impl ReadLatency {
     /// Nothing is known yet.
     pub(super) fn new() -> Self {
         let counts = [0; BUCKETS_PER_DOUBLING * DOUBLINGS];
-        let state = State { counts, total: 0, smoothed: None, last: MonoTime::ZERO };
+        let burst = Burst::default();
+        let state = State { counts, total: 0, smoothed: None, last: MonoTime::ZERO, burst };
         Self { under_way: AtomicU32::new(0), state: Mutex::new(state) }
     }
 
     /// A read is sent.
-    pub(super) fn begin(&self) {
+    pub(super) fn begin(&self, now: MonoTime) {
+        self.state.lock().burst.add(now);
         self.under_way.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -108,14 +112,16 @@ impl ReadLatency {
         None
     }
 
-    /// What another read would cost: the smoothed latency, times the reads that would be under way then.
+    /// What another read would cost: the smoothed latency, times the reads that would be under way then. Those of an open
+    /// burst do not count, so that the peer that got its first read gets the others, too.
     pub(super) fn cost(&self, rtt: Duration, now: MonoTime) -> Duration {
         let state = self.state.lock();
         let age = now.since(state.last).as_nanos() / FORGET_AFTER.as_nanos();
         let excess = state.smoothed.unwrap_or_default().saturating_sub(rtt);
+        let burst = u32::try_from(state.burst.open_requests(now)).unwrap_or(0);
         drop(state);
         let excess = excess / 2u32.saturating_pow(u32::try_from(age).unwrap_or(u32::MAX));
-        let under_way = self.under_way.load(Ordering::Relaxed);
+        let under_way = self.under_way.load(Ordering::Relaxed).saturating_sub(burst);
         (rtt + excess).saturating_mul(under_way.saturating_add(1))
     }
 }

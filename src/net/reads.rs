@@ -55,7 +55,7 @@ impl Peers {
         let open = self.newest(to).ok_or(SendFailure::Closed)?;
         let began = self.env.mono();
         let peers = self.clone();
-        self.reads_of(to).begin();
+        self.reads_of(to).begin(began);
         let id = self
             .calls
             .register(open.id, Box::new(move |frame| then(peers.read_over((to, began), frame))));

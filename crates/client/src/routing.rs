@@ -1,7 +1,8 @@
 //! Which node to ask: a pure choice among candidates.
 //!
 //! 1. Sort by health, then by place, then by readiness; only the best class remains.
-//! 2. Of two members drawn by chance take the one with the lower round-trip time × requests under way (power of two
+//! 2. A request joins an open burst (`atoll_protocol::burst`), unless its node is the busiest one even without that burst.
+//! 3. Of two members drawn by chance take the one with the lower round-trip time × requests under way (power of two
 //!    choices): load spreads, and not all clients choose the same node.
 //!
 //! ```text
@@ -78,6 +79,9 @@ pub(crate) fn choose(candidates: &[Candidate], random: u64) -> Option<NodeIndex>
     let best = candidates.iter().map(class).min()?;
     let class_members: SmallVec<[&Candidate; 3]> =
         candidates.iter().filter(|c| class(c) == best).collect();
+    if let Some(node) = join_burst(&class_members) {
+        return Some(node);
+    }
     let count = u64::try_from(class_members.len()).ok()?;
     let draw = |number: u64, among: u64| usize::try_from(number.checked_rem(among)?).ok();
     let first_at = draw(random, count)?;
@@ -149,6 +153,15 @@ fn distance(
     measured.min().or_else(described).filter(|rtt| !rtt.is_zero()).unwrap_or(UNKNOWN_DISTANCE)
 }
 
+/// The least busy of `members` with an open burst, if two choices could have led to it.
+fn join_burst(members: &[&Candidate]) -> Option<NodeIndex> {
+    let is_open =
+        |member: &&&Candidate| matches!(member.condition, Condition::Up { burst: 1.., .. });
+    let open = members.iter().filter(is_open).min_by_key(|member| score(member))?;
+    let is_no_better = |other: &&Candidate| other.node != open.node && score(other) >= score(open);
+    members.iter().any(is_no_better).then_some(open.node)
+}
+
 /// Health, place, readiness; the lesser is better.
 fn class(candidate: &Candidate) -> (u8, Location, u8) {
     let (health, readiness) = match candidate.condition {
@@ -162,9 +175,12 @@ fn class(candidate: &Candidate) -> (u8, Location, u8) {
     (health, candidate.location, readiness)
 }
 
+/// How busy a candidate is without its open burst; the lesser is better.
 fn score(candidate: &Candidate) -> u128 {
     match candidate.condition {
-        Condition::Up { rtt, inflight } => rtt.as_micros() * (inflight as u128 + 1),
+        Condition::Up { rtt, inflight, burst } => {
+            rtt.as_micros() * (inflight.saturating_sub(burst) as u128 + 1)
+        }
         Condition::Suspect
         | Condition::Dialing
         | Condition::Idle

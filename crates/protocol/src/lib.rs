@@ -32,6 +32,7 @@ pub mod trace;
 pub mod ids;
 pub mod limits;
 pub mod clocks;
+pub mod burst;
 pub mod time;
 pub mod units;
 mod text;

@@ -55,9 +55,10 @@ fn a_read_costs_its_latency_times_what_is_under_way() {
     assert_eq!(reads.cost(rtt, MonoTime::ZERO), rtt, "nothing is known");
     (0..100).for_each(|_| reads.took(millis(9), MonoTime::ZERO));
     assert_eq!(reads.cost(rtt, MonoTime::ZERO), millis(9));
-    reads.begin();
-    reads.begin();
-    assert_eq!(reads.cost(rtt, MonoTime::ZERO), millis(27));
+    reads.begin(MonoTime::ZERO);
+    reads.begin(MonoTime::ZERO);
+    assert_eq!(reads.cost(rtt, MonoTime::ZERO), millis(9), "a third one joins their burst");
+    assert_eq!(reads.cost(rtt, MonoTime::ZERO.after(millis(1))), millis(27));
     reads.end();
     reads.end();
     let later = MonoTime::ZERO.after(FORGET_AFTER);

@@ -95,6 +95,7 @@ impl Run<'_> {
             Some(link) => link,
             None => Box::pin(self.dial(peer)).await?,
         };
+        link.add_to_burst(now);
         let Some(_slot) = link.slot(job.payload.len(), job.limits.deadline).await else {
             return Some(Err(self.late(Outcome::NotApplied)));
         };

@@ -15,10 +15,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use atoll_protocol::burst::Burst;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Role;
 use atoll_protocol::ids::Name;
 use atoll_protocol::limits::{CONNECTION_REQUEST_BYTES_MAX, CONNECTION_REQUESTS_MAX};
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{self, Failure, Features, NOTICE, Reply};
 use atoll_quic::{CloseCode, Connection, IDLE_TIMEOUT, SendError};
 use parking_lot::Mutex;
@@ -76,6 +78,9 @@ pub(crate) struct Link {
     features: OnceCell<Features>,
     /// When another one takes its place, before a certificate ends.
     replace_at: Instant,
+    /// When it was made: the times of `burst` count from here.
+    started: Instant,
+    burst: Mutex<Burst>,
 }
 
 /// The slot of a request under way; given back when it is dropped.
@@ -141,6 +146,8 @@ impl Link {
             bytes,
             features,
             replace_at,
+            started: runtime::now(),
+            burst: Mutex::default(),
         }))
     }
 
@@ -220,6 +227,16 @@ impl Link {
         self.shared.pending.count()
     }
 
+    /// Requests of the burst that another one would join at `now`.
+    pub(super) fn burst(&self, now: Instant) -> usize {
+        self.burst.lock().open_requests(self.age(now))
+    }
+
+    /// Notes that routing has chosen this link at `now`.
+    pub(crate) fn add_to_burst(&self, now: Instant) {
+        self.burst.lock().add(self.age(now));
+    }
+
     /// True once the connection has ended.
     pub(crate) fn is_closed(&self) -> bool {
         self.connection.is_closed()
@@ -266,6 +283,10 @@ impl Link {
         self.timed_out.lock().is_some_and(|(at, heard)| {
             heard == self.heard() && now.saturating_duration_since(at) < SUSPICION
         })
+    }
+
+    fn age(&self, now: Instant) -> MonoTime {
+        MonoTime::ZERO.after(now.saturating_duration_since(self.started))
     }
 
     fn heard(&self) -> u64 {

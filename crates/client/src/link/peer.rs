@@ -74,6 +74,8 @@ pub(crate) enum Condition {
         rtt: Duration,
         /// Requests that wait for their replies.
         inflight: usize,
+        /// Requests of the burst that another one would join; 0 if none is open.
+        burst: usize,
     },
     /// Connected, and a request timed out a moment ago.
     Suspect,
@@ -118,7 +120,9 @@ impl Peer {
             Phase::Idle => Condition::Idle,
             Phase::Dialing(_) => Condition::Dialing,
             Phase::Up(link) if link.is_suspect(now) => Condition::Suspect,
-            Phase::Up(link) => Condition::Up { rtt: link.rtt(), inflight: link.inflight() },
+            Phase::Up(link) => {
+                Condition::Up { rtt: link.rtt(), inflight: link.inflight(), burst: link.burst(now) }
+            }
             Phase::Down { .. } => Condition::Down,
         }
     }

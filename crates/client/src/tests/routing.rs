@@ -24,7 +24,12 @@ const AWAY: Condition = Condition::Away;
 const DOWN: Condition = Condition::Down;
 
 const fn up(millis: u64, inflight: usize) -> Condition {
-    Condition::Up { rtt: Duration::from_millis(millis), inflight }
+    Condition::Up { rtt: Duration::from_millis(millis), inflight, burst: 0 }
+}
+
+/// A node with `inflight` requests, of which `burst` are those of an open burst.
+const fn open(inflight: usize, burst: usize) -> Condition {
+    Condition::Up { rtt: Duration::from_millis(1), inflight, burst }
 }
 
 /// Every node that some random number chooses.
@@ -71,6 +76,23 @@ fn of_two_the_less_busy_wins_and_of_three_never_the_busiest() {
     assert_eq!(choices(&[(REPLICA, up(3, 0)), (REPLICA, up(1, 1))]), [1]);
     let three = [(REPLICA, up(1, 9)), (REPLICA, up(1, 2)), (REPLICA, up(1, 3))];
     assert_eq!(choices(&three), [1, 2]);
+}
+
+#[test]
+fn a_burst_stays_together_unless_its_node_is_the_busiest_without_it() {
+    let table: [Row<'_>; 7] = [
+        (&[(REPLICA, up(1, 0)), (REPLICA, open(15, 15)), (REPLICA, up(1, 0))], &[1]),
+        (&[(REPLICA, up(1, 0)), (REPLICA, open(9, 4)), (REPLICA, up(1, 6))], &[1]),
+        (&[(REPLICA, up(1, 2)), (REPLICA, open(9, 4)), (REPLICA, up(1, 2))], &[0, 2]),
+        (&[(REPLICA, open(9, 4)), (REPLICA, open(9, 8)), (REPLICA, up(1, 6))], &[1]),
+        // Its replies have come already.
+        (&[(REPLICA, open(0, 3)), (REPLICA, up(1, 0))], &[0]),
+        (&[(NEIGHBOUR, open(1, 1)), (REPLICA, up(1, 9))], &[1]),
+        (&[(REPLICA, open(9, 4))], &[0]),
+    ];
+    for (candidates, expected) in table {
+        assert_eq!(choices(candidates), expected, "{candidates:?}");
+    }
 }
 
 #[test]

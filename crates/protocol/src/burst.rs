@@ -1,0 +1,64 @@
+//! Bursts: requests that follow each other closely go to the same node.
+//!
+//! Most of what a request costs is shared by a packet, a system call, a wake-up or a sync. A balancer that deals requests
+//! out one by one splits each burst among all replicas, and pays these costs once for each of them. So the SDK and the
+//! coordinator balance whole bursts.
+//!
+//! Invariants
+//! - No request waits for a burst to fill.
+//! - A burst has at most [`BURST_REQUESTS_MAX`] requests: a node that stalls gets no more before it counts as busy.
+//!
+//! Source: Kandula et al., "Dynamic Load Balancing Without Packet Reordering" (flowlets), CCR 2007; Kafka's sticky
+//! partitioner, KIP-480.
+
+use std::time::Duration;
+
+use crate::time::MonoTime;
+
+/// Most requests of one burst. With longer ones, sender and receiver work in turns instead of at the same time
+/// (`docs/decisions/0031`).
+pub const BURST_REQUESTS_MAX: usize = 16;
+
+/// Longest pause within a burst: about one round trip in a datacenter. A request that comes later shares no packet.
+pub const BURST_PAUSE_MAX: Duration = Duration::from_micros(100);
+
+/// The latest requests to one node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Burst {
+    requests: usize,
+    last: MonoTime,
+}
+
+impl Burst {
+    /// Requests of the burst that another one would join at `now`; 0 if it would begin a new burst.
+    pub fn open_requests(self, now: MonoTime) -> usize {
+        let is_open = self.requests < BURST_REQUESTS_MAX && now.since(self.last) <= BURST_PAUSE_MAX;
+        if is_open { self.requests } else { 0 }
+    }
+
+    /// Counts a request that is sent at `now`.
+    pub fn add(&mut self, now: MonoTime) {
+        *self = Self { requests: self.open_requests(now) + 1, last: now };
+        debug_assert!(self.requests <= BURST_REQUESTS_MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_burst_ends_with_a_pause_or_when_it_is_full() {
+        let (mut burst, mut now) = (Burst::default(), MonoTime::ZERO);
+        for sent in (0..BURST_REQUESTS_MAX).cycle().take(40) {
+            assert_eq!(burst.open_requests(now), sent);
+            burst.add(now);
+            now = now.after(BURST_PAUSE_MAX);
+        }
+        now = now.after(Duration::from_nanos(1));
+        assert_eq!(burst.open_requests(now), 0);
+        burst.add(now);
+        assert_eq!(burst.open_requests(now), 1);
+        assert_eq!(burst.open_requests(MonoTime::ZERO), 1, "another thread read the clock earlier");
+    }
+}
