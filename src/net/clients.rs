@@ -16,14 +16,20 @@
 #[cfg(test)]
 mod tests;
 
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use atoll_protocol::burst::BURST_REQUESTS_MAX;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::limits::{CONNECTION_REQUEST_BYTES_MAX, CONNECTION_REQUESTS_MAX, Limit};
 use atoll_seeded_bug::{Mutant, seeded_bug};
 
-use super::{BATCH_FRAMES, Link};
+use super::Link;
+
+/// Requests that are read at once: the client works on the answers to one burst while this node serves the next one.
+const BATCH_REQUESTS: NonZeroUsize =
+    NonZeroUsize::new(BURST_REQUESTS_MAX).expect("a burst has a request");
 
 /// Bytes of values in the requests that all clients have under way: what the outbox to one peer holds, so that puts that
 /// are begun can be sent to every replica.
@@ -102,14 +108,14 @@ impl ClientLink {
     /// Hands every frame to `serve` when its answer has a slot; until the connection ends.
     pub(super) async fn read_requests(&self, serve: impl Fn(Frame) + Send) {
         let mut frames = Vec::new();
-        while self.link.recv_many(&mut frames, BATCH_FRAMES).await > 0 {
-            let is_burst = frames.len() >= BATCH_FRAMES.get();
+        while self.link.recv_many(&mut frames, BATCH_REQUESTS).await > 0 {
+            let is_burst = frames.len() >= BATCH_REQUESTS.get();
             for frame in frames.drain(..) {
                 self.answer_has_slot().await;
                 serve(frame);
             }
             if is_burst {
-                // What this batch has to send leaves before the next one fills the outboxes.
+                // What this batch has to send leaves before the next one is begun.
                 tokio::task::yield_now().await;
             }
         }

@@ -6,6 +6,7 @@
 //! 3. Datagrams of peers go to the [`Handler`] by a task of their own, so that frames do not hold them up.
 //! 4. A frame of a family that the link's protocol does not carry ends the connection with the reason.
 
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,8 +17,11 @@ use atoll_protocol::wire::Kind;
 use super::clients::Clients;
 use super::peers::{AfterDrop, Peers};
 use super::stop_notice::StopNotice;
-use super::{BATCH_FRAMES, Handler, Link, LinkChange, LinkClose, PeerLink, Protocol, Transport};
+use super::{Handler, Link, LinkChange, LinkClose, PeerLink, Protocol, Transport};
 use crate::tasks::Tasks;
+
+/// Frames of a peer that are taken at once: one wake-up for a burst, and less than a millisecond until others have their turn.
+const BATCH_FRAMES: NonZeroUsize = NonZeroUsize::new(64).expect("64 is not zero");
 
 /// Serves one node's links.
 #[derive(Clone)]

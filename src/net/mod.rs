@@ -58,9 +58,6 @@ pub use rivals::Admission;
 pub use room::takes;
 pub use rpc::{CallError, LinkId};
 
-/// Frames that are taken at once: one wake-up for a burst, and less than a millisecond until others have their turn.
-const BATCH_FRAMES: NonZeroUsize = NonZeroUsize::new(64).expect("64 is not zero");
-
 /// A network that nodes and clients are on.
 pub trait Transport: Send + Sync + 'static {
     /// Connects to a node and checks that it is the one that is expected.

@@ -1,6 +1,7 @@
 //! The writing half: one task for small frames, and one for large ones once there are any.
 //!
-//! 1. Once a frame waits in the outbox, let whatever else is ready run once, and take everything that waits then.
+//! 1. Once a frame waits in the outbox, let whatever else is ready run once, unless a whole burst waits. Take everything that
+//!    waits then.
 //! 2. Encode it into as few chunks as possible: small payloads are copied together, large ones go as they are.
 //! 3. Write the chunks to one lane in one call, give their room back, and look again: the next burst takes the next lane.
 //!
@@ -17,6 +18,7 @@
 
 use std::sync::Arc;
 
+use atoll_protocol::burst::BURST_REQUESTS_MAX;
 use atoll_protocol::frame::{Frame, HEADER_BYTES};
 use bytes::{BufMut, Bytes, BytesMut};
 use quinn::{SendStream, WriteError};
@@ -46,8 +48,11 @@ pub(crate) async fn write_lanes(
             taken = outbox.recv_many(&mut frames, usize::MAX) => if taken == 0 { return },
             _ = &mut closed => break,
         }
-        // Other tasks that are ready may have a frame, too: one packet and one system call for all of them.
-        tokio::task::yield_now().await;
+        // Other tasks that are ready may have a frame, too: one packet and one system call for all of them. A whole burst
+        // leaves at once, so that the peer works on it while this side makes the next one.
+        if frames.len() < BURST_REQUESTS_MAX {
+            tokio::task::yield_now().await;
+        }
         while frames.len() < outbox.max_capacity()
             && let Ok(frame) = outbox.try_recv()
         {
