@@ -1,7 +1,7 @@
 """Accounts for the processor time of a request: reads `perf script` and prints the share of each part, client and nodes apart.
 
     perf record -a -F 299 --call-graph dwarf,8192 -o wire.data -- sleep 5        # while a scene runs
-    perf script --no-inline -i wire.data -F pid,comm,sym | python3 account.py CLIENT_PID CPU_US
+    perf script --no-inline -i wire.data -F pid,comm,ip,sym | python3 account.py CLIENT_PID CPU_US
 
 CLIENT_PID is that of `wire`; CPU_US is what it printed for the request. A sample belongs to the first part that has a function
 anywhere in its stack. Everybody else's samples, and idle ones, are left out.
@@ -13,9 +13,9 @@ import sys
 
 PARTS = [
     ("sync of the log", r"sync_data|fdatasync"),
-    ("append, memtable", r"engine::commit|Engine::(try_)?write"),
-    ("flush, compaction", r"Engine::maintain|engine::(flush|compact|share|warm)"),
-    ("reads of the engine", r"Engine::get"),
+    ("append, memtable", r"Writer::commit|Engine>?::(try_)?write"),
+    ("flush, compaction", r"Engine>?::maintain|engine::(flush|compact|share|warm)"),
+    ("reads of the engine", r"Engine>?::get"),
     ("stripes, committer", r"replica::(stripe|commit)"),
     ("UDP: send", r"sendmsg|quinn_udp::imp::send"),
     ("UDP: receive", r"recvmmsg|recvmsg|poll_socket"),
@@ -49,7 +49,7 @@ def main():
     client, micros = int(sys.argv[1]), float(sys.argv[2])
     counts = collections.Counter()
     for (pid, head), stack in samples(sys.stdin):
-        if not re.search(r"tokio-rt|atoll|wire", head) or "do_idle" in stack:
+        if not re.search(r"tokio-rt|atoll|background|wire", head) or "do_idle" in stack:
             continue
         side = "client" if pid == client else "nodes"
         part = next(name for name, pattern in PARTS if re.search(pattern, stack))
@@ -62,4 +62,5 @@ def main():
                 print(f"{side:<7} {name:<27} {100 * share:5.1f} %  {share * micros:6.1f} us")
 
 
-main()
+if __name__ == "__main__":
+    main()
