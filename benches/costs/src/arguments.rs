@@ -16,10 +16,10 @@ pub(crate) struct RunArguments {
     /// Folder of the clusters; must not exist
     #[arg(long, default_value = "costs-clusters")]
     pub(crate) dir: PathBuf,
-    /// Seconds of each measurement of `nodes`, `wan` and `growth`
+    /// Seconds of each measurement of `nodes`, `wan`, `growth` and `cores`
     #[arg(long, default_value_t = 8)]
     pub(crate) seconds: u64,
-    /// Rounds of `nodes`
+    /// Rounds of `nodes` and `cores`
     #[arg(long, default_value_t = 3)]
     pub(crate) rounds: usize,
     /// Puts per second of `wan`
@@ -51,6 +51,8 @@ pub(crate) enum Scene {
     Idle,
     /// Memory, compaction, latencies and time to open as a node grows; only if it is named
     Growth,
+    /// Rates of a node with 1 to 16 slow cores; needs root, and runs only if it is named
+    Cores,
 }
 
 impl RunArguments {

@@ -2,6 +2,7 @@
 //! records and a thousand idle clients in memory. Each scene prints its figures, their ratio and its target.
 
 mod arguments;
+mod cores;
 mod growth;
 mod idle;
 mod memory;
@@ -50,6 +51,7 @@ async fn run(arguments: &RunArguments) -> Result<(), Failure> {
             Scene::Wan => wan::measure(arguments).await?,
             Scene::Memory => memory::measure(arguments).await?,
             Scene::Growth => growth::measure(arguments).await?,
+            Scene::Cores => cores::measure(arguments).await?,
             Scene::Idle => idle::measure(arguments).await?,
         }
     }

@@ -1,0 +1,162 @@
+//! How the rates of one node grow with its cores, on a machine that has few.
+//!
+//! Each thread for requests gets a cgroup that lets it run for a twentieth of the time: a slow core. The node is measured with 1
+//! to 16 such threads. Threads that sync, flush and compact are not limited, unless a limited one starts them.
+
+use std::fs::DirEntry;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use atoll_client::Level;
+use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, NODE_MEMORY, ProcessorTime, Wan, median};
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::process::{Child, Command};
+
+use crate::arguments::RunArguments;
+
+const NAME: &str = "cores";
+
+const NODE: &str = "eu-1";
+
+/// The processor controller of cgroups version 1, in which each thread can have a group of its own.
+const CONTROLLER: &str = "/sys/fs/cgroup/cpu";
+
+/// Microseconds that a thread may run in each period: the least that the kernel takes.
+const QUOTA_MICROS: u32 = 1_000;
+
+/// So that 16 threads take 0.8 processors, and leave the rest of two to the clients.
+const PERIOD_MICROS: u32 = 20_000;
+
+/// Connections to the node.
+const CLIENTS: usize = 32;
+
+/// Requests under way for each thread: what it serves in about three periods.
+const ASKERS_PER_THREAD: u64 = 256;
+
+/// The node with some threads, each in its cgroup.
+struct SlowNode {
+    process: Child,
+    pid: Pid,
+    groups: Vec<Group>,
+}
+
+/// A cgroup; removed when it is dropped.
+struct Group(PathBuf);
+
+pub(crate) async fn measure(arguments: &RunArguments) -> Result<(), Failure> {
+    if let Err(error) = Group::create(0) {
+        println!("cores: skipped, it needs root and cgroups version 1 at {CONTROLLER}: {error}");
+        return Ok(());
+    }
+    let settings = format!("durability = \"periodic\"\n{NODE_MEMORY}");
+    let cluster = arguments.start(NAME, (rig::one_datacenter(1), Wan::None), &settings).await?;
+    let measured = compare(arguments, &cluster).await;
+    arguments.end(NAME, cluster).await?;
+    measured
+}
+
+async fn compare(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {
+    println!("cores: one node, {CLIENTS} clients, level ONE; medians");
+    println!("threads  request   rate/s  to one thread  node CPU us  errors");
+    cluster.steer("stop", NODE).await?;
+    let mut firsts = [None; 2];
+    for threads in [1, 2, 4, 8, 16] {
+        let mut node = SlowNode::start(arguments, threads)?;
+        cluster.wait_until_up().await?;
+        let mut clients = Vec::new();
+        for _ in 0..CLIENTS {
+            clients.push(cluster.client().await?);
+        }
+        let count = ASKERS_PER_THREAD * u64::try_from(threads)?;
+        let mut askers = AtollAsker::deal(&clients, count);
+        let lap = |asked| Loop {
+            asked,
+            level: Level::One,
+            askers: count,
+            keys: 10_000,
+            value_bytes: arguments.value_bytes,
+            span: Duration::from_secs(arguments.seconds),
+        };
+        lap(Asked::Put).fill(&mut askers).await?;
+        node.limit(threads)?;
+        for (asked, first) in [Asked::Get, Asked::Put].into_iter().zip(&mut firsts) {
+            let (mut rounds, mut errors) = (Vec::new(), 0);
+            for _ in 0..arguments.rounds {
+                let before = ProcessorTime::of(&[node.pid])?;
+                let run = lap(asked).run(&mut askers).await?;
+                let spent = ProcessorTime::of(&[node.pid])?.micros_since(&before);
+                rounds.push((run.rate(), spent / run.micros.len().max(1) as f64));
+                errors += run.errors;
+            }
+            let rate = median(rounds.iter().map(|round| round.0));
+            let micros = median(rounds.iter().map(|round| round.1));
+            let (name, growth) = (format!("{asked:?}"), rate / *first.get_or_insert(rate));
+            println!(
+                "{threads:>7}  {name:<7} {rate:>8.0} {growth:>14.1} {micros:>12.1} {errors:>7}"
+            );
+        }
+        node.stop().await?;
+    }
+    Ok(())
+}
+
+impl SlowNode {
+    /// Starts it with an empty data directory: the contexts of the last clients are gone.
+    fn start(arguments: &RunArguments, threads: usize) -> Result<Self, Failure> {
+        let folder = arguments.folder(NAME).join("nodes").join(NODE);
+        std::fs::remove_dir_all(folder.join("data"))?;
+        let mut command = Command::new(&arguments.atoll);
+        command.args(["node", "--workers", &threads.to_string(), "--config"]);
+        command.arg(folder.join("atoll.toml")).stderr(Stdio::null()).kill_on_drop(true);
+        let process = command.spawn()?;
+        let pid = process.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
+        Ok(Self { process, pid: pid.ok_or("the node has ended")?, groups: Vec::new() })
+    }
+
+    /// Moves its threads for requests into cgroups. Threads that may block have the same name, and are started later.
+    fn limit(&mut self, threads: usize) -> Result<(), Failure> {
+        let tasks = std::fs::read_dir(format!("/proc/{}/task", self.pid.as_raw_nonzero()))?;
+        let is_of_runtime = |task: &DirEntry| {
+            std::fs::read(task.path().join("comm")).is_ok_and(|name| name.starts_with(b"tokio"))
+        };
+        // The kernel lists them in the order of their creation.
+        for (number, task) in tasks.flatten().filter(is_of_runtime).take(threads).enumerate() {
+            let group = Group::create(number)?;
+            std::fs::write(group.0.join("tasks"), task.file_name().as_encoded_bytes())?;
+            self.groups.push(group);
+        }
+        if self.groups.len() < threads {
+            return Err("the threads of the node were not found".into());
+        }
+        Ok(())
+    }
+
+    async fn stop(mut self) -> Result<(), Failure> {
+        kill_process(self.pid, Signal::TERM)?;
+        self.process.wait().await?;
+        Ok(())
+    }
+}
+
+impl Group {
+    fn create(number: usize) -> std::io::Result<Self> {
+        let path = Path::new(CONTROLLER).join(format!("atoll-{}-{number}", std::process::id()));
+        std::fs::create_dir(&path)?;
+        let group = Self(path);
+        std::fs::write(group.0.join("cpu.cfs_period_us"), PERIOD_MICROS.to_string())?;
+        std::fs::write(group.0.join("cpu.cfs_quota_us"), QUOTA_MICROS.to_string())?;
+        Ok(group)
+    }
+}
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        // A group with a thread cannot be removed, and after an error the node may still run.
+        let threads = std::fs::read_to_string(self.0.join("tasks")).unwrap_or_default();
+        for thread in threads.lines() {
+            _ = std::fs::write(Path::new(CONTROLLER).join("tasks"), thread);
+        }
+        _ = std::fs::remove_dir(&self.0);
+    }
+}
