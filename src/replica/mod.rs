@@ -86,17 +86,20 @@ pub use stripe::Applied;
 use stripe::Forget;
 pub use suspects::Suspects;
 
-/// Most stripes of one node: enough to keep the log busy while one of them reads, few enough to batch well.
+/// Most stripes of one node. With four, puts stopped growing at eight cores (`docs/decisions/0032`).
 ///
 /// A node has no more of them than can work at the same moment: others would only take from each other's batches. Measured
 /// with three nodes of one thread each on two processors, one stripe instead of four: puts at QUORUM cost 93 instead of 103 us of
 /// processor (`periodic`), and 117 instead of 147 (`fsync`).
-const STRIPES_MAX: usize = 4;
+const STRIPES_MAX: usize = 16;
 
-/// Jobs that wait for all stripes of a node; with records of 10 KiB they are 80 MiB. Measured with three nodes on two
+/// Jobs that wait for up to four stripes of a node; with records of 10 KiB they are 80 MiB. Measured with three nodes on two
 /// processors, of which each works off some 25 000 a second: 4 000 puts under way are all taken, of 8 000 some are refused
 /// (decision 0017).
 const QUEUED_JOBS_MAX: usize = 8_192;
+
+/// Jobs that may wait for one stripe however many there are, because all keys of a group have one: 20 MiB for each.
+const STRIPE_JOBS_MIN: usize = QUEUED_JOBS_MAX / 4;
 
 /// How long a client is told to wait when a stripe's queue is full: about the time that the queue needs to drain.
 pub const STRIPE_RETRY_AFTER: Duration = Duration::from_millis(100);
@@ -226,7 +229,7 @@ impl Replica {
         tasks.spawn("replica-commit", commits.run());
         let stripes = (0..count)
             .map(|_| {
-                let (sender, jobs) = mpsc::channel(QUEUED_JOBS_MAX / count);
+                let (sender, jobs) = mpsc::channel(STRIPE_JOBS_MIN.max(QUEUED_JOBS_MAX / count));
                 let worker = Worker { inner: inner.clone(), committer: committer.clone() };
                 tasks.spawn("replica-stripe", stripe::run(worker, jobs, tasks.clone()));
                 sender
