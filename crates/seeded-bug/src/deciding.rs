@@ -108,6 +108,11 @@ macro_rules! deciding {
             ShrinksBelowFactor = "shrinks-below-factor", "scaling tidb-operator#3182", "P1", OwnTests,
                 "a datacenter is to have fewer servers than replicas";
 
+            /// A server that leaves keeps a share that it was given again (`protocol/topology/scaling`).
+            /// Circumstance: an operator reverts the topology while a server leaves.
+            LeaverKeepsShare = "leaver-keeps-share", "Atoll 2026-12", "P9", OwnTests,
+                "the server never leaves, and no other one can";
+
             /// An order for more servers counts although another one was made meanwhile (`protocol/scale`).
             /// Circumstance: two nodes that both believe that they scale the datacenter.
             OrderedAgain = "ordered-again", "scaling kubernetes#78761", "P9", OwnTests,

@@ -9,10 +9,12 @@
 
 use std::time::Duration;
 
+use atoll_seeded_bug::{Mutant, seeded_bug};
+
 use crate::ids::{Name, NodeIndex};
 use crate::scale::{DcScaling, ElasticServer, ScaleEdit, Stage};
 use crate::time::WallTime;
-use crate::topology::{Edit, Topology};
+use crate::topology::{Edit, Node, Topology};
 
 /// Longest time from a request to a server that runs.
 const START_MAX: Duration = Duration::from_mins(10);
@@ -100,6 +102,13 @@ fn due_changes(
                 let why = format!("the machine of {name} is taken back");
                 let leave = ScaleEdit::Leave { requests: vec![request], at: now, why };
                 Some(vec![Edit::Weigh { node: name, capacity: 0 }, scale(leave)])
+            }
+            // An operator has given it a share again, by a revert for example. While it leaves, no other server can.
+            Stage::Leaving(node)
+                if topology.node(node).is_some_and(Node::holds_data)
+                    && !seeded_bug(Mutant::LeaverKeepsShare) =>
+            {
+                Some(vec![Edit::Weigh { node: name_of(topology, node)?, capacity: 0 }])
             }
             // An operator may have taken its data away, too.
             Stage::Joined(node) | Stage::Leaving(node) if !topology.holds_data(node) => {

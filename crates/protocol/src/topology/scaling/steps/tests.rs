@@ -122,6 +122,20 @@ fn a_server_whose_data_an_operator_has_taken_away_ends() {
 }
 
 #[test]
+fn a_server_that_leaves_loses_a_share_that_an_operator_gives_back() {
+    let told = [provided(1)];
+    let joined = settled(advance(&with_orders(&["a"]), Some(&told), at(1)));
+    let leave = ScaleEdit::Leave { requests: vec![1], at: at(2), why: "quiet".to_owned() };
+    let weigh = |capacity| Edit::Weigh { node: name("eu-s1"), capacity };
+    let leaving = joined.after(&[weigh(0), scale(leave)]).unwrap();
+    for edit in [Edit::Revert { to: joined.epoch() }, weigh(50)] {
+        let given_back = settled(leaving.after(&[edit]).unwrap());
+        let drained = settled(advance(&given_back, Some(&told), at(3)));
+        assert_eq!(stages(&advance(&drained, Some(&told), at(4))), [Stage::Unwanted]);
+    }
+}
+
+#[test]
 fn servers_that_do_not_run_in_time_are_given_up() {
     let ordered = with_orders(&["a", "b"]);
     let told = [provided(2)];
