@@ -62,36 +62,15 @@ fn due_changes(
     let due = agreed.servers.iter().filter_map(|server| {
         let request = server.request;
         let told = provided.and_then(|all| all.iter().find(|of| of.request == request));
-        let is_late = waited(server, now) >= start_max(agreed);
         match server.stage {
-            Stage::Ordered => match told {
-                Some(Provided { is_ending: true, .. }) => {
-                    let why =
-                        format!("the machine for request {request} ends before it has joined");
-                    Some(vec![scale(ScaleEdit::GiveUp { request, at: now, why })])
-                }
-                Some(Provided { node, address, .. }) => {
-                    let add = Edit::Add {
-                        node: node.clone(),
-                        dc: dc.clone(),
-                        rack: server.rack.clone(),
-                        address: address.clone(),
-                        capacity: ORDINARY,
-                    };
-                    let join = ScaleEdit::Join { request, node: node.clone(), at: now };
-                    Some(vec![add, scale(join)])
-                }
-                None if is_late => {
-                    let why = format!("no server came for request {request}");
-                    Some(vec![scale(ScaleEdit::GiveUp { request, at: now, why })])
-                }
-                None => None,
-            },
+            Stage::Ordered => due_for_order((dc, agreed), server, told, now),
             Stage::Joined(node) | Stage::Leaving(node) if !topology.has(node) => {
                 Some(vec![scale(ScaleEdit::Release { request, at: now })])
             }
             // Its node has never said anything.
-            Stage::Joined(node) if is_late && topology.member(node).directory.is_none() => {
+            Stage::Joined(node)
+                if is_late(agreed, server, now) && topology.member(node).directory.is_none() =>
+            {
                 let name = name_of(topology, node)?;
                 let why = format!("node {name} was added and never started");
                 let hand_over = Edit::Weigh { node: name, capacity: 0 };
@@ -127,8 +106,45 @@ fn due_changes(
     due
 }
 
+/// What is due for a server that was ordered, and of which its provider has `told` this.
+fn due_for_order(
+    (dc, agreed): (&Name, &DcScaling),
+    server: &ElasticServer,
+    told: Option<&Provided>,
+    now: WallTime,
+) -> Option<Vec<Edit>> {
+    let (request, scale) = (server.request, |edit| Edit::Scale { dc: dc.clone(), edit });
+    match told {
+        Some(Provided { is_ending: true, .. }) => {
+            let why = format!("the machine for request {request} ends before it has joined");
+            Some(vec![scale(ScaleEdit::GiveUp { request, at: now, why })])
+        }
+        Some(Provided { node, address, .. }) => {
+            let add = Edit::Add {
+                node: node.clone(),
+                dc: dc.clone(),
+                rack: server.rack.clone(),
+                address: address.clone(),
+                capacity: ORDINARY,
+            };
+            let join = ScaleEdit::Join { request, node: node.clone(), at: now };
+            Some(vec![add, scale(join)])
+        }
+        None if is_late(agreed, server, now) => {
+            let why = format!("no server came for request {request}");
+            Some(vec![scale(ScaleEdit::GiveUp { request, at: now, why })])
+        }
+        None => None,
+    }
+}
+
 fn name_of(topology: &Topology, node: NodeIndex) -> Option<Name> {
     topology.node(node).map(|node| node.name.clone())
+}
+
+/// Whether `server` should have started by now.
+fn is_late(agreed: &DcScaling, server: &ElasticServer, now: WallTime) -> bool {
+    waited(server, now) >= start_max(agreed)
 }
 
 fn waited(server: &ElasticServer, now: WallTime) -> Duration {
