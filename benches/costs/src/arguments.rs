@@ -3,7 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use clap::ValueEnum;
-use rig::{DevCluster, Failure, Wan};
+use rig::{DevCluster, Failure, NODE_MEMORY, Wan};
+
+/// The node that [`RunArguments::start_one_node`] starts.
+pub(crate) const NODE: &str = "eu-1";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RunArguments {
@@ -68,6 +71,12 @@ impl RunArguments {
         let cluster = DevCluster::start(&self.atoll, (&file, wan), &self.folder(name)).await?;
         cluster.configure("storage", settings).await?;
         Ok(cluster)
+    }
+
+    /// Starts a cluster of [`NODE`] alone, with `periodic` durability and the memory of an ordinary node.
+    pub(crate) async fn start_one_node(&self, name: &str) -> Result<DevCluster, Failure> {
+        let settings = format!("durability = \"periodic\"\n{NODE_MEMORY}");
+        self.start(name, (rig::one_datacenter(1), Wan::None), &settings).await
     }
 
     /// Ends a cluster and removes its folder.

@@ -9,15 +9,13 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use atoll_client::Level;
-use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, NODE_MEMORY, ProcessorTime, Wan, median};
+use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, ProcessorTime, median};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
-use crate::arguments::RunArguments;
+use crate::arguments::{NODE, RunArguments};
 
 const NAME: &str = "cores";
-
-const NODE: &str = "eu-1";
 
 /// The processor controller of cgroups version 1, in which each thread can have a group of its own.
 const CONTROLLER: &str = "/sys/fs/cgroup/cpu";
@@ -49,8 +47,7 @@ pub(crate) async fn measure(arguments: &RunArguments) -> Result<(), Failure> {
         println!("cores: skipped, it needs root and cgroups version 1 at {CONTROLLER}: {error}");
         return Ok(());
     }
-    let settings = format!("durability = \"periodic\"\n{NODE_MEMORY}");
-    let cluster = arguments.start(NAME, (rig::one_datacenter(1), Wan::None), &settings).await?;
+    let cluster = arguments.start_one_node(NAME).await?;
     let measured = compare(arguments, &cluster).await;
     arguments.end(NAME, cluster).await?;
     measured

@@ -8,14 +8,12 @@
 use std::time::{Duration, Instant};
 
 use atoll_client::{Client, Keyspace, Level};
-use rig::{Asked, Asker, DevCluster, Failure, Loop, NODE_MEMORY, Run, Wan, key, pause};
+use rig::{Asked, Asker, DevCluster, Failure, Loop, Run, key, pause};
 
-use crate::arguments::RunArguments;
+use crate::arguments::{NODE, RunArguments};
 use crate::resident::Resident;
 
 const NAME: &str = "growth";
-
-const NODE: &str = "eu-1";
 
 /// Requests under way while records are loaded.
 const LOADERS: u64 = 1_024;
@@ -38,8 +36,7 @@ struct NewKeys {
 }
 
 pub(crate) async fn measure(arguments: &RunArguments) -> Result<(), Failure> {
-    let settings = format!("durability = \"periodic\"\n{NODE_MEMORY}");
-    let cluster = arguments.start(NAME, (rig::one_datacenter(1), Wan::None), &settings).await?;
+    let cluster = arguments.start_one_node(NAME).await?;
     let measured = grow(arguments, &cluster).await;
     arguments.end(NAME, cluster).await?;
     measured
