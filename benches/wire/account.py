@@ -45,12 +45,17 @@ def samples(lines):
             stack.append(line.strip())
 
 
+def busy_samples(lines):
+    """Yields (pid, stack) of each sample in which the client or a node was working."""
+    for (pid, head), stack in samples(lines):
+        if re.search(r"tokio-rt|atoll|background|wire", head) and "do_idle" not in stack:
+            yield pid, stack
+
+
 def main():
     client, micros = int(sys.argv[1]), float(sys.argv[2])
     counts = collections.Counter()
-    for (pid, head), stack in samples(sys.stdin):
-        if not re.search(r"tokio-rt|atoll|background|wire", head) or "do_idle" in stack:
-            continue
+    for pid, stack in busy_samples(sys.stdin):
         side = "client" if pid == client else "nodes"
         part = next(name for name, pattern in PARTS if re.search(pattern, stack))
         counts[side, part] += 1

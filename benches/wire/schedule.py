@@ -15,7 +15,7 @@ import random
 import re
 import sys
 
-from account import samples
+from account import busy_samples
 
 PEERS = "peers"
 MANY = 64
@@ -41,8 +41,8 @@ REQUESTS = 20_000
 def shares(client):
     """The share of each task in the processor time of the nodes."""
     counts = collections.Counter()
-    for (pid, head), stack in samples(sys.stdin):
-        if pid != client and re.search(r"tokio-rt|atoll|background", head) and "do_idle" not in stack:
+    for pid, stack in busy_samples(sys.stdin):
+        if pid != client:
             counts[next(name for name, pattern, _ in TASKS if re.search(pattern, stack))] += 1
     return [counts[name] / counts.total() for name, _, _ in TASKS]
 
