@@ -3,10 +3,14 @@
 //! 1. The first write that is refused for such a reason is noted. Further ones cost nothing, and log nothing.
 //! 2. `atoll status` shows it, and this node hands puts to other replicas (`src/service`).
 //! 3. Once a second a write is tried. As soon as one succeeds, records that were minted and refused are written, too.
+//!
+//! A write can also fail for another reason, for example with a compaction that it had to wait for. Its minted records are tried
+//! again once a second, too: until they are written, their stripe hands over no partition and purges nothing.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use atoll_seeded_bug::{Mutant, seeded_bug};
 use atoll_storage::{Batch, Engine, Error, Limit};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -24,7 +28,8 @@ pub(super) struct Refusal {
     /// Read by every write.
     is_refusing: AtomicBool,
     reason: Mutex<String>,
-    began: Notify,
+    /// Told when the disk begins to refuse writes, and when a write fails for another reason.
+    failed: Notify,
 }
 
 impl Refusal {
@@ -34,9 +39,13 @@ impl Refusal {
             Err(error) if is_exhausted(error) => {
                 if !self.is_refusing.swap(true, Ordering::Relaxed) {
                     *self.reason.lock() = error.to_string();
-                    self.began.notify_one();
+                    self.failed.notify_one();
                 }
                 true
+            }
+            Err(_) if !seeded_bug(Mutant::FailedMintNotRetried) => {
+                self.failed.notify_one();
+                false
             }
             _ => false,
         }
@@ -58,27 +67,36 @@ impl Replica {
         self.inner.refusal.is_refusing()
     }
 
-    /// Reports a disk that takes no writes as a condition, and tries again until it does. Never returns.
+    /// Tries writes again that have failed, and reports a disk that takes none as a condition. Never returns.
     pub async fn watch_disk(self, env: Env, conditions: Conditions) {
-        let refusal = &self.inner.refusal;
         loop {
-            refusal.began.notified().await;
-            let detail = format!(
-                "the data directory takes no writes: {}. Puts go to other replicas; this node goes on by itself once it can write",
-                refusal.reason.lock()
-            );
-            conditions.raise(Trouble::DiskFull, "", detail);
-            loop {
+            self.inner.refusal.failed.notified().await;
+            if self.is_refusing() {
+                self.wait_for_room(&env, &conditions).await;
+            } else {
                 env.sleep(TRY_EVERY).await;
-                let engine = self.inner.engine.clone();
-                if env.blocking(move || try_to_write(&engine)).await.is_ok() {
-                    break;
-                }
             }
-            refusal.is_refusing.store(false, Ordering::Relaxed);
-            conditions.clear(Trouble::DiskFull, "");
             self.write_refused().await;
         }
+    }
+
+    /// Reports the disk until it takes a write.
+    async fn wait_for_room(&self, env: &Env, conditions: &Conditions) {
+        let refusal = &self.inner.refusal;
+        let detail = format!(
+            "the data directory takes no writes: {}. Puts go to other replicas; this node goes on by itself once it can write",
+            refusal.reason.lock()
+        );
+        conditions.raise(Trouble::DiskFull, "", detail);
+        loop {
+            env.sleep(TRY_EVERY).await;
+            let engine = self.inner.engine.clone();
+            if env.blocking(move || try_to_write(&engine)).await.is_ok() {
+                break;
+            }
+        }
+        refusal.is_refusing.store(false, Ordering::Relaxed);
+        conditions.clear(Trouble::DiskFull, "");
     }
 
     /// Has every stripe write the records that were minted and refused.

@@ -245,6 +245,11 @@ macro_rules! acting {
             RefusedMintForgotten = "refused-mint-forgotten", "Atoll 2026-11", "P2", Cluster,
                 "a context claims a write that its coordinator shipped and never stored";
 
+            /// A shipped record whose write failed is tried again only after a full disk (`src/replica/refusal.rs`).
+            /// Circumstance: a read fails in a compaction that a write waits for. The simulator found it in Atoll itself.
+            FailedMintNotRetried = "failed-mint-not-retried", "Atoll 2026-12", "P9", OwnTests,
+                "a partition is never handed over, and deletions are never purged";
+
             /// A put is minted while an earlier write of its key is synced, and does not see that one (`src/replica`).
             /// Circumstance: two puts of one key at one coordinator within a sync.
             MintedBesideOwnWrite = "minted-beside-own-write", "pipelined commits", "P1", Cluster,

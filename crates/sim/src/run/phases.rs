@@ -24,7 +24,8 @@ use super::factors::{change_factors, check_dropped, check_factors};
 use super::keyspaces::{Deeds, check_keyspaces, create_keyspaces};
 use super::losses::{Losses, check_losses, lose_machines};
 use super::rest::{
-    check_belief, check_belief_stands, check_hints, check_repair, check_rest, heal_without_reads,
+    check_belief, check_belief_stands, check_hints, check_repair, check_rest, check_written,
+    heal_without_reads,
 };
 use super::scaling::{begin_scaling, check_scaling};
 use super::scans::check_scans;
@@ -235,6 +236,7 @@ fn liveness(
             .find("I13 liveness", "a node died although everything had healed".to_owned());
     }
     check_rest(world, resting);
+    check_written(world);
     check_hints(world);
     world.judge_speculation();
     world.judge_refills();

@@ -95,6 +95,14 @@ pub(super) fn check_rest(world: &World, resting: &[BTreeMap<&'static str, usize>
     }
 }
 
+/// No node keeps a minted record in memory only (I13): it could not hand over or purge the partitions of that stripe.
+pub(super) fn check_written(world: &World) {
+    for node in world.nodes_with_unwritten() {
+        let detail = format!("node {node} has a minted record that is not on its disk");
+        world.recorder.find("I13 failed writes are tried again", detail);
+    }
+}
+
 /// Records that anti-entropy moves from now on, in two cycles.
 fn moved_in_two_cycles(world: &mut World) -> u64 {
     let before = world.repaired();

@@ -347,6 +347,12 @@ impl World {
         all.filter_map(|(number, member)| Some((number, impure(member)?))).collect()
     }
 
+    /// Running nodes with a record that they have minted and could not write.
+    pub fn nodes_with_unwritten(&self) -> Vec<usize> {
+        let has_any = |of: &Member| of.life.iter().any(|(_, node)| node.replica().has_unwritten());
+        self.nodes.iter().enumerate().filter(|(_, of)| has_any(of)).map(|(node, _)| node).collect()
+    }
+
     fn carry_out_due(&mut self) {
         for death in self.exec.take_deaths() {
             self.on_death(&death);

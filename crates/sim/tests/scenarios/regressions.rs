@@ -1,7 +1,7 @@
 //! What the simulator found once, each as the shortest day on which it happens. New ones go to the end.
 
 use crate::builder::Scenario;
-use crate::trouble::{bit_rot, disk_full, disk_stall, kill, pause, power_loss};
+use crate::trouble::{bit_rot, disk_full, disk_stall, failing_reads, kill, pause, power_loss};
 
 /// redb syncs its file, and the node did not sync the file's name: a power loss soon after the first start took all metadata.
 /// Promise: P1 for definitions; an acknowledged keyspace survives whatever its node survives.
@@ -103,4 +103,17 @@ fn a_keyspace_that_is_erased_before_a_node_knows_it_leaves_nothing() {
             .run()
             .all_had(&["disk stall"]);
     }
+}
+
+/// A write waited for a compaction, which could not read a table. Its minted record was never tried again, and the node could hand
+/// over no partition of that stripe.
+/// Promise: I13; failed writes are tried again.
+/// Fix: `src/replica/refusal.rs` tries again after every failed write, not only after a full disk.
+#[test]
+fn a_write_that_failed_with_a_compaction_is_tried_again() {
+    Scenario::nodes(3)
+        .busy_storage()
+        .during(0..8_000, failing_reads(1, 300))
+        .run()
+        .all_had(&["disk read error"]);
 }

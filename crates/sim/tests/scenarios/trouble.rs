@@ -1,6 +1,6 @@
 //! Names for the faults, so that a scenario reads as a sentence.
 
-use atoll_sim::plan::FaultKind;
+use atoll_sim::plan::{DiskCalls, FaultKind};
 
 /// The process dies; what it wrote is in the page cache.
 pub(crate) fn kill(node: u16) -> FaultKind {
@@ -53,6 +53,11 @@ pub(crate) fn loss(nodes: u16, loss_per_mille: u32) -> FaultKind {
 /// The disk has no room.
 pub(crate) fn disk_full(node: u16) -> FaultKind {
     FaultKind::DiskFull { node }
+}
+
+/// So many of a thousand reads of the disk fail.
+pub(crate) fn failing_reads(node: u16, per_mille: u32) -> FaultKind {
+    FaultKind::DiskErrors { node, calls: DiskCalls::Read, per_mille }
 }
 
 /// Bits of synced data flip.
