@@ -58,14 +58,13 @@ fn due_changes(
     now: WallTime,
 ) -> Vec<Vec<Edit>> {
     let Some(agreed) = topology.scaling().of(dc) else { return Vec::new() };
-    let scale = |edit| Edit::Scale { dc: dc.clone(), edit };
     let due = agreed.servers.iter().filter_map(|server| {
         let request = server.request;
         let told = provided.and_then(|all| all.iter().find(|of| of.request == request));
         match server.stage {
             Stage::Ordered => due_for_order((dc, agreed), server, told, now),
             Stage::Joined(node) | Stage::Leaving(node) if !topology.has(node) => {
-                Some(vec![scale(ScaleEdit::Release { request, at: now })])
+                Some(vec![scale(dc, ScaleEdit::Release { request, at: now })])
             }
             // Its node has never said anything.
             Stage::Joined(node)
@@ -74,13 +73,13 @@ fn due_changes(
                 let name = name_of(topology, node)?;
                 let why = format!("node {name} was added and never started");
                 let hand_over = Edit::Weigh { node: name, capacity: 0 };
-                Some(vec![hand_over, scale(ScaleEdit::GiveUp { request, at: now, why })])
+                Some(vec![hand_over, scale(dc, ScaleEdit::GiveUp { request, at: now, why })])
             }
             Stage::Joined(node) if told.is_some_and(|of| of.is_ending) => {
                 let name = name_of(topology, node)?;
                 let why = format!("the machine of {name} is taken back");
                 let leave = ScaleEdit::Leave { requests: vec![request], at: now, why };
-                Some(vec![Edit::Weigh { node: name, capacity: 0 }, scale(leave)])
+                Some(vec![Edit::Weigh { node: name, capacity: 0 }, scale(dc, leave)])
             }
             // An operator has given it a share again, by a revert for example. While it leaves, no other server can.
             Stage::Leaving(node)
@@ -92,10 +91,10 @@ fn due_changes(
             // An operator may have taken its data away, too.
             Stage::Joined(node) | Stage::Leaving(node) if !topology.holds_data(node) => {
                 let remove = Edit::Remove { node: name_of(topology, node)? };
-                Some(vec![remove, scale(ScaleEdit::Release { request, at: now })])
+                Some(vec![remove, scale(dc, ScaleEdit::Release { request, at: now })])
             }
             Stage::Unwanted if provided.is_some() && told.is_none() => {
-                Some(vec![scale(ScaleEdit::Forget { request })])
+                Some(vec![scale(dc, ScaleEdit::Forget { request })])
             }
             Stage::Joined(_) | Stage::Leaving(_) | Stage::Unwanted => None,
         }
@@ -106,6 +105,10 @@ fn due_changes(
     due
 }
 
+fn scale(dc: &Name, edit: ScaleEdit) -> Edit {
+    Edit::Scale { dc: dc.clone(), edit }
+}
+
 /// What is due for a server that was ordered, and of which its provider has `told` this.
 fn due_for_order(
     (dc, agreed): (&Name, &DcScaling),
@@ -113,11 +116,11 @@ fn due_for_order(
     told: Option<&Provided>,
     now: WallTime,
 ) -> Option<Vec<Edit>> {
-    let (request, scale) = (server.request, |edit| Edit::Scale { dc: dc.clone(), edit });
+    let request = server.request;
     match told {
         Some(Provided { is_ending: true, .. }) => {
             let why = format!("the machine for request {request} ends before it has joined");
-            Some(vec![scale(ScaleEdit::GiveUp { request, at: now, why })])
+            Some(vec![scale(dc, ScaleEdit::GiveUp { request, at: now, why })])
         }
         Some(Provided { node, address, .. }) => {
             let add = Edit::Add {
@@ -128,11 +131,11 @@ fn due_for_order(
                 capacity: ORDINARY,
             };
             let join = ScaleEdit::Join { request, node: node.clone(), at: now };
-            Some(vec![add, scale(join)])
+            Some(vec![add, scale(dc, join)])
         }
         None if is_late(agreed, server, now) => {
             let why = format!("no server came for request {request}");
-            Some(vec![scale(ScaleEdit::GiveUp { request, at: now, why })])
+            Some(vec![scale(dc, ScaleEdit::GiveUp { request, at: now, why })])
         }
         None => None,
     }
