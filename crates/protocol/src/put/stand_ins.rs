@@ -13,7 +13,7 @@ use crate::ids::{DcIndex, NodeIndex};
 use crate::time::MonoTime;
 
 /// The stand-ins of one put, by the slot of the replica in the plan.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct StandIns {
     slots: Vec<Option<StandIn>>,
     /// Fallbacks that have not been used, with their datacenters.
@@ -37,8 +37,11 @@ enum StandInState {
 }
 
 impl StandIns {
-    /// None yet.
+    /// None yet. A put without fallbacks has no slots, and allocates nothing.
     pub(super) fn new(plan: &PutPlan) -> Self {
+        if plan.fallbacks.is_empty() {
+            return Self::default();
+        }
         Self {
             slots: vec![None; plan.replicas.len()],
             left: plan.fallbacks.iter().map(|fallback| (fallback.node, fallback.dc)).collect(),

@@ -123,6 +123,7 @@ impl Record {
         if entry_count > VERSION_ENTRIES_MAX {
             return Err(wrong("too many incarnations"));
         }
+        record.entries.reserve(entry_count.min(bytes.len() / ENTRY_HEAD_BYTES));
         for _ in 0..entry_count {
             let (incarnation, entry) = decode_entry(&mut bytes)?;
             if !record.entries.push(incarnation, entry) {

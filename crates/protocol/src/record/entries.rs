@@ -81,6 +81,10 @@ impl Entries {
         belongs
     }
 
+    pub(super) fn reserve(&mut self, more: usize) {
+        self.sorted.reserve_exact(more);
+    }
+
     pub(super) fn clear(&mut self) {
         self.sorted.clear();
     }

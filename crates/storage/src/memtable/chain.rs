@@ -15,6 +15,9 @@ use crate::merge::MergeOperator;
 /// Operands after which a chain stores their join: a read joins at most 17, and joins cost 1/16 of a write each.
 const CHAIN_FOLD_LENGTH: usize = 16;
 
+/// Links that a chain has room for when it gets its second one.
+const LINKS_FIRST: usize = 4;
+
 /// The entries of a key, oldest first.
 pub(super) enum Chain {
     /// Most keys have one.
@@ -33,8 +36,9 @@ pub(super) struct Link {
 impl Chain {
     fn make_many(&mut self) -> &mut Vec<Link> {
         if let Chain::One(entry) = self {
-            let first = Link { entry: entry.clone(), folded: None };
-            *self = Chain::Many(vec![first]);
+            let mut links = Vec::with_capacity(LINKS_FIRST);
+            links.push(Link { entry: entry.clone(), folded: None });
+            *self = Chain::Many(links);
         }
         match self {
             Chain::Many(links) => links,
