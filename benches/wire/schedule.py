@@ -11,6 +11,7 @@ A profile cannot tell the connections of clients from those of peers, so that al
 
 import collections
 import heapq
+import math
 import random
 import re
 import sys
@@ -18,15 +19,17 @@ import sys
 from account import busy_samples
 
 PEERS = "peers"
+SOCKETS = "one for four cores"
+STRIPES = "one for each core"
 MANY = 64
 
 # Name, functions, and how many such tasks a node has.
 TASKS = [
-    ("socket", r"EndpointDriver", 1),
+    ("socket", r"EndpointDriver", SOCKETS),
     ("QUIC of a connection", r"ConnectionDriver", PEERS),
     ("writer of a connection", r"write_lanes", PEERS),
     ("reader of a peer", r"serve_peer|on_peer_frame|Peers>::complete|recv_many", PEERS),
-    ("stripe", r"replica::stripe", 16),
+    ("stripe", r"replica::stripe", STRIPES),
     ("reader of a client", r"serve_client|service::client", MANY),
     ("flush, compaction", r"Engine>?::maintain|engine::(flush|compact)", 2),
     ("committer", r"Writer::(commit|write)|Engine>?::write|replica::commit", 1),
@@ -75,14 +78,19 @@ def speedup(steps, cores):
     return done / now
 
 
+def steps_of(times, peers, cores):
+    """The steps of a request in a node with so many peers and cores."""
+    counts = {PEERS: peers, SOCKETS: math.ceil(cores / 4), STRIPES: cores}
+    return [(time, counts.get(count, count)) for (_, _, count), time in zip(TASKS, times) if time]
+
+
 def main():
     times = shares(int(sys.argv[1]))
     for (name, _, count), time in zip(TASKS, times):
         print(f"{name:<24} {100 * time:5.1f} %  tasks: {count}")
     print("rate to that of one core, with", *CORES, "cores")
     for peers in (2, 8):
-        steps = [(time, peers if count == PEERS else count) for (_, _, count), time in zip(TASKS, times) if time]
-        print(f"{peers} peers:", *(f"{speedup(steps, cores):5.1f}" for cores in CORES))
+        print(f"{peers} peers:", *(f"{speedup(steps_of(times, peers, cores), cores):5.1f}" for cores in CORES))
 
 
 main()

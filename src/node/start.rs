@@ -38,6 +38,9 @@ use crate::service::ProcessFacts;
 use crate::telemetry::{Collector, Resource, SpanQueue, Tracer};
 use crate::throttle::RateLimit;
 
+/// Threads for requests that one socket receives for. One task receives, and that is a tenth of the work for small packets.
+const THREADS_PER_SOCKET: usize = 4;
+
 /// How a node is started besides its configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeOptions {
@@ -127,7 +130,7 @@ pub async fn start(env: Env, config: &Config, options: NodeOptions) -> Result<No
     Ok(node)
 }
 
-/// The node's socket.
+/// The node's sockets.
 fn bind(
     env: &Env,
     config: &Config,
@@ -137,6 +140,7 @@ fn bind(
     let spawn_env = env.clone();
     let spawner = Arc::new(move |name, task| spawn_env.spawn(name, task));
     let endpoint = EndpointConfig {
+        sockets: u8::try_from(env.parallelism().div_ceil(THREADS_PER_SOCKET)).unwrap_or(u8::MAX),
         emulator: Some(emulator),
         reset_secret: reset_secret::keep(env, &config.data_dir),
         ..EndpointConfig::node(config.listen, credentials, spawner)

@@ -29,6 +29,7 @@
 //! | `dev` | a local cluster of processes that comes back, and goes |
 //! | `scaling` | servers come with the traffic and leave after it, and no data goes with them |
 //! | `bursts` | more requests than the queues hold: each is answered, and says what is true (P9, P11) |
+//! | `threads` | a node serves with as many threads, stripes and sockets as a large machine gives it |
 //! | `wan` | a request at a local level does not wait for another datacenter |
 //! | `directories` | what was emptied, restored or copied answers no reads before it has caught up |
 //! | `repair` | replicas become equal by themselves (P7) |
@@ -80,6 +81,7 @@ mod altered;
 mod grants;
 
 mod bursts;
+mod threads;
 
 mod wan;
 

@@ -101,6 +101,9 @@ pub enum AcceptError {
     },
 }
 
+/// The queue of finished handshakes.
+type Ready = mpsc::Sender<Result<Connection, AcceptError>>;
+
 /// What every handshake of a listener needs to know.
 pub(crate) struct Listener {
     pub(crate) identity: Identity,
@@ -136,13 +139,23 @@ pub(crate) fn choose_admission(under_way: usize, address: Address) -> Admission 
     }
 }
 
-/// Handles first packets until the endpoint is closed; results go to `ready`.
-pub(crate) async fn accept_incoming(
+/// Starts a task for the first packets of each of `sockets`; results go to `ready`. The bound of handshakes is for all together.
+pub(crate) fn listen(sockets: &[quinn::Endpoint], listener: Listener, ready: &Ready) {
+    let (listener, slots) = (Arc::new(listener), Arc::new(Semaphore::new(HANDSHAKES_MAX)));
+    for socket in sockets {
+        let (shared, slots) = (Arc::clone(&listener), Arc::clone(&slots));
+        let acceptor = accept_incoming(socket.clone(), shared, slots, ready.clone());
+        (listener.spawner)("quic.acceptor", Box::pin(acceptor));
+    }
+}
+
+/// Handles first packets until the endpoint is closed.
+async fn accept_incoming(
     endpoint: quinn::Endpoint,
     listener: Arc<Listener>,
-    ready: mpsc::Sender<Result<Connection, AcceptError>>,
+    slots: Arc<Semaphore>,
+    ready: Ready,
 ) {
-    let slots = Arc::new(Semaphore::new(HANDSHAKES_MAX));
     while let Some(incoming) = endpoint.accept().await {
         let under_way = HANDSHAKES_MAX.saturating_sub(slots.available_permits());
         let address = match incoming.remote_address_validated() {

@@ -50,6 +50,8 @@ pub struct EndpointConfig {
     /// Where to listen; `None` for an endpoint that only dials, from any port. With an `environment` the socket is bound
     /// already, and this only says whether to listen.
     pub listen: Option<SocketAddr>,
+    /// Sockets that share the port of a listener, each with a task that receives. There is one where the system cannot steer packets.
+    pub sockets: u8,
     /// The own certificate and key, and the CA that is trusted.
     pub credentials: Credentials,
     /// Protocols that a listener speaks.
@@ -125,6 +127,7 @@ impl EndpointConfig {
     pub fn client(credentials: Credentials, spawner: Spawner) -> Self {
         Self {
             listen: None,
+            sockets: 1,
             credentials,
             alpns: Vec::new(),
             profile: Profile::default(),
@@ -139,23 +142,34 @@ impl EndpointConfig {
     }
 }
 
-pub(crate) fn open_socket(
+/// The sockets of an endpoint, at least one, in the order of `steering.rs`.
+pub(crate) fn open_sockets(
     config: &EndpointConfig,
     runtime: &Arc<SpawnerRuntime>,
-) -> io::Result<Arc<dyn AsyncUdpSocket>> {
-    let plain = match (&config.environment, config.listen) {
-        (Some(given), _) => Arc::clone(&given.socket),
-        (None, Some(addr)) => runtime.wrap_udp_socket(udp::bind_listener(addr)?)?,
-        (None, None) => runtime.wrap_udp_socket(udp::bind_any()?)?,
+) -> io::Result<Vec<Arc<dyn AsyncUdpSocket>>> {
+    let bound = match (&config.environment, config.listen) {
+        (Some(given), _) => return Ok(vec![emulated(Arc::clone(&given.socket), config, runtime)]),
+        (None, Some(addr)) => udp::bind_listener(addr, config.sockets)?,
+        (None, None) => vec![udp::bind_any()?],
     };
+    let open = |socket| Ok(emulated(runtime.wrap_udp_socket(socket)?, config, runtime));
+    bound.into_iter().map(open).collect()
+}
+
+/// `plain` behind the emulator, if there is one.
+fn emulated(
+    plain: Arc<dyn AsyncUdpSocket>,
+    config: &EndpointConfig,
+    runtime: &Arc<SpawnerRuntime>,
+) -> Arc<dyn AsyncUdpSocket> {
     let segments = plain.max_transmit_segments();
     tracing::debug!(segments, "UDP segmentation offload (1 = off: a packet costs twice as much)");
     let Some(emulator) = &config.emulator else {
-        return Ok(plain);
+        return plain;
     };
     let (emulated, sender) = EmulatedSocket::new(plain, Arc::clone(runtime), Arc::clone(emulator));
     (config.spawner)("quic.emulator", Box::pin(sender));
-    Ok(Arc::new(emulated))
+    Arc::new(emulated)
 }
 
 pub(crate) fn server_config(

@@ -1,9 +1,9 @@
-//! An endpoint: one UDP socket that listens, dials, or both.
+//! An endpoint: one UDP port that listens, dials, or both.
 //!
 //! The only way into this crate: a node binds one with an address, the SDK one without.
 //!
-//! 1. Bind the socket, wrap it in an emulator if there is one, hand it to quinn.
-//! 2. If it listens, one task works on first packets (`accept.rs`); [`Endpoint::accept`] takes what it admits.
+//! 1. Bind the sockets (`steering.rs`), wrap each in an emulator if there is one, hand it to quinn.
+//! 2. If it listens, one task for each socket works on first packets (`accept.rs`); [`Endpoint::accept`] takes what it admits.
 //! 3. [`Endpoint::connect`] dials and verifies (`connect.rs`).
 //! 4. [`Endpoint::set_credentials`] swaps certificates for handshakes to come. Live connections keep theirs; the caller
 //!    replaces those that [are outdated](Connection::is_outdated).
@@ -29,12 +29,12 @@ use futures_util::stream::FuturesUnordered;
 use parking_lot::RwLock;
 use tokio::sync::{Mutex, mpsc};
 
-use crate::accept::{AcceptError, Listener, READY_MAX, accept_incoming};
+use crate::accept::{AcceptError, Listener, READY_MAX, listen};
 use crate::alpn::Alpn;
 use crate::clients::Clients;
 use crate::close::{CloseCode, clip};
 use crate::config::{
-    BindError, Dialers, EndpointConfig, bind_error, dialers, open_socket, server_config,
+    BindError, Dialers, EndpointConfig, bind_error, dialers, open_sockets, server_config,
 };
 use crate::congestion::{Profile, choose};
 use crate::connect::{ConnectError, Dialer, ExpectedPeer, dial};
@@ -44,6 +44,7 @@ use crate::environment::Sources;
 use crate::generation::Generations;
 use crate::revocation::{RevocationError, Revocations, Revoked};
 use crate::runtime::{Spawner, SpawnerRuntime, timeout};
+use crate::steering::socket_of;
 use crate::tls::{self, TlsError};
 use crate::transport::{LANES_MAX, PACKET_BYTES_MAX};
 use crate::validity::{Ended, Look, Open};
@@ -52,7 +53,7 @@ use crate::validity::{Ended, Look, Open};
 /// that answers does not get two connections.
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(300);
 
-/// A UDP socket with its connections. Cheap to clone; dropping the last handle closes it.
+/// A UDP port with its connections. Cheap to clone; dropping the last handle closes it.
 #[derive(Clone)]
 pub struct Endpoint {
     inner: Arc<Inner>,
@@ -78,7 +79,8 @@ pub enum ReloadError {
 }
 
 struct Inner {
-    quinn: quinn::Endpoint,
+    /// One of quinn's endpoints for each socket; at least one.
+    sockets: Vec<quinn::Endpoint>,
     identity: Identity,
     alpns: Vec<Alpn>,
     profile: Profile,
@@ -102,7 +104,7 @@ enum EndpointRole {
 }
 
 impl Endpoint {
-    /// Binds the socket and starts the endpoint's tasks. Must be called inside of a tokio runtime, unless
+    /// Binds the sockets and starts the endpoint's tasks. Must be called inside of a tokio runtime, unless
     /// `config` has an environment.
     ///
     /// # Errors
@@ -118,12 +120,14 @@ impl Endpoint {
         };
         let base = config.environment.as_ref().map(|given| Arc::clone(&given.runtime));
         let runtime = Arc::new(SpawnerRuntime::new(Arc::clone(&config.spawner), base));
-        let quinn = open_socket(&config, &runtime)
-            .and_then(|socket| {
-                let mut settings = sources.endpoint_config(config.reset_secret.as_ref());
-                settings.max_udp_payload_size(PACKET_BYTES_MAX).map_err(io::Error::other)?;
-                quinn::Endpoint::new_with_abstract_socket(settings, server, socket, runtime.clone())
-            })
+        let serve = |socket| {
+            let mut settings = sources.endpoint_config(config.reset_secret.as_ref());
+            settings.max_udp_payload_size(PACKET_BYTES_MAX).map_err(io::Error::other)?;
+            let (server, runtime) = (server.clone(), runtime.clone());
+            quinn::Endpoint::new_with_abstract_socket(settings, server, socket, runtime)
+        };
+        let sockets = open_sockets(&config, &runtime)
+            .and_then(|sockets| sockets.into_iter().map(serve).collect::<io::Result<Vec<_>>>())
             .map_err(|source| bind_error(config.listen, source))?;
         let generations = Generations::first(config.credentials.not_after());
         let open = Arc::new(Open::new(tls::verifier(&config.credentials, &revocations)?));
@@ -134,18 +138,19 @@ impl Endpoint {
         let identity = config.credentials.identity().clone();
         let (sender, ready) = mpsc::channel(READY_MAX);
         if config.listen.is_some() {
-            let identity = identity.clone();
-            let spawner = Arc::clone(&config.spawner);
-            let runtime = Arc::clone(&runtime);
-            let clients = Clients::new(config.clients);
-            let (generations, open) = (generations.clone(), Arc::clone(&open));
-            let listener =
-                Listener { identity, options, spawner, runtime, clients, generations, open };
-            let acceptor = accept_incoming(quinn.clone(), Arc::new(listener), sender);
-            (config.spawner)("quic.acceptor", Box::pin(acceptor));
+            let listener = Listener {
+                identity: identity.clone(),
+                options,
+                spawner: Arc::clone(&config.spawner),
+                runtime: Arc::clone(&runtime),
+                clients: Clients::new(config.clients),
+                generations: generations.clone(),
+                open: Arc::clone(&open),
+            };
+            listen(&sockets, listener, &sender);
         }
         let inner = Inner {
-            quinn,
+            sockets,
             identity,
             role: match config.listen {
                 Some(_) => EndpointRole::Listens,
@@ -184,7 +189,8 @@ impl Endpoint {
             addr,
             reason: format!("{alpn} is not configured"),
         })?;
-        let dialer = Dialer { endpoint: &inner.quinn, config, runtime: &inner.runtime, shown };
+        let endpoint = inner.socket(socket_of(addr, inner.sockets.len()));
+        let dialer = Dialer { endpoint, config, runtime: &inner.runtime, shown };
         let established = dial(dialer, addr, alpn, &expected).await?;
         choose(
             &established.quinn,
@@ -256,7 +262,7 @@ impl Endpoint {
         let verifier = tls::verifier(credentials, &inner.revocations)?;
         if inner.role == EndpointRole::Listens {
             let server = server_config(both, &inner.alpns, inner.profile, &inner.sources)?;
-            inner.quinn.set_server_config(Some(server));
+            inner.sockets.iter().for_each(|socket| socket.set_server_config(Some(server.clone())));
         }
         *inner.dialers.write() = dialers;
         inner.open.verify_with(verifier);
@@ -291,28 +297,42 @@ impl Endpoint {
         self.inner.open.close_invalid(now, look)
     }
 
-    /// The address of the socket; the way to learn a port of the system's choice.
+    /// The address of the sockets; the way to learn a port of the system's choice.
     ///
     /// # Errors
     /// What the system says.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.inner.quinn.local_addr()
+        self.inner.socket(0).local_addr()
     }
 
     /// Closes all connections with `code` and `reason` and accepts no more.
     pub fn close(&self, code: CloseCode, reason: &str) {
-        self.inner.quinn.close(code.to_varint(), clip(reason).as_bytes());
+        self.inner.close(code, reason);
     }
 
     /// Waits until all connections have said goodbye; at most three time-outs of the slowest.
     pub async fn wait_idle(&self) {
-        self.inner.quinn.wait_idle().await;
+        for socket in &self.inner.sockets {
+            socket.wait_idle().await;
+        }
+    }
+}
+
+impl Inner {
+    fn socket(&self, number: usize) -> &quinn::Endpoint {
+        self.sockets.get(number).expect("there are so many sockets")
+    }
+
+    fn close(&self, code: CloseCode, reason: &str) {
+        for socket in &self.sockets {
+            socket.close(code.to_varint(), clip(reason).as_bytes());
+        }
     }
 }
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        self.quinn.close(CloseCode::Done.to_varint(), b"");
+        self.close(CloseCode::Done, "");
     }
 }
 
@@ -320,7 +340,7 @@ impl fmt::Debug for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Endpoint")
             .field("identity", &self.inner.identity)
-            .field("local", &self.inner.quinn.local_addr().ok())
+            .field("local", &self.local_addr().ok())
             .finish_non_exhaustive()
     }
 }

@@ -33,6 +33,7 @@ mod config;
 mod clients;
 mod emulator;
 mod udp;
+mod steering;
 mod transport;
 mod congestion;
 mod tls;

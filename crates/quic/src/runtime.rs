@@ -11,7 +11,7 @@
 //! - Every task ends by itself after its endpoint was closed or dropped; none needs to be cancelled. A spawner that
 //!   cancels tasks before `Endpoint::wait_idle` cuts off the goodbyes to the peers.
 //!
-//! Task names: `quic.driver` (one per endpoint and per connection), `quic.acceptor`, `quic.handshake`,
+//! Task names: `quic.driver` (one per socket and per connection), `quic.acceptor`, `quic.handshake`,
 //! `quic.writer` (one per connection, and another for large frames), `quic.emulator`.
 
 use std::fmt;

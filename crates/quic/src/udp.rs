@@ -1,4 +1,4 @@
-//! The UDP socket of an endpoint.
+//! The UDP sockets of an endpoint.
 //!
 //! A busy or forbidden address is reported here, when the endpoint is bound, and by `endpoint.rs` with the fix. Large
 //! kernel buffers are asked for and not insisted on. quinn turns segmentation offload on where the kernel has it.
@@ -12,14 +12,16 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
+use crate::steering::steer;
+
 /// Kernel buffers asked for, in bytes: a burst of 2 800 full packets. The kernel grants what `net.core.rmem_max`
 /// allows; less costs retransmissions under bursts, nothing else.
 const BUFFER_BYTES: usize = 4 * 1_024 * 1_024;
 
-/// Binds the UDP socket of a listener, and warns if its buffers are small.
-pub(crate) fn bind_listener(local: SocketAddr) -> io::Result<UdpSocket> {
-    let socket = bind_udp(local)?;
-    let buffers = SockRef::from(&socket);
+/// Binds `count` UDP sockets of a listener to one port, or one if the system cannot steer packets. Warns if their buffers are small.
+pub(crate) fn bind_listener(local: SocketAddr, count: u8) -> io::Result<Vec<UdpSocket>> {
+    let first = bind_udp(local)?;
+    let buffers = SockRef::from(&first);
     // The kernel counts what it needs for itself, too, and says twice of what can be used.
     let granted = buffers.recv_buffer_size()?.min(buffers.send_buffer_size()?) / 2;
     if granted < BUFFER_BYTES {
@@ -29,11 +31,39 @@ pub(crate) fn bind_listener(local: SocketAddr) -> io::Result<UdpSocket> {
             "small UDP buffers lose packets in bursts: raise net.core.rmem_max and net.core.wmem_max"
         );
     }
-    Ok(socket)
+    let others = bind_others(&first, count).unwrap_or_else(|problem| {
+        tracing::info!(%problem, "one UDP socket receives all packets: the system cannot steer them");
+        Vec::new()
+    });
+    Ok([first].into_iter().chain(others).collect())
 }
 
-/// Binds a UDP socket to `local`; an unspecified IPv6 address serves IPv4 as well.
+/// The sockets that share the port of `first`, so that there are `count` with it.
+fn bind_others(first: &UdpSocket, count: u8) -> io::Result<Vec<UdpSocket>> {
+    if count <= 1 {
+        return Ok(Vec::new());
+    }
+    SockRef::from(first).set_reuse_port(true)?;
+    let local = first.local_addr()?;
+    let bind_other = |_| {
+        let socket = unbound(local)?;
+        socket.set_reuse_port(true)?;
+        socket.bind(&local.into())?;
+        Ok(socket.into())
+    };
+    let others = (1..count).map(bind_other).collect::<io::Result<_>>()?;
+    steer(first, count)?;
+    Ok(others)
+}
+
 fn bind_udp(local: SocketAddr) -> io::Result<UdpSocket> {
+    let socket = unbound(local)?;
+    socket.bind(&local.into())?;
+    Ok(socket.into())
+}
+
+/// A UDP socket for `local`; an unspecified IPv6 address serves IPv4 as well.
+fn unbound(local: SocketAddr) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(local), Type::DGRAM, Some(Protocol::UDP))?;
     if local.is_ipv6() {
         socket.set_only_v6(false)?;
@@ -43,8 +73,7 @@ fn bind_udp(local: SocketAddr) -> io::Result<UdpSocket> {
     if let Err(problem) = receive.and(send) {
         tracing::debug!(%problem, "UDP buffers stay at the system's default size");
     }
-    socket.bind(&local.into())?;
-    Ok(socket.into())
+    Ok(socket)
 }
 
 /// Binds a UDP socket to a port of the system's choice, for dialing only: IPv6 and IPv4 where the machine has both.

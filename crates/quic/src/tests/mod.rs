@@ -15,6 +15,8 @@ mod raw;
 mod environment;
 mod revocation;
 mod roots;
+#[cfg(target_os = "linux")]
+mod sockets;
 mod tables;
 mod validity;
 

@@ -1,0 +1,62 @@
+//! Spreads the peers of a listener over several sockets with one port, so that several cores receive packets.
+//!
+//! The sockets are a group of `SO_REUSEPORT`. A classic BPF program tells the kernel which of them gets a packet, by the address of
+//! its sender. [`socket_of`] computes the same number, so that a dial leaves from the socket that will get the answer.
+//!
+//! Connection ids could name the socket, too. But a stateless reset has none, and receive offload joins packets of one sender whatever
+//! their ids are. Connections do not migrate, so that the address is as stable as an id.
+//!
+//! Invariant: the port is taken exclusively first. A second node on the same port fails, and never joins the group.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+
+/// Which of `sockets` sockets gets the packets of `remote`. The port does not count with IPv6: extension headers may stand before it.
+pub(crate) fn socket_of(remote: SocketAddr, sockets: usize) -> usize {
+    let ([.., high, low], port) = match remote.ip().to_canonical() {
+        IpAddr::V4(address) => (address.to_ipv6_mapped().octets(), remote.port()),
+        IpAddr::V6(address) => (address.octets(), 0),
+    };
+    (usize::from(u16::from_be_bytes([high, low])) + usize::from(port)) % sockets
+}
+
+/// Makes the kernel deal packets to the `sockets` sockets of the group of `first`, in the order in which they were bound.
+#[cfg(target_os = "linux")]
+pub(crate) fn steer(first: &UdpSocket, sockets: u8) -> io::Result<()> {
+    use nix::libc::{
+        BPF_A, BPF_ABS, BPF_ADD, BPF_ALU, BPF_B, BPF_H, BPF_IND, BPF_JA, BPF_JGE, BPF_JMP, BPF_LD,
+        BPF_LDX, BPF_MISC, BPF_MOD, BPF_MSH, BPF_RET, BPF_TAX, BPF_X, SKF_NET_OFF, sock_filter,
+        sock_fprog,
+    };
+    use nix::sys::socket::{setsockopt, sockopt::AttachReusePortCbpf};
+
+    let in_ip_header = |offset: i32| (SKF_NET_OFF + offset).cast_unsigned();
+    let instruction = |code: u32, k| {
+        let code = u16::try_from(code).expect("an opcode has 16 bits");
+        sock_filter { code, jt: 0, jf: 0, k }
+    };
+    let mut program = [
+        // The first byte begins with the version.
+        instruction(BPF_LD | BPF_B | BPF_ABS, in_ip_header(0)),
+        sock_filter { jt: 6, ..instruction(BPF_JMP | BPF_JGE, 0x60) },
+        // IPv4: the source port behind the header, plus the last two bytes of the source address.
+        instruction(BPF_LDX | BPF_B | BPF_MSH, in_ip_header(0)),
+        instruction(BPF_LD | BPF_H | BPF_IND, in_ip_header(0)),
+        instruction(BPF_MISC | BPF_TAX, 0),
+        instruction(BPF_LD | BPF_H | BPF_ABS, in_ip_header(14)),
+        instruction(BPF_ALU | BPF_ADD | BPF_X, 0),
+        instruction(BPF_JMP | BPF_JA, 1),
+        // IPv6: the last two bytes of the source address.
+        instruction(BPF_LD | BPF_H | BPF_ABS, in_ip_header(22)),
+        instruction(BPF_ALU | BPF_MOD, sockets.into()),
+        instruction(BPF_RET | BPF_A, 0),
+    ];
+    let len = u16::try_from(program.len()).map_err(io::Error::other)?;
+    Ok(setsockopt(first, AttachReusePortCbpf, &sock_fprog { len, filter: program.as_mut_ptr() })?)
+}
+
+/// Other systems cannot steer packets.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn steer(_first: &UdpSocket, _sockets: u8) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}

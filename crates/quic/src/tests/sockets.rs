@@ -1,0 +1,72 @@
+//! Listeners with several sockets on one port.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+
+use super::pki::Authority;
+use super::{PATIENCE, addr_of, bind, dial, echo, frame, node_config, within};
+use crate::steering::socket_of;
+use crate::udp::bind_listener;
+use crate::{Alpn, BindError, Endpoint, EndpointConfig};
+
+const SOCKETS: u8 = 3;
+
+fn with_sockets(authority: &Authority) -> EndpointConfig {
+    EndpointConfig { sockets: SOCKETS, ..node_config(authority) }
+}
+
+#[test]
+fn the_kernel_takes_the_socket_that_a_dial_takes() {
+    let (loopback, ipv6) = (IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST));
+    let cases = [
+        (loopback, loopback),
+        (loopback, IpAddr::from([127, 9, 1, 3])),
+        (Ipv6Addr::UNSPECIFIED.into(), loopback),
+        (ipv6, ipv6),
+    ];
+    for (listen, source) in cases {
+        let Ok(sockets) = bind_listener((listen, 0).into(), SOCKETS) else {
+            assert!(listen.is_ipv6(), "only IPv6 may be missing");
+            continue;
+        };
+        assert_eq!(sockets.len(), usize::from(SOCKETS));
+        let target = if source.is_ipv4() { loopback } else { ipv6 };
+        let target = SocketAddr::new(target, sockets[0].local_addr().unwrap().port());
+        for _ in 0..20 {
+            let sender = UdpSocket::bind((source, 0)).unwrap();
+            sender.send_to(b"a packet", target).unwrap();
+            let expected = &sockets[socket_of(sender.local_addr().unwrap(), sockets.len())];
+            expected.set_read_timeout(Some(PATIENCE)).unwrap();
+            let (_, from) = expected.recv_from(&mut [0; 8]).unwrap();
+            assert_eq!(from.port(), sender.local_addr().unwrap().port());
+        }
+    }
+}
+
+#[tokio::test]
+async fn every_socket_dials_and_accepts() {
+    let authority = Authority::new();
+    let node = bind(with_sockets(&authority));
+    let mut used = BTreeSet::new();
+    while used.len() < usize::from(SOCKETS) {
+        let peer = bind(with_sockets(&authority));
+        used.insert(socket_of(addr_of(&peer), SOCKETS.into()));
+        for (dialer, listener) in [(&node, &peer), (&peer, &node)] {
+            let (ours, theirs) = dial(dialer, listener, Alpn::Peer).await;
+            let (ours, theirs) = (ours.unwrap(), theirs.unwrap());
+            assert_eq!(theirs.remote_addr(), addr_of(dialer));
+            echo(&theirs);
+            ours.send(frame(1, "there and back")).unwrap();
+            assert_eq!(within(ours.recv()).await.unwrap().request, 1);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_second_listener_does_not_join_the_first() {
+    let authority = Authority::new();
+    let first = bind(with_sockets(&authority));
+    let listen = Some(addr_of(&first));
+    let second = Endpoint::bind(EndpointConfig { listen, ..with_sockets(&authority) });
+    assert!(matches!(second, Err(BindError::AddressInUse { .. })), "{second:?}");
+}
