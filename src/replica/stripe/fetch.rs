@@ -14,10 +14,13 @@ use super::{BATCH_BYTES_MAX, Stripe};
 pub(super) type Fetched = BTreeMap<StoredKey, Result<Option<Record>, ReplicaError>>;
 
 impl Stripe {
-    /// Reads the first of `keys`, up to the bytes of a batch.
+    /// Reads the first of `keys`, up to the bytes of a batch. The device is asked for all their values at once.
     pub(super) async fn fetch(&mut self, keys: BTreeSet<StoredKey>) {
         let inner = self.inner.clone();
         let read = move || {
+            if keys.len() > 1 {
+                inner.engine.prefetch(keys.iter().map(StoredKey::as_bytes), BATCH_BYTES_MAX);
+            }
             let (mut fetched, mut bytes) = (Fetched::new(), 0);
             for key in keys {
                 let stored = inner.read(&key, Reach::Disk);
