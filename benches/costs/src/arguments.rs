@@ -19,10 +19,10 @@ pub(crate) struct RunArguments {
     /// Folder of the clusters; must not exist
     #[arg(long, default_value = "costs-clusters")]
     pub(crate) dir: PathBuf,
-    /// Seconds of each measurement of `nodes`, `wan`, `growth` and `cores`
+    /// Seconds of each measurement of `nodes`, `wan`, `growth`, `cores` and `cold`
     #[arg(long, default_value_t = 8)]
     pub(crate) seconds: u64,
-    /// Rounds of `nodes` and `cores`
+    /// Rounds of `nodes`, `cores` and `cold`
     #[arg(long, default_value_t = 3)]
     pub(crate) rounds: usize,
     /// Puts per second of `wan`
@@ -34,7 +34,7 @@ pub(crate) struct RunArguments {
     /// Bytes of a value
     #[arg(long, default_value_t = 1_024)]
     pub(crate) value_bytes: usize,
-    /// Records of `memory` and `growth`
+    /// Records of `memory`, `growth` and `cold`
     #[arg(long, default_value_t = 1_000_000)]
     pub(crate) records: u64,
     /// Clients of `idle`
@@ -56,6 +56,8 @@ pub(crate) enum Scene {
     Growth,
     /// Rates of a node with 1 to 16 slow cores; needs root, and runs only if it is named
     Cores,
+    /// Rates of a node whose values are not in the page cache; only if it is named
+    Cold,
 }
 
 impl RunArguments {
@@ -84,6 +86,11 @@ impl RunArguments {
         cluster.stop().await?;
         std::fs::remove_dir_all(self.folder(name))?;
         Ok(())
+    }
+
+    /// The folder of [`NODE`] in a cluster.
+    pub(crate) fn node_folder(&self, name: &str) -> PathBuf {
+        self.folder(name).join("nodes").join(NODE)
     }
 
     pub(crate) fn folder(&self, name: &str) -> PathBuf {

@@ -5,13 +5,13 @@
 
 use std::fs::DirEntry;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::Command;
 use std::time::Duration;
 
 use atoll_client::Level;
+use atoll_launcher::Process;
 use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, ProcessorTime, median};
-use rustix::process::{Pid, Signal, kill_process};
-use tokio::process::{Child, Command};
+use rustix::process::Pid;
 
 use crate::arguments::{NODE, RunArguments};
 
@@ -34,7 +34,7 @@ const ASKERS_PER_THREAD: u64 = 256;
 
 /// The node with some threads, each in its cgroup.
 struct SlowNode {
-    process: Child,
+    process: Process,
     pid: Pid,
     groups: Vec<Group>,
 }
@@ -93,7 +93,7 @@ async fn compare(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), F
                 "{threads:>7}  {name:<7} {rate:>8.0} {growth:>14.1} {micros:>12.1} {errors:>7}"
             );
         }
-        node.stop().await?;
+        node.process.terminate().await;
     }
     Ok(())
 }
@@ -101,14 +101,14 @@ async fn compare(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), F
 impl SlowNode {
     /// Starts it with an empty data directory: the contexts of the last clients are gone.
     fn start(arguments: &RunArguments, threads: usize) -> Result<Self, Failure> {
-        let folder = arguments.folder(NAME).join("nodes").join(NODE);
+        let folder = arguments.node_folder(NAME);
         std::fs::remove_dir_all(folder.join("data"))?;
         let mut command = Command::new(&arguments.atoll);
         command.args(["node", "--workers", &threads.to_string(), "--config"]);
-        command.arg(folder.join("atoll.toml")).stderr(Stdio::null()).kill_on_drop(true);
-        let process = command.spawn()?;
-        let pid = process.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
-        Ok(Self { process, pid: pid.ok_or("the node has ended")?, groups: Vec::new() })
+        command.arg(folder.join("atoll.toml"));
+        let process = Process::spawn(&mut command, &folder.join("slow.log"))?;
+        let pid = Pid::from_raw(process.pid().try_into()?).ok_or("the node has no process id")?;
+        Ok(Self { process, pid, groups: Vec::new() })
     }
 
     /// Moves its threads for requests into cgroups. Threads that may block have the same name, and are started later.
@@ -126,12 +126,6 @@ impl SlowNode {
         if self.groups.len() < threads {
             return Err("the threads of the node were not found".into());
         }
-        Ok(())
-    }
-
-    async fn stop(mut self) -> Result<(), Failure> {
-        kill_process(self.pid, Signal::TERM)?;
-        self.process.wait().await?;
         Ok(())
     }
 }

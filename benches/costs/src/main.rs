@@ -2,6 +2,7 @@
 //! records and a thousand idle clients in memory. Each scene prints its figures, their ratio and its target.
 
 mod arguments;
+mod cold;
 mod cores;
 mod growth;
 mod idle;
@@ -52,6 +53,7 @@ async fn run(arguments: &RunArguments) -> Result<(), Failure> {
             Scene::Memory => memory::measure(arguments).await?,
             Scene::Growth => growth::measure(arguments).await?,
             Scene::Cores => cores::measure(arguments).await?,
+            Scene::Cold => cold::measure(arguments).await?,
             Scene::Idle => idle::measure(arguments).await?,
         }
     }
