@@ -10,6 +10,7 @@ use atoll_protocol::wire::{MoveProgress, MoveReply, MoveRequest};
 use atoll_seeded_bug::{Mutant, seeded_bug};
 
 use super::Moves;
+use crate::cluster::View;
 use crate::workers::{Next, Report, Worker};
 
 /// Between two looks.
@@ -42,12 +43,12 @@ impl Mover {
 }
 
 impl StepPlanner {
-    /// The steps that can be taken `now`, by what new owners have `told`.
+    /// The steps that can be taken `now`, by what new owners have `told`. A step waits for an owner that `is_missing`.
     pub(super) fn next_steps(
         &mut self,
         topology: &Topology,
         told: &BTreeMap<NodeIndex, MoveProgress>,
-        lives: impl Fn(NodeIndex) -> bool,
+        is_missing: impl Fn(NodeIndex, Place) -> bool,
         now: MonoTime,
     ) -> Vec<Edit> {
         let (mut join, mut settle, mut take_back) = (Vec::new(), Vec::new(), Vec::new());
@@ -58,7 +59,7 @@ impl StepPlanner {
                 newcomers.iter().all(|node| told.get(node).is_some_and(has))
             };
             let mut owners = topology.owners_of(place).into_iter();
-            let is_whole = owners.all(|node| topology.is_lost(node) || lives(node));
+            let is_whole = owners.all(|node| topology.is_lost(node) || !is_missing(node, place));
             match next.joint() {
                 None if is_whole && all(&|of| of.copied.contains(&place.1)) => join.push(place),
                 None => {}
@@ -93,9 +94,18 @@ impl StepPlanner {
     }
 }
 
+/// Whether a move of `place` needs `node`: it comes, or it replicates a keyspace there. Owners are written down for replication
+/// factors that no keyspace has, too, and a node that has never started can be one of those.
+pub(super) fn is_needed(view: &View, node: NodeIndex, place: Place) -> bool {
+    let replicas = view.keyspaces.iter().flat_map(|of| view.replicas(of, place.1).nodes);
+    replicas.map(|(replica, _)| replica).chain(view.topology.newcomers(place)).any(|of| of == node)
+        || seeded_bug(Mutant::UnusedOwnerAwaited)
+}
+
 impl Worker for Mover {
     async fn step(&mut self, report: &Report) -> Next {
-        let topology = self.moves.inner.deps.cluster.view().topology.clone();
+        let view = self.moves.inner.deps.cluster.view();
+        let topology = view.topology.clone();
         report.pending(topology.moves().len() as u64);
         if topology.moves().len() == 0 || !self.moves.is_in_charge(&topology) {
             return Next::Wait(LOOK_EVERY);
@@ -107,8 +117,9 @@ impl Worker for Mover {
             _ => None,
         };
         let told = self.moves.ask_all(newcomers, &MoveRequest::Progress, read).await;
-        let (lives, now) = (|node| self.moves.lives(node), self.moves.inner.deps.env.mono());
-        let edits = self.planner.next_steps(&topology, &told, lives, now);
+        let is_missing = |node, place| !self.moves.lives(node) && is_needed(&view, node, place);
+        let now = self.moves.inner.deps.env.mono();
+        let edits = self.planner.next_steps(&topology, &told, is_missing, now);
         if let Err(error) = self.moves.decide(edits).await {
             report.error(format!("the next step of a move is not decided: {error}"));
         }

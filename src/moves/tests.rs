@@ -15,7 +15,7 @@ use atoll_protocol::version::{Context, Dot, Timestamp};
 use atoll_protocol::wire::{Purged, RepairRequest};
 use bytes::Bytes;
 
-use super::mover::StepPlanner;
+use super::mover::{StepPlanner, is_needed};
 use super::plan::{near_first, next_copies};
 use super::seal::seal;
 use super::*;
@@ -47,7 +47,7 @@ fn a_partition_takes_a_step_once_its_new_owner_is_ready() {
     let (copying, joint, place) = joining();
     let steps = |topology, progress: &MoveProgress, away| {
         let told = BTreeMap::from([(NEWCOMER, progress.clone())]);
-        StepPlanner::default().next_steps(topology, &told, |node| Some(node) != away, at(0))
+        StepPlanner::default().next_steps(topology, &told, |node, _| Some(node) == away, at(0))
     };
     let mut progress = MoveProgress::default();
     assert_eq!(steps(&copying, &progress, None), []);
@@ -64,10 +64,31 @@ fn a_joint_partition_is_taken_back_if_an_owner_stays_away() {
     let (_, joint, place) = joining();
     let mut planner = StepPlanner::default();
     let mut steps = |seconds, away| {
-        planner.next_steps(&joint, &BTreeMap::new(), |node| Some(node) != away, at(seconds))
+        planner.next_steps(&joint, &BTreeMap::new(), |node, _| Some(node) == away, at(seconds))
     };
     assert_eq!([steps(0, Some(NEWCOMER)), steps(4, Some(NEWCOMER)), steps(5, None)], [[], [], []]);
     assert_eq!(steps(5, Some(NEWCOMER)), [Edit::TakeBack(vec![(place, joint.epoch())])]);
+}
+
+/// The second addition writes owners down for four replicas, and `eu-4` is among them although it has copied nothing.
+#[tokio::test]
+async fn no_move_waits_for_a_node_that_never_started_and_is_to_leave() {
+    let folder = tempfile::TempDir::new().unwrap();
+    let cluster = first_of_three(&folder).cluster;
+    let add = |name: &str| {
+        let [node, dc, rack] = [name, "eu", "a"].map(|name| name.parse().unwrap());
+        Edit::Add { node, dc, rack, address: format!("{name}:1"), capacity: 100 }
+    };
+    let leave = Edit::Weigh { node: "eu-4".parse().unwrap(), capacity: 0 };
+    for edit in [add("eu-4"), add("eu-5"), leave] {
+        cluster.change_topology(cluster.view().topology.after(&[edit]).unwrap()).unwrap();
+    }
+    let view = cluster.view();
+    assert!(view.topology.holds_data(NEWCOMER));
+    for (place, _) in view.topology.moves() {
+        let needed = [1, NEWCOMER.0, 4].map(|node| is_needed(&view, NodeIndex(node), place));
+        assert_eq!(needed, [true, false, true], "{place:?}");
+    }
 }
 
 #[test]

@@ -46,6 +46,11 @@ macro_rules! acting {
             JointNeverTakenBack = "joint-never-taken-back", "moves scylladb#4488", "P1 for changes of the topology", OwnTests,
                 "requests go on needing a new owner that is dead";
 
+            /// A move waits for an owner at a replication factor that no keyspace has (`src/moves/mover`).
+            /// Circumstance: a node is added and never starts, and then another one is added. The simulator found it in Atoll itself.
+            UnusedOwnerAwaited = "unused-owner-awaited", "Atoll 2026-12", "P9", OwnTests,
+                "a node that never started cannot be removed, and no data moves";
+
             /// A node that gives data away rests as long as other background work (`src/repair/pace`).
             /// Circumstance: nodes join to relieve a node whose requests are slow.
             ReliefStarves = "relief-starves", "moves without a guaranteed share", "P9", OwnTests,
