@@ -37,8 +37,10 @@ fn the_kernel_takes_the_socket_that_a_dial_takes() {
             sender.send_to(b"a packet", target).unwrap();
             let expected = &sockets[socket_of(sender.local_addr().unwrap(), sockets.len())];
             expected.set_read_timeout(Some(PATIENCE)).unwrap();
-            let (_, from) = expected.recv_from(&mut [0; 8]).unwrap();
-            assert_eq!(from.port(), sender.local_addr().unwrap().port());
+            // Late packets for an earlier owner of the port may come first.
+            let mut senders = std::iter::from_fn(|| Some(expected.recv_from(&mut [0; 8]).ok()?.1));
+            let port = sender.local_addr().unwrap().port();
+            assert!(senders.any(|from| from.port() == port), "{source} to {listen}");
         }
     }
 }
