@@ -234,6 +234,16 @@ pub(super) fn check_topology(world: &mut World, changes: &Changes) {
     remove_all(world, &topology, changes);
 }
 
+/// Edits that take the share of nodes that were added without an answer, and so never start. Moves to them would wait for ever.
+pub(super) fn drain_unstarted(world: &World, changes: &Changes) -> Vec<Edit> {
+    let Some(topology) = world.topologies().pop() else { return Vec::new() };
+    let has_share = |name| topology.node_by_name(name).is_some_and(|(_, node)| node.holds_data());
+    let changes = changes.lock().clone();
+    let unstarted =
+        changes.iter().filter(|(name, fate)| **fate == Fate::Unknown && has_share(name));
+    unstarted.map(|(name, _)| Edit::Weigh { node: name.clone(), capacity: 0 }).collect()
+}
+
 /// Whether the last change of `node` may be gone by the epoch `last`: voters were replaced by force since, and it had reached only
 /// nodes that have lost their disks.
 fn went_with_voters(recorder: &Recorder, node: &Name, last: Epoch) -> bool {

@@ -213,7 +213,7 @@ fn liveness(
     check_scans(world, keys);
     resume_moves(world);
     check_altered(world, altered);
-    check_scaling(world);
+    check_scaling(world, changes);
     check_topology(world, changes);
     check_factors(world);
     check_dropped(world, keys);

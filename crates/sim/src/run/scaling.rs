@@ -15,7 +15,7 @@ use atoll_protocol::topology::{Edit, Topology};
 use parking_lot::Mutex;
 
 use super::admin::Admin;
-use super::epochs::FINISHING;
+use super::epochs::{Changes, FINISHING, drain_unstarted};
 use super::visitor::PATIENCE;
 use crate::clients::Control;
 use crate::world::World;
@@ -52,7 +52,7 @@ pub(super) fn begin_scaling(world: &World, control: &Control) {
 }
 
 /// Every server that came by itself leaves by itself.
-pub(super) fn check_scaling(world: &mut World) {
+pub(super) fn check_scaling(world: &mut World, changes: &Changes) {
     let agreed = |world: &World| {
         let topologies = world.topologies();
         topologies.iter().any(|topology| topology.scaling().dcs().next().is_some())
@@ -74,7 +74,11 @@ pub(super) fn check_scaling(world: &mut World) {
     // A day takes 86 s here. Without a limit, servers would come again for yesterday's trouble.
     let fewest = Rules { per_rack_min: 1, per_rack_max: 1, haste: HASTE, ..Rules::default() };
     let fewest = Edit::Scale { dc, edit: ScaleEdit::Rules(fewest) };
+    let drains = drain_unstarted(world, changes);
     let work = async move {
+        if !drains.is_empty() {
+            admin.insist(drains, &recorder).await;
+        }
         admin.insist(vec![fewest, resume], &recorder).await;
         *told.lock() = true;
     };
