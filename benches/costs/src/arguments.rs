@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::ValueEnum;
 use rig::{DevCluster, Failure, NODE_MEMORY, Wan};
 
-/// The node that [`RunArguments::start_one_node`] starts.
+/// The node that [`RunArguments::on_one_node`] starts.
 pub(crate) const NODE: &str = "eu-1";
 
 #[derive(Debug, clap::Args)]
@@ -75,10 +75,18 @@ impl RunArguments {
         Ok(cluster)
     }
 
-    /// Starts a cluster of [`NODE`] alone, with `periodic` durability and the memory of an ordinary node.
-    pub(crate) async fn start_one_node(&self, name: &str) -> Result<DevCluster, Failure> {
+    /// Runs `scene` on a cluster of [`NODE`] alone, with `periodic` durability and the memory of an ordinary node. Ends the cluster
+    /// after a failure, too.
+    pub(crate) async fn on_one_node(
+        &self,
+        name: &str,
+        scene: impl AsyncFnOnce(&Self, &DevCluster) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
         let settings = format!("durability = \"periodic\"\n{NODE_MEMORY}");
-        self.start(name, (rig::one_datacenter(1), Wan::None), &settings).await
+        let cluster = self.start(name, (rig::one_datacenter(1), Wan::None), &settings).await?;
+        let measured = scene(self, &cluster).await;
+        self.end(name, cluster).await?;
+        measured
     }
 
     /// Ends a cluster and removes its folder.

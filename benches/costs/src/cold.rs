@@ -18,10 +18,7 @@ const NAME: &str = "cold";
 const ASKERS: u64 = 64;
 
 pub(crate) async fn measure(arguments: &RunArguments) -> Result<(), Failure> {
-    let cluster = arguments.start_one_node(NAME).await?;
-    let measured = compare(arguments, &cluster).await;
-    arguments.end(NAME, cluster).await?;
-    measured
+    arguments.on_one_node(NAME, compare).await
 }
 
 async fn compare(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {

@@ -47,10 +47,7 @@ pub(crate) async fn measure(arguments: &RunArguments) -> Result<(), Failure> {
         println!("cores: skipped, it needs root and cgroups version 1 at {CONTROLLER}: {error}");
         return Ok(());
     }
-    let cluster = arguments.start_one_node(NAME).await?;
-    let measured = compare(arguments, &cluster).await;
-    arguments.end(NAME, cluster).await?;
-    measured
+    arguments.on_one_node(NAME, compare).await
 }
 
 async fn compare(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {

@@ -36,10 +36,7 @@ struct NewKeys {
 }
 
 pub(crate) async fn measure(arguments: &RunArguments) -> Result<(), Failure> {
-    let cluster = arguments.start_one_node(NAME).await?;
-    let measured = grow(arguments, &cluster).await;
-    arguments.end(NAME, cluster).await?;
-    measured
+    arguments.on_one_node(NAME, grow).await
 }
 
 async fn grow(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {
