@@ -3,6 +3,7 @@
 //! The steps are data (`plan`), running them is a loop (`run`). Each step prints its command before it starts and its
 //! duration when it ends. Needed are a C compiler, and a registry for cargo.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 use std::time::Instant;
@@ -29,10 +30,11 @@ enum Step {
     Docs(&'static [&'static str]),
     /// The rules in `tidy`, in this process.
     Tidy,
+    /// Checks that the node is compiled with the same features for tests, the program and the simulator.
+    Features,
     /// `cargo clippy` in a workspace beside this one: its folder, and its features. Only what its lints deny is an error.
     Beside(&'static str, &'static [&'static str]),
-    /// The simulator that was built with the tests, with these arguments. `cargo xtask sim` would build the node a second time:
-    /// its dependencies have fewer features without the rest of the workspace.
+    /// The simulator that was built with the tests, with these arguments.
     Simulator(&'static [&'static str]),
     /// A script of the repository, and its arguments. It says itself what it lacks, and succeeds then.
     Script(&'static str),
@@ -80,6 +82,7 @@ fn plan(scope: Scope) -> Vec<Step> {
     let mut steps = vec![
         Step::Cargo(&["fmt", "--all", "--check"]),
         Step::Tidy,
+        Step::Features,
         Step::Cargo(&["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]),
         Step::Docs(&["doc", "--workspace", "--no-deps", "--keep-going"]),
         Step::Beside("benches/costs", &[]),
@@ -120,6 +123,7 @@ impl Step {
                 format!("RUSTDOCFLAGS='{RUSTDOCFLAGS}' cargo {}", arguments.join(" "))
             }
             Self::Tidy => "cargo xtask tidy".to_owned(),
+            Self::Features => "cargo tree: one set of features".to_owned(),
             Self::Simulator(arguments) => format!("cargo xtask sim {}", arguments.join(" ")),
             Self::Script(line) => line.to_owned(),
             Self::Beside(folder, features) => {
@@ -137,6 +141,7 @@ impl Step {
                 exit_code(cargo(root).args(arguments).env("RUSTDOCFLAGS", RUSTDOCFLAGS))
             }
             Self::Tidy => u8::from(tidy::report(root) != 0),
+            Self::Features => check_features(root),
             Self::Simulator(arguments) => {
                 let mut simulator = Command::new(target_dir(root).join("debug/atoll-sim"));
                 exit_code(simulator.args(arguments).current_dir(root))
@@ -161,10 +166,32 @@ impl Step {
     }
 }
 
-fn cargo(root: &Path) -> Command {
+/// Cargo, in the folder `root`.
+pub(crate) fn cargo(root: &Path) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(root);
     command
+}
+
+/// Fails if a dependency of the program or the simulator has other features than in `cargo test --workspace`: each set of features
+/// compiles the node again.
+fn check_features(root: &Path) -> u8 {
+    let tree = |selection: &[&str]| -> Option<BTreeSet<String>> {
+        let mut tree = cargo(root);
+        tree.args(["tree", "--prefix", "none", "--format", "{p} {f}"]).args(selection);
+        let text = String::from_utf8(tree.output().ok()?.stdout).ok()?;
+        Some(text.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
+    };
+    let programs = ["atolldb", "atoll-sim"].map(|name| tree(&["--edges", "no-dev", "-p", name]));
+    let (Some(tests), [Some(node), Some(simulator)]) = (tree(&["--workspace"]), programs) else {
+        return 1;
+    };
+    let differing: BTreeSet<_> =
+        node.difference(&tests).chain(simulator.difference(&tests)).collect();
+    for line in &differing {
+        say(&format!("{line}: tests enable more features; add them in [workspace.dependencies]"));
+    }
+    u8::from(!differing.is_empty())
 }
 
 /// Checks the workspace in `folder`, with the target directory of this one.
@@ -188,7 +215,7 @@ fn install_deny(root: &Path) -> u8 {
 }
 
 /// Runs `command` to its end. A command that cannot start or dies from a signal counts as 1.
-fn exit_code(command: &mut Command) -> u8 {
+pub(crate) fn exit_code(command: &mut Command) -> u8 {
     match command.status() {
         Ok(status) => status.code().map_or(1, |code| u8::try_from(code).unwrap_or(1)),
         Err(error) => {

@@ -4,11 +4,14 @@
 //! - `dist` makes packages.
 //! - `monitoring` makes the alerts and the dashboard.
 //! - `sim …` runs the deterministic simulator.
+//! - `test [FILTER]` runs the tests of what has changed.
 //! - `tidy` checks the rules of the project that compilers and linters do not know.
 //! - `timezones SOURCE_DIR` rebuilds `data/time-zones.tsv` from a time zone database.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+
+mod test;
 
 mod ci;
 mod dist;
@@ -35,6 +38,7 @@ usage: cargo xtask COMMAND
   sim --seed S [--trace]                     simulate one seed
   sim replay FILE | sim shrink FILE          run a failure again, or make it small
   sim enumerate | sim mutants                crash images; seeded bugs that must be found
+  test [FILTER]          unit tests of the changed crates, and scenarios; with FILTER also black-box tests
   tidy                   check the project's own rules
   timezones SOURCE_DIR   rebuild data/time-zones.tsv (SOURCE_DIR: usually /usr/share/zoneinfo)
 ";
@@ -56,6 +60,8 @@ fn main() -> ExitCode {
         ["dist", arguments @ ..] => dist::run(&root, arguments).unwrap_or_else(refuse),
         ["monitoring", arguments @ ..] => monitoring::run(&root, arguments).unwrap_or_else(refuse),
         ["sim", arguments @ ..] => sim::run(arguments).unwrap_or_else(refuse),
+        ["test"] => test::run(&root, None),
+        ["test", filter] => test::run(&root, Some(filter)),
         ["tidy"] => tidy::run(&root),
         ["timezones", source] => timezones::run(&root, &PathBuf::from(source)),
         ["help" | "--help" | "-h"] => {

@@ -1,7 +1,7 @@
 //! `cargo xtask sim …`: builds the simulator and hands the arguments on.
 //!
-//! `--seeds`, `--seed` and whatever else begins with a dash is `run`; the other commands have names. Seeded bugs are
-//! compiled in only for commands that arm one. Files are named from the folder where the command is typed.
+//! `--seeds`, `--seed` and whatever else begins with a dash is `run`; the other commands have names. Files are named
+//! from the folder where the command is typed.
 
 use std::process::{Command, ExitCode};
 
@@ -30,13 +30,7 @@ fn cargo_arguments<'a>(arguments: &[&'a str]) -> Option<Vec<&'a str>> {
         return None;
     }
     let is_help = matches!(first, "-h" | "--help");
-    let arms = first == "mutants"
-        || arguments.iter().any(|a| *a == "--mutant" || a.starts_with("--mutant="));
-    let mut all = vec!["run", "--quiet", "-p", "atoll-sim"];
-    if arms {
-        all.extend(["--features", "seeded_bug"]);
-    }
-    all.push("--");
+    let mut all = vec!["run", "--quiet", "-p", "atoll-sim", "--"];
     if is_option && !is_help {
         all.push("run");
     }
@@ -63,13 +57,5 @@ mod tests {
         assert_eq!(mapped("enumerate"), plain("enumerate"));
         assert_eq!(mapped("--help"), plain("--help"));
         assert_eq!((mapped(""), mapped("sedes 9")), (None, None));
-    }
-
-    #[test]
-    fn only_what_arms_a_mutant_compiles_them_in() {
-        let with =
-            |rest: &str| Some(format!("run --quiet -p atoll-sim --features seeded_bug -- {rest}"));
-        assert_eq!(mapped("mutants --only x"), with("mutants --only x"));
-        assert_eq!(mapped("--seed 1 --mutant x"), with("run --seed 1 --mutant x"));
     }
 }

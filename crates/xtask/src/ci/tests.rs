@@ -39,6 +39,7 @@ fn every_step_says_what_it_runs() {
     let expected = [
         "cargo fmt --all --check",
         "cargo xtask tidy",
+        "cargo tree: one set of features",
         "cargo clippy --workspace --all-targets -- -D warnings",
         "RUSTDOCFLAGS='-D warnings -A rustdoc::private_intra_doc_links -A rustdoc::invalid_html_tags' cargo doc --workspace --no-deps --keep-going",
         "cd benches/costs && cargo clippy --all-targets",

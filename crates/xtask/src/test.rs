@@ -1,0 +1,105 @@
+//! `cargo xtask test [FILTER]`: the tests to run after an edit.
+//!
+//! Runs the unit tests of the crates that differ from the last commit, and the simulator's scenarios if the node changed. With a
+//! filter it runs the matching tests of those crates, and the matching black-box tests. Without a change it runs all unit tests.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::{Command, ExitCode};
+
+use crate::ci::{cargo, exit_code};
+use crate::say;
+
+/// Folders with their packages, and whether the simulator runs their code.
+const PACKAGES: [(&str, &str, Simulated); 11] = [
+    ("src/", "atolldb", Simulated::Yes),
+    ("crates/protocol/", "atoll-protocol", Simulated::Yes),
+    ("crates/storage/", "atoll-storage", Simulated::Yes),
+    ("crates/sim/", "atoll-sim", Simulated::Yes),
+    ("crates/quic/", "atoll-quic", Simulated::No),
+    ("crates/client/", "atoll-client", Simulated::No),
+    ("crates/launcher/", "atoll-launcher", Simulated::No),
+    ("crates/prng/", "atoll-prng", Simulated::No),
+    ("crates/seeded-bug/", "atoll-seeded-bug", Simulated::No),
+    ("crates/xtask/", "xtask", Simulated::No),
+    ("loadgen/", "atoll-loadgen", Simulated::No),
+];
+
+/// The command line, which the simulator does not run although it is in the node's package.
+const COMMAND_LINE: &str = "src/cli/";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Simulated {
+    Yes,
+    No,
+}
+
+/// Runs the tests, and stops at the first failure.
+pub(crate) fn run(root: &Path, filter: Option<&str>) -> ExitCode {
+    let mut git = Command::new("git");
+    let status = git.args(["status", "--porcelain", "--no-renames"]).current_dir(root).output();
+    let status = status.map(|status| String::from_utf8_lossy(&status.stdout).into_owned());
+    let status = status.unwrap_or_default();
+    let changed: Vec<&str> = status.lines().filter_map(|line| line.get(3..)).collect();
+    for arguments in commands(&changed, filter) {
+        say(&format!("==> cargo {}", arguments.join(" ")));
+        let code = exit_code(cargo(root).args(arguments));
+        if code != 0 {
+            return ExitCode::from(code);
+        }
+    }
+    ExitCode::SUCCESS
+}
+
+/// The arguments of cargo for the `changed` paths.
+fn commands<'a>(changed: &[&str], filter: Option<&'a str>) -> Vec<Vec<&'a str>> {
+    let package_of = |path: &str| PACKAGES.iter().find(|(folder, ..)| path.starts_with(folder));
+    let packages: BTreeSet<&str> =
+        changed.iter().filter_map(|path| Some(package_of(path)?.1)).collect();
+    let is_simulated = |path: &&str| {
+        !path.starts_with(COMMAND_LINE)
+            && package_of(path).is_some_and(|(.., simulated)| *simulated == Simulated::Yes)
+    };
+    let mut commands: Vec<Vec<&str>> = packages
+        .iter()
+        .map(|package| {
+            vec!["test", "-p", package, if *package == "xtask" { "--bins" } else { "--lib" }]
+        })
+        .collect();
+    if packages.is_empty() {
+        commands.push(vec!["test", "--workspace", "--lib"]);
+    }
+    if packages.is_empty() || changed.iter().any(is_simulated) {
+        commands.push(vec!["test", "-p", "atoll-sim", "--test", "scenarios"]);
+    }
+    if filter.is_some() {
+        commands.push(vec!["test", "-p", "atolldb", "--test", "cluster"]);
+    }
+    commands.iter_mut().for_each(|command| command.extend(filter));
+    commands
+}
+
+#[cfg(test)]
+mod tests {
+    fn lines(changed: &[&str], filter: Option<&str>) -> Vec<String> {
+        super::commands(changed, filter).iter().map(|command| command.join(" ")).collect()
+    }
+
+    #[test]
+    fn only_the_changed_crates_are_tested() {
+        assert_eq!(lines(&["src/cli/ring.rs", "README.md"], None), ["test -p atolldb --lib"]);
+        assert_eq!(
+            lines(&["crates/storage/src/wal.rs"], None),
+            ["test -p atoll-storage --lib", "test -p atoll-sim --test scenarios"]
+        );
+    }
+
+    #[test]
+    fn black_box_tests_run_only_by_name() {
+        assert!(lines(&[], None).iter().all(|line| !line.contains("cluster")));
+        assert_eq!(
+            lines(&["crates/client/src/lib.rs"], Some("grants")),
+            ["test -p atoll-client --lib grants", "test -p atolldb --test cluster grants"]
+        );
+    }
+}
