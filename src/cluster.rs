@@ -17,11 +17,11 @@ use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::wire::{Feature, Features};
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::meta::{Meta, MetaError};
+use crate::mutants::{Mutant, seeded_bug};
 
 mod quorums;
 mod replicas;
@@ -156,7 +156,7 @@ impl Cluster {
             sealed_keyspace = self.seals.keyspaces.since(keyspace);
             let floor =
                 view.topology.factor_floor(keyspace).max(sealed_keyspace.unwrap_or_default());
-            if planned < floor && !seeded_bug(Mutant::StalePlanAccepted) {
+            if planned < floor && !seeded_bug(atoll_protocol::mutants::Mutant::StalePlanAccepted) {
                 return false;
             }
             if view.topology.next_factors(keyspace).is_some_and(|next| next.joint.is_some()) {

@@ -44,3 +44,5 @@ pub mod tasks;
 pub mod disk;
 pub mod env;
 pub mod logging;
+#[doc(hidden)]
+pub mod mutants;

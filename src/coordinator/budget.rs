@@ -11,7 +11,7 @@ mod tests;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Gets that earn one speculative read: 5 %.
 pub const GETS_PER_READ: u64 = 20;

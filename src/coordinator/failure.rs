@@ -5,9 +5,9 @@ use atoll_protocol::limits::Limit;
 use atoll_protocol::put::PutError;
 use atoll_protocol::quorum::{Level, Shortfall};
 use atoll_protocol::wire::Failure;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 
 use super::{Coordinator, Get, Target};
+use crate::mutants::{Mutant, seeded_bug};
 
 /// The failure of a request that was not begun because `limit` was reached.
 pub(crate) fn overloaded(limit: Limit) -> Failure {

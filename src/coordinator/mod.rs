@@ -53,13 +53,12 @@ use atoll_protocol::quorum::{Level, QuorumSpec};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Failure, Feature, Invalid};
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
-
 use crate::cluster::{Cluster, PerReplica, Replicas};
 use crate::counters::Counters;
 use crate::deps::Deps;
 use crate::env::Env;
 use crate::handoff::Handoff;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::net::Peers;
 use crate::replica::Replica;
 use crate::tasks::Tasks;

@@ -13,12 +13,12 @@ use atoll_protocol::ids::{DcIndex, NodeIndex, OperationId};
 use atoll_protocol::put::PutInput;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::ApplyOutcome;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use parking_lot::Mutex;
 
 use super::lag::LagBook;
 use super::running_put::RunningPut;
 use super::slots::Slots;
+use crate::mutants::{Mutant, seeded_bug};
 
 /// The operations of one coordinator.
 pub struct Operations {

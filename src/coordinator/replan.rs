@@ -18,12 +18,12 @@ use std::time::Duration;
 
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::Failure;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 
 use super::driver::{Operation, Run};
 use super::slots::OperationSlot;
 use super::{Answer, Coordinator, Target};
 use crate::counters::Counter;
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Longest wait for a topology that another node has: a round trip between datacenters and a sync, both slow.
 const TOPOLOGY_WAIT_MAX: Duration = Duration::from_secs(1);

@@ -21,7 +21,6 @@ use atoll_protocol::record::{CellBody, Record};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Acknowledged, Failure, Invalid, PeerNotice};
-use atoll_seeded_bug::{Mutant, seeded_bug};
 
 use super::Target;
 use super::driver::{Machine, Operation, Run, Running};
@@ -31,6 +30,7 @@ use super::report::Subject;
 use super::request::PutTerms;
 use super::timeline::{Asked, Told};
 use crate::counters::Counter;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::replica::{MintError, MintRequest, Minted, Minter, WriteOutcome};
 
 /// One put.

@@ -13,11 +13,11 @@ use atoll_protocol::record::Record;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::Failure;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use tokio::sync::oneshot;
 
 use super::failure::overloaded;
 use super::{Coordinator, Get, Put, Target};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::replica::ReplicaError;
 use crate::telemetry::Arrival;
 

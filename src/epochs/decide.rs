@@ -9,7 +9,6 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, Refusal, Topology};
 use atoll_protocol::wire::{Failure, Feature, Invalid, PeerReply, PeerRequest};
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -17,6 +16,7 @@ use futures_util::stream::FuturesUnordered;
 use super::Epochs;
 use crate::deps::Deps;
 use crate::meta::MetaError;
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Longest wait for the voters in one attempt: two round trips of 300 ms and their syncs, and as much again for busy machines.
 const ATTEMPT_MAX: Duration = Duration::from_secs(2);

@@ -4,11 +4,11 @@ use atoll_protocol::ballot::{BallotReply, BallotRequest, Parent, Vote};
 use atoll_protocol::directory::Standing;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::topology::Topology;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 
 use super::Epochs;
 use crate::deps::Deps;
 use crate::meta::{Meta, MetaError};
+use crate::mutants::{Mutant, seeded_bug};
 
 impl Epochs {
     /// Answers a proposer. What the answer says is on disk before it leaves.

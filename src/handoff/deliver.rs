@@ -19,7 +19,6 @@ use atoll_protocol::record::PIECE_BYTES_MIN;
 use atoll_protocol::wire::{
     HandoffReply, HandoffRequest, PeerReply, PeerRequest, RECORDS_BYTES_MAX, RECORDS_MAX,
 };
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
@@ -27,6 +26,7 @@ use super::backlog::Backlog;
 use super::store::{Hint, age};
 use super::writer::{Change, HintEnd};
 use super::{Handoff, LOOK_EVERY};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::repair::RecordBatch;
 use crate::replica::{Reach, ReplicaError, StoredKey};
 use crate::workers::{Next, Report, Worker};

@@ -8,9 +8,9 @@ use std::time::Duration;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::wire::{HintsCommand, HintsWaiting, PeerReply, PeerRequest};
-use atoll_seeded_bug::{Mutant, seeded_bug};
 
 use super::Handoff;
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Those of the hints `waiting` at `leaver` that it must deliver before it is removed.
 pub(crate) fn due_before_leaving<'a>(

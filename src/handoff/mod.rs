@@ -46,7 +46,6 @@ use atoll_protocol::record::Record;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{HintsCommand, HintsStatus, HintsWaiting};
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
@@ -54,6 +53,7 @@ use crate::cluster::Cluster;
 use crate::counters::{Counter, Counters};
 use crate::deps::Deps;
 use crate::env::Env;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::net::Peers;
 use crate::repair::Repair;
 use crate::replica::{Replica, StoredKey};

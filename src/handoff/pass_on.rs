@@ -7,12 +7,12 @@
 use std::sync::Arc;
 
 use atoll_protocol::ids::NodeIndex;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 
 use super::store::Hint;
 use super::writer::HintEnd;
 use super::{Handoff, LOOK_EVERY};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::replica::StoredKey;
 use crate::workers::{Next, Report, Worker};
 

@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::record::Record;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use atoll_storage::{Batch, Error};
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
@@ -22,6 +21,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::store::{self, Entry, Hint};
 use super::{Handoff, LOOK_EVERY};
 use crate::counters::Counter;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::replica::StoredKey;
 use crate::workers::{Ending, Next, Report, Worker};
 

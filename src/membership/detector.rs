@@ -29,7 +29,6 @@ use std::time::Duration;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::{Datagram, Pool};
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 use foca::{OwnedNotification, Timer};
 
@@ -37,6 +36,7 @@ use super::member::Member;
 use super::silence::SilenceReports;
 use super::suspicion::Suspicions;
 use super::swim::{Runtime, Swim};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::net::{LastContact, PeerHealth};
 use crate::per_node::PerNode;
 

@@ -6,9 +6,10 @@
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::WallTime;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use foca::Identity;
 use serde::{Deserialize, Serialize};
+
+use crate::mutants::{Mutant, seeded_bug};
 
 /// A node in one of its generations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -18,7 +18,6 @@ use std::time::Duration;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wire::{DATAGRAM_HEADER_BYTES, Datagram, Pool};
 use atoll_quic::DATAGRAM_BYTES_MAX;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::{BufMut, Bytes, BytesMut};
 use foca::{
     AccumulatingRuntime, Codec, Config, Foca, Header, Message, NoCustomBroadcast, State, Timer,
@@ -28,6 +27,7 @@ use rand_pcg::rand_core::SeedableRng;
 
 use super::codec::SwimCodec;
 use super::member::Member;
+use crate::mutants::{Mutant, seeded_bug};
 
 /// What foca wants done.
 pub(super) type Runtime = AccumulatingRuntime<Member>;

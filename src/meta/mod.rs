@@ -44,7 +44,6 @@ use std::sync::{Arc, OnceLock};
 use atoll_protocol::ids::{Incarnation, Name};
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::token::Partition;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use parking_lot::Mutex;
 use redb::backends::FileBackend;
 use redb::{Database, ReadableDatabase, StorageBackend, TableDefinition};
@@ -53,6 +52,8 @@ use serde::{Deserialize, Serialize};
 
 use backend::Counted;
 use fact::{decode, encode};
+
+use crate::mutants::{Mutant, seeded_bug};
 
 pub use directory::{KnownNode, OwnDirectory};
 pub use error::MetaError;

@@ -26,7 +26,6 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::{Factors, NextFactors};
 use atoll_protocol::wire::{Feature, KeyspaceProgress, MoveReply, MoveRequest};
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 
@@ -35,6 +34,7 @@ use super::plan::Copied;
 use super::take_over::{COPIED_AT_ONCE, LOOK_EVERY, SEAL_MAX, SPREAD};
 use crate::cluster::View;
 use crate::deps::Deps;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::repair::{MerkleTreeId, Urgency};
 use crate::workers::{Next, Report, Worker};
 

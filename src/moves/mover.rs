@@ -7,10 +7,10 @@ use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, Place, Topology};
 use atoll_protocol::wire::{MoveProgress, MoveReply, MoveRequest};
-use atoll_seeded_bug::{Mutant, seeded_bug};
 
 use super::Moves;
 use crate::cluster::View;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::workers::{Next, Report, Worker};
 
 /// Between two looks.

@@ -17,7 +17,6 @@ use std::time::Duration;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::token::Partition;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 
 use super::Moves;
 use super::leftovers::{Leftovers, Owned};
@@ -25,6 +24,7 @@ use super::plan::factor_in;
 use crate::cluster::View;
 use crate::conditions::Trouble;
 use crate::deps::Deps;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::replica::{Replica, ReplicaError};
 use crate::workers::{Next, Report, Worker};
 

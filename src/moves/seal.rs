@@ -6,10 +6,10 @@ use atoll_protocol::directory::Standing;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Move;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use futures_util::future::join_all;
 
 use crate::deps::Deps;
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Refuses from now on what was planned before these partitions became joint. Returns those for which everything is durable that was
 /// accepted before. A node that may lack records seals none.

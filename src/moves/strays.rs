@@ -10,10 +10,10 @@ use std::collections::BTreeSet;
 
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::token::Partition;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 
 use super::Moves;
 use crate::deps::Deps;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::replica::{Replica, ReplicaError, StoredKey};
 
 /// Bytes of keys looked at before requests get their turn.

@@ -7,7 +7,6 @@ use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{MoveProgress, MoveReply, MoveRequest};
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 
@@ -15,6 +14,7 @@ use super::Moves;
 use super::plan::{Copied, Incoming, by_source, incoming, near_first, next_copies};
 use crate::cluster::Cluster;
 use crate::deps::Deps;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::repair::{MerkleTreeId, Urgency};
 use crate::workers::{Next, Report, Worker};
 

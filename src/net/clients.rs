@@ -23,9 +23,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use atoll_protocol::burst::BURST_REQUESTS_MAX;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::limits::{CONNECTION_REQUEST_BYTES_MAX, CONNECTION_REQUESTS_MAX, Limit};
-use atoll_seeded_bug::{Mutant, seeded_bug};
 
 use super::Link;
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Requests that are read at once: the client works on the answers to one burst while this node serves the next one.
 const BATCH_REQUESTS: NonZeroUsize =

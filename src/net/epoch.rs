@@ -3,9 +3,9 @@
 use std::sync::atomic::Ordering;
 
 use atoll_protocol::ids::Epoch;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 
 use super::peers::Peers;
+use crate::mutants::{Mutant, seeded_bug};
 
 impl Peers {
     /// The epoch that the frames of a request have: that of its plan, however old. Owners refuse it if it is too old.

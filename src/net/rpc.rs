@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use atoll_protocol::frame::Frame;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
+
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Number of a link within this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

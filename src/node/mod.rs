@@ -38,7 +38,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::topology::Topology;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use atoll_storage::Engine;
 
 use crate::admin::{AdminSocket, push_metrics};
@@ -52,6 +51,7 @@ use crate::epochs::Epochs;
 use crate::handoff::{Handoff, HintStore};
 use crate::membership::{Detection, Membership};
 use crate::moves::Moves;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::net::{LinkServer, Transport, serve_links};
 use crate::purge::Purge;
 use crate::repair::Repair;

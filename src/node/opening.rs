@@ -8,13 +8,13 @@
 
 use atoll_protocol::directory::{Found, Memory, Opening};
 use atoll_protocol::ids::{DirectoryId, Incarnation};
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use atoll_storage::{Batch, Engine};
 
 use super::error::StartError;
 use crate::directory::Opened;
 use crate::env::Env;
 use crate::meta::{BegunIncarnation, LastStop, Meta, OwnDirectory};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::replica::BINDING;
 
 /// What a node begins with.

@@ -40,13 +40,13 @@ use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{
     PURGE_PARTITIONS_MAX, PeerReply, PeerRequest, PurgeReply, PurgeRequest, TombstonesStatus,
 };
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use parking_lot::Mutex;
 
 use crate::cluster::View;
 use crate::counters::Counter;
 use crate::deps::Deps;
 use crate::handoff::Handoff;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::repair::{MerkleTreeId, Repair};
 use crate::workers::{Next, Report, Worker};
 

@@ -20,12 +20,12 @@ use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::version::is_of_life;
 use atoll_protocol::wire::{Cut, HintsWaiting, PurgeReply, PurgeRequest};
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use futures_util::future::join_all;
 
 use super::ledger::{Agreed, Obstacle};
 use super::{CALL_DEADLINE, CHANGED, Family, MOVING, Purge, is_moving, owners_of};
 use crate::cluster::View;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::repair::MerkleTreeId;
 
 /// The partitions of a round that nothing is in the way of yet.

@@ -16,7 +16,6 @@ use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{
     HOLDINGS_BYTES_MAX, PeerReply, PeerRequest, RECORDS_MAX, RepairReply, RepairRequest,
 };
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use atoll_storage::KeyRange;
 use bytes::Bytes;
 
@@ -30,6 +29,7 @@ use super::records::{Joined, split};
 use super::state::Initiator;
 use super::trouble::{Trouble, malformed, unexpected};
 use crate::counters::Counter;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::net::CallError;
 use crate::replica::{Reach, ReplicaError, StoredKey};
 

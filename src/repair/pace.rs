@@ -12,9 +12,9 @@ use atoll_protocol::directory::Standing;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{PeerRequest, RepairRequest};
-use atoll_seeded_bug::{Mutant, seeded_bug};
 
 use super::state::{Initiator, Responder};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::throttle::StepTime;
 
 /// Longest rest of work that must not wait until requests are calm, in times of the work. Such work gives data to nodes that come to

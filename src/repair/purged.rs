@@ -17,13 +17,13 @@ use atoll_protocol::ids::{Incarnation, NodeIndex};
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{KnownFrontier, Purged, RECORDS_MAX, RepairReply, RepairRequest};
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::plan::MerkleTreeId;
 use super::state::{Initiator, LocalReplica};
 use super::trouble::{Trouble, unexpected};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::replica::StoredKey;
 
 /// Bytes of frontiers in one message, about; the rest is for the next comparison.

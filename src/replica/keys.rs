@@ -15,8 +15,9 @@ use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::limits::KEY_BYTES_MAX;
 use atoll_protocol::scan::KeyFilter;
 use atoll_protocol::token::{Grouping, Partition, Partitions, Token};
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Bytes before the user's key.
 const HEAD_BYTES: usize = 8 + 8;

@@ -3,9 +3,10 @@
 //! Cost: nothing is copied while the newest record holds or supersedes all that the others hold.
 
 use atoll_protocol::record::Record;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use atoll_storage::{MergeError, MergeOperator};
 use bytes::Bytes;
+
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Joins encoded records.
 #[derive(Clone, Copy, Debug)]

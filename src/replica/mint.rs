@@ -10,7 +10,8 @@ use atoll_protocol::limits::{SIBLINGS_MAX, VERSION_ENTRIES_MAX};
 use atoll_protocol::record::{Cell, CellBody, Record};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::version::{Context, Dot, Timestamp, is_of_life};
-use atoll_seeded_bug::{Mutant, seeded_bug};
+
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Farthest that a context may be ahead of this replica's counter: a rolled-back data directory has lost at most what a
 /// node mints in years (2^40 at 10 000 a second are 3.5 years).

@@ -4,11 +4,11 @@
 use atoll_protocol::limits::Limit;
 use atoll_protocol::record::Record;
 use atoll_protocol::time::MonoTime;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 
 use super::{Inner, Replica, ReplicaError, StoredKey};
 use crate::counters::Counter;
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Requests that read from the disk at once; more are refused. A disk serves some tens together, and a stalled one keeps no more
 /// threads than these from the writes and syncs of the log.

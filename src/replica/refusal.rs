@@ -10,7 +10,6 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use atoll_storage::{Batch, Engine, Error, Limit};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -18,6 +17,7 @@ use tokio::sync::{Notify, oneshot};
 use super::{BINDING, Replica, stripe};
 use crate::conditions::{Conditions, Trouble};
 use crate::env::Env;
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Pause between two attempts to write.
 const TRY_EVERY: Duration = Duration::from_secs(1);

@@ -32,7 +32,6 @@ use std::time::Duration;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
 use atoll_protocol::record::Record;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
@@ -40,6 +39,7 @@ use super::commit::Committer;
 use super::mint::{self, CounterHistory, MintTime};
 use super::{Inner, MintError, MintRequest, Minted, ReplicaError, StoredKey};
 use crate::counters::Counter;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::tasks::Tasks;
 
 use draft::{Draft, Waiter, Write};

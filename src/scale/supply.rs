@@ -7,11 +7,11 @@ use atoll_protocol::ids::Name;
 use atoll_protocol::scale::{DcScaling, Stage};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, Provided, Topology};
-use atoll_seeded_bug::{Mutant, seeded_bug};
 
 use super::{Machine, Order, Orders, PROVIDER_VERSION, Provider, Scaling, WantedMachine};
 use crate::epochs::ChangeError;
 use crate::handoff::due_before_leaving;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::workers::{Next, Report, Worker};
 
 /// Between two looks at the topology.

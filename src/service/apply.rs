@@ -8,12 +8,12 @@ use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::wire::{ApplyOutcome, PeerNotice};
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 
 use super::Service;
 use super::check::check_key;
 use crate::deps::Deps;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::replica::{ReplicaError, StoredKey};
 use crate::telemetry::{Span, SpanKind};
 

@@ -11,13 +11,13 @@ use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::limits::Limit;
 use atoll_protocol::put::Liveness;
 use atoll_protocol::wire::{Acknowledged, Failure, Feature, PeerReply, PeerRequest, PutRequest};
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 
 use super::Service;
 use super::client::Terms;
 use crate::coordinator::{Answer, Target, overloaded};
 use crate::deps::Deps;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::net::CallError;
 use crate::telemetry::{Span, SpanKind};
 

@@ -11,7 +11,6 @@ use atoll_protocol::trace::TraceContext;
 use atoll_protocol::wire::{
     self, Envelope, Failure, Invalid, Kind, Known, PeerNotice, PeerReply, PeerRequest, PutRequest,
 };
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
@@ -20,6 +19,7 @@ use super::apply::Incoming;
 use super::client::{Origin, Terms};
 use crate::coordinator::{Answer, overloaded};
 use crate::deps::Deps;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::net::{PeerLink, Peers};
 use crate::replica::{Reach, ReplicaError};
 use crate::telemetry::{Arrival, SpanKind};

@@ -8,7 +8,6 @@ use atoll_protocol::token::Token;
 use atoll_protocol::wire::{
     Failure, Feature, Invalid, Pace, PeerReply, RangeRequest, Reply, ScanItem, ScanRequest,
 };
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::{Bytes, BytesMut};
 
 use super::Service;
@@ -17,6 +16,7 @@ use super::client::Terms;
 use super::peer::storage_failure;
 use super::reply::{ReplyTo, visible_cells};
 use crate::coordinator::{Found, Scan, ScanPage};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::replica::{ReplicaError, StoredKey};
 
 /// Items of a page unless the client says otherwise.

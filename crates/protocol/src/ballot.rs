@@ -19,10 +19,10 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{Epoch, NodeIndex};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::topology::{Edit, Topology};
 
 /// One attempt to reach a decision. The greater one goes first. No two attempts have the same.

@@ -36,3 +36,5 @@ pub mod burst;
 pub mod time;
 pub mod units;
 mod text;
+#[doc(hidden)]
+pub mod mutants;

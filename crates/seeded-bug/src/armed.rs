@@ -1,47 +1,47 @@
-//! Which mutant is on, in a build that has them: one process-wide choice, and a count.
+//! Which mutant is armed: one choice for the whole process, and a count.
 //!
-//! The choice is process-wide because call sites lie in functions that are handed nothing: a mutant is measured by a
-//! process of its own, or by one seed after the other in the same. The variable `ATOLL_MUTANT` makes the first choice, so
-//! that the own tests of a crate can run with a mutant.
+//! The variable `ATOLL_MUTANT` makes the first choice, so that a crate's own tests can run with a mutant.
 
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::mutants::Mutant;
+use crate::table::{Bug, id_of};
 
-/// Nothing is armed.
-const NONE: usize = usize::MAX;
+/// Whether mutants are compiled in: with the feature `seeded_bug`, and in debug builds inside this repository, where
+/// `.cargo/config.toml` sets the variable. Tests, the simulator and the search for mutants then share one build.
+pub const ENABLED: bool = cfg!(feature = "seeded_bug")
+    || (cfg!(debug_assertions) && option_env!("ATOLL_SEEDED_BUGS").is_some());
 
-/// Names the mutant that is on when the process starts.
+/// No mutant is armed.
+const NONE: u64 = 0;
+
+/// Names the mutant that is armed when the process starts.
 const VARIABLE: &str = "ATOLL_MUTANT";
 
-static ARMED: LazyLock<AtomicUsize> = LazyLock::new(|| {
-    let named = std::env::var(VARIABLE).ok();
-    let mutant = named.map(|name| name.parse::<Mutant>().expect("ATOLL_MUTANT names a mutant"));
-    AtomicUsize::new(mutant.map_or(NONE, Mutant::position))
-});
+static ARMED: LazyLock<AtomicU64> =
+    LazyLock::new(|| AtomicU64::new(std::env::var(VARIABLE).map_or(NONE, |name| id_of(&name))));
 static REACHED: AtomicU64 = AtomicU64::new(0);
 
-/// Turns `mutant` on and every other one off, and begins to count anew.
-pub fn arm(mutant: Option<Mutant>) {
-    ARMED.store(mutant.map_or(NONE, Mutant::position), Ordering::SeqCst);
+/// Arms the mutant called `name`, disarms every other one, and resets the count.
+pub fn arm(name: Option<&str>) {
+    ARMED.store(name.map_or(NONE, id_of), Ordering::SeqCst);
     REACHED.store(0, Ordering::SeqCst);
 }
 
-/// The mutant that is on.
-pub fn armed() -> Option<Mutant> {
-    Mutant::ALL.get(ARMED.load(Ordering::Relaxed)).copied()
-}
-
-/// How often the armed mutant's line was run since it was armed.
+/// How often the line of the armed mutant has run since it was armed.
 pub fn reached() -> u64 {
     REACHED.load(Ordering::SeqCst)
 }
 
 /// Whether `mutant` is armed; counts if it is.
+#[inline(always)]
+pub fn seeded_bug(mutant: impl Bug) -> bool {
+    ENABLED && is_armed(mutant.id())
+}
+
 #[inline]
-pub fn seeded_bug(mutant: Mutant) -> bool {
-    let is_armed = ARMED.load(Ordering::Relaxed) == mutant.position();
+fn is_armed(id: u64) -> bool {
+    let is_armed = ARMED.load(Ordering::Relaxed) == id;
     if is_armed {
         REACHED.fetch_add(1, Ordering::Relaxed);
     }

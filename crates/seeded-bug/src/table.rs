@@ -1,66 +1,78 @@
-//! The table behind the mutants, and the macro that keeps type and table together.
-//!
-//! `mutants!` makes the enum, the list of all and a row of facts out of one entry per mutant, so that none can lack one.
+//! The description of a mutant, and the macro that declares the mutants of a crate.
 
-/// Which half of the harness can see a mutant.
+/// What finds a mutant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finder {
-    /// A simulated cluster, by what clients see or by what lies on the disks afterwards.
+    /// A simulated cluster, by what clients see or by what the disks hold afterwards.
     Cluster,
-    /// A simulated cluster with damaged blocks or failing disks, or the crash enumerator of a single store.
-    Disk,
-    /// The crash enumerator or the model test of a single store only: no cluster of a sensible size gets there.
+    /// The crash enumerator of a single store.
     Enumerator,
-    /// The own tests of its module or crate only. What a damaged disk loses is excused in a cluster, where no checker can tell which
-    /// damage should have been noticed; some circumstances no drawn plan and no numbered workload comes to.
-    OwnTests,
+    /// Tests: the name of the test target, and a filter for test names.
+    Tests(&'static str, &'static str),
 }
 
-/// One row.
-pub(crate) struct Row {
-    pub(crate) name: &'static str,
-    pub(crate) source: &'static str,
-    pub(crate) breaks: &'static str,
-    pub(crate) finder: Finder,
-    pub(crate) describe: &'static str,
+/// The description of a mutant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Row {
+    /// Its name on the command line, in kebab case.
+    pub name: &'static str,
+    /// The bug that it repeats, or the nearest relative: its id in the catalogue of failures, and where it was reported.
+    pub source: &'static str,
+    /// The promise of `docs/consistency.md` that it breaks first.
+    pub breaks: &'static str,
+    /// What finds it.
+    pub finder: Finder,
+    /// What goes wrong, in one line.
+    pub description: &'static str,
 }
 
-/// `Variant = "name", "source", "breaks", Finder, "description";` per mutant, with its documentation above.
+/// A mutant of some crate.
+pub trait Bug: Copy {
+    /// [`id_of`] its name.
+    fn id(self) -> u64;
+}
+
+/// The FNV-1a hash of a mutant's name, which identifies it across crates.
+pub const fn id_of(name: &str) -> u64 {
+    let (mut hash, mut rest) = (0xcbf2_9ce4_8422_2325_u64, name.as_bytes());
+    while let [first, others @ ..] = rest {
+        hash = (hash ^ *first as u64).wrapping_mul(0x0100_0000_01b3);
+        rest = others;
+    }
+    hash
+}
+
+/// Declares the enum `Mutant` and the table `ROWS`. Each entry reads `Variant = "name", "source", "promise", finder, "description";`.
+#[macro_export]
 macro_rules! mutants {
-    ([] {$(
+    ($(
         $(#[$doc:meta])*
-        $variant:ident = $name:literal, $source:literal, $breaks:literal, $finder:ident, $describe:literal;
-    )*}) => {
-        /// The mutants, from the protocol down to the disk.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[non_exhaustive]
+        $variant:ident = $name:literal, $source:literal, $breaks:literal, $finder:ident $(($($tests:literal),*))?, $description:literal;
+    )*) => {
+        /// The mutants of this crate.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Mutant {
             $( $(#[$doc])* $variant, )*
         }
 
-        impl Mutant {
-            /// Every mutant, in the order of declaration.
-            pub const ALL: &'static [Self] = &[$( Self::$variant, )*];
+        /// Their descriptions.
+        pub const ROWS: &[$crate::Row] = &[$(
+            $crate::Row {
+                name: $name,
+                source: $source,
+                breaks: $breaks,
+                finder: $crate::Finder::$finder $(($($tests),*))?,
+                description: $description,
+            },
+        )*];
 
-            /// Its place in [`Mutant::ALL`].
-            pub(crate) const fn position(self) -> usize {
-                self as usize
-            }
-
-            pub(crate) fn row(self) -> &'static Row {
-                const ROWS: &[Row] = &[$(
-                    Row {
-                        name: $name,
-                        source: $source,
-                        breaks: $breaks,
-                        finder: Finder::$finder,
-                        describe: $describe,
-                    },
-                )*];
-                ROWS.get(self.position()).expect("the macro makes a row per variant")
+        impl $crate::Bug for Mutant {
+            #[inline]
+            fn id(self) -> u64 {
+                match self {
+                    $( Self::$variant => const { $crate::id_of($name) }, )*
+                }
             }
         }
     };
 }
-
-pub(crate) use mutants;

@@ -1,57 +1,28 @@
-use std::collections::BTreeSet;
+use crate::{ENABLED, Finder, arm, reached, seeded_bug};
 
-use crate::{Mutant, ParseMutantError};
-
-#[cfg(not(feature = "seeded_bug"))]
-#[test]
-fn without_the_feature_every_mutant_is_the_constant_false() {
-    const { assert!(!crate::seeded_bug(Mutant::AckBeforeFsync)) };
-    assert!(Mutant::ALL.iter().all(|mutant| !crate::seeded_bug(*mutant)));
+#[expect(unreachable_pub, reason = "the macro is written for public modules")]
+mod sample {
+    crate::mutants! {
+        /// The first.
+        First = "first", "a report", "P1", Cluster, "one";
+        /// The second.
+        Second = "second", "a report", "P2", Tests("target", "filter"), "two";
+    }
 }
 
-#[cfg(feature = "seeded_bug")]
+use sample::{Mutant, ROWS};
+
 #[test]
 fn one_mutant_at_a_time_is_armed_and_its_line_counted() {
-    use crate::{arm, armed, reached, seeded_bug};
-    assert!(!Mutant::ALL.iter().any(|mutant| seeded_bug(*mutant)));
-    for &mutant in Mutant::ALL {
-        arm(Some(mutant));
-        assert_eq!((armed(), reached()), (Some(mutant), 0));
-        let on: Vec<_> = Mutant::ALL.iter().copied().filter(|other| seeded_bug(*other)).collect();
-        assert_eq!(on, [mutant]);
-        assert_eq!(reached(), 1);
-    }
+    let armed = || [seeded_bug(Mutant::First), seeded_bug(Mutant::Second)];
+    arm(Some("second"));
+    assert_eq!((armed(), reached()), ([false, ENABLED], u64::from(ENABLED)));
     arm(None);
-    assert_eq!((armed(), reached()), (None, 0));
-    assert!(!Mutant::ALL.iter().any(|mutant| seeded_bug(*mutant)));
+    assert_eq!((armed(), reached()), ([false, false], 0));
 }
 
 #[test]
-fn names_are_the_variants_in_kebab_case_and_read_back() {
-    let mut names = BTreeSet::new();
-    for &mutant in Mutant::ALL {
-        let mut kebab = String::new();
-        for c in format!("{mutant:?}").chars() {
-            if c.is_ascii_uppercase() && !kebab.is_empty() {
-                kebab.push('-');
-            }
-            kebab.push(c.to_ascii_lowercase());
-        }
-        assert_eq!(mutant.name(), kebab);
-        assert_eq!(mutant.name().parse(), Ok(mutant));
-        assert!(names.insert(mutant.name()));
-    }
-    let text = "no-such-bug".to_owned();
-    assert_eq!(text.parse::<Mutant>(), Err(ParseMutantError { text }));
-}
-
-#[test]
-fn every_row_is_filled_in() {
-    for (position, mutant) in Mutant::ALL.iter().enumerate() {
-        assert_eq!(mutant.position(), position);
-        assert!(mutant.source().contains(' '), "{mutant}: catalogue id and report");
-        assert!(mutant.breaks().starts_with('P'), "{mutant}: a promise");
-        let line = mutant.describe();
-        assert!(!line.is_empty() && line.len() <= 100 && !line.ends_with('.'), "{mutant}: {line}");
-    }
+fn each_mutant_has_a_row() {
+    let rows: Vec<_> = ROWS.iter().map(|row| (row.name, row.finder)).collect();
+    assert_eq!(rows, [("first", Finder::Cluster), ("second", Finder::Tests("target", "filter"))]);
 }

@@ -155,9 +155,9 @@ pub(crate) struct ScaleArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct MutantsArgs {
-    /// Only this one
-    #[arg(long, value_name = "NAME")]
-    pub(crate) only: Option<String>,
+    /// Only these
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
+    pub(crate) only: Vec<String>,
     /// Seeds for each mutant at most
     #[arg(long, value_name = "N", default_value_t = 20_000)]
     pub(crate) seeds: u64,

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use atoll_sim::batch::candidates::{Hunter, arm, candidates};
+use atoll_sim::batch::candidates::{Finder, arm, candidates};
+use atoll_sim::batch::own_tests::TestPrograms;
 use atoll_sim::batch::{
     Event, Failure, Job, Launch, Options, Process, Repeat, Stop, Summary, batch, carry_out,
     describe_failure, invariants_of_failure, mutants as hunt,
@@ -123,40 +124,45 @@ fn failure_path(seed: u64) -> PathBuf {
     Path::new(FAILURE_FOLDER).join(format!("seed-{seed}.json"))
 }
 
-/// Hunts every mutant, or the one that was asked for.
+/// Hunts every mutant, or those that were asked for.
 pub(crate) fn mutants(arguments: &MutantsArgs) -> Result<Verdict, Error> {
     let mut candidates = candidates().map_err(Error::Usage)?;
-    if let Some(only) = &arguments.only {
-        candidates.retain(|candidate| candidate.name == *only);
-        if candidates.is_empty() {
-            return Err(Error::Usage(format!("there is no mutant `{only}`")));
-        }
+    let is_known = |name: &&String| candidates.iter().any(|candidate| candidate.name == *name);
+    if let Some(unknown) = arguments.only.iter().find(|name| !is_known(name)) {
+        return Err(Error::Usage(format!("there is no mutant `{unknown}`")));
+    }
+    if !arguments.only.is_empty() {
+        candidates.retain(|candidate| arguments.only.iter().any(|name| name == candidate.name));
     }
     let method = hunt::Hunt {
         seeds: arguments.seeds,
         time: Some(arguments.time_per),
         tier: arguments.tier.into(),
     };
-    let (mut rows, mut elsewhere) = (Vec::new(), Vec::new());
+    let (mut rows, mut programs) = (Vec::new(), None);
     for candidate in candidates {
         eprintln!("{}: {}", candidate.name, candidate.description);
-        let row = match candidate.hunter {
-            Hunter::Clusters => {
-                let armed = workers(arguments.workers, Some(&candidate.name))?;
+        let row = match candidate.finder {
+            Finder::Cluster => {
+                let armed = workers(arguments.workers, Some(candidate.name))?;
                 let unarmed = workers(WorkerArgs { jobs: 1, ..arguments.workers }, None)?;
                 method.run(candidate, armed, unarmed, stopwatch())
             }
-            Hunter::Enumerator => {
-                arm(&candidate.name).map_err(Error::Usage)?;
+            Finder::Enumerator => {
+                arm(candidate.name).map_err(Error::Usage)?;
                 hunt::enumerate(candidate, &method, stopwatch())
             }
-            Hunter::OwnTests => {
-                eprintln!("  not hunted here");
-                elsewhere.push(candidate.name);
-                continue;
+            Finder::Tests(target, filter) => {
+                let programs = match &mut programs {
+                    Some(programs) => programs,
+                    None => programs.insert(TestPrograms::build().map_err(Error::Internal)?),
+                };
+                let killer = programs.killer(candidate.name, target, filter);
+                hunt::Row::of_tests(candidate, killer.map_err(Error::Internal)?)
             }
         };
         match &row.found {
+            Some((0, test)) => eprintln!("  found by {test}"),
             Some((seeds, invariant)) => eprintln!("  found after {seeds} seeds: {invariant}"),
             None => eprintln!("  NOT found in {} seeds", row.seeds),
         }
@@ -166,12 +172,6 @@ pub(crate) fn mutants(arguments: &MutantsArgs) -> Result<Verdict, Error> {
         rows.push(row);
     }
     say(&hunt::table(&rows));
-    if !elsewhere.is_empty() {
-        say(&format!(
-            "not hunted here, noticed by the own tests of their crates: {}\n",
-            elsewhere.join(", ")
-        ));
-    }
     let all_found = rows.iter().all(|row| row.found.is_some());
     Ok(if all_found { Verdict::Kept } else { Verdict::Violated })
 }

@@ -10,7 +10,7 @@
 //!
 //! Source: misdirected writes in Bairavasundaram et al., "An Analysis of Data Corruption in the Storage Stack", FAST 2008.
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Where a checksummed structure belongs: what its checksum begins with.
 #[derive(Clone, Copy, Debug)]

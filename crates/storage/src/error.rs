@@ -14,11 +14,11 @@
 use std::io;
 use std::sync::Arc;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use rustix::io::Errno;
 
 use crate::disk::{LockError, SyncError};
 use crate::merge::MergeError;
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Why an engine operation failed.
 #[derive(Clone, Debug, thiserror::Error)]

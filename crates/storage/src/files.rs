@@ -11,11 +11,11 @@
 
 use std::sync::Arc;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 
 use crate::disk::{Disk, DiskFile, OpenHow, SyncError};
 use crate::error::Error;
+use crate::mutants::{Mutant, seeded_bug};
 
 /// The directory of the store: the disk's root.
 pub(crate) const ROOT: &str = "";

@@ -15,13 +15,13 @@
 //!
 //! Snapshots need no care here: they pin the memtables and tables they read, which are never changed in place.
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 use smallvec::SmallVec;
 
 use crate::entry::{Entry, Fetch, Payload, Value, digest};
 use crate::error::Error;
 use crate::merge::{MergeError, MergeOperator};
+use crate::mutants::{Mutant, seeded_bug};
 
 /// The entries of one key, newest first.
 #[derive(Clone, Debug, Default)]

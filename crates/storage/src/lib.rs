@@ -82,6 +82,9 @@ mod merge;
 
 mod disk;
 
+#[doc(hidden)]
+pub mod mutants;
+
 pub use batch::Batch;
 pub use cache::{CacheStatistics, CacheUsage};
 pub use disk::{Disk, DiskFile, Lock, LockError, OpenHow, RealDisk, SyncError};

@@ -8,7 +8,6 @@ use atoll_client::{
     Client, Error as ClientError, Invalid, KeyspaceDefinition, Role, Topology, TopologyEdit,
 };
 use atoll_protocol::ids::Name;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use clap::Args;
 
 use super::explained;
@@ -19,6 +18,7 @@ use crate::cli::exit::Error;
 use crate::cli::keyspace::{parse_replicas, print};
 use crate::cli::output::Console;
 use crate::leave::{away, wait_until_known};
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Between two looks at how far it is.
 const LOOK_EVERY: Duration = Duration::from_millis(500);

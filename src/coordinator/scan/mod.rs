@@ -26,11 +26,11 @@ use atoll_protocol::scan::KeyFilter;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{Failure, Pace, Wanted};
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use futures_util::future::join_all;
 
 use super::Coordinator;
 use crate::counters::Counter;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::replica::StoredKey;
 
 /// Work for one page: a client that waits hears of it soon.

@@ -2,13 +2,13 @@
 
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::Pool;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use foca::{State, Timer};
 
 use super::super::member::Member;
 use super::super::silence::observers_needed;
 use super::super::swim::MemberState;
 use super::{Detector, Effect};
+use crate::mutants::{Mutant, seeded_bug};
 
 impl Detector {
     /// Marks those suspects down that enough observers do not hear, and forgets those that have contradicted.

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Pool, SuspicionState};
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use foca::State;
 
 use super::super::member::Member;
 use super::super::suspicion::{Suspicion, Suspicions};
 use super::super::swim::Swim;
 use super::{Detector, Effect};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::net::PeerHealth;
 
 impl Detector {

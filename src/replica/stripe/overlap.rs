@@ -10,10 +10,10 @@
 mod tests;
 
 use atoll_protocol::token::Token;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 
 use super::super::StoredKey;
 use super::{BATCH_BYTES_MAX, BATCH_JOBS_MAX, Draft, Job, Stripe, Waiter};
+use crate::mutants::{Mutant, seeded_bug};
 
 /// What may be minted while a batch is written.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use atoll_protocol::record::{CellBody, Record};
 use atoll_protocol::token::Token;
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use atoll_storage::Batch;
 
 use super::super::{ReplicaError, StoredKey, WriteOutcome};
 use super::{Draft, Overlap, Stripe, Waiter, Write};
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Shorter pauses are added up: the timer ticks once a millisecond.
 const PAUSE_MIN: Duration = Duration::from_millis(1);

@@ -19,10 +19,10 @@ use std::time::Duration;
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{PeerReply, PeerRequest, Reply, Request};
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use futures_util::future::{join, join_all};
 
 use super::ServiceParts;
+use crate::mutants::{Mutant, seeded_bug};
 
 pub use metrics::metric_definitions;
 

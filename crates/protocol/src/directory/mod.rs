@@ -19,10 +19,10 @@ mod serving;
 #[cfg(test)]
 mod tests;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::DirectoryId;
+use crate::mutants::{Mutant, seeded_bug};
 
 pub use opening::{Found, Noted, Opening};
 pub use serving::{CaughtUp, Opinion, Source, standing};

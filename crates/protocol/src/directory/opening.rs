@@ -3,10 +3,9 @@
 //! Metadata and store are written separately, and either can be lost or replaced without the other. The store therefore
 //! holds the id of the directory that it belongs to, and the metadata how far the store was.
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
-
 use super::{Origin, Standing};
 use crate::ids::DirectoryId;
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Writes of a store that holds nothing but the id of its directory.
 const EMPTY_SEQUENCE_MAX: u64 = 1;

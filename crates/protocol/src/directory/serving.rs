@@ -7,10 +7,9 @@
 //!    has acknowledged is at one of these.
 //! 3. Where so many complete owners do not exist, all owners have to be asked; nothing more can be known then.
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
-
 use super::{Standing, Verdict};
 use crate::ids::DcIndex;
+use crate::mutants::{Mutant, seeded_bug};
 
 /// What is known of another node's opinion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

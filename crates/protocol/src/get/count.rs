@@ -1,8 +1,7 @@
 //! Which replicas count for the level of a get.
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
-
 use super::{GetMachine, Hedge, ReplicaState};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::put::Replica;
 use crate::quorum::Tally;
 

@@ -3,10 +3,9 @@
 //! A get that cannot do without them fails as `Full`: the client hears that there is too much to do, and when to come back.
 //! It never hears that a replica is not alive because of it.
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
-
 use super::{GetError, GetMachine, ReplicaState};
 use crate::ids::NodeIndex;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::quorum::Shortfall;
 
 impl GetMachine {

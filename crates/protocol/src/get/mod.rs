@@ -43,9 +43,8 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
-
 use crate::ids::NodeIndex;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::put::{Liveness, Replica, down};
 use crate::quorum::Tally;
 use crate::record::Record;

@@ -6,11 +6,10 @@
 //! 3. When no replica is left, the get fails as `Behind`. So it does after three quarters of its time: a client that hears of it
 //!    knows more than one whose patience has ended, and can ask elsewhere.
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
-
 use super::speculate::Hedge;
 use super::{GetEffect, GetMachine, ReadReason, ReplicaState};
 use crate::ids::DcIndex;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::time::MonoTime;
 
 impl GetMachine {

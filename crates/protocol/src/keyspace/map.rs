@@ -23,11 +23,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use serde::{Deserialize, Serialize};
 
 use super::Keyspace;
 use crate::ids::{DcIndex, KeyspaceId, Name};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::topology::Topology;
 use crate::topology::digest::Canonical;
 

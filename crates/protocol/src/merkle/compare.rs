@@ -2,9 +2,10 @@
 
 use std::cmp::Ordering;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+
+use crate::mutants::{Mutant, seeded_bug};
 
 /// A stored key, and the digest of its record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

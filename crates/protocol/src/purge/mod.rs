@@ -27,11 +27,11 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::Incarnation;
 use crate::keyspace::Conflict;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::record::{Cell, CellBody, Record};
 use crate::time::WallTime;
 use crate::version::{Context, Dot, Timestamp};

@@ -35,9 +35,8 @@ pub(crate) mod tests;
 
 use std::collections::BTreeSet;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
-
 use crate::ids::{DcIndex, NodeIndex};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::quorum::{Tally, Verdict};
 use crate::time::MonoTime;
 

@@ -19,11 +19,11 @@ mod level;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use smallvec::SmallVec;
 
 use crate::ids::DcIndex;
 use crate::limits::DCS_MAX;
+use crate::mutants::{Mutant, seeded_bug};
 
 pub use level::{Level, LevelParseError};
 

@@ -1,9 +1,9 @@
 //! What a record holds of one incarnation, and how two such entries are joined.
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use smallvec::SmallVec;
 
 use super::Cell;
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Floor and live cells of one incarnation. Cells are sorted by (counter, cell); equal pairs stand once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -31,12 +31,12 @@ mod version;
 #[cfg(test)]
 mod tests;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 use smallvec::SmallVec;
 
 use crate::ids::Incarnation;
 use crate::keyspace::Conflict;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::time::WallTime;
 use crate::version::{Context, Dot, Timestamp};
 

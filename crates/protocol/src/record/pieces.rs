@@ -9,11 +9,10 @@
 //!
 //! Invariant: the join of all pieces is the record.
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
-
 use super::{Entry, Record, RecordVersion};
 use crate::ids::Incarnation;
 use crate::limits::{PAYLOAD_BYTES_MAX, RECORD_BYTES_MAX_CEILING};
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Encoded bytes of a piece, at most.
 pub const PIECE_BYTES_MAX: usize = PAYLOAD_BYTES_MAX;

@@ -9,13 +9,13 @@
 //!   was extended.
 //! - What a peer claims here decides only whether a record travels, never what is stored.
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Cell, CellBody, Entry, Record};
 use crate::ids::Incarnation;
 use crate::keyspace::Conflict;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::time::WallTime;
 use crate::version::{Dot, Timestamp};
 

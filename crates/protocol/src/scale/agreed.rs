@@ -14,11 +14,11 @@
 
 use std::collections::BTreeMap;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use serde::{Deserialize, Serialize};
 
 use super::rules::{Peak, Rules};
 use crate::ids::{Name, NodeIndex};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::time::WallTime;
 
 /// Events that are kept for each datacenter.

@@ -8,13 +8,12 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
-
 use super::SERVER;
 use super::group::{Group, Kind, Server};
 use super::history::History;
 use super::rules::{Peak, Rules};
 use crate::ids::Name;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::time::{MonoTime, WallTime};
 
 /// Load that servers are to have, in thousandths: above it more of them come.

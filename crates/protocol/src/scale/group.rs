@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
-
 use super::SERVER;
 use super::rules::Rules;
 use crate::ids::Name;
+use crate::mutants::{Mutant, seeded_bug};
 
 /// The part of the lead that is left for copying, in hundredths: new servers have to start first.
 const COPYING_PERCENT: u32 = 70;

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use serde::{Deserialize, Serialize};
+
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Beyond that a load says nothing more.
 const LOAD_MAX: u64 = 10_000;

@@ -1,7 +1,8 @@
 //! Joins what several replicas list of one range.
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
+
+use crate::mutants::{Mutant, seeded_bug};
 
 /// What one replica lists: the stored keys, in order, with the digests of their records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -24,10 +24,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{DcIndex, Epoch, Name, NodeIndex};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::placement::{self, Candidate};
 use crate::scale::Scaling;
 use crate::token::{Partition, Partitions};

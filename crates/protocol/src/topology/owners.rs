@@ -19,11 +19,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
-
 use super::Topology;
 use crate::ids::{DcIndex, Epoch, NodeIndex};
 use crate::limits::REPLICATION_FACTOR_MAX;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::placement::{Handing, Table, assign, reassign};
 use crate::token::Partition;
 

@@ -19,7 +19,6 @@
 
 mod actor;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -27,6 +26,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::ids::Incarnation;
 use crate::limits::VERSION_ENTRIES_MAX;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::time::WallTime;
 
 pub use actor::{ACTORS_MAX, actors, is_of_life};

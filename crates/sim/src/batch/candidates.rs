@@ -1,95 +1,51 @@
-//! The seeded bugs that this build can arm, and the one that is armed in this process.
-//!
-//! They exist only with the feature `seeded_bug`; without it [`candidates`] and [`arm`] say so.
+//! The seeded bugs of all crates, and arming one in this process.
 
-/// Said by everything that needs mutants where there are none.
-#[cfg(not(feature = "seeded_bug"))]
-const ABSENT: &str = "no mutant is compiled in: use `cargo xtask sim mutants`";
+pub use atoll_seeded_bug::{Finder, Row as Candidate};
 
-/// A seeded bug.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Candidate {
-    /// Its name, as `--mutant` takes it.
-    pub name: String,
-    /// What is wrong.
-    pub description: String,
-    /// Where the like of it was seen.
-    pub source: String,
-    /// What hunts it.
-    pub hunter: Hunter,
-}
+pub(super) use atoll_seeded_bug::reached;
 
-/// What hunts a mutant.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Hunter {
-    /// Simulated clusters.
-    Clusters,
-    /// The crash enumerator, in this process.
-    Enumerator,
-    /// Not the simulator: the own tests of its module or crate notice it.
-    OwnTests,
+/// The mutants of the protocol, the node and the storage engine.
+fn all() -> Vec<Candidate> {
+    [atoll_protocol::mutants::ROWS, atolldb::mutants::ROWS, atoll_storage::mutants::ROWS].concat()
 }
 
 /// Every mutant that is compiled in.
 ///
 /// # Errors
-/// Says how to get them where there are none.
-#[cfg(feature = "seeded_bug")]
+/// Says how to get them in a build without any.
 pub fn candidates() -> Result<Vec<Candidate>, String> {
-    let candidate = |mutant: &atoll_seeded_bug::Mutant| Candidate {
-        name: mutant.name().to_string(),
-        description: mutant.describe().to_string(),
-        source: mutant.source().to_string(),
-        hunter: match mutant.finder() {
-            atoll_seeded_bug::Finder::Enumerator => Hunter::Enumerator,
-            atoll_seeded_bug::Finder::OwnTests => Hunter::OwnTests,
-            _ => Hunter::Clusters,
-        },
-    };
-    Ok(atoll_seeded_bug::Mutant::ALL.iter().map(candidate).collect())
-}
-
-/// Every mutant that is compiled in.
-///
-/// # Errors
-/// Says how to get them where there are none.
-#[cfg(not(feature = "seeded_bug"))]
-pub fn candidates() -> Result<Vec<Candidate>, String> {
-    Err(ABSENT.to_owned())
+    match atoll_seeded_bug::ENABLED {
+        true => Ok(all()),
+        false => Err("no mutant is compiled in: use `cargo xtask sim mutants`".to_owned()),
+    }
 }
 
 /// Arms the mutant called `name` in this process.
 ///
 /// # Errors
 /// No mutant has this name.
-#[cfg(feature = "seeded_bug")]
 pub fn arm(name: &str) -> Result<(), String> {
-    let mutant = name.parse::<atoll_seeded_bug::Mutant>().map_err(|_| {
-        let names: Vec<String> =
-            atoll_seeded_bug::Mutant::ALL.iter().map(|mutant| mutant.name().to_string()).collect();
-        format!("there is no mutant `{name}`; there are {}", names.join(", "))
-    })?;
-    atoll_seeded_bug::arm(Some(mutant));
+    let names: Vec<&str> = candidates()?.iter().map(|candidate| candidate.name).collect();
+    if !names.contains(&name) {
+        return Err(format!("there is no mutant `{name}`; there are {}", names.join(", ")));
+    }
+    atoll_seeded_bug::arm(Some(name));
     Ok(())
 }
 
-/// Arms the mutant called `name` in this process.
-///
-/// # Errors
-/// No mutant has this name.
-#[cfg(not(feature = "seeded_bug"))]
-pub fn arm(_name: &str) -> Result<(), String> {
-    Err(ABSENT.to_owned())
-}
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
 
-/// How often the line of the armed mutant was reached in this process.
-#[cfg(feature = "seeded_bug")]
-pub(super) fn reached() -> u64 {
-    atoll_seeded_bug::reached()
-}
-
-/// How often the line of the armed mutant was reached in this process.
-#[cfg(not(feature = "seeded_bug"))]
-pub(super) fn reached() -> u64 {
-    0
+    #[test]
+    fn every_mutant_is_described_and_has_its_own_id() {
+        let mut ids = BTreeSet::from([0]);
+        for row in super::all() {
+            assert!(ids.insert(atoll_seeded_bug::id_of(row.name)), "{} twice", row.name);
+            assert!(row.source.contains(' '), "{}: catalogue id and report", row.name);
+            assert!(row.breaks.starts_with('P'), "{}: a promise", row.name);
+            let line = row.description;
+            assert!(!line.is_empty() && line.len() <= 100 && !line.ends_with('.'), "{line}");
+        }
+    }
 }

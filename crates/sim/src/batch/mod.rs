@@ -20,6 +20,7 @@
 //! - Batches that stop at the first failure still finish every lower seed, so that the lowest failing one is known.
 
 pub mod mutants;
+pub mod own_tests;
 mod summary;
 mod situations;
 mod describe;

@@ -70,6 +70,14 @@ pub struct Row {
     pub own_bug: Option<(u64, String)>,
 }
 
+impl Row {
+    /// The row of a mutant that tests look for; `killer` is the test that fails with it. No seed is run.
+    pub fn of_tests(candidate: Candidate, killer: Option<String>) -> Self {
+        let found = killer.map(|test| (0, test));
+        Self { candidate, found, seeds: 0, reached: 0, own_bug: None }
+    }
+}
+
 impl Hunt {
     /// Hunts `candidate` with `workers` that are armed with it; `unarmed` ones run the seed that they find once more.
     pub fn run<W: Worker + Send>(
@@ -84,7 +92,7 @@ impl Hunt {
             seeds: Some(self.seeds),
             time: self.time,
             tier: self.tier,
-            needs: needs(&candidate.name),
+            needs: needs(candidate.name),
             repeat: Repeat::Nothing,
             stop: Stop::AtFirstFailure,
         };
@@ -140,16 +148,18 @@ pub fn table(rows: &[Row]) -> String {
     let mut cells = vec![heads.map(str::to_owned)];
     for row in rows {
         let (found, seeds, invariant) = match &row.found {
+            Some((0, test)) => ("test", 0, test.clone()),
             Some((seeds, invariant)) => ("yes", *seeds, invariant.clone()),
             None => ("NO", row.seeds, String::new()),
         };
-        let Candidate { name, source, .. } = row.candidate.clone();
-        let reached = row.reached.to_string();
-        cells.push([name, source, found.to_owned(), seeds.to_string(), reached, invariant]);
+        let Candidate { name, source, .. } = row.candidate;
+        let (seeds, reached) = (seeds.to_string(), row.reached.to_string());
+        cells.push([name, source, found, &seeds, &reached, &invariant].map(str::to_owned));
     }
     let mut text = aligned(&cells);
     let found: Vec<u64> = rows.iter().filter_map(|row| Some(row.found.as_ref()?.0)).collect();
-    let median = median(found.clone()).map_or("none".to_owned(), |median| median.to_string());
+    let by_seeds = found.iter().copied().filter(|seeds| *seeds > 0).collect();
+    let median = median(by_seeds).map_or("none".to_owned(), |median| median.to_string());
     text += &format!("{} of {} found; median of seeds: {median}\n", found.len(), rows.len());
     text
 }

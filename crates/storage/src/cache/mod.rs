@@ -27,7 +27,6 @@ mod tests;
 use std::hash::{BuildHasher, BuildHasherDefault};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 use quick_cache::sync::{Cache as Shards, DefaultLifecycle};
 use quick_cache::{OptionsBuilder, Weighter};
@@ -35,6 +34,7 @@ use quick_cache::{OptionsBuilder, Weighter};
 use crate::error::Error;
 use crate::files::ReadSource;
 use crate::fold::Join;
+use crate::mutants::{Mutant, seeded_bug};
 
 use admission::Admission;
 use hasher::CacheKeyHasher;

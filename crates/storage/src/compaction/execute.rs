@@ -17,7 +17,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 
 use crate::dropped::DroppedRange;
@@ -25,6 +24,7 @@ use crate::error::Error;
 use crate::fold::{Floor, Stack};
 use crate::manifest::TableRecord;
 use crate::merge::MergeOperator;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::run::{LevelCursor, MergedRuns, Run};
 use crate::sstable::Table;
 use crate::version::{LiveTable, Version};

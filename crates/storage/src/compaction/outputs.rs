@@ -16,7 +16,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 
 use crate::batch::OperationKind;
@@ -26,6 +25,7 @@ use crate::error::Error;
 use crate::files::{FileKind, ROOT};
 use crate::finding::KeyRange;
 use crate::fold::Fold;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::options::{Compression, Options};
 use crate::sstable::{Table, TableContext, TableMeta, TableShape, TableWriter};
 use crate::value_log::{ValueKind, ValueWriter};

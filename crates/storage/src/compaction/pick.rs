@@ -11,10 +11,10 @@
 //!
 //! Invariant: the choice depends on nothing but its arguments.
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 
 use crate::fold::Floor;
+use crate::mutants::{Mutant, seeded_bug};
 
 /// A score at which a level is full.
 const FULL: u64 = 1_000;

@@ -15,7 +15,6 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::compaction::{OutputRules, Outputs};
@@ -24,6 +23,7 @@ use crate::files::FileKind;
 use crate::fold::Floor;
 use crate::manifest::TableRecord;
 use crate::memtable::Memtable;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::sstable::Table;
 
 use super::compactor::Compactor;

@@ -10,10 +10,10 @@
 
 use std::sync::Arc;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use parking_lot::Mutex;
 
 use crate::error::Error;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::wal::{Durable, SyncStep};
 
 use super::store::Store;

@@ -21,8 +21,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
-
 use crate::batch::operations;
 use crate::cache::Cache;
 use crate::compaction::FileIds;
@@ -35,6 +33,7 @@ use crate::levels::damage_of_levels;
 use crate::manifest::{Manifest, State, is_present, read_current, read_state};
 use crate::memtable::Memtable;
 use crate::merge::MergeOperator;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::options::Options;
 use crate::sstable::{Table, TableContext};
 use crate::value_log::ValueFiles;

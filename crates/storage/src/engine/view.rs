@@ -17,7 +17,6 @@
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 
 use crate::cache::{Cache, CacheClass, CacheUse};
@@ -28,6 +27,7 @@ use crate::error::Error;
 use crate::files::ReadSource;
 use crate::fold::{Resolved, Stack};
 use crate::merge::MergeOperator;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::run::{MergedRuns, Run};
 use crate::sstable::KeyHash;
 use crate::value_log::ValueKind;

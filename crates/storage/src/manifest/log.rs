@@ -13,7 +13,6 @@
 
 use std::collections::BTreeMap;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 
 use crate::checksum::ChecksumSeed;
@@ -22,6 +21,7 @@ use crate::disk::{Disk, OpenHow};
 use crate::dropped::DroppedRange;
 use crate::error::Error;
 use crate::files::{FileKind, ROOT, StoreFile};
+use crate::mutants::{Mutant, seeded_bug};
 
 use super::current;
 use super::edit::{Edit, TableRecord};

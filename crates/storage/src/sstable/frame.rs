@@ -8,13 +8,13 @@
 //!
 //! Invariant: a payload leaves this module only if its checksum and its kind are right, and decompressed.
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 
 use crate::checksum::ChecksumSeed;
 use crate::codec::Reader;
 use crate::error::Error;
 use crate::files::{ReadSource, StoreFile};
+use crate::mutants::{Mutant, seeded_bug};
 
 use super::compress::decompress;
 use crate::options::Compression;

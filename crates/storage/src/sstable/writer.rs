@@ -13,7 +13,6 @@
 //! - The kind of a value file is declared before the first pointer into it.
 //! - A file that is not finished is an orphan, removed at the next open; a finished one without an entry cannot exist.
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 
 use crate::checksum::ChecksumSeed;
@@ -22,6 +21,7 @@ use crate::disk::{Disk, OpenHow};
 use crate::entry::Entry;
 use crate::error::Error;
 use crate::files::{FileKind, StoreFile};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::value_log::ValueKind;
 
 use super::TableMeta;

@@ -6,13 +6,13 @@
 
 use std::sync::Arc;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 
 use crate::disk::Disk;
 use crate::entry::{Pointer, digest};
 use crate::error::Error;
 use crate::files::{FileKind, ReadSource, StoreFile};
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Which kind of file values lie in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,6 @@
 //! - A file that is not finished is an orphan, removed at the next open.
 //! - A pointer handed out is good once the file is finished.
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 
 use crate::batch::{OperationKind, put_operation};
@@ -19,6 +18,7 @@ use crate::disk::{Disk, OpenHow};
 use crate::entry::{Pointer, digest};
 use crate::error::Error;
 use crate::files::{FileKind, StoreFile};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::wal::{Origin, RECORD_HEADER_BYTES, RecordHeader, SegmentHeader};
 
 /// Bytes of operations after which a record is written: large writes, and a small part of the file to distrust when one

@@ -15,13 +15,13 @@
 
 use std::sync::Arc;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use parking_lot::Mutex;
 
 use crate::batch::EncodedBatch;
 use crate::disk::SyncError;
 use crate::error::Error;
 use crate::files::StoreFile;
+use crate::mutants::{Mutant, seeded_bug};
 
 use super::segment::{Appended, Segment};
 

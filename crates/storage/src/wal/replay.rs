@@ -15,12 +15,12 @@
 //!
 //! Cost: one read of each segment; the search in step 3 is linear, plus a checksum per occurrence of the magic.
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::{Buf, Bytes};
 
 use crate::disk::{Disk, OpenHow};
 use crate::error::Error;
 use crate::files::{FileKind, StoreFile};
+use crate::mutants::{Mutant, seeded_bug};
 
 use super::format::{
     PADDING, RECORD_HEADER_BYTES, RECORD_MAGIC, RecordHeader, SEGMENT_HEADER_BYTES, SegmentHeader,

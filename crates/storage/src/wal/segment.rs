@@ -12,13 +12,13 @@
 //! - Every record carries what an fsync had confirmed when it was written.
 //! - An append refused by a full disk leaves the segment as it was, so that it heals; any other failure poisons.
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::{Buf, Bytes, BytesMut};
 
 use crate::codec::length_u32;
 use crate::disk::{Disk, OpenHow};
 use crate::error::Error;
 use crate::files::{FileKind, StoreFile, publish, temporary};
+use crate::mutants::{Mutant, seeded_bug};
 
 use super::format::{Origin, PADDING, RECORD_HEADER_BYTES, RecordHeader, SegmentHeader};
 

@@ -9,9 +9,8 @@
 
 use std::time::Duration;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
-
 use crate::ids::{Name, NodeIndex};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::scale::{DcScaling, ElasticServer, ScaleEdit, Stage};
 use crate::time::WallTime;
 use crate::topology::{Edit, Node, Topology};

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use super::{Candidate, Hunt, NEEDS, Row, median, table};
-use crate::batch::candidates::Hunter;
+use crate::batch::candidates::Finder;
 use crate::batch::{Job, Outcome, Verdict, ViolationText, Worker};
 use crate::plan::{Plan, Tier};
 
@@ -31,10 +31,11 @@ impl Worker for Armed {
 fn hunted(name: &str, bad: u64, workers: usize) -> Row {
     let hunt = Hunt { seeds: 40, time: None, tier: Tier::Messages };
     let candidate = Candidate {
-        name: name.into(),
-        description: String::new(),
-        source: "peer#1".into(),
-        hunter: Hunter::Clusters,
+        name: name,
+        description: "",
+        source: "peer#1",
+        breaks: "P1",
+        finder: Finder::Cluster,
     };
     let workers = (0..workers).map(|_| Armed { bad }).collect();
     hunt.run(candidate, workers, vec![Armed { bad: OWN_BUG }], || Duration::ZERO)

@@ -23,7 +23,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
@@ -32,6 +31,7 @@ use crate::compaction::{Demand, Job, Outcome, combine, relocate, split};
 use crate::dropped::DroppedRange;
 use crate::error::Error;
 use crate::files::FileKind;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::sstable::Table;
 use crate::version::{LiveTable, Version};
 

@@ -10,13 +10,12 @@
 
 use std::sync::Arc;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
-
 use crate::compaction::Outcome;
 use crate::dropped::DroppedRange;
 use crate::error::Error;
 use crate::files::FileKind;
 use crate::manifest::{Edit, Manifest, State, TableRecord};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::sstable::Table;
 use crate::value_log::ValueKind;
 use crate::version::Version;

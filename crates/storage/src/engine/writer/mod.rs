@@ -23,12 +23,11 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
-
 use crate::batch::{Batch, EncodedBatch, operations};
 use crate::codec::length_u32;
 use crate::compaction::Demand;
 use crate::error::{Error, Limit};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::options::{Durability, Options};
 use crate::wal::{Log, Segment};
 

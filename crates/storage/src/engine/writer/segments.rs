@@ -8,13 +8,12 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use atoll_seeded_bug::{Mutant, seeded_bug};
-
 use crate::engine::store::{Removal, Store};
 use crate::engine::tree::Tree;
 use crate::error::Error;
 use crate::files::{FileKind, temporary};
 use crate::memtable::Memtable;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::options::Durability;
 use crate::wal::{Log, Origin, Segment};
 

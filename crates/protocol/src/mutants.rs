@@ -1,0 +1,222 @@
+//! Seeded bugs of the protocol, for testing the simulator (`docs/seeded-bugs.md`). Shipped builds contain none.
+
+pub(crate) use atoll_seeded_bug::seeded_bug;
+
+atoll_seeded_bug::mutants! {
+    /// Of one write, cells with different expiries are both kept (`protocol::record`).
+    /// Circumstance: a value whose life is extended.
+    ExtensionMakesSibling = "extension-makes-sibling", "Atoll 2026-12", "P2", Cluster,
+        "a value whose life was extended stands beside itself";
+
+    /// Of two expiries of one write, a join keeps the earlier one (`protocol::record`).
+    /// Circumstance: a touch, and a get after it.
+    TouchShortens = "touch-shortens", "Atoll 2026-12", "P1", Cluster,
+        "a value expires sooner than a touch has acknowledged";
+
+    /// A touch takes no expiry for the earliest one (`protocol::record`).
+    /// Circumstance: a touch of a value that lives for ever.
+    NeverIsSoonest = "never-is-soonest", "Atoll 2026-12", "P1", Cluster,
+        "a touch makes a value expire that lived for ever";
+
+    /// Each replica's list counts to its own end (`protocol::scan`).
+    /// Circumstance: a scan whose replicas have not the same keys, and several pages.
+    PagesNotCut = "pages-not-cut", "scans CASSANDRA-2643", "P3", Tests("atoll_protocol", "scan::"),
+        "a page of a scan ends where the farthest replica stopped";
+
+    /// A key that not every replica has is left out (`protocol::scan`).
+    /// Circumstance: a scan while a replica has missed a write.
+    LoneKeyLeftOut = "lone-key-left-out", "scans minio#14635", "P3", Cluster,
+        "a scan finds only what all replicas that it asks have";
+
+    /// A replica that refused, or whose link broke, is put among those that acknowledged (`protocol/put`).
+    /// Circumstance: a link lost, or a send refused, while a put is under way.
+    LostReplicaCountsAsAck = "lost-replica-counts-as-ack", "D1 scylla#5252", "P1", Cluster,
+        "a replica whose link broke during a put counts as an acknowledgement";
+
+    /// A second acknowledgement of one replica counts again (`protocol/put`).
+    /// Circumstance: a remote relay slower than the patience, so that a second relay sends the record once more to
+    /// replicas that have it; or a notice delivered twice. In builds with debug assertions the tally's own may fire first.
+    AckCountedTwice = "ack-counted-twice", "D11 Aerospike retransmission", "P1", Cluster,
+        "a replica that acknowledges twice counts as two replicas";
+
+    /// The clause of a local level for its own datacenter is not looked at; only the total is (`protocol/quorum`).
+    /// Circumstance: a majority of the local replicas down or slow, another datacenter up.
+    LocalClauseAnyDc = "local-clause-any-dc", "D12 riak_kv PR#587", "P1", Cluster,
+        "acknowledgements of another datacenter satisfy LOCAL_QUORUM and LOCAL_ONE";
+
+    /// A get answers before its answer stands on a quorum; stale replicas are repaired behind it (`protocol/quorum`).
+    /// Circumstance: a put that reached a minority, then two gets that ask different majorities.
+    NoReadWriteBack = "no-read-write-back", "D2 scylla#20458", "P3", Cluster,
+        "a quorum get does not wait for its read repair: a later one returns less";
+
+    /// A replica that failed a read is taken for one that has nothing (`protocol/get`).
+    /// Circumstance: one replica holds the value, one missed it, one fails or loses its link during the read. At ONE a
+    /// single failure is enough.
+    ReadFailureIsNotFound = "read-failure-is-not-found", "D4 riak_cs#170", "P3", Cluster,
+        "a replica that fails a read counts as an answer of not found";
+
+    /// Once further replicas were asked, all replicas that were asked count as having answered (`protocol/get`).
+    /// Circumstance: a replica slower than the patience of a get: a pause, a cut, a clogged link.
+    OverdueReadCounts = "overdue-read-counts", "D5 CASSANDRA-16807", "P3", Cluster,
+        "after the speculative read, replicas that were asked count as answered";
+
+    /// A proposer does not look at what voters have accepted before (`protocol/ballot`).
+    /// Circumstance: two nodes change the topology at once, and the first is lost between its two requests.
+    AcceptedEditsIgnored = "accepted-edits-ignored", "Garage, layout documentation", "P1", Cluster,
+        "two different topologies are decided for one epoch";
+
+    /// While a partition changes its owners, a put waits for the old ones only (`protocol/put`).
+    /// Circumstance: a put that reaches the leaving owner and not the new one, after that one was last compared.
+    JointPutCountsOne = "joint-put-counts-one", "moves scylladb#6126", "P1", Tests("atoll_protocol", "put::"),
+        "during a move, the level of a put is met among the old owners only";
+
+    /// While the replicas of a keyspace change in number, a level counts all of them alike (`protocol::quorum`).
+    /// Circumstance: a get that meets new replicas, which lack what the old ones have acknowledged.
+    NextReplicasCountAlike = "next-replicas-count-alike", "Cassandra, replication factor raised before a repair", "P3", Tests("atoll_protocol", "quorum::"),
+        "a keyspace with more replicas than before reads from those that have no data yet";
+
+    /// While a partition changes its owners, a get stands on the old ones only (`protocol/get`).
+    /// Circumstance: a get before, and one after a put that was planned under the new owners.
+    JointGetCountsOne = "joint-get-counts-one", "Garage, Jepsen set2", "P3", Tests("atoll_protocol", "get::"),
+        "during a move, the answer of a get stands on the old owners only";
+
+    /// A replica carries out whatever it is asked, however old the topology that it was planned by (`protocol/topology`).
+    /// Circumstance: a coordinator that has not heard of a move when its last comparison begins, or long after it.
+    StalePlanAccepted = "stale-plan-accepted", "moves riak_kv#1754", "P1", Tests("atoll_protocol", "topology::owners::"),
+        "an owner that has handed a partition over goes on serving those who do not know";
+
+    /// A node is found by its name although it was removed (`protocol/topology`).
+    /// Circumstance: a removed node starts again, or a new one gets its name.
+    RemovedDirectoryReturns = "removed-directory-returns", "moves scylladb#11217", "P6", Tests("atoll_protocol", "topology::"),
+        "a removed node is a member again with its old data";
+
+    /// A server that does not tell its load has none (`protocol/scale`).
+    /// Circumstance: a server that is too busy to answer.
+    SilentNodeCountsIdle = "silent-node-counts-idle", "scaling kubernetes#104387", "P9", Tests("atoll_protocol", "scale::"),
+        "no servers come while the busiest ones are silent";
+
+    /// Refused requests are no load (`protocol/scale`).
+    /// Circumstance: a server that refuses most of what it is asked.
+    RefusedLoadNotCounted = "refused-load-not-counted", "scaling dynamic-dynamodb#319", "P9", Tests("atoll_protocol", "scale::"),
+        "too few servers come for traffic that is being refused";
+
+    /// Servers leave whatever the replication factor is (`protocol/scale`).
+    /// Circumstance: a quiet datacenter with more replicas than fixed servers.
+    ShrinksBelowFactor = "shrinks-below-factor", "scaling tidb-operator#3182", "P1", Tests("atoll_protocol", "scal"),
+        "a datacenter is to have fewer servers than replicas";
+
+    /// A server that leaves keeps a share that it was given again (`protocol/topology/scaling`).
+    /// Circumstance: an operator reverts the topology while a server leaves.
+    LeaverKeepsShare = "leaver-keeps-share", "Atoll 2026-12", "P9", Tests("atoll_protocol", "topology::"),
+        "the server never leaves, and no other one can";
+
+    /// An order for more servers counts although another one was made meanwhile (`protocol/scale`).
+    /// Circumstance: two nodes that both believe that they scale the datacenter.
+    OrderedAgain = "ordered-again", "scaling kubernetes#78761", "P9", Tests("atoll_protocol", "scal"),
+        "two nodes that scale a datacenter at once bring twice as many servers";
+
+    /// A replica with a purge frontier joins whatever arrives (`protocol/purge`).
+    /// Circumstance: a copy of a deleted value that is still under way, or held for another node, when its deletion is purged.
+    FrontierIgnored = "frontier-ignored", "B3 scylla#3560", "P6", Tests("atoll_protocol", "purge::"),
+        "what was purged comes back with a late message";
+
+    /// A record is purged although the owners have not agreed on all of it (`protocol/purge`).
+    /// Circumstance: a deletion that came after the cut, while an owner is away or a copy is under way.
+    PurgeUnseen = "purge-unseen", "D9 CASSANDRA-6117", "P6", Cluster,
+        "a deletion is purged although it is later than what all owners have seen";
+
+    /// A join skips entries that hold a floor and no cell, unless they bring a greater counter (`protocol/record`).
+    /// Circumstance: a write superseded through another coordinator than its own: replicas keep the covered cell.
+    FloorsNotJoined = "floors-not-joined", "B13 riak_kv#1850", "P6", Cluster,
+        "a join forgets that a write was superseded when nothing newer of its writer is left";
+
+    /// A put notes only those writers of its context that its own record knows (`protocol/record`).
+    /// Circumstance: the coordinator of a put or delete missed the write that the client saw, and receives it later.
+    ContextPruned = "context-pruned", "A6 riak_test#383", "P6", Cluster,
+        "a context entry of a writer that the coordinator does not know yet is dropped";
+
+    /// A put without a context supersedes every sibling of the coordinator's record (`protocol/record`).
+    /// Circumstance: two puts without context on one key.
+    BlindPutOverwrites = "blind-put-overwrites", "A9 Jepsen Riak", "P2", Cluster,
+        "a put without a context discards the siblings that its coordinator has";
+
+    /// Of two `lww` cells the one with the greater dot stays, whatever their timestamps (`protocol/record`).
+    /// Circumstance: an `lww` key written through two coordinators, the later write under the lesser incarnation.
+    LwwIgnoresTimestamp = "lww-ignores-timestamp", "F5 CASSANDRA-10366", "P3", Cluster,
+        "last write wins by dot: an older write of a greater incarnation shadows newer ones";
+
+    /// A timestamp is the wall clock's, even if a later one was seen (`protocol/version`).
+    /// Circumstance: skewed clocks, an `lww` key written through the fast clock and then through the slow one.
+    WallClockOnly = "wall-clock-only", "G1 Garage reg1/reg2", "P3", Cluster,
+        "timestamps do not grow along causality: a slow clock's later write loses";
+
+    /// Of two definitions of one keyspace the later one stands (`protocol/keyspace`).
+    /// Circumstance: one name created on both sides of a partition, data written under the earlier definition.
+    KeyspaceNewestWins = "keyspace-newest-wins", "F7 CASSANDRA-7069", "P1", Cluster,
+        "a later definition of a keyspace replaces the earlier one, and its data are gone";
+
+    /// A record of which one writer's part is covered passes for covered (`protocol/record/version`).
+    /// Circumstance: concurrent puts of one key at two replicas, then a get that knows the one and asks for the other.
+    CoveredByAny = "covered-by-any", "D6 scylla#19101", "P3", Cluster,
+        "a replica with a concurrent record answers that its record is older";
+
+    /// A replica that says its record is older passes for one that holds what is answered (`protocol/get`).
+    /// Circumstance: a put that reached a minority, then two gets that ask different majorities.
+    OlderCountsAsSame = "older-counts-as-same", "D2 scylla#20458", "P3", Tests("atoll_protocol", "get::"),
+        "a get does not repair the replica that says its record is older";
+
+    /// What the session saw is not asked for by a get (`protocol/get/session`).
+    /// Circumstance: a session that writes or reads at one replica, and then reads at a weak level at another.
+    SessionGetForgotten = "session-get-forgotten", "U23 session after fail-over", "P4", Cluster,
+        "a get of a session answers with less than the session has seen";
+
+    /// A key that only one of two replicas holds is no difference (`protocol/merkle/compare`).
+    /// Circumstance: a replica that missed every write of a key.
+    AbsentIsEqual = "absent-is-equal", "E2 riak_core PR#828", "P7", Cluster,
+        "keys that a replica lacks altogether are never repaired";
+
+    /// A piece of a long record raises floors as if it were all of it (`protocol/record`).
+    /// Circumstance: siblings that outgrow a frame once they are joined.
+    PieceClaimsAll = "piece-claims-all", "A6 riak_kv#746", "P2", Tests("atoll_protocol", "record::"),
+        "a piece of a record claims to have seen the siblings that it leaves out";
+
+    /// A directory is confirmed whatever is remembered of it (`protocol/directory`).
+    /// Circumstance: a disk that was emptied or replaced by an older copy, and a replica that missed a write.
+    OutdatedDirectoryConfirmed = "outdated-directory-confirmed", "D7 scylla#12099", "P3", Cluster,
+        "an emptied or restored data directory answers reads at once";
+
+    /// A new directory whose node reaches no other one answers reads (`protocol/directory`).
+    /// Circumstance: an emptied disk, and a start while no other node can be reached.
+    LoneDirectoryServes = "lone-directory-serves", "Atoll 2026-12", "P3", Tests("scenarios", "processes::"),
+        "an emptied data directory answers reads while no other node can be reached";
+
+    /// A filled directory serves once it has caught up with one other replica (`repair`).
+    /// Circumstance: an emptied disk, and a write that the first replica asked has missed.
+    OneSourceIsEnough = "one-source-is-enough", "D7 scylla#10887", "P3", Tests("atoll_protocol", "directory::"),
+        "a filled data directory serves before it has caught up with a majority of the others";
+
+    /// Metadata is believed although the store beside it is another one (`node/data`).
+    /// Circumstance: the folder of the store lost, or the metadata.
+    StoreNotBound = "store-not-bound", "H14 etcd 3.5", "P1", Cluster,
+        "metadata is believed beside a store that was lost";
+
+    /// An acknowledgement of a directory that is gone still counts (`coordinator`).
+    /// Circumstance: a disk emptied between its acknowledgement and the end of the put.
+    ReplacedAckCounts = "replaced-ack-counts", "B4 scylla#24415", "P1", Tests("atoll_protocol", "put::"),
+        "an acknowledgement counts after the data directory behind it was replaced";
+
+    /// Of two definitions of one keyspace, the later one goes, with its data (`protocol/keyspace`).
+    /// Circumstance: different definitions created on both sides of a partition.
+    LostKeyspaceForgotten = "lost-keyspace-forgotten", "F7 CASSANDRA-7069", "P1", Cluster,
+        "what was written under the other definition of a keyspace cannot be reached any more";
+
+    /// Asking a peer too much counts as its being dead (`coordinator`).
+    /// Circumstance: more requests at once than the queue to a peer holds.
+    FullCountsAsDead = "full-counts-as-dead", "D3 Jepsen Scylla 4.2-rc3", "P11", Tests("atoll_protocol", "get::"),
+        "a replica that is asked too much is reported as not alive";
+
+    /// A purge frontier leaves out what a dead incarnation minted last in an `lww` keyspace (`purge`).
+    /// Circumstance: a session whose write was overwritten and purged, and whose coordinator has died.
+    DeadWriterUncovered = "dead-writer-uncovered", "U23 session after fail-over", "P4", Tests("atoll_protocol", "purge::"),
+        "a session can never go on after a purge, because the writer of what it saw has died";
+}

@@ -1,0 +1,180 @@
+//! Seeded bugs of the storage engine, for testing the simulator (`docs/seeded-bugs.md`). Shipped builds contain none.
+
+pub(crate) use atoll_seeded_bug::seeded_bug;
+
+atoll_seeded_bug::mutants! {
+    /// A group is made visible and acknowledged without an fsync (`storage/engine/commit`).
+    /// Circumstance: a crash that loses what was not synced.
+    AckBeforeFsync = "ack-before-fsync", "H6 fjall#282", "P1", Cluster,
+        "a write is acknowledged before the log is synced";
+
+    /// A failed fsync is tried once more, and the engine goes on (`storage/engine/commit`).
+    /// Circumstance: an fsync of the log that fails once and drops the pages, then a crash.
+    FsyncRetried = "fsync-retried", "H1 ATC'20 fsync study", "P1", Cluster,
+        "a failed fsync of the log is retried instead of poisoning the engine";
+
+    /// The segment of a memtable is removed before the flush is in the manifest (`storage/engine/maintain`).
+    /// Circumstance: a crash, or a full disk and then a crash, between the two. The store does not open, or has a hole.
+    WalRemovedBeforeManifest = "wal-removed-before-manifest", "H8 CASSANDRA-11828", "P1", Cluster,
+        "a log segment is removed before the manifest says that its memtable was flushed";
+
+    /// A get looks at the active memtable and the tables, not at sealed memtables (`storage/engine/view`).
+    /// Circumstance: a get or a put of a key between the sealing of its memtable and the end of the flush.
+    SealedMemtableUnread = "sealed-memtable-unread", "B10 scylla test_data_resurrection_in_memtable", "P3", Cluster,
+        "what is being flushed is invisible to gets until the flush is installed";
+
+    /// A part of a record that a full disk took stays behind the log's end (`storage/wal/segment`).
+    /// Circumstance: the disk fills up within an append, space returns, less is appended or the segment is sealed, and a
+    /// crash comes before the flush: recovery takes the rest for damage.
+    PartialAppendKept = "partial-append-kept", "H11 scylla#6653", "P1", Tests("atoll_storage", "wal::"),
+        "after a full disk the log keeps half a record, and does not open after a crash";
+
+    /// A sealed segment counts as durable before the removal of its padding is.
+    TrimNotSynced = "trim-not-synced", "Atoll 2026-12", "P1", Cluster,
+        "after a crash a sealed log segment has its padding again, and recovery takes that for damage";
+
+    /// A segment gets its name before its content is synced (`storage/wal/segment`).
+    /// Circumstance: a crash, a recovery, and a second crash before the next fsync of the log.
+    DraftNotSynced = "draft-not-synced", "H6 fjall#317", "P1", Cluster,
+        "recovery logs the tail again without syncing it, and a second crash loses it";
+
+    /// A bad record before valid ones is cut off like a torn tail (`storage/wal/replay`).
+    /// Circumstance: bit rot within the last log segment, then a restart after a crash.
+    MidLogDamageTruncated = "mid-log-damage-truncated", "H2 FAST'17 CORDS", "P1", Tests("atoll_storage", "wal::"),
+        "damage in the middle of the log passes for a torn tail: what follows is dropped";
+
+    /// The name of a new segment is not synced (`storage/files`).
+    /// Circumstance: a crash after a memtable was sealed and before its table's name is synced.
+    SegmentNameNotSynced = "segment-name-not-synced", "H4 mongo-rocks#35", "P1", Cluster,
+        "a new log segment is used before the directory is synced: a crash loses its name";
+
+    /// The renaming of `CURRENT` is not synced (`storage/files`).
+    /// Circumstance: a crash soon after an open or a rewrite of the manifest, where the removal of the old manifest
+    /// reaches the disk and the renaming does not.
+    CurrentNameNotSynced = "current-name-not-synced", "H4 leveldb#195", "P1", Enumerator,
+        "CURRENT is switched without a directory sync: a crash leaves it naming a removed file";
+
+    /// The data of a new table are not synced (`storage/sstable/writer`).
+    /// Circumstance: a crash after a flush or a compaction.
+    TableNotSynced = "table-not-synced", "H9 CASSANDRA-10709", "P1", Cluster,
+        "a table enters the manifest before its content is synced";
+
+    /// The names of new tables are not synced (`storage/compaction/outputs`).
+    /// Circumstance: a crash after a flush or a compaction, before anything else syncs the directory.
+    TableNameNotSynced = "table-name-not-synced", "H4 tiflash#1930", "P1", Cluster,
+        "a table enters the manifest before the directory is synced";
+
+    /// An edit of the manifest is not synced (`storage/manifest/log`).
+    /// Circumstance: a crash after a flush or a compaction, where the removal of its inputs reaches the disk.
+    ManifestEditNotSynced = "manifest-edit-not-synced", "H9 CASSANDRA-5535", "P1", Cluster,
+        "inputs are removed although the manifest edit that replaces them is not durable";
+
+    /// The checksum of a block is not compared (`storage/sstable/frame`).
+    /// Circumstance: bit rot in a table, then a read of that block.
+    BlockChecksumSkipped = "block-checksum-skipped", "H2 FAST'17 CORDS", "P8", Tests("atoll_storage", "sstable::"),
+        "a damaged block is read as if it were sound";
+
+    /// Checksums do not cover the place where bytes belong (`storage/checksum`).
+    /// Circumstance: a misdirected write or read of well-formed bytes.
+    ChecksumWithoutPlace = "checksum-without-place", "H7 commonware#4260", "P8", Tests("atoll_storage", "sstable::"),
+        "a sound block in the wrong place passes its check";
+
+    /// Operands that are folded above older entries become a put, which hides those (`storage/fold`).
+    /// Circumstance: two operands of one key in one memtable or compaction, and older siblings of it in a table.
+    OperandsBecomePut = "operands-become-put", "B14 CASSANDRA-14513", "P2", Cluster,
+        "folding merge operands hides the older entries of the key below them";
+
+    /// A compaction that moves down does not look below its outputs (`storage/compaction/pick`).
+    /// Circumstance: tables of three levels that overlap in a key, with operands above and a base at the bottom.
+    DeeperLevelIgnored = "deeper-level-ignored", "B1 CASSANDRA-18507", "P2", Tests("atoll_storage", "compaction::"),
+        "a compaction takes its outputs for the bottom although deeper levels hold the key";
+
+    /// An input whose last key is the one that a unit stopped at leaves for good (`storage/compaction/execute`).
+    /// Circumstance: a unit whose budget ends right before the last key of an input. A node's budget of 32 MiB makes
+    /// that unreachable for small clusters.
+    CompactionForgetsLastKey = "compaction-forgets-last-key", "B1 CASSANDRA-18507", "P1", Enumerator,
+        "a partial compaction drops the last key of an input that it has not moved";
+
+    /// The data of a new value file are not synced (`storage/value_log/writer`).
+    /// Circumstance: a crash after a flush or a compaction that joined values, or after a relocation.
+    ValueFileNotSynced = "value-file-not-synced", "H7 badger#1954", "P1", Cluster,
+        "tables point into a value file whose content is not synced";
+
+    /// A flush does not sync the segment that its table points into (`storage/engine/flush`).
+    /// Circumstance: `periodic` durability, a flush before the next sync of the log, then a power loss. Plans that are
+    /// drawn have none there.
+    FlushedSegmentNotSynced = "flushed-segment-not-synced", "H6 fjall#282", "P1", Enumerator,
+        "a table enters the manifest before the log segment is synced that it points into";
+
+    /// The segment of a flushed memtable is removed although the table points into it (`storage/engine/flush`).
+    /// Circumstance: a value that is long enough to be separated, a flush, a start.
+    PointedSegmentUnlinked = "pointed-segment-unlinked", "H8 badger#926", "P1", Cluster,
+        "a log segment is removed after its flush although values in it are alive";
+
+    /// The files that are being emptied are removed after the first unit, before its edit (`storage/engine/compact`).
+    /// Circumstance: a crash between the two; or a pass of more than one unit, and a start before its end.
+    EmptiedFileUnlinkedEarly = "emptied-file-unlinked-early", "H8 titan#81", "P1", Cluster,
+        "a value file is removed before the edit is durable that drops its last reference";
+
+    /// The digest of a value is not compared (`storage/value_log/file`).
+    /// Circumstance: bit rot in a value file, then a read of that value.
+    ValueDigestSkipped = "value-digest-skipped", "H2 FAST'17 CORDS", "P8", Cluster,
+        "a damaged value is read as if it were sound";
+
+    /// A relocation takes its table for the bottom (`storage/compaction/execute`).
+    /// Circumstance: an operand or a delete in a table that is relocated, with older entries of the key a level deeper.
+    /// Clusters relocate everywhere but in such a table.
+    RelocationTakesBottom = "relocation-takes-bottom", "B1 CASSANDRA-18507", "P2", Tests("atoll_storage", "engine::"),
+        "a relocation drops deletes and floors although deeper levels hold the key";
+
+    /// A value that cannot be read is relocated as something else, under the digest of that (`storage/compaction/outputs`).
+    /// Circumstance: bit rot in a value, its relocation, then a read.
+    RelocationBlessesDamage = "relocation-blesses-damage", "H2 lsm-tree#300", "P8", Tests("atoll_storage", "engine::"),
+        "a relocation writes a damaged value anew as if it were sound";
+
+    /// A flush that a full disk kept out of the manifest removes the segment of its memtable (`storage/engine/install`).
+    /// Circumstance: the disk fills up between a table and its edit, then a crash before the next flush. Faults of a
+    /// cluster begin between jobs, never within one.
+    AbandonedFlushUnlinksSegment = "abandoned-flush-unlinks-segment", "H13 CASSANDRA-18336", "P1", Tests("atoll_storage", "engine::"),
+        "a flush that a full disk stopped removes the log segment that it points into";
+
+    /// Values are looked for at the beginning of their record (`storage/wal/segment`).
+    /// Circumstance: a separated value, and a read after its flush.
+    PointerWithoutHeader = "pointer-without-header", "H7 badger#434", "P1", Cluster,
+        "a pointer into the log is computed without the header of the record";
+
+    /// Recovery forgets where in the new segment a record is (`storage/engine/recovery`).
+    /// Circumstance: a crash with separated values in the log, a start, a flush.
+    RelogForgetsPlace = "relog-forgets-place", "H6 fjall#317", "P1", Cluster,
+        "after a recovery all values in the log are taken to be in its first record";
+
+    /// A segment that is sealed with unsynced bytes is not synced any more (`storage/wal/log`).
+    /// Circumstance: `periodic` durability, a memtable sealed between two syncs, then a power loss before its flush.
+    SealedSegmentForgotten = "sealed-segment-forgotten", "H6 fjall#282", "P1", Enumerator,
+        "a sync of the log does not cover the segment before the active one";
+
+    /// A record vouches for earlier segments before they are durable (`storage/wal/log`).
+    /// Circumstance: `periodic` durability, a memtable sealed, a write, then a power loss that keeps only the latter.
+    UnsyncedVouchedFor = "unsynced-vouched-for", "H3 RocksDB PR 10185", "P1", Enumerator,
+        "a record says that the log before it is durable when it is not: a crash passes for damage";
+
+    /// No record says what was durable when it was written (`storage/wal/log`).
+    /// Circumstance: bit rot within the log, then a restart after a crash.
+    RecordsVouchForNothing = "records-vouch-for-nothing", "H2 FAST'17 CORDS", "P1", Tests("atoll_storage", "wal::"),
+        "no record vouches for the log before it: damage passes for a torn tail";
+
+    /// Each round of maintenance prepares another segment, and forgets the one before (`storage/engine/maintain`).
+    /// Circumstance: two rounds while the active memtable is half full. The files go at the next start.
+    SpareForgotten = "spare-forgotten", "H11 tikv#16256", "P9", Enumerator,
+        "log segments that were prepared ahead are forgotten: files without end";
+
+    /// Cached bytes are named by their offset only (`storage/cache`).
+    /// Circumstance: a cache, and two files that are read at one offset.
+    CacheForgetsFile = "cache-forgets-file", "H7 RocksDB#7405", "P3", Cluster,
+        "the cache answers with bytes of another file";
+
+    /// An exceeded quota poisons the store, where a full disk does not (`storage/error`).
+    /// Circumstance: a quota, or no inodes, or no open files.
+    QuotaPoisons = "quota-poisons", "H11 scylla#6653", "P1", Tests("atoll_storage", "error::"),
+        "an exceeded quota stops a node where a full disk does not";
+}
