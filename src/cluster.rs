@@ -297,7 +297,8 @@ impl Cluster {
     }
 
     fn publish(&self, keyspaces: KeyspaceMap) -> Arc<View> {
-        let view = Arc::new(View::new(self.view.load().topology.clone(), keyspaces));
+        let before = self.view.load_full();
+        let view = Arc::new(before.followed_by(before.topology.clone(), keyspaces));
         self.view.store(view.clone());
         view
     }

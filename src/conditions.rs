@@ -23,6 +23,10 @@ pub enum Trouble {
     Filling,
     /// A data directory was replaced where too few other replicas were complete.
     DataMayBeLost,
+    /// The last replicas of some keys were declared lost, and no operator has acknowledged that.
+    DataLost,
+    /// Repeated repairs do not make this node and another replica equal.
+    ReplicasDiffer,
     /// Two processes run as the same node.
     ClaimedTwice,
     /// This clock and those of other nodes differ by too much.
@@ -66,6 +70,8 @@ impl Trouble {
             Self::DiskFull => "disk-full",
             Self::Filling => "filling",
             Self::DataMayBeLost => "data-may-be-lost",
+            Self::DataLost => "data-lost",
+            Self::ReplicasDiffer => "replicas-differ",
             Self::ClaimedTwice => "claimed-twice",
             Self::ClockWrong => "clock-wrong",
             Self::KeyspaceDefinedTwice => "keyspace-defined-twice",
@@ -87,6 +93,8 @@ impl Trouble {
             Self::DiskFull
             | Self::Filling
             | Self::DataMayBeLost
+            | Self::DataLost
+            | Self::ReplicasDiffer
             | Self::Removed
             | Self::ClaimedTwice
             | Self::CertificateEnded

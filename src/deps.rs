@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use atoll_protocol::ids::{Incarnation, NodeIndex};
+use atoll_protocol::put::Liveness;
 use atoll_protocol::topology::Topology;
 
 use crate::cluster::Cluster;
@@ -76,6 +77,16 @@ impl Deps {
                 start_new(&cluster.view().topology);
             }
         });
+    }
+
+    /// Whether `node` is this one, or a peer that can be asked.
+    pub fn lives(&self, node: NodeIndex) -> bool {
+        node == self.cluster.own() || self.peers.liveness(node) == Liveness::Alive
+    }
+
+    /// Whether this node is the first voter that lives: that one proposes the steps that the cluster takes by itself.
+    pub fn is_first_live_voter(&self, topology: &Topology) -> bool {
+        topology.voters().iter().find(|voter| self.lives(**voter)) == Some(&self.cluster.own())
     }
 
     /// Has this node mint under a new incarnation from now on, once everything is durable that it holds.

@@ -3,11 +3,15 @@
 //! Invariants
 //! - What a frontier says that this node has seen is durable before the frontier is.
 //! - A frontier that is not true any more is forgotten here first, and then on disk: nothing rests on it in between.
+//! - Records are dropped only under a [`DropGuard`]. It forgets their frontiers first, and invalidates every comparison that overlaps
+//!   the drop, so that no frontier is adopted for records that are gone.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::token::Partition;
+use parking_lot::Mutex;
 
 use crate::env::Env;
 use crate::meta::{Meta, StoredFrontier};
@@ -19,12 +23,73 @@ pub struct FrontierStore {
     env: Env,
     replica: Replica,
     meta: Arc<Meta>,
+    drops: Arc<Mutex<Drops>>,
+    /// Held while frontiers are adopted, and while a drop begins.
+    adopting: Arc<tokio::sync::Mutex<()>>,
+}
+
+/// When records were dropped, by a logical clock.
+#[derive(Default)]
+struct Drops {
+    /// Drops that have ended.
+    clock: u64,
+    /// The clock at the end of the last drop in each partition; `u64::MAX` during a drop.
+    ended: BTreeMap<Partition, u64>,
+}
+
+/// Marks partitions in which records are being dropped. One exists at a time (`Moves::exclusive`).
+#[must_use = "the drop ends with the guard"]
+pub struct DropGuard {
+    drops: Arc<Mutex<Drops>>,
+    partitions: Vec<Partition>,
+}
+
+impl Drop for DropGuard {
+    fn drop(&mut self) {
+        let mut drops = self.drops.lock();
+        drops.clock += 1;
+        let now = drops.clock;
+        drops.ended.extend(self.partitions.iter().map(|partition| (*partition, now)));
+    }
 }
 
 impl FrontierStore {
     /// Those of `replica`, kept in `meta`.
     pub fn new(env: Env, replica: Replica, meta: Arc<Meta>) -> Self {
-        Self { env, replica, meta }
+        Self { env, replica, meta, drops: Arc::default(), adopting: Arc::default() }
+    }
+
+    /// The number of drops so far.
+    pub fn drop_clock(&self) -> u64 {
+        self.drops.lock().clock
+    }
+
+    /// Whether `clock` is a past value of [`Self::drop_clock`], and no record of `partition` was dropped since.
+    pub fn is_intact_since(&self, partition: Partition, clock: u64) -> bool {
+        let drops = self.drops.lock();
+        clock <= drops.clock && drops.ended.get(&partition).is_none_or(|ended| *ended <= clock)
+    }
+
+    /// Prepares dropping the records in `partitions` of the keyspaces that `is_dropped` selects.
+    ///
+    /// # Errors
+    /// As [`Self::forget`]; nothing may be dropped then.
+    pub async fn begin_drop(
+        &self,
+        partitions: &[Partition],
+        is_dropped: impl Fn(KeyspaceId) -> bool,
+    ) -> Result<DropGuard, String> {
+        let _alone = self.adopting.lock().await;
+        self.drops.lock().ended.extend(partitions.iter().map(|partition| (*partition, u64::MAX)));
+        let guard = DropGuard { drops: self.drops.clone(), partitions: partitions.to_vec() };
+        let stored = self.replica.frontiers();
+        stored.forget_cuts(partitions);
+        let mut covering = stored.in_partitions(|partition| partitions.contains(&partition));
+        covering.retain(|(keyspace, _)| is_dropped(*keyspace));
+        if !covering.is_empty() {
+            self.forget(covering).await?;
+        }
+        Ok(guard)
     }
 
     /// Joins `frontiers` to those that are stored, durably, and goes by them. This replica has seen all that they cover, as long
@@ -37,6 +102,7 @@ impl FrontierStore {
         frontiers: Vec<StoredFrontier>,
         is_true: impl Fn() -> Result<(), String>,
     ) -> Result<(), String> {
+        let _alone = self.adopting.lock().await;
         let stored = self.replica.frontiers();
         let joined = frontiers.into_iter().map(|((keyspace, partition), frontier)| {
             ((keyspace, partition), stored.joined(keyspace, partition, &frontier))

@@ -53,11 +53,6 @@ atoll_seeded_bug::mutants! {
     ReliefStarves = "relief-starves", "moves without a guaranteed share", "P9", Tests("atolldb", "repair::"),
         "a busy node hands over so slowly that help comes after the peak";
 
-    /// A datacenter that a command does not name loses its replicas (`src/cli/topology/factor`).
-    /// Circumstance: the factor of one of several datacenters is changed.
-    UnnamedDcMeansZero = "unnamed-dc-means-zero", "moves scylladb#25549", "P1", Tests("atolldb", "cli::topology::"),
-        "a change of the factor in one datacenter drops the data of the others";
-
     /// A node that owns a partition again goes on under the counters of its earlier copy (`src/moves/take_over`).
     /// Circumstance: a partition that leaves a node and returns within one life of it.
     RegainedUnderOldIncarnation = "regained-under-old-incarnation", "A1 riak_kv#679", "P1", Tests("atolldb", "a_node_that_owns_a_partition_again"),
@@ -353,4 +348,49 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a request within a round trip of a start.
     UnconnectedCountsAsDown = "unconnected-counts-as-down", "Atoll 2026-12", "P11", Tests("scenarios", "processes::"),
         "a node that has just started says that too few replicas are alive";
+
+    /// A comparison counts although a keyspace changed its placement group during it (`src/repair/scope`).
+    /// Circumstance: a replication factor changes during a move, after a purge.
+    ChangedScopeCounts = "changed-scope-counts", "Atoll 2026-12", "P7", Cluster,
+        "a replica adopts a purge frontier without the records that it covers";
+
+    /// A scan asks no other replica while one is silent (`src/coordinator/scan`).
+    /// Circumstance: a replica dies, and is not marked down yet.
+    ScanWaitsForSilent = "scan-waits-for-silent", "Atoll 2026-12", "P11", Cluster,
+        "a scan reaches its deadline although enough replicas would answer";
+
+    /// A caller that the own topology does not have is refused unheard (`src/epochs/strangers`).
+    /// Circumstance: the disk of a founder is emptied after the cluster has grown.
+    StrangerNeverHeard = "stranger-never-heard", "Atoll 2026-12", "P3", Cluster,
+        "an emptied founder starts a cluster of its own";
+
+    /// A lone founder with a new data directory does not wait for calls (`src/directory/founding`).
+    /// Circumstance: the disk of the only founder is emptied after the cluster has grown.
+    FounderServesAtOnce = "founder-serves-at-once", "Atoll 2026-12", "P3", Cluster,
+        "an emptied founder answers for the whole cluster until it is called";
+
+    /// Other nodes are not asked what an unmet node understands (`src/directory/features`).
+    /// Circumstance: a node is added or emptied while a founder is down.
+    UnmetNodeCountsAsOld = "unmet-node-counts-as-old", "Atoll 2026-12", "P11", Cluster,
+        "a node refuses scans and touches because it has never met a founder";
+
+    /// A node is declared lost without a probe (`src/changes/probe`).
+    /// Circumstance: an operator mistypes the name of the lost node.
+    RunningNodeLost = "running-node-lost", "scylladb#15833 removenode", "P1", Cluster,
+        "a node that answers is declared lost";
+
+    /// No node takes the later steps of a removal (`src/changes/finish`).
+    /// Circumstance: the operator's command is interrupted.
+    RemovalNeedsOperator = "removal-needs-operator", "Atoll 2026-12", "P9", Cluster,
+        "an interrupted removal stays half done";
+
+    /// A node that has heard from no other one says which keyspaces exist (`src/service/removed`).
+    /// Circumstance: a request to an emptied node that reaches no other one.
+    UnheardKeyspaceDenied = "unheard-keyspace-denied", "Atoll 2026-12", "P11", Cluster,
+        "an emptied node answers that a keyspace does not exist, which no client retries";
+
+    /// A put is forwarded without a sign of life from the replica (`src/service/forward`).
+    /// Circumstance: a replica dies, and is not marked down yet.
+    ForwardedToSilent = "forwarded-to-silent", "Atoll 2026-12", "P11", Cluster,
+        "a forwarded put waits for a dead replica although another one could coordinate it";
 }

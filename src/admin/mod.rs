@@ -7,31 +7,31 @@
 //!
 //! Invariants
 //! - Without an admin port a node serves all the same.
-//! - Its connections are bounded, and a slow client keeps none of them for long.
+//! - Its connections are bounded. A new one always gets in: the one that has been idle for the longest time is closed for it.
 
+mod connections;
 mod pages;
 mod push;
 mod status;
 
 use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 
 use crate::env::Env;
 use crate::service::Service;
 use crate::tasks::Tasks;
 
+use connections::{Connections, Slot};
 pub(crate) use push::push_metrics;
 
 /// Connections at the same time: monitoring systems and load balancers have one each, browsers a few.
-const CONNECTIONS_MAX: usize = 64;
+const CONNECTIONS_MAX: usize = 256;
 
 /// Time for the head of a request; a connection that is kept open may be silent as long.
 const HEAD_MAX: Duration = Duration::from_secs(75);
@@ -92,19 +92,20 @@ impl AdminSocket {
 
     /// Answers with what `service` says, until the node stops.
     pub fn serve(self, env: Env, tasks: &Tasks, service: Service) {
-        let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-        let connections = tasks.clone();
+        let (mut open, connections) = (Connections::new(CONNECTIONS_MAX), tasks.clone());
         tasks.spawn_until_stopped("admin", async move {
             loop {
-                // The semaphore is never closed.
-                let Ok(place) = places.clone().acquire_owned().await else { return };
                 match self.listener.accept().await {
                     Ok((stream, _)) => {
-                        let service = service.clone();
+                        let (service, slot) = (service.clone(), open.admit());
                         connections.spawn_until_stopped("admin-connection", async move {
-                            answer(stream, service).await;
-                            drop(place);
+                            tokio::select! {
+                                () = answer(stream, service, &slot) => {}
+                                () = slot.evicted() => {}
+                            }
                         });
+                        // In a burst, a connection gets to read its request before the next one can evict it.
+                        tokio::task::yield_now().await;
                     }
                     Err(error) => {
                         tracing::debug!(%error, "no connection to the admin port taken");
@@ -117,8 +118,9 @@ impl AdminSocket {
 }
 
 /// Answers the requests of one connection.
-async fn answer(stream: TcpStream, service: Service) {
+async fn answer(stream: TcpStream, service: Service, slot: &Slot) {
     let handler = service_fn(move |request| {
+        slot.touch();
         let service = service.clone();
         async move { Ok::<_, Infallible>(pages::answer(&service, &request).await) }
     });

@@ -1,5 +1,7 @@
 //! `/status`: one node's view of the cluster as a page for browsers. It needs neither scripts nor other files.
 
+use atoll_protocol::quorum::Level;
+
 use crate::service::{Availability, NodeOverview, Overview};
 
 const HEAD: &str = "<!doctype html>
@@ -22,31 +24,55 @@ enum Cell<'a> {
 
 /// The page.
 pub(super) fn page(overview: &Overview) -> String {
-    let Overview { node, obstacles, availability, nodes, conditions } = overview;
-    let title = escape(node.as_str());
+    let Overview { cluster, node, obstacles, availability, nodes, .. } = overview;
+    let (title, cluster) = (escape(node.as_str()), escape(cluster.as_str()));
     let serves = if obstacles.is_empty() {
         "<p>This node serves.</p>".to_owned()
     } else {
         format!("<p class=bad>This node does not serve: {}.</p>", escape(&obstacles.join("; ")))
     };
-    let problems = conditions.iter().map(|condition| {
-        format!("<p><b>{}</b>: {}</p>\n", escape(&condition.code), escape(&condition.detail))
-    });
+    let problems = problems(overview);
     let problems =
-        if conditions.is_empty() { "<p>None.</p>\n".to_owned() } else { problems.collect() };
+        if problems.is_empty() { "<p>None.</p>\n".to_owned() } else { problems.concat() };
     format!(
-        "{HEAD}<title>{title}</title>
-<h1>{title}</h1>
+        "{HEAD}<title>{title} of {cluster}</title>
+<h1>Node {title} of cluster {cluster}</h1>
 {serves}
 <h2>What clients can do</h2>
-<p>The share of all keys that can be read and written now, by the level of the request and the datacenter of the client.</p>
+<p>The share of partitions that can be read and written now, by the level of the request and the datacenter of the client, in the
+keyspace that is worst off.</p>
 {}<h2>Nodes</h2>
-{}<h2>Problems of this node</h2>
+{}<h2>Problems</h2>
 {problems}<p>This is what {title} sees. <code>atoll status</code> asks all nodes. <a href=/metrics>Metrics</a></p>
 ",
         levels(availability),
         table_of_nodes(nodes),
     )
+}
+
+/// A paragraph for each problem: nodes that are not reached, quorums that are missing, and this node's conditions.
+fn problems(Overview { availability, nodes, conditions, .. }: &Overview) -> Vec<String> {
+    let paragraph =
+        |what: &str, detail: &str| format!("<p><b>{}</b>: {}</p>\n", escape(what), escape(detail));
+    let down: Vec<&str> =
+        nodes.iter().filter(|node| !node.is_up).map(|node| node.name.as_str()).collect();
+    let down = (!down.is_empty()).then(|| paragraph("not reached", &down.join(", ")));
+    let is_missing = |entry: &&Availability| {
+        matches!(entry.level, Level::LocalQuorum | Level::Quorum)
+            && entry.share.is_some_and(|share| share < 1.0)
+    };
+    let quorums =
+        availability.iter().filter(is_missing).map(|Availability { level, dc, .. }| {
+            paragraph(
+                "no quorum",
+                &format!(
+                    "this node reaches too few replicas of some partitions for {level} in {dc}"
+                ),
+            )
+        });
+    let conditions =
+        conditions.iter().map(|condition| paragraph(&condition.code, &condition.detail));
+    down.into_iter().chain(quorums).chain(conditions).collect()
 }
 
 /// A row for each level, with a column for each datacenter.
@@ -100,7 +126,6 @@ fn escape(text: &str) -> String {
 mod tests {
     use std::time::Duration;
 
-    use atoll_protocol::quorum::Level;
     use atoll_protocol::wire::{Condition, Severity};
 
     use super::*;
@@ -117,6 +142,7 @@ mod tests {
             round_trip: None,
         };
         let overview = Overview {
+            cluster: name("shop"),
             node: name("eu-1"),
             obstacles: vec!["the node is stopping"],
             availability: vec![
@@ -134,6 +160,9 @@ mod tests {
         };
         let page = page(&overview);
         for part in [
+            "of cluster shop",
+            "<b>not reached</b>: us-1",
+            "for QUORUM in eu",
             "does not serve: the node is stopping.",
             "<tr><th>level<th>eu\n<tr><td>ONE<td>all keys\n<tr><td>QUORUM<td class=bad>87.5 %\n",
             "<td>ALL<td class=bad>no key\n",

@@ -115,7 +115,8 @@ pub enum CertError {
     },
     /// There is no CA in the directory.
     #[error(
-        "there is no CA in {}: {} is missing; create one with `atoll cert ca`, or point to its directory",
+        "there is no CA in {}: {} is missing; point to the directory with the cluster's ca.crt and ca.key. Only a new cluster \
+         needs `atoll cert ca`",
         dir.display(), path.display()
     )]
     NoCa {

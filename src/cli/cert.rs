@@ -5,8 +5,9 @@
 
 mod revoke;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use atoll_client::{ProfileFile, find_profile};
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::Name;
 use atoll_protocol::topology::Node;
@@ -87,12 +88,15 @@ struct CaArgs {
 /// What every leaf has.
 #[derive(Debug, Args)]
 struct LeafArgs {
-    /// Name of the cluster; the CA must be its own
+    /// Name of the cluster; the CA must be its own [default: that of the profile]
     #[arg(long, value_name = "NAME")]
-    cluster: Name,
-    /// Where ca.crt and ca.key lie
-    #[arg(long, value_name = "DIR", default_value = DIRECTORY)]
-    ca_dir: PathBuf,
+    cluster: Option<Name>,
+    /// Where ca.crt and ca.key lie [default: certs, if it has a CA; else beside the CA of the profile]
+    #[arg(long, value_name = "DIR")]
+    ca_dir: Option<PathBuf>,
+    /// The client profile that the defaults come from
+    #[arg(long, value_name = "FILE")]
+    profile: Option<PathBuf>,
     /// Where NAME.crt and NAME.key are written [default: the CA's directory]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
@@ -189,7 +193,23 @@ fn print_paths(issued: &IssuedPaths, console: &mut Console) -> Result<(), Error>
 }
 
 fn issue(leaf: LeafArgs, role: Role, env: &Env) -> Result<IssuedPaths, Error> {
-    let LeafArgs { cluster, ca_dir, out, days } = leaf;
+    let LeafArgs { cluster, ca_dir, profile, out, days } = leaf;
+    let is_named = profile.is_some();
+    let profile = match find_profile(profile.as_deref()).and_then(|path| ProfileFile::load(&path)) {
+        Err(error) if is_named => return Err(error.into()),
+        // That of another cluster has nothing to say.
+        found => found
+            .ok()
+            .filter(|profile| cluster.as_ref().is_none_or(|cluster| *cluster == profile.cluster)),
+    };
+    let no_cluster =
+        || Error::usage("there is no profile that names the cluster", "add --cluster NAME");
+    let cluster =
+        cluster.or_else(|| Some(profile.as_ref()?.cluster.clone())).ok_or_else(no_cluster)?;
+    let has_own_ca = !is_named && Path::new(DIRECTORY).join("ca.crt").exists();
+    let beside_profile =
+        || Some(profile.as_ref().filter(|_| !has_own_ca)?.ca.parent()?.to_path_buf());
+    let ca_dir = ca_dir.or_else(beside_profile).unwrap_or_else(|| DIRECTORY.into());
     let out = out.as_ref().unwrap_or(&ca_dir);
     let identity = Identity { cluster, role };
     Ok(cert::issue(&ca_dir, out, &identity, Validity::days(env.wall(), days))?)

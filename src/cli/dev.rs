@@ -6,7 +6,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use atoll_client::{Client, Role};
+use atoll_client::{Change, Client, Role, Topology};
 use atoll_protocol::ids::Name;
 use clap::{ArgAction, Args, Subcommand};
 
@@ -19,9 +19,9 @@ use super::output::{Console, ReportFormat};
 use crate::dev::{
     self, DevError, DevOptions, Layout, Restart, Verb, print_states, reset, run, steer, stop_all,
 };
-use crate::leave::{self, Fate, Left};
 use crate::net::FaultPolicy;
 use crate::node::Wan;
+use crate::operator;
 
 /// Where the cluster lives unless the command line says otherwise; `find_profile` looks there.
 const DIRECTORY: &str = ".atoll";
@@ -137,9 +137,24 @@ pub(super) async fn dev(args: DevArgs, console: &mut Console) -> Result<(), Erro
 /// Adds a node to the cluster in `dir`.
 async fn add(dir: &Path, node: Option<Name>, console: &mut Console) -> Result<(), Error> {
     let client = connect(dir).await?;
-    let node = dev::add(dir, node.as_ref()).await.map_err(Error::Dev)?;
-    let place = format!("{}/{}/{} at {}", node.dc, node.rack, node.name, node.address);
-    let topology = client.change_topology(vec![node.addition()]).await.map_err(Error::write)?;
+    let before = client.topology().await.map_err(Error::read)?;
+    let node = dev::add_to(dir, node.as_ref(), &before).await.map_err(Error::Dev)?;
+    let (name, place) =
+        (node.name.clone(), format!("{}/{}/{} at {}", node.dc, node.rack, node.name, node.address));
+    let topology = match operator::send(&client, &Change::Edits(vec![node.addition()])).await {
+        Ok((_, topology)) => topology,
+        Err(error) => {
+            if error.may_have_applied() {
+                console.talk(format!(
+                    "{name} runs and waits to be added; to try again: atoll dev add {name}"
+                ));
+            } else if before.node_by_name(&name).is_none() {
+                steer(dir, Verb::Stop, name.as_str()).await.map_err(Error::Dev)?;
+                dev::forget(dir, &name).map_err(Error::Dev)?;
+            }
+            return Err(Error::change(error));
+        }
+    };
     client.close().await;
     console.data(format!(
         "added {place}; {} partitions are moving: atoll topology show",
@@ -151,10 +166,15 @@ async fn add(dir: &Path, node: Option<Name>, console: &mut Console) -> Result<()
 async fn remove(dir: &Path, node: Name, console: &mut Console) -> Result<(), Error> {
     let client = connect(dir).await?;
     let mut meter = Meter::new(console, ReportFormat::Table);
-    let mut tell = |left: &Left| meter.show(left);
-    let removed = leave::remove(&client, (node.clone(), Fate::Leaving), &mut tell).await;
+    let is_known = |topology: Topology| topology.node_by_name(&node).is_some();
+    // One that the cluster has not added, or has removed, is only in the folder.
+    if client.topology().await.map(is_known).map_err(Error::read)?
+        || !Layout::at(dir).node(&node).exists()
+    {
+        operator::complete(&client, &operator::removal_of(&node), &mut |news| meter.tell(news))
+            .await?;
+    }
     drop(meter);
-    removed.map_err(Error::write)?;
     client.close().await;
     steer(dir, Verb::Stop, node.as_str()).await.map_err(Error::Dev)?;
     dev::forget(dir, &node).map_err(Error::Dev)?;

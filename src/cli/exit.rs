@@ -30,6 +30,7 @@ use crate::demo::DemoError;
 use crate::dev::{DevError, FaultError};
 use crate::meta::MetaError;
 use crate::node::StartError;
+use crate::operator::Incomplete;
 
 mod message;
 
@@ -43,8 +44,10 @@ pub(super) use message::message;
 pub(super) enum Intent {
     /// It could not.
     Read,
-    /// It could.
+    /// It could change a key.
     Write,
+    /// It could change the topology or a keyspace.
+    Change,
 }
 
 /// Why a command did not do what was asked.
@@ -56,6 +59,8 @@ pub(super) enum Error {
     Profile(ProfileError),
     /// The SDK or the cluster refused or failed.
     Client { error: ClientError, intent: Intent },
+    /// A change was made, and waiting for its end failed.
+    Unfinished(ClientError),
     /// There is no value.
     NotFound { what: String },
     /// There are several values where one was asked.
@@ -99,6 +104,16 @@ impl Error {
         Self::Client { error, intent: Intent::Write }
     }
 
+    /// A failed change of the topology or of a keyspace.
+    pub(super) fn change(error: ClientError) -> Self {
+        if error.is_not_understood() {
+            let found =
+                "the node that answered runs an older release, which does not know this change";
+            return Self::usage(found, "upgrade all nodes first");
+        }
+        Self::Client { error, intent: Intent::Change }
+    }
+
     /// A mistake of the user, and how to correct it.
     pub(super) fn usage(what: impl Into<String>, fix: impl Into<String>) -> Self {
         Self::Usage { what: what.into(), fixes: vec![fix.into()] }
@@ -114,6 +129,15 @@ impl Error {
     pub(super) fn is_broken_pipe(&self) -> bool {
         let (Self::Output(error) | Self::Dev(DevError::Output(error))) = self else { return false };
         error.kind() == io::ErrorKind::BrokenPipe
+    }
+}
+
+impl From<Incomplete> for Error {
+    fn from(incomplete: Incomplete) -> Self {
+        match incomplete {
+            Incomplete::Failed(error) => Self::change(error),
+            Incomplete::Unfinished(error) => Self::Unfinished(error),
+        }
     }
 }
 
@@ -141,7 +165,7 @@ pub(super) fn exit_code(error: &Error) -> u8 {
         Error::Usage { .. } | Error::Config(_) | Error::Check { .. } => 2,
         Error::Profile(ProfileError::NoAdmin) => 7,
         Error::Profile(_) => 2,
-        Error::Client { error, .. } => code_of_kind(error.kind()),
+        Error::Client { error, .. } | Error::Unfinished(error) => code_of_kind(error.kind()),
         Error::NotFound { .. } => 3,
         Error::Siblings { .. } => 6,
         Error::Degraded { .. } | Error::Damaged { .. } => 8,

@@ -11,14 +11,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use atoll_client::{Explanation, Name, Role};
+use atoll_client::{Explanation, Name};
 use atoll_protocol::token::Token;
 use atoll_protocol::version::{Dot, Timestamp};
 use atoll_protocol::wire::{ReplicaReport, ReplicaState, VersionSummary};
 use clap::Args;
 
 use super::common::{ConnectArgs, KeyspaceArg, ReportArg, key_bytes};
-use super::context::connect;
+use super::context::connect_as_admin_if_possible;
 use super::exit::Error;
 use super::output::{Align, Columns, Console, NOTHING, ReportFormat, brief, moment, round_trip};
 
@@ -65,7 +65,7 @@ pub(super) async fn explain(args: ExplainArgs, console: &mut Console) -> Result<
     let ExplainArgs { key, keyspace, output, connect: connection } = args;
     let key = key_bytes(key);
     super::ring::check_key(&key)?;
-    let client = connect(&connection, Role::Client).await?;
+    let client = connect_as_admin_if_possible(&connection).await?;
     let explained = client.explain(keyspace.keyspace.as_str(), &key).await.map_err(Error::read)?;
     client.close().await;
     let findings = Findings::of(&explained);

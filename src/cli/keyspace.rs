@@ -20,6 +20,7 @@ use super::common::{ConnectArgs, ReportArg};
 use super::context::{connect, connect_as_admin_if_possible};
 use super::exit::Error;
 use super::output::{Align, Columns, Console, NOTHING, ReportFormat, wall_moment};
+use super::topology::{PendingFactors, pending_factors};
 
 mod change;
 mod drop;
@@ -60,8 +61,9 @@ enum KeyspaceCommand {
     /// Take a keyspace away from clients; for a week it can be restored
     Drop(DropArgs),
     /// Have a dropped keyspace back, with its data
+    #[command(alias = "undrop")]
     Restore(RestoreArgs),
-    /// Delete the data of a dropped keyspace now, for good
+    /// Delete the data of a dropped keyspace now, permanently
     Erase(EraseArgs),
 }
 
@@ -169,6 +171,9 @@ struct ListedJson<'a> {
     keyspace: KeyspaceJson<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
     other_definition_of: Option<&'a Name>,
+    /// The replicas that it has once a change in progress is complete.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_replication_factor: Option<&'a BTreeMap<Name, u8>>,
 }
 
 /// `atoll keyspace …`.
@@ -179,9 +184,14 @@ pub(super) async fn keyspace(args: KeyspaceArgs, console: &mut Console) -> Resul
         KeyspaceCommand::List(args) => {
             let client = connect_as_admin_if_possible(&args.connect).await?;
             let keyspaces = client.keyspaces().await.map_err(Error::read)?;
+            let pending = match client.topology().await {
+                Ok(topology) => pending_factors(&client, &topology).await,
+                // Nodes of the first release have none.
+                Err(_) => Vec::new(),
+            };
             client.close().await;
             let all: Vec<&KeyspaceDefinition> = keyspaces.iter().map(AsRef::as_ref).collect();
-            list(&all, args.output.output, console)
+            list(&all, &pending, args.output.output, console)
         }
         KeyspaceCommand::Show(args) => show(&args.name, &args.output, &args.connect, console).await,
         KeyspaceCommand::Usage(args) => usage::usage(args, console).await,
@@ -195,8 +205,9 @@ pub(super) async fn keyspace(args: KeyspaceArgs, console: &mut Console) -> Resul
     }
 }
 
-fn list(
-    all: &[&KeyspaceDefinition],
+fn list<'a>(
+    all: &[&'a KeyspaceDefinition],
+    pending: &[PendingFactors],
     format: ReportFormat,
     console: &mut Console,
 ) -> Result<(), Error> {
@@ -204,9 +215,13 @@ fn list(
         all.iter().copied().filter(|keyspace| !is_second_name(keyspace, all)).collect();
     let others = listed.iter().map(|keyspace| other_definition_of(keyspace, all));
     if format == ReportFormat::Json {
-        let row = |(keyspace, other_definition_of)| ListedJson {
+        let row = |(keyspace, other_definition_of): (&'a KeyspaceDefinition, _)| ListedJson {
             keyspace: json(keyspace),
             other_definition_of,
+            next_replication_factor: pending
+                .iter()
+                .find(|of| of.keyspace == keyspace.name.as_str())
+                .map(|of| &of.replication_factor),
         };
         return console.json(&listed.iter().copied().zip(others).map(row).collect::<Vec<_>>());
     }
@@ -218,6 +233,7 @@ fn list(
             ));
         }
     }
+    pending.iter().for_each(|pending| console.talk(pending.line()));
     console.data(table(&listed).render(0))
 }
 
@@ -241,6 +257,7 @@ async fn create(args: CreateArgs, console: &mut Console) -> Result<(), Error> {
     let CreateArgs { name, rf, conflict, ttl, record_bytes_max, grouping, .. } = args;
     let (output, connection) = (args.output, args.connect);
     let client = connect(&connection, Role::Admin).await?;
+    let named: Vec<Name> = rf.iter().map(|(dc, _)| dc.clone()).collect();
     let request = KeyspaceRequest {
         name: name.clone(),
         replication_factor: rf,
@@ -252,10 +269,28 @@ async fn create(args: CreateArgs, console: &mut Console) -> Result<(), Error> {
         Grouping::WholeKey => client.create_keyspace(request).await,
         grouping => client.create_grouped_keyspace(request, grouping).await,
     };
-    let known_by = created.map_err(Error::write)?;
-    client.close().await;
+    let known_by = created.map_err(Error::change)?;
     console.talk(format!("keyspace `{name}` is created; {known_by} node(s) know it already"));
-    show(&name, &output, &connection, console).await
+    let report = find(&client, &name).await?;
+    client.close().await;
+    notes_on_creation(&report, &named).iter().for_each(|note| console.talk(note));
+    print_report(&report, output.output, console)
+}
+
+/// What the operator may not expect of a new keyspace, whose factors were given for the `named` datacenters.
+fn notes_on_creation(report: &KeyspaceReport, named: &[Name]) -> Vec<String> {
+    let KeyspaceDefinition { name, replication_factor, .. } = &report.definition;
+    let others = replication_factor
+        .iter()
+        .filter(|(dc, factor)| **factor > 0 && !named.is_empty() && !named.contains(dc));
+    let others: Vec<String> = others.map(|(dc, factor)| format!("{dc}={factor}")).collect();
+    let defaults = (!others.is_empty()).then(|| {
+        format!("it also has the default replicas of the datacenters that --rf does not name: {}; DC=0 gives one none", others.join(","))
+    });
+    let grants = report.grants.as_ref().map(|_| {
+        format!("it has the grants of the dropped keyspace `{name}`; `atoll keyspace open {name}` lets every client in")
+    });
+    defaults.into_iter().chain(grants).collect()
 }
 
 async fn show(

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::output::{Console, ReportFormat, span};
 use crate::env::{Env, RealEnv};
-use crate::leave::Left;
+use crate::operator::{Left, Progress};
 
 /// What the bar looks like.
 const BAR: &str = "{bar:40} {human_pos}/{human_len} partitions  {msg}";
@@ -55,6 +55,18 @@ impl<'a> Meter<'a> {
     /// Tells something else.
     pub(super) fn say(&mut self, news: &str) {
         self.bar.suspend(|| self.console.talk(news));
+    }
+
+    /// Tells of a change in progress. Lines for programs keep one shape: what was done is in the command's document.
+    pub(super) fn tell(&mut self, progress: Progress) {
+        match (progress, self.output) {
+            (Progress::Left(left), _) => self.show(&left),
+            (Progress::Done(action), ReportFormat::Table) => self.say(&action.detail),
+            (Progress::Done(_), ReportFormat::Json) => {}
+            (Progress::Warning(warning), _) => {
+                self.show(&Left { partitions: 0, waits: format!("; {warning}") })
+            }
+        }
     }
 
     /// Tells how much is left, if it is time.

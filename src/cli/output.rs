@@ -8,7 +8,7 @@
 //!
 //! Invariants
 //! - There is no wrapping, and colour only on a terminal without `NO_COLOR`: a table can be cut and searched.
-//! - A control character of a value or a name never reaches the terminal through a table.
+//! - A control character of a value or a name never reaches the terminal through text for people.
 //! - The text of what a command prints does not depend on whether stdout is a terminal.
 
 use std::fmt::Write as _;
@@ -40,7 +40,7 @@ pub(super) const NOTHING: &str = "-";
 pub(super) enum Format {
     /// For people: columns, long values cut.
     Table,
-    /// For programs: one JSON document.
+    /// For programs: one JSON document; of several keys, one on a line for each.
     Json,
     /// The bytes of the value alone; of a put or delete, the context.
     Raw,
@@ -96,14 +96,16 @@ impl Console {
 
     /// Data for people: a text with a newline behind it.
     pub(super) fn data(&mut self, text: impl AsRef<str>) -> Result<(), Error> {
-        writeln!(self.out, "{}", text.as_ref()).map_err(Error::Output)
+        writeln!(self.out, "{}", escape_lines(text.as_ref())).map_err(Error::Output)
     }
 
     /// Data for people, a line each; what is not well is red where stdout is a terminal.
     pub(super) fn marked(&mut self, lines: Vec<(Mark, String)>) -> Result<(), Error> {
         for (mark, line) in lines {
             match mark {
-                Mark::Bad if self.has_colours => self.data(format!("\x1b[31m{line}\x1b[0m"))?,
+                Mark::Bad if self.has_colours => {
+                    writeln!(self.out, "\x1b[31m{}\x1b[0m", escape(&line)).map_err(Error::Output)?
+                }
                 Mark::Bad | Mark::Well => self.data(line)?,
             }
         }
@@ -132,7 +134,7 @@ impl Console {
     /// A line on stderr.
     pub(super) fn talk(&mut self, text: impl AsRef<str>) {
         // If stderr is closed, there is nowhere to report that.
-        let _ = writeln!(self.err, "{}", text.as_ref());
+        let _ = writeln!(self.err, "{}", escape_lines(text.as_ref()));
     }
 
     /// Both writers, data first, for what prints by itself.
@@ -220,6 +222,17 @@ pub(super) fn escape(text: &str) -> String {
         }
     }
     out
+}
+
+/// The same, but line breaks stay.
+fn escape_lines(text: &str) -> String {
+    text.split('\n').map(escape).collect::<Vec<_>>().join("\n")
+}
+
+/// `count` with a noun, such as `1 row` or `2 rows`.
+pub(super) fn counted(count: impl TryInto<u8> + std::fmt::Display + Copy, noun: &str) -> String {
+    let plural = if matches!(count.try_into(), Ok(1)) { "" } else { "s" };
+    format!("{count} {noun}{plural}")
 }
 
 /// A value as a table shows it: text up to a length, anything else as the beginning of its bytes.

@@ -1,6 +1,6 @@
-//! `atoll repair status|start|pause`: anti-entropy, which otherwise runs automatically.
+//! `atoll repair status|start|pause|restore`: anti-entropy, which otherwise runs automatically.
 //!
-//! Starting and pausing needs the profile's admin certificate.
+//! All but `status` need the profile's admin certificate.
 //!
 //! Invariant: member names of the document are stable: scripts depend on them.
 
@@ -32,6 +32,10 @@ enum What {
     Start(ReachArgs),
     /// Begin no comparison until `start`, or until a node starts again; needs the profile's admin certificate
     Pause(ReachArgs),
+    /// Have replicas accept the values that they refuse (condition `replicas-differ`); needs the profile's admin certificate
+    ///
+    /// Check the keys that the condition names first: a value that was deleted and purged, and that a replica still has, comes back.
+    Restore(ReachArgs),
 }
 
 /// What a node tells. Counters are since it started.
@@ -56,6 +60,7 @@ pub(super) async fn repair(args: RepairArgs, console: &mut Console) -> Result<()
         What::Status(reach) => (RepairCommand::Status, Role::Client, reach),
         What::Start(reach) => (RepairCommand::Start, Role::Admin, reach),
         What::Pause(reach) => (RepairCommand::Pause, Role::Admin, reach),
+        What::Restore(reach) => (RepairCommand::Restore, Role::Admin, reach),
     };
     let client = connect(&reach.connect, role).await?;
     let reports = client.repair(command).await.map_err(Error::read)?;

@@ -10,7 +10,7 @@
 
 use std::ffi::OsString;
 
-use atoll_client::{ClusterView, Error as ClientError, Invalid, KeyspaceDefinition, Role};
+use atoll_client::{ClusterView, Error as ClientError, Invalid, KeyspaceDefinition};
 use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
 use atoll_protocol::limits::KEY_BYTES_MAX;
 use atoll_protocol::token::{Partition, Token};
@@ -19,7 +19,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::common::{ConnectArgs, KeyspaceArg, ReportArg, key_bytes};
-use super::context::connect;
+use super::context::connect_as_admin_if_possible;
 use super::exit::Error;
 use super::output::{Align, Columns, Console, NOTHING, ReportFormat, brief};
 
@@ -40,20 +40,22 @@ pub(super) struct RingArgs {
 }
 
 /// What one node owns of a keyspace.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize)]
 struct Share {
     dc: Name,
     node: Name,
     rack: Name,
     /// In hundredths; an ordinary node has 100.
     capacity: u32,
+    /// The same as the topology file and `atoll topology` give it; an ordinary node has 1.
+    share: f64,
     partitions: u32,
     /// Partitions of which it is the first replica in its datacenter.
     leads: u32,
 }
 
 /// The nodes that own all partitions of a keyspace.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize)]
 struct Ring {
     keyspace: Name,
     partitions: u32,
@@ -62,7 +64,7 @@ struct Ring {
 }
 
 /// Where one key lives.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize)]
 struct Location {
     keyspace: Name,
     token: String,
@@ -74,7 +76,7 @@ struct Location {
 }
 
 /// Where a partition lives in one datacenter.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize)]
 struct DcReplicas {
     dc: Name,
     replicas: Vec<Name>,
@@ -86,7 +88,7 @@ pub(super) async fn ring(args: RingArgs, console: &mut Console) -> Result<(), Er
     let RingArgs { key, keyspace, output, connect: connection } = args;
     let key = key.map(key_bytes);
     key.as_deref().map_or(Ok(()), check_key)?;
-    let client = connect(&connection, Role::Client).await?;
+    let client = connect_as_admin_if_possible(&connection).await?;
     let view = client.cluster().await.map_err(Error::read)?;
     client.close().await;
     let Some(definition) = view.keyspaces.by_name(&keyspace.keyspace) else {
@@ -138,6 +140,7 @@ impl Ring {
                 node: node.name.clone(),
                 rack: node.rack.clone(),
                 capacity: node.capacity,
+                share: f64::from(node.capacity) / 100.0,
                 partitions: owned(node.dc, index, &|row| row.contains(&index)),
                 leads: owned(node.dc, index, &|row| row.first() == Some(&index)),
             })

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use atoll_client::{
-    Client, Peak, Role, ScaleEdit, ScaleRules, Scaling, ScalingStatus, TopologyEdit,
+    Change, Client, Peak, Role, ScaleEdit, ScaleRules, Scaling, ScalingStatus, TopologyEdit,
 };
 use atoll_protocol::ids::Name;
 use atoll_protocol::units::parse_positive_span;
@@ -17,6 +17,7 @@ use super::context::connect;
 use super::exit::Error;
 use super::output::Console;
 use crate::env::RealEnv;
+use crate::operator;
 
 mod outlook;
 mod status;
@@ -162,7 +163,8 @@ async fn change(
     edits: Vec<(Name, ScaleEdit)>,
 ) -> Result<atoll_client::Topology, Error> {
     let edits = edits.into_iter().map(|(dc, edit)| TopologyEdit::Scale { dc, edit });
-    client.change_topology(edits.collect()).await.map_err(explained)
+    let changed = operator::send(client, &Change::Edits(edits.collect())).await;
+    Ok(changed.map_err(Error::change)?.1)
 }
 
 /// The rules that `args` ask for.
@@ -246,7 +248,7 @@ fn explained(error: atoll_client::Error) -> Error {
         let found = "the node that answered runs an older release, which does not scale by itself";
         return Error::usage(found, "upgrade all nodes first");
     }
-    Error::write(error)
+    Error::read(error)
 }
 
 #[cfg(test)]

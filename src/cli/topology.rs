@@ -1,23 +1,24 @@
 //! `atoll topology …`: which nodes the cluster has, and changes of that.
 //!
-//! Changes need the profile's admin certificate. The nodes decide on them by majority; one that is made already is done. Data moves
-//! behind them; `remove` waits for it (`src/leave.rs`).
+//! Changes need the profile's admin certificate. A node checks each one as a whole, and the voters decide on it; repeating one is
+//! safe. Data moves afterwards; removals wait for it (`src/operator`).
 
-use atoll_client::{Client, Error as ClientError, Invalid, Role, Topology, TopologyEdit};
+use atoll_client::{Change, Client, NewNode, Removal, Role, TopologyEdit};
 use atoll_protocol::ids::{Epoch, Name};
 use atoll_protocol::topology::CAPACITY_MAX;
 use clap::{ArgAction, Args, Subcommand};
 
 use super::common::ReachArgs;
-use super::context::connect;
+use super::context::{connect, connect_as_admin_if_possible};
 use super::exit::Error;
 use super::flags::flag;
 use super::meter::Meter;
 use super::output::Console;
-use crate::leave::{self, Fate};
+use crate::operator;
 
 mod datacenter;
 mod factor;
+mod pending;
 mod plan;
 mod progress;
 mod show;
@@ -26,9 +27,10 @@ mod tests;
 
 use datacenter::{AddDcArgs, RemoveDcArgs};
 use factor::FactorArgs;
-pub(super) use factor::set_factors;
+pub(super) use factor::alter;
+pub(super) use pending::{PendingFactors, pending_factors};
 use plan::{Changes, PlanArgs, Purpose};
-use show::print;
+use show::Shown;
 
 /// Show and change which nodes the cluster has
 #[derive(Debug, Args)]
@@ -54,7 +56,7 @@ enum What {
     Drain(DrainArgs),
     /// Have a node hand over its data, and remove it; needs the profile's admin certificate
     Remove(RemoveArgs),
-    /// Remove a node whose machine is gone for good; needs the profile's admin certificate
+    /// Remove a node whose machine is permanently gone; needs the profile's admin certificate
     Lost(LostArgs),
     /// Have a new node take the place of another one; needs the profile's admin certificate
     Replace(ReplaceArgs),
@@ -68,11 +70,13 @@ enum What {
     Pause(ReachArgs),
     /// Copy data to new owners again; needs the profile's admin certificate
     Resume(ReachArgs),
+    /// Clear the condition `data-lost`; needs the profile's admin certificate
+    AcknowledgeLoss(ReachArgs),
     /// Give nodes the shares that they had before; needs the profile's admin certificate
     Revert(RevertArgs),
     /// Have the others reach a node elsewhere; needs the profile's admin certificate
     Address(AddressArgs),
-    /// Replace voters that are gone for good, without a vote; needs the profile's admin certificate
+    /// Replace voters that are permanently gone, without a vote; needs the profile's admin certificate
     Force(ForceArgs),
 }
 
@@ -144,29 +148,49 @@ struct DrainArgs {
     reach: ReachArgs,
 }
 
-/// Remove a node whose machine is gone for good; needs the profile's admin certificate
+/// Remove a node whose machine is permanently gone; needs the profile's admin certificate
 ///
-/// The same as `remove NODE --lost`. Waits until other nodes have taken its data from the other replicas.
+/// The same as `remove NODE --lost`. A node that answers is refused. Waits until other nodes have taken its data from the other
+/// replicas. If too few nodes remain in its datacenter, the replication factors there are lowered.
 #[derive(Debug, Args)]
 struct LostArgs {
     /// Its name
     node: Name,
+    /// Go on even if it has the last replicas of some keys. They are lost permanently
+    #[arg(long, action = ArgAction::SetTrue, value_parser = flag(Removal::Lost, Removal::LostWithData))]
+    accept_data_loss: Removal,
     #[command(flatten)]
     reach: ReachArgs,
 }
 
 /// Have a node hand over its data, and remove it; needs the profile's admin certificate
 ///
-/// Waits until other nodes have all of its data. If it is interrupted, the data moves on; run it again to remove the node.
+/// Waits until other nodes have all of its data. If the command is interrupted, the cluster finishes the removal.
 #[derive(Debug, Args)]
 struct RemoveArgs {
     /// Its name
     node: Name,
-    /// Its machine and its data are gone for good: take its data from the other replicas
-    #[arg(long, action = ArgAction::SetTrue, value_parser = flag(Fate::Leaving, Fate::Lost))]
-    lost: Fate,
+    #[command(flatten)]
+    removal: RemovalArgs,
     #[command(flatten)]
     reach: ReachArgs,
+}
+
+/// Where the data of removed nodes comes from.
+#[derive(Clone, Copy, Debug, Args)]
+struct RemovalArgs {
+    /// The old machines and their data are permanently gone: take the data from the other replicas
+    #[arg(long)]
+    lost: bool,
+    /// Go on even if the lost machines have the last replicas of some keys. Those are lost permanently
+    #[arg(long, requires = "lost", action = ArgAction::SetTrue, value_parser = flag(Removal::Lost, Removal::LostWithData))]
+    accept_data_loss: Removal,
+}
+
+impl From<RemovalArgs> for Removal {
+    fn from(args: RemovalArgs) -> Self {
+        if args.lost { args.accept_data_loss } else { Self::Leaving }
+    }
 }
 
 /// Have a new node take the place of another one; needs the profile's admin certificate
@@ -182,9 +206,8 @@ struct ReplaceArgs {
     /// Where the others reach it
     #[arg(value_name = "HOST:PORT")]
     address: String,
-    /// The old machine and its data are gone for good: take its data from the other replicas
-    #[arg(long, action = ArgAction::SetTrue, value_parser = flag(Fate::Leaving, Fate::Lost))]
-    lost: Fate,
+    #[command(flatten)]
+    removal: RemovalArgs,
     #[command(flatten)]
     reach: ReachArgs,
 }
@@ -194,7 +217,7 @@ struct ReplaceArgs {
 /// Data that has moved since moves back, while the cluster serves. Nodes that came later keep none.
 #[derive(Debug, Args)]
 struct RevertArgs {
-    /// An epoch in which the shares were as wanted; by default the last one with others than now
+    /// An epoch in which the shares were as wanted; by default the last change is reverted, once
     #[arg(value_name = "EPOCH")]
     to: Option<u64>,
     #[command(flatten)]
@@ -213,116 +236,116 @@ struct AddressArgs {
     reach: ReachArgs,
 }
 
-/// Replace voters that are gone for good, without a vote; needs the profile's admin certificate
+/// Replace voters that are permanently gone, without a vote; needs the profile's admin certificate
 ///
 /// For when so many voters are lost that no change is possible. All other nodes must run.
 #[derive(Debug, Args)]
 struct ForceArgs {
-    /// The nodes that are gone for good
+    /// The nodes that are permanently gone
     #[arg(long, value_name = "NODE,…", value_delimiter = ',', required = true)]
     lost: Vec<Name>,
     #[command(flatten)]
     reach: ReachArgs,
 }
 
-/// What is asked of a node.
-enum Request {
-    Show(Moment),
-    Change(TopologyEdit),
-    Remove(Name, Fate),
-    Revert(Option<Epoch>),
-    AddDc(Name),
-    RemoveDc(Name),
-    Replace(Name, Fate, Place, String),
-    ReplaceVoters(Vec<Name>),
-}
-
 /// `atoll topology …`.
 pub(super) async fn topology(args: TopologyArgs, console: &mut Console) -> Result<(), Error> {
-    let (request, ReachArgs { output, connect: reach }) = match args.command {
-        What::Show(ShowArgs { wait, reach }) => (Request::Show(wait), reach),
-        What::Add(AddArgs { place, address, capacity, reach }) => {
-            let Place { dc, rack, node } = place;
-            let edit = TopologyEdit::Add { node, dc, rack, address, capacity };
-            (Request::Change(edit), reach)
-        }
-        What::Remove(RemoveArgs { node, lost, reach }) => (Request::Remove(node, lost), reach),
-        What::Lost(LostArgs { node, reach }) => (Request::Remove(node, Fate::Lost), reach),
-        What::Drain(DrainArgs { node, reach }) => {
-            (Request::Change(TopologyEdit::Weigh { node, capacity: 0 }), reach)
-        }
-        What::Replace(ReplaceArgs { old, place, address, lost, reach }) => {
-            (Request::Replace(old, lost, place, address), reach)
-        }
-        What::Weigh(WeighArgs { node, capacity, reach }) => {
-            (Request::Change(TopologyEdit::Weigh { node, capacity }), reach)
-        }
+    let edit = |edit| Change::Edits(vec![edit]);
+    let (change, reach) = match args.command {
+        What::Show(args) => return show(&args, console).await,
+        What::Force(args) => return force(args, console).await,
         What::Factor(args) => return factor::change(args, console).await,
         What::Plan(args) => return plan::plan(args.changes, args.apply, console).await,
         What::Apply(changes) => return plan::plan(changes, Purpose::Apply, console).await,
-        What::AddDc(AddDcArgs { name, reach }) => (Request::AddDc(name), reach),
-        What::RemoveDc(RemoveDcArgs { name, reach }) => (Request::RemoveDc(name), reach),
-        What::Pause(reach) => (Request::Change(TopologyEdit::Pause), reach),
-        What::Resume(reach) => (Request::Change(TopologyEdit::Resume), reach),
-        What::Revert(RevertArgs { to, reach }) => (Request::Revert(to.map(Epoch)), reach),
+        What::Add(AddArgs { place: Place { dc, rack, node }, address, capacity, reach }) => {
+            (edit(TopologyEdit::Add { node, dc, rack, address, capacity }), reach)
+        }
+        What::Remove(RemoveArgs { node, removal, reach }) => {
+            (Change::Remove { node, removal: removal.into() }, reach)
+        }
+        What::Lost(LostArgs { node, accept_data_loss: removal, reach }) => {
+            (Change::Remove { node, removal }, reach)
+        }
+        What::Replace(ReplaceArgs {
+            old,
+            place: Place { dc, rack, node },
+            address,
+            removal,
+            reach,
+        }) => {
+            let new = NewNode { node, dc, rack, address };
+            (Change::Replace { old, new, removal: removal.into() }, reach)
+        }
+        What::Drain(DrainArgs { node, reach }) => {
+            (edit(TopologyEdit::Weigh { node, capacity: 0 }), reach)
+        }
+        What::Weigh(WeighArgs { node, capacity, reach }) => {
+            (edit(TopologyEdit::Weigh { node, capacity }), reach)
+        }
+        What::AddDc(AddDcArgs { name: dc, reach }) => (edit(TopologyEdit::AddDc { dc }), reach),
+        What::RemoveDc(RemoveDcArgs { name: dc, removal, reach }) => {
+            (Change::RemoveDc { dc, removal: removal.into() }, reach)
+        }
+        What::Pause(reach) => (edit(TopologyEdit::Pause), reach),
+        What::Resume(reach) => (edit(TopologyEdit::Resume), reach),
+        What::AcknowledgeLoss(reach) => (Change::AcknowledgeLoss, reach),
+        What::Revert(RevertArgs { to, reach }) => (Change::Revert { to: to.map(Epoch) }, reach),
         What::Address(AddressArgs { node, address, reach }) => {
-            (Request::Change(TopologyEdit::Move { node, address }), reach)
+            (edit(TopologyEdit::Move { node, address }), reach)
         }
-        What::Force(ForceArgs { lost, reach }) => (Request::ReplaceVoters(lost), reach),
     };
-    let role = if matches!(request, Request::Show(_)) { Role::Client } else { Role::Admin };
-    let client = connect(&reach, role).await?;
-    let edit = match &request {
-        Request::Change(edit @ TopologyEdit::Weigh { .. }) => Some(edit.clone()),
-        Request::Remove(node, fate) => Some(fate.edit(node.clone())),
-        _ => None,
-    };
-    if let Some(edit) = edit {
-        plan::refuse_full_disks(&client, &[edit]).await.map_err(explained)?;
+    let client = connect(&reach.connect, Role::Admin).await?;
+    refuse_full_disks(&client, &change).await?;
+    let mut meter = Meter::new(console, reach.output.output);
+    let (actions, topology) =
+        operator::complete(&client, &change, &mut |news| meter.tell(news)).await?;
+    if let Change::Edits(edits) = &change
+        && let [TopologyEdit::AddDc { dc }] = edits.as_slice()
+    {
+        meter.say(&format!("add its nodes with `atoll topology add {dc}/RACK/NODE HOST:PORT`"));
     }
-    let mut meter = Meter::new(console, output.output);
-    let topology = match request {
-        Request::Show(Moment::Now) => client.topology().await,
-        Request::Show(Moment::Settled) => progress::wait(&client, &mut meter).await,
-        Request::Change(edit) => client.change_topology(vec![edit]).await,
-        Request::Replace(old, fate, Place { dc, rack, node }, address) => {
-            let add = |capacity| TopologyEdit::Add { node, dc, rack, address, capacity };
-            leave::replace(&client, (old, fate), add, &mut |left| meter.show(left)).await
-        }
-        Request::Remove(node, fate) => {
-            leave::remove(&client, (node, fate), &mut |left| meter.show(left)).await
-        }
-        Request::Revert(to) => revert(&client, to).await,
-        Request::AddDc(dc) => datacenter::add(&client, dc, &mut meter).await,
-        Request::RemoveDc(dc) => datacenter::remove(&client, &dc, &mut meter).await,
-        Request::ReplaceVoters(lost) => client.replace_voters(lost).await,
-    };
     drop(meter);
-    let topology = topology.map_err(explained)?;
+    let factors = pending_factors(&client, &topology).await;
     client.close().await;
-    print(&topology, output.output, console)
+    Shown { topology, factors, actions }.print(reach.output.output, console)
 }
 
-/// Gives nodes the shares of the epoch `to`.
-async fn revert(client: &Client, to: Option<Epoch>) -> Result<Topology, ClientError> {
-    let earlier = match to {
-        Some(to) => Some(to),
-        None => client.topology().await?.earlier_aims().next(),
+/// `atoll topology show`.
+async fn show(ShowArgs { wait, reach }: &ShowArgs, console: &mut Console) -> Result<(), Error> {
+    let client = connect_as_admin_if_possible(&reach.connect).await?;
+    let topology = match wait {
+        Moment::Now => client.topology().await,
+        Moment::Settled => {
+            progress::wait(&client, &mut Meter::new(console, reach.output.output)).await
+        }
     };
-    let Some(to) = earlier else {
-        let detail = "nodes have the shares that they always had".to_owned();
-        return Err(Invalid::Message { detail }.into());
-    };
-    client.change_topology(vec![TopologyEdit::Revert { to }]).await
+    let topology = topology.map_err(Error::read)?;
+    let factors = pending_factors(&client, &topology).await;
+    client.close().await;
+    Shown { topology, factors, actions: Vec::new() }.print(reach.output.output, console)
 }
 
-/// Says it in other words if the node that was asked is too old to understand the request.
-fn explained(error: ClientError) -> Error {
-    if error.is_not_understood() {
-        let found = "the node that answered runs an older release, which does not know this change";
-        return Error::usage(found, "upgrade all nodes first");
-    }
-    Error::write(error)
+/// `atoll topology force`.
+async fn force(ForceArgs { lost, reach }: ForceArgs, console: &mut Console) -> Result<(), Error> {
+    let client = connect(&reach.connect, Role::Admin).await?;
+    let topology = client.replace_voters(lost).await.map_err(Error::change)?;
+    let factors = pending_factors(&client, &topology).await;
+    client.close().await;
+    Shown { topology, factors, actions: Vec::new() }.print(reach.output.output, console)
+}
+
+/// Refuses a change of shares that would fill the disk of a node.
+async fn refuse_full_disks(client: &Client, change: &Change) -> Result<(), Error> {
+    let edits = match change {
+        Change::Edits(edits) if matches!(edits.as_slice(), [TopologyEdit::Weigh { .. }]) => {
+            edits.clone()
+        }
+        Change::Remove { node, .. } => {
+            vec![TopologyEdit::Weigh { node: node.clone(), capacity: 0 }]
+        }
+        _ => return Ok(()),
+    };
+    plan::refuse_full_disks(client, &edits).await.map_err(Error::change)
 }
 
 /// Reads the place and name of a node, as certificates have them.

@@ -34,6 +34,11 @@ impl Cluster {
         self.is_removed() && !was_removed
     }
 
+    /// Notes that the cluster has reached `epoch`, in a topology that this node cannot adopt. It then serves as little as a removed node.
+    pub fn note_foreign(&self, epoch: Epoch) {
+        self.removed_in.fetch_max(epoch.0, Ordering::Relaxed);
+    }
+
     /// Whether this node was removed from the cluster. A refusal counts only if it names a later epoch than this node has: the name
     /// may have been added again.
     pub fn is_removed(&self) -> bool {

@@ -24,6 +24,8 @@ pub struct View {
     pub(super) placement: Placement,
     sets: BTreeMap<KeyspaceId, PlacementGroup>,
     sets_digest: u64,
+    /// How often the placement groups have changed since this process started.
+    regroupings: u64,
 }
 
 impl View {
@@ -39,13 +41,19 @@ impl View {
         let bytes: Vec<u8> = all.flat_map(u64::to_le_bytes).collect();
         let sets_digest = xxh3_64(&bytes) ^ keyspaces.digest();
         let in_use = keyspaces.as_changed(&topology);
-        Self { topology, keyspaces, in_use, placement, sets, sets_digest }
+        Self { topology, keyspaces, in_use, placement, sets, sets_digest, regroupings: 0 }
+    }
+
+    /// The view that follows this one. Cost: computes every placement.
+    pub(super) fn followed_by(&self, topology: Arc<Topology>, keyspaces: KeyspaceMap) -> Self {
+        let next = Self::new(topology, keyspaces);
+        Self { regroupings: self.regroupings + u64::from(next.sets != self.sets), ..next }
     }
 
     /// The same keyspaces on another topology. Cost: computes every placement if other nodes hold data than before.
     pub(super) fn with_topology(&self, topology: Arc<Topology>) -> Self {
         if topology.has_moved() || topology.founding_digest() != self.topology.founding_digest() {
-            return Self::new(topology, self.keyspaces.clone());
+            return self.followed_by(topology, self.keyspaces.clone());
         }
         Self {
             in_use: match topology.has_same_keyspaces(&self.topology) {
@@ -57,6 +65,7 @@ impl View {
             placement: self.placement.clone(),
             sets: self.sets.clone(),
             sets_digest: self.sets_digest,
+            regroupings: self.regroupings,
         }
     }
 
@@ -88,6 +97,11 @@ impl View {
     /// Hash of the keyspaces and their replica sets: what a Merkle tree covers depends on both.
     pub fn sets_digest(&self) -> u64 {
         self.sets_digest
+    }
+
+    /// Grows whenever a keyspace changes its placement group. Unlike [`Self::sets_digest`], it never returns to an earlier value.
+    pub fn regroupings(&self) -> u64 {
+        self.regroupings
     }
 
     /// The keyspaces with the same replica sets, by these.

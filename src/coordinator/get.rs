@@ -92,6 +92,7 @@ impl Coordinator {
         let plan = GetPlan {
             coordinator: self.inner.cluster.own(),
             hedge_after: self.hedge_after(&spec, &replicas, (now, get.deadline)),
+            patience: self.patience(&replicas, &[], get.deadline.since(now)),
             spec,
             replicas,
             empty: Record::empty(get.target.keyspace.conflict),

@@ -52,6 +52,7 @@ use atoll_protocol::put::{Liveness, Replica as ReplicaSlot};
 use atoll_protocol::quorum::{Level, QuorumSpec};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Failure, Feature, Invalid};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::cluster::{Cluster, PerReplica, Replicas};
 use crate::counters::Counters;
@@ -208,11 +209,13 @@ impl Coordinator {
         } else {
             self.inner.peers.liveness(node)
         };
-        ReplicaSlot { node, dc, liveness, partner: None }
+        ReplicaSlot { node, dc, rack: 0, liveness, partner: None }
     }
 
     fn replica_slot(&self, target: &Target, (node, dc): (NodeIndex, DcIndex)) -> ReplicaSlot {
-        ReplicaSlot { partner: target.replicas.partner(node), ..self.slot(node, dc) }
+        let rack =
+            target.view.topology.node(node).map_or(0, |of| xxh3_64(of.rack.as_str().as_bytes()));
+        ReplicaSlot { rack, partner: target.replicas.partner(node), ..self.slot(node, dc) }
     }
 
     /// How long to wait for the slowest of `slots` before doubting it, slow replicas aside; at most half of what is left, so
@@ -229,7 +232,7 @@ impl Coordinator {
     }
 
     /// How long to wait for a replica at this distance before doubting it.
-    fn patience_with(rtt: Option<Duration>) -> Duration {
+    pub(crate) fn patience_with(rtt: Option<Duration>) -> Duration {
         PATIENCE + rtt.unwrap_or_default() * 5 / 4
     }
 }

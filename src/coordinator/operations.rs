@@ -27,6 +27,10 @@ pub struct Operations {
     puts: Mutex<BTreeMap<OperationId, Arc<RunningPut>>>,
     /// Those that are over, as far as other datacenters lack them.
     lag: LagBook,
+    /// How often a peer's data directory was replaced. Gets are in no table, and check this themselves.
+    replacements: AtomicU64,
+    /// The value of `replacements` after the last replacement of each peer.
+    replaced: Mutex<BTreeMap<NodeIndex, u64>>,
 }
 
 impl Operations {
@@ -40,6 +44,8 @@ impl Operations {
             slots: Slots::default(),
             puts: Mutex::default(),
             lag: LagBook::default(),
+            replacements: AtomicU64::default(),
+            replaced: Mutex::default(),
         }
     }
 
@@ -74,9 +80,22 @@ impl Operations {
 
     /// `peer` has another data directory than before: what it has acknowledged may be gone.
     pub fn on_directory_replaced(&self, peer: NodeIndex) {
+        let mut replaced = self.replaced.lock();
+        replaced.insert(peer, self.replacements.fetch_add(1, Ordering::AcqRel) + 1);
+        drop(replaced);
         for put in self.puts() {
             put.take(PutInput::Replaced { from: peer });
         }
+    }
+
+    /// How often a peer's data directory was replaced.
+    pub(super) fn replacements(&self) -> u64 {
+        self.replacements.load(Ordering::Acquire)
+    }
+
+    /// The peers whose data directories were replaced since [`Self::replacements`] was `count`.
+    pub(super) fn replaced_since(&self, count: u64) -> Vec<NodeIndex> {
+        self.replaced.lock().iter().filter(|(_, at)| **at > count).map(|(peer, _)| *peer).collect()
     }
 
     /// What other datacenters lack.

@@ -46,6 +46,8 @@ pub(super) struct GetState {
     reads: SmallVec<[PeerRead; 1]>,
     /// What has come so far of records that are longer than a frame.
     pieces: BTreeMap<NodeIndex, Record>,
+    /// How many replaced data directories the machine knows of; `None` until a peer is asked.
+    replacements: Option<u64>,
 }
 
 /// A read that was sent to a peer.
@@ -73,7 +75,9 @@ impl Machine for GetMachine {
             | GetInput::Older { from, .. }
             | GetInput::Repaired { from } => Some((*from, Told::Done)),
             GetInput::Failed { from } | GetInput::Full { from } => Some((*from, Told::Failed)),
-            GetInput::Start | GetInput::Granted | GetInput::Tick => None,
+            GetInput::Start | GetInput::Replaced { .. } | GetInput::Granted | GetInput::Tick => {
+                None
+            }
         }
     }
 
@@ -106,6 +110,10 @@ impl Operation for Get {
                 let known = known.map(|digest| Known { digest, version: joined.version() });
                 let what = match reason {
                     ReadReason::Speculative => Asked::Speculate,
+                    ReadReason::Late => {
+                        coordinator.inner.counters.increment(Counter::ReplacementReads);
+                        Asked::Speculate
+                    }
                     ReadReason::Needed | ReadReason::Session => Asked::Read,
                 };
                 let input = get.read_peer(run, (to, what), known);
@@ -171,7 +179,7 @@ impl RunningGet {
                     let Get { target, deadline, .. } = &this.operation;
                     let replica = &this.coordinator.inner.replica;
                     let read = replica.read_anywhere(&target.stored, *deadline).await;
-                    this.take(this.own_answer(read));
+                    this.take_counted(&mut this.lock(), this.own_answer(read));
                 });
                 None
             }
@@ -213,6 +221,7 @@ impl RunningGet {
             None => PeerRequest::Read { keyspace, key, known },
             Some(trace) => PeerRequest::TracedRead { trace, keyspace, key, known },
         };
+        run.state.replacements.get_or_insert_with(|| inner.operations.replacements());
         let (this, since) = (self.clone(), run.timeline.now);
         let planned = (to, target.planned());
         let begun = inner.peers.begin_read(planned, &request, *deadline, move |answer| {
@@ -256,8 +265,21 @@ impl RunningGet {
             (answer, _) => Some(answer),
         };
         if let Some(input) = input {
-            self.handle(&mut run, input);
+            self.take_counted(&mut run, input);
         }
+    }
+
+    /// Hands the machine an answer that may complete its level, after taking back those of data directories that were replaced since.
+    fn take_counted(self: &Arc<Self>, run: &mut Run<Get>, input: GetInput) {
+        let operations = &self.coordinator.inner.operations;
+        let now = operations.replacements();
+        if let Some(known) = run.state.replacements.filter(|known| *known != now) {
+            run.state.replacements = Some(now);
+            for from in operations.replaced_since(known) {
+                self.handle(run, GetInput::Replaced { from });
+            }
+        }
+        self.handle(run, input);
     }
 
     /// Sends a lost read once more if `peer` has another link, as it has after a restart; whether it was sent.
@@ -291,7 +313,7 @@ impl RunningGet {
         let this = self.clone();
         self.coordinator.inner.tasks.spawn("read-repair", async move {
             let repaired = this.send_pieces(to, pieces, before).await;
-            this.take(repaired);
+            this.take_counted(&mut this.lock(), repaired);
         });
     }
 

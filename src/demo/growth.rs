@@ -20,7 +20,7 @@ use super::records::read_everywhere;
 use super::site::Site;
 use super::stage::Stage;
 use crate::dev::{self, Verb};
-use crate::leave::{self, Fate};
+use crate::operator;
 
 /// Puts of one datacenter at the same time.
 const HANDS: usize = 4;
@@ -109,8 +109,7 @@ async fn part(stage: &mut Stage<'_>, site: &Site<'_>, admin: &Client) -> Result<
     let Some(node) = topology.nodes().iter().rfind(|node| Some(node.dc) == home) else {
         return Err(stage.failure(format!("{} has no node", site.home())));
     };
-    let leaver = (node.name.clone(), Fate::Leaving);
-    let removed = leave::remove(admin, leaver, &mut |_| ()).await;
+    let removed = operator::complete(admin, &operator::removal_of(&node.name), &mut |_| ()).await;
     removed.map_err(|error| stage.failure(error.to_string()))?;
     site.cluster.steer(Verb::Stop, node.name.as_str()).await?;
     stage.say(&format!("{} has handed its data over and left", node.name))?;

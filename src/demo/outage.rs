@@ -2,6 +2,7 @@
 //!
 //! 1. Writers in the surviving datacenters put at `LOCAL_QUORUM` and `QUORUM`; a moment later every node of one
 //!    datacenter gets SIGKILL. They go on for longer than the loss goes unnoticed. All puts must be acknowledged.
+//!    Beside them, one client in each surviving datacenter sets and gets a key at `QUORUM`; none of these requests may fail.
 //! 2. `EACH_QUORUM` cannot be met any more and says so before it writes anything: `Unavailable`.
 //! 3. The datacenter starts again, and every write that was ever acknowledged is read at `QUORUM` from everywhere.
 //!
@@ -17,7 +18,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::DemoError;
-use super::ledger::{Entry, Ledger};
+use super::ledger::{Entry, Ledger, discrepancy};
 use super::records::read_everywhere;
 use super::site::{LOST, Site};
 use super::stage::Stage;
@@ -63,7 +64,8 @@ pub(super) async fn lose(
         let killed = site.cluster.steer(Verb::Kill, LOST).await;
         killed.map(|_| site.env.mono())
     };
-    let (written, killed_at) = tokio::join!(writing, killing);
+    let setting = join_all(site.survivors().map(|dc| set_and_get(site, dc, until)));
+    let (written, rounds, killed_at) = tokio::join!(writing, setting, killing);
     let killed_at = killed_at?;
     let mut acked = 0;
     for (writer, written) in writers.iter().zip(written) {
@@ -78,8 +80,43 @@ pub(super) async fn lose(
         stage.say(&told(writer, &written, after))?;
         ledger.extend(written.into_iter().map(|(entry, _)| entry));
     }
+    for (dc, rounds) in site.survivors().zip(rounds) {
+        let rounds = rounds.map_err(|what| stage.failure(format!("in {dc}: {what}")))?;
+        let after = rounds.iter().filter(|(begun, _)| *begun >= killed_at).count();
+        let slowest = rounds.iter().map(|(_, slowest)| *slowest).max().unwrap_or_default();
+        stage.say(&format!(
+            "{dc} QUORUM       {} sets and gets, {after} of each begun after the kill, none failed; slowest {slowest:.0?}",
+            rounds.len()
+        ))?;
+    }
     stage.done(format!("SIGKILL for three nodes, {acked} of {acked} writes acknowledged"))?;
     Ok(())
+}
+
+/// Sets a key at `QUORUM` and reads it back, again and again, without retries. Returns when each round began, and how long the slower of
+/// its two requests took.
+async fn set_and_get(
+    site: &Site<'_>,
+    dc: &Name,
+    until: MonoTime,
+) -> Result<Vec<(MonoTime, Duration)>, String> {
+    let (keyspace, mut rounds) = (site.keyspace(dc), Vec::new());
+    while site.env.mono() < until {
+        // Keys differ, so that all partitions get their turn.
+        let (key, value) =
+            (format!("outage/{dc}/set/{}", rounds.len()), Bytes::from(format!("set in {dc}")));
+        let begun = site.env.mono();
+        let set = keyspace.set(&key, value.clone()).level(Level::Quorum).await;
+        set.map_err(|error| format!("set {key} at QUORUM: {error}"))?;
+        let between = site.env.mono();
+        let found = keyspace.get(&key).level(Level::Quorum).await;
+        let found = found
+            .map_err(|error| error.to_string())
+            .and_then(|found| discrepancy(&found, &value).map_or(Ok(()), Err));
+        found.map_err(|problem| format!("get {key} at QUORUM: {problem}"))?;
+        rounds.push((begun, between.since(begun).max(site.env.mono().since(between))));
+    }
+    Ok(rounds)
 }
 
 fn writer(site: &Site<'_>, dc: &Name, level: Level) -> Writer {

@@ -19,7 +19,7 @@ use atoll_protocol::wire::{FaultCommand, LinkFault};
 use futures_util::StreamExt;
 use serde::Serialize;
 
-use super::names::{UnknownName, everybody_else, expand, links_between};
+use super::names::{UnknownName, everybody_else, expand, links_between, members};
 
 /// Nodes that are told at the same time.
 const CONCURRENCY: usize = 16;
@@ -135,7 +135,7 @@ pub(super) fn plan(
         let other = other.clone().unwrap_or_else(|| "all other nodes".to_owned());
         return Err(FaultError::NoLink { one: one.clone(), other });
     }
-    let in_order = topology.nodes().iter().filter_map(|node| {
+    let in_order = members(topology).filter_map(|node| {
         let nodes = links.remove(&node.name)?;
         Some((node.name.clone(), FaultCommand::Set { nodes, fault }))
     });
@@ -143,8 +143,7 @@ pub(super) fn plan(
 }
 
 fn for_all(topology: &Topology, command: &FaultCommand) -> Vec<(Name, FaultCommand)> {
-    let nodes = topology.nodes().iter();
-    nodes.map(|node| (node.name.clone(), command.clone())).collect()
+    members(topology).map(|node| (node.name.clone(), command.clone())).collect()
 }
 
 /// Carries out `order` through `client`, which must be an admin's. Reports are in the order of the topology.
@@ -154,7 +153,11 @@ fn for_all(topology: &Topology, command: &FaultCommand) -> Vec<(Name, FaultComma
 pub async fn apply(client: &Client, order: &FaultOrder) -> Result<Vec<FaultReport>, FaultError> {
     let view = client.cluster().await;
     let view = view.map_err(|error| FaultError::NoAnswer { reason: error.to_string() })?;
-    let commands = plan(&view.topology, order)?;
+    // Only the whole topology has nodes without data. Nodes of the first release do not send it.
+    let commands = match client.topology().await {
+        Ok(topology) => plan(&topology, order)?,
+        Err(_) => plan(&view.topology, order)?,
+    };
     let told = futures_util::stream::iter(commands)
         .map(|(node, command)| async move {
             let answer = client.fault(node.as_str(), command).await;

@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use atoll_protocol::ids::Name;
-use atoll_protocol::topology::Topology;
+use atoll_protocol::topology::{Node, Topology};
 
 /// A name that is neither a node nor a datacenter.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -26,6 +26,11 @@ pub struct UnknownName {
     pub dcs: Vec<String>,
 }
 
+/// The nodes of `topology`, without those that were removed.
+pub(super) fn members(topology: &Topology) -> impl Iterator<Item = &Node> {
+    topology.node_indices().filter_map(|index| topology.node(index))
+}
+
 /// The nodes that `text` names.
 ///
 /// # Errors
@@ -34,7 +39,7 @@ pub(super) fn expand(topology: &Topology, text: &str) -> Result<Vec<Name>, Unkno
     let dc = topology
         .dc_indices()
         .find(|&dc| topology.dc(dc).is_some_and(|dc| dc.name.as_str() == text));
-    let named = topology.nodes().iter().filter(|node| match dc {
+    let named = members(topology).filter(|node| match dc {
         Some(dc) => node.dc == dc,
         None => node.name.as_str() == text,
     });
@@ -45,14 +50,14 @@ pub(super) fn expand(topology: &Topology, text: &str) -> Result<Vec<Name>, Unkno
     let names = |names: Vec<&Name>| names.into_iter().map(Name::to_string).collect();
     Err(UnknownName {
         text: text.to_owned(),
-        nodes: names(topology.nodes().iter().map(|node| &node.name).collect()),
+        nodes: names(members(topology).map(|node| &node.name).collect()),
         dcs: names(topology.dcs().iter().map(|dc| &dc.name).collect()),
     })
 }
 
 /// Every node that is not in `side`.
 pub(super) fn everybody_else(topology: &Topology, side: &[Name]) -> Vec<Name> {
-    let nodes = topology.nodes().iter().map(|node| &node.name);
+    let nodes = members(topology).map(|node| &node.name);
     nodes.filter(|name| !side.contains(name)).cloned().collect()
 }
 

@@ -93,12 +93,15 @@ pub(super) fn lacking(reports: &[NodeReport], expected: &[Name]) -> Lacking {
             }
             ReportedState::Down { reason, .. } => Some(reason.clone()),
         },
-        None => Some("the others do not know it".to_owned()),
+        // It was removed, or waits to be added.
+        None => None,
     };
     let mut lacking: Lacking =
         expected.iter().filter_map(|name| Some((name.clone(), problem(name)?))).collect();
     let down: BTreeSet<Name> = lacking.iter().map(|(name, _)| name.clone()).collect();
-    let up: Vec<&Name> = expected.iter().filter(|name| !down.contains(*name)).collect();
+    let is_member = |name: &Name| reports.iter().any(|report| report.node == *name);
+    let up: Vec<&Name> =
+        expected.iter().filter(|name| is_member(name) && !down.contains(*name)).collect();
     for NodeReport { node, state, .. } in reports.iter().filter(|report| up.contains(&&report.node))
     {
         if let ReportedState::Up(status) = state {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use atoll_protocol::directory::{Memory, Opinion, Remembered, Standing, Verdict};
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::topology::DirectoryVersion;
-use atoll_protocol::wire::{Feature, Features, Introduction};
+use atoll_protocol::wire::{Features, Introduction};
 use parking_lot::Mutex;
 
 use super::Directory;
@@ -31,6 +31,8 @@ struct Other {
     /// `None` for this node itself.
     name: Option<Name>,
     known: KnownNode,
+    /// What a third node has said that it understands. This counts until it is met.
+    reported: Option<Features>,
     /// What it says of this node's directory.
     opinion: Opinion,
     /// Whether it answers reads.
@@ -58,11 +60,6 @@ impl Directory {
     pub fn has_met(&self, node: NodeIndex) -> bool {
         self.inner.others.nodes[node].lock().known.directory.is_some()
     }
-
-    /// Whether another node understands `feature`, as far as it has said so.
-    pub fn knows(&self, node: NodeIndex, feature: Feature) -> bool {
-        self.inner.others.nodes[node].lock().known.features.has(feature)
-    }
 }
 
 impl Others {
@@ -78,6 +75,7 @@ impl Others {
             Mutex::new(Other {
                 name,
                 known: known.unwrap_or(KnownNode { directory: None, features }),
+                reported: None,
                 opinion: Opinion::Expected,
                 standing: Standing::Serving,
                 has_met: false,
@@ -127,15 +125,33 @@ impl Others {
         self.others().filter_map(directory).collect()
     }
 
+    /// What `node` understands.
+    pub(super) fn features(&self, node: NodeIndex) -> Features {
+        let other = self.nodes[node].lock();
+        other.reported.filter(|_| other.known.directory.is_none()).unwrap_or(other.known.features)
+    }
+
+    /// Whether `node` or a third node has said what it understands.
+    pub(super) fn is_known(&self, node: NodeIndex) -> bool {
+        let other = self.nodes[node].lock();
+        other.known.directory.is_some() || other.reported.is_some()
+    }
+
+    /// Notes what a third node says that `node` understands.
+    pub(super) fn note_reported(&self, node: NodeIndex, features: Features) {
+        self.nodes[node].lock().reported = Some(features);
+    }
+
     /// What all nodes understand, this one included.
     pub(super) fn common(&self) -> Features {
-        let features = self.others().map(|(_, other)| other.lock().known.features);
+        let features = self.others().map(|(node, _)| self.features(node));
         features.fold(Features::OWN, Features::common)
     }
 
     /// Notes that `of` runs the first release, perhaps in place of a later one.
     pub(super) fn forget_features(&self, of: NodeIndex) {
-        self.nodes[of].lock().known.features = Features::NONE;
+        let mut other = self.nodes[of].lock();
+        (other.known.features, other.reported) = (Features::NONE, Some(Features::NONE));
     }
 
     /// Compares the directory that `from` presents with what is remembered, and stores what is remembered from now on.

@@ -16,7 +16,9 @@
 //! - That a directory is being filled is stored before anything else follows from it, and so is its end.
 //! - What is remembered of another node is stored before the verdict leaves.
 
+mod features;
 mod fill;
+mod founding;
 mod memory;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -44,6 +46,8 @@ use crate::net::{CallError, PeerLink};
 use crate::repair::Repair;
 use crate::workers::{Next, Report, Worker};
 
+pub use founding::FOUNDING_WAIT;
+use founding::Hold;
 use memory::Others;
 
 /// Longest wait for a verdict: it is stored first, by a disk that may be busy.
@@ -91,8 +95,9 @@ struct Inner {
     repair: Repair,
     /// Random number of this process.
     boot: u64,
-    origin: Origin,
     started: MonoTime,
+    /// Whether reads are withheld whatever the others say (`founding.rs`).
+    hold: Mutex<Hold>,
     own: Mutex<Own>,
     others: Others,
     clocks: Clocks,
@@ -102,6 +107,9 @@ struct Inner {
 
 struct Own {
     directory: OwnDirectory,
+    /// `Blank` only until every other node has judged the directory. A node that loses its metadata later would take a blank
+    /// directory for an emptied one, and have all nodes that were never restarted refill at once.
+    origin: Origin,
     resumable: Option<(Incarnation, BTreeMap<Partition, u64>)>,
     /// When a node said last that another process claims to be this node.
     claimed: Option<MonoTime>,
@@ -152,15 +160,16 @@ impl Worker for Watcher {
 }
 
 impl Directory {
-    /// The directory that was `opened`.
+    /// The directory that was `opened`. A new one of a lone founder waits for calls from an existing cluster.
     pub fn new(deps: &Deps, repair: Repair, boot: u64, opened: Opened) -> Self {
         let deps = deps.clone();
         let Opened { directory, standing, origin, resumable, lost, known_nodes } = opened;
         let others = Others::new(&deps.cluster, known_nodes);
-        let own = Mutex::new(Own { directory, resumable, claimed: None });
+        let own = Mutex::new(Own { directory, origin, resumable, claimed: None });
         let (started, changed) = (deps.env.mono(), Notify::new());
         let clocks = Clocks::default();
-        let inner = Inner { deps, repair, boot, origin, started, own, others, clocks, changed };
+        let hold = Mutex::new(Hold::at_start(&deps, directory.standing));
+        let inner = Inner { deps, repair, boot, started, hold, own, others, clocks, changed };
         let this = Self { inner: Arc::new(inner) };
         this.inner.deps.replica.set_standing(standing);
         this.note_features();
@@ -189,7 +198,10 @@ impl Directory {
             let asked = self.inner.deps.env.mono();
             let deadline = asked.after(ANSWER_MAX);
             match self.inner.deps.peers.ask_on(to, &request, deadline).await {
-                Ok(answered) => return self.take_reply(to.peer, asked, answered.reply).await,
+                Ok(answered) => {
+                    self.take_reply(to.peer, asked, answered.reply).await;
+                    return self.ask_for_features(to.peer).await;
+                }
                 Err(CallError::Deadline) => {}
                 Err(CallError::NotSent | CallError::Lost | CallError::Malformed) => return,
             }
@@ -220,14 +232,14 @@ impl Directory {
     /// What this node says of itself.
     pub fn introduction(&self) -> Introduction {
         let deps = &self.inner.deps;
-        let directory = self.inner.own.lock().directory;
+        let Own { directory, origin, .. } = *self.inner.own.lock();
         let progress = Progress {
             directory: directory.id,
             starts: directory.starts,
             boot: self.inner.boot,
             sequence: deps.replica.sequence(),
         };
-        let (generation, origin) = (directory.generation, self.inner.origin);
+        let generation = directory.generation;
         let standing = deps.replica.standing().told();
         let presented = Presented { generation, progress, standing, origin };
         let wall = deps.env.machine_wall();
@@ -254,9 +266,21 @@ impl Directory {
     fn look(&self) {
         let deps = &self.inner.deps;
         self.forget_claims();
+        // Locked until the standing is set, so that a hold that begins now is not overwritten.
+        let hold = self.inner.hold.lock();
+        if hold.is_active(deps.env.mono()) {
+            return;
+        }
         let now = deps.replica.standing();
         let stored = self.inner.own.lock().directory.standing;
-        let next = standing(now, stored, &self.opinions());
+        let opinions = self.opinions();
+        let is_accepted = |opinion: &Opinion| {
+            matches!(opinion, Opinion::Said(Verdict::Confirmed | Verdict::Unknown))
+        };
+        if !opinions.is_empty() && opinions.iter().all(is_accepted) {
+            self.inner.own.lock().origin = Origin::Used;
+        }
+        let next = standing(now, stored, &opinions);
         if next == now {
             return;
         }

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::ballot::{Ballot, BallotReply, BallotRequest, Proposal, Step};
+use atoll_protocol::change::{Reason, Rejection};
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::{Edit, Refusal, Topology};
+use atoll_protocol::topology::{Edit, InternalEdit, Refusal, Topology};
 use atoll_protocol::wire::{Failure, Feature, Invalid, PeerReply, PeerRequest};
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -30,10 +31,20 @@ pub enum ChangeError {
     /// It cannot be changed in that way.
     #[error(transparent)]
     Refused(#[from] Refusal),
+    /// The same, with a reason for programs.
+    #[error(transparent)]
+    Rejected(#[from] Rejection),
+    /// The request for it is wrong, or not allowed.
+    #[error(transparent)]
+    Failed(#[from] Failure),
     /// Too few voters have answered in time. They may have accepted the change: then it will be made.
-    #[error("{answered} of {needed} voters have answered")]
+    #[error(
+        "no majority of the voters agreed in time ({answered} of the {needed} needed). The change may still be made, and is safe to \
+         repeat. Start the voters that are down (`atoll topology show` lists them); if they are permanently gone, run `atoll topology \
+         force --lost NODE,…`"
+    )]
     Undecided {
-        /// Those that have answered in the last attempt.
+        /// Those that agreed in the last attempt.
         answered: usize,
         /// Votes that are needed.
         needed: usize,
@@ -46,11 +57,29 @@ pub enum ChangeError {
     NotStored(#[from] MetaError),
 }
 
+impl ChangeError {
+    /// The typed rejection for clients that read one.
+    ///
+    /// # Errors
+    /// The failure, where that says it already.
+    pub fn into_rejection(self) -> Result<Rejection, Failure> {
+        let reason = match self {
+            Self::Rejected(rejection) => return Ok(rejection),
+            Self::Failed(_) | Self::NotStored(_) => return Err(self.into()),
+            Self::Refused(_) => Reason::Invalid,
+            Self::Overtaken => Reason::Overtaken,
+            Self::Undecided { .. } => Reason::Undecided,
+        };
+        Ok(Rejection::new(reason, self.to_string()))
+    }
+}
+
 impl From<ChangeError> for Failure {
     fn from(error: ChangeError) -> Self {
         let count = |voters| u16::try_from(voters).unwrap_or(u16::MAX);
         match error {
-            ChangeError::Refused(_) | ChangeError::Overtaken => {
+            ChangeError::Failed(failure) => failure,
+            ChangeError::Refused(_) | ChangeError::Rejected(_) | ChangeError::Overtaken => {
                 Invalid::Message { detail: error.to_string() }.into()
             }
             ChangeError::Undecided { answered, needed } => Self::Unknown {
@@ -76,7 +105,7 @@ enum Attempt {
     Outbid(Ballot),
     /// This voter has a later topology.
     Outdated(NodeIndex),
-    /// So many voters have answered, which are too few.
+    /// So many voters have agreed, which are too few.
     Unanswered(usize),
 }
 
@@ -149,6 +178,19 @@ impl Epochs {
         }
     }
 
+    /// Makes `edits` to `planned` and to no other topology; returns the one that has them.
+    ///
+    /// # Errors
+    /// [`ChangeError::Overtaken`] if another change came first, and the other [`ChangeError`]s.
+    pub async fn change_exactly(
+        &self,
+        planned: &Topology,
+        edits: Vec<Edit>,
+        deadline: MonoTime,
+    ) -> Result<Arc<Topology>, ChangeError> {
+        self.decide(edits, deadline, |topology| topology.epoch() == planned.epoch()).await
+    }
+
     /// Makes `edits`, which follow from what `planned` says of keyspaces.
     ///
     /// # Errors
@@ -186,22 +228,15 @@ impl Epochs {
             if !may_change(&topology) {
                 return Err(ChangeError::Overtaken);
             }
-            let mut edits = asked.clone();
-            if !topology.has_known_voters()
-                && let Some(directories) = self.first_directories(&topology)
-            {
-                edits.insert(0, Edit::Directories(directories));
-            }
-            if may_scatter(&topology, &edits, |node| self.knows_scatter(node)) {
-                edits.push(Edit::Scatter);
-            }
+            let edits = self.completed(&topology, asked.clone());
             let wanted = self.after(&topology, edits.clone()).await?;
-            if wanted.has_same_nodes(&topology) && !always_needs_vote(&edits) {
+            let is_same = wanted.has_same_nodes(&topology) && wanted.voters() == topology.voters();
+            if is_same && !always_needs_vote(&edits) {
                 return Ok(topology);
             }
             round += 1;
             let ballot = Ballot { round, nonce: env.random_u64() };
-            let mut answered = topology.votes_needed();
+            let mut answered = 0;
             let tried = (wanted.epoch(), wanted.digest());
             match self.attempt(&topology, ballot, edits.clone()).await {
                 Attempt::Decided(decided) => {
@@ -233,6 +268,30 @@ impl Epochs {
         }
     }
 
+    /// `edits` with those that the proposer adds to every change of `topology`.
+    fn completed(&self, topology: &Topology, mut edits: Vec<Edit>) -> Vec<Edit> {
+        if !topology.has_known_voters()
+            && let Some(directories) = self.first_directories(topology)
+        {
+            edits.insert(0, Edit::Directories(directories));
+        }
+        if may_scatter(topology, &edits, |node| self.knows_scatter(node)) {
+            edits.push(Edit::Scatter);
+        }
+        if self.inner.directory.lacking(Feature::Changes, &edits).is_empty() {
+            if topology.is_out_of_numbers(&edits) {
+                edits.push(Edit::Internal(InternalEdit::IgnoreRemoved));
+            }
+            edits.push(Edit::Internal(InternalEdit::Electorate(self.alive(topology))));
+        }
+        edits
+    }
+
+    /// The nodes of `topology` that this one can ask, itself included.
+    pub(super) fn alive(&self, topology: &Topology) -> Vec<NodeIndex> {
+        topology.node_indices().filter(|node| self.inner.deps.lives(*node)).collect()
+    }
+
     fn knows_scatter(&self, node: NodeIndex) -> Option<bool> {
         let super::Inner { deps, directory, .. } = &*self.inner;
         if node == deps.cluster.own() {
@@ -257,7 +316,10 @@ impl Epochs {
             let mut answered = 0;
             while let Some((voter, reply)) = answers.next().await {
                 let Some(reply) = reply else { continue };
-                answered += 1;
+                answered += usize::from(matches!(
+                    reply,
+                    BallotReply::Promised { .. } | BallotReply::Accepted
+                ));
                 match proposal.take(voter, reply) {
                     Step::Wait => {}
                     Step::Ask(next) => {

@@ -100,7 +100,7 @@ impl Follower {
     }
 
     /// What this node has to propose: a change that it has accepted and no node has seen through; data directories that the topology
-    /// does not name yet.
+    /// does not name yet; more voters.
     async fn due(&mut self) -> Option<Vec<Edit>> {
         let Deps { cluster, replica, .. } = &self.epochs.inner.deps;
         let topology = cluster.view().topology.clone();
@@ -110,10 +110,10 @@ impl Follower {
         let vote = self.epochs.last_vote().await;
         let vote = vote.filter(|vote| vote.parent.epoch == topology.epoch());
         let before = std::mem::replace(&mut self.unfinished, vote.clone());
-        abandoned(before, vote).or_else(|| {
-            let unnamed = self.epochs.unnamed_directories(&topology)?;
-            Some(vec![Edit::Directories(unnamed)])
-        })
+        let unnamed = || Some(vec![Edit::Directories(self.epochs.unnamed_directories(&topology)?)]);
+        // Every proposal renews the voters.
+        let renewal = || self.epochs.lacks_voters(&topology).then(Vec::new);
+        abandoned(before, vote).or_else(unnamed).or_else(renewal)
     }
 }
 
@@ -137,6 +137,13 @@ impl Epochs {
                 Ok(())
             }
         }
+    }
+
+    /// Whether more nodes could vote than do, and it is on this node to propose that.
+    fn lacks_voters(&self, topology: &Topology) -> bool {
+        self.inner.deps.is_first_live_voter(topology)
+            && topology.lacks_voters(&self.alive(topology))
+            && self.inner.directory.lacking(Feature::Changes, &[]).is_empty()
     }
 
     /// What this node has said last as a voter.

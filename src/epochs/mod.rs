@@ -9,7 +9,8 @@
 //! 1. Epoch 1 comes from the topology file, and has no data directories. Once all of its voters run a version that knows epochs,
 //!    they decide on the second, which names them ([`follow`]).
 //! 2. Any node may propose a change. Requests never wait for the voters: without them the cluster serves, and does not change.
-//! 3. A node that hears of a later epoch fetches the topology from the one that it heard it from.
+//! 3. A node that hears of a later epoch fetches the topology from the one that it heard it from. That may be a node which its
+//!    own topology does not have ([`strangers`]).
 //!
 //! Invariants
 //! - A topology is stored before it is published, and a vote before it is told.
@@ -18,6 +19,7 @@
 mod decide;
 mod follow;
 mod force;
+mod strangers;
 mod vote;
 
 use std::sync::Arc;
@@ -38,7 +40,8 @@ use follow::Follower;
 pub use decide::ChangeError;
 
 /// What a node says that was removed.
-const REMOVED: &str = "this node was removed from the cluster: stop it. To have it back, empty its data directory and add it again";
+const REMOVED: &str = "this node was removed from the cluster: stop it. To have it back, empty its data directory, set `join = true`, \
+                       and add it again";
 
 /// The epochs of one node. Cheap to clone.
 #[derive(Clone)]

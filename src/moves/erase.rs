@@ -37,7 +37,7 @@ impl Worker for Eraser {
         let edits: Vec<Edit> = due
             .map(|(keyspace, _)| Edit::Keyspace { keyspace, edit: KeyspaceEdit::Erase })
             .collect();
-        if edits.is_empty() || !self.moves.is_in_charge(&topology) {
+        if edits.is_empty() || !self.moves.inner.deps.is_first_live_voter(&topology) {
             return Next::Wait(LOOK_EVERY);
         }
         // Not if it was restored meanwhile, or is to be kept longer.

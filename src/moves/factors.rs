@@ -186,7 +186,10 @@ impl KeyspaceCopies {
         let copies = self.0.lock();
         let copied = copies.get(&keyspace).map(|copy| &copy.trees);
         let is_left = |share: &&Share| {
-            share.role == Role::Newcomer && copied.is_none_or(|trees| !trees.contains(&share.tree))
+            // Without another replica there is nothing to copy: all were lost.
+            share.role == Role::Newcomer
+                && !share.others.is_empty()
+                && copied.is_none_or(|trees| !trees.contains(&share.tree))
         };
         shares.iter().filter(is_left).collect()
     }
@@ -235,7 +238,9 @@ impl Moves {
         let (own, directory) = (self.inner.deps.cluster.own(), &self.inner.directory);
         let mut first: BTreeSet<NodeIndex> = left.iter().filter_map(|share| share.first).collect();
         first.retain(|&node| {
-            node != own && self.lives(node) && directory.knows(node, Feature::CopiesNearby)
+            node != own
+                && self.inner.deps.lives(node)
+                && directory.knows(node, Feature::CopiesNearby)
         });
         let request = MoveRequest::KeyspaceCopied(keyspace);
         self.ask_all(first, &request, |reply| match reply {

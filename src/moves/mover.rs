@@ -107,7 +107,7 @@ impl Worker for Mover {
         let view = self.moves.inner.deps.cluster.view();
         let topology = view.topology.clone();
         report.pending(topology.moves().len() as u64);
-        if topology.moves().len() == 0 || !self.moves.is_in_charge(&topology) {
+        if topology.moves().len() == 0 || !self.moves.inner.deps.is_first_live_voter(&topology) {
             return Next::Wait(LOOK_EVERY);
         }
         let newcomers: BTreeSet<NodeIndex> =
@@ -117,7 +117,8 @@ impl Worker for Mover {
             _ => None,
         };
         let told = self.moves.ask_all(newcomers, &MoveRequest::Progress, read).await;
-        let is_missing = |node, place| !self.moves.lives(node) && is_needed(&view, node, place);
+        let is_missing =
+            |node, place| !self.moves.inner.deps.lives(node) && is_needed(&view, node, place);
         let now = self.moves.inner.deps.env.mono();
         let edits = self.planner.next_steps(&topology, &told, is_missing, now);
         if let Err(error) = self.moves.decide(edits).await {

@@ -178,8 +178,7 @@ impl Moves {
         }
         // From here on requests are refused that still counted on the data.
         partitions.iter().for_each(|partition| cluster.forget_seal(*partition));
-        let of = replica.frontiers().in_partitions(|partition| partitions.contains(&partition));
-        frontiers.forget(of).await?;
+        let _dropping = frontiers.begin_drop(&partitions, |_| true).await?;
         let (dropping, ranges) = (replica.clone(), ranges_of(replica, &partitions));
         let dropped = env.blocking(move || dropping.drop_ranges(&ranges)).await;
         dropped.map_err(|error| error.to_string())?;

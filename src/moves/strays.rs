@@ -32,15 +32,13 @@ impl Moves {
             if others.is_empty() {
                 return Ok(());
             }
-            let mut foreign = replica.frontiers().in_partitions(|of| of == partition);
-            foreign.retain(|(keyspace, _)| others.contains(keyspace));
-            if !foreign.is_empty() && !seeded_bug(Mutant::StrayFrontierKept) {
-                frontiers.forget(foreign).await?;
-            }
+            let is_dropped = |id| others.contains(&id) && !seeded_bug(Mutant::StrayFrontierKept);
+            let guard = frontiers.begin_drop(&[partition], is_dropped).await?;
             let began = env.mono();
             let (dropping, from) = (replica.clone(), after.take());
             let dropped = env.background(move || drop_page(&dropping, &others, partition, from));
             after = dropped.await.map_err(|error| error.to_string())?;
+            drop(guard);
             if after.is_none() {
                 return Ok(());
             }

@@ -108,8 +108,8 @@ impl Worker for Copier {
             return Next::Wait(LOOK_EVERY);
         }
         let is_here = |node| view.topology.node(node).is_some_and(|node| node.dc == dc);
-        near_first(&mut left, |node| is_here(node) && self.moves.lives(node));
-        let copies = next_copies(left, self.at_once, |node| self.moves.lives(node))
+        near_first(&mut left, |node| is_here(node) && self.moves.inner.deps.lives(node));
+        let copies = next_copies(left, self.at_once, |node| self.moves.inner.deps.lives(node))
             .into_iter()
             .map(async |(from, trees)| (from, self.moves.copy(from, trees, Urgency::Paced).await));
         let (mut has_copied, began) = (false, inner.deps.env.mono());

@@ -1,12 +1,11 @@
-//! What the deciders of moves share: who decides, how far the nodes are, and having the voters decide.
+//! What the deciders of moves share: how far the nodes are, and having the voters decide.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::put::Liveness;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::{Edit, Topology};
+use atoll_protocol::topology::Edit;
 use atoll_protocol::wire::{MoveReply, MoveRequest, PeerReply, PeerRequest};
 use futures_util::future::join_all;
 
@@ -18,17 +17,6 @@ use crate::epochs::ChangeError;
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 impl Moves {
-    /// Whether this node is the first voter that lives.
-    pub(super) fn is_in_charge(&self, topology: &Topology) -> bool {
-        let own = self.inner.deps.cluster.own();
-        topology.voters().iter().find(|&&voter| self.lives(voter)) == Some(&own)
-    }
-
-    pub(super) fn lives(&self, node: NodeIndex) -> bool {
-        let Deps { cluster, peers, .. } = &self.inner.deps;
-        node == cluster.own() || peers.liveness(node) == Liveness::Alive
-    }
-
     /// What `node`, which may be this one, answers, as `read` understands it, or in words why it does not.
     pub(super) async fn ask<T>(
         &self,

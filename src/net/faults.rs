@@ -40,8 +40,7 @@ pub enum FaultPolicy {
 pub struct EmulatedLinks {
     policy: FaultPolicy,
     emulator: Arc<LinkEmulator>,
-    peers: BTreeMap<Name, Peer>,
-    faults: Mutex<BTreeMap<Name, LinkRule>>,
+    links: Mutex<BTreeMap<Name, (Peer, LinkRule)>>,
 }
 
 /// A peer, as the emulator sees it.
@@ -60,44 +59,55 @@ impl EmulatedLinks {
         emulator: Arc<LinkEmulator>,
         peers: BTreeMap<Name, Peer>,
     ) -> Self {
-        let links = Self { policy, emulator, peers, faults: Mutex::new(BTreeMap::new()) };
-        for name in links.peers.keys() {
-            links.put_in_force(name, LinkRule::default());
-        }
+        let links = Self { policy, emulator, links: Mutex::new(BTreeMap::new()) };
+        links.set_peers(peers);
         links
     }
 
-    fn set(&self, name: &Name, fault: LinkFault) -> Result<(), String> {
-        if !self.peers.contains_key(name) {
-            return Err(format!(
-                "`{name}` is not another node of this cluster; see `atoll status`"
-            ));
+    /// Replaces the peers after a change of the topology. Those that stay keep their faults.
+    pub fn set_peers(&self, peers: BTreeMap<Name, Peer>) {
+        let mut links = self.links.lock();
+        let before = std::mem::take(&mut *links);
+        for (name, peer) in peers {
+            let fault = before.get(&name).map(|(_, fault)| *fault).unwrap_or_default();
+            self.put_in_force(&peer, fault);
+            links.insert(name, (peer, fault));
         }
-        let mut faults = self.faults.lock();
-        let rule = faults.entry(name.clone()).or_default();
+        let is_used = |address: &&SocketAddr| {
+            links.values().any(|(peer, _)| peer.addresses.contains(address))
+        };
+        for address in before
+            .values()
+            .flat_map(|(peer, _)| &peer.addresses)
+            .filter(|address| !is_used(address))
+        {
+            self.emulator.clear_rule(*address);
+        }
+    }
+
+    fn set(&self, name: &Name, fault: LinkFault) -> Result<(), String> {
+        let mut links = self.links.lock();
+        let unknown =
+            || format!("`{name}` is not another node of this cluster; see `atoll status`");
+        let (peer, rule) = links.get_mut(name).ok_or_else(unknown)?;
         match fault {
             LinkFault::Block => rule.blocked = Blocked::Yes,
             LinkFault::Delay(delay) => rule.delay = delay,
             LinkFault::LossPerMille(loss) => rule.loss_per_mille = loss,
         }
-        let rule = *rule;
-        drop(faults);
-        self.put_in_force(name, rule);
+        self.put_in_force(peer, *rule);
         Ok(())
     }
 
     fn heal(&self) {
-        let healed = std::mem::take(&mut *self.faults.lock());
-        for name in healed.keys() {
-            self.put_in_force(name, LinkRule::default());
+        for (peer, fault) in self.links.lock().values_mut() {
+            *fault = LinkRule::default();
+            self.put_in_force(peer, *fault);
         }
     }
 
     /// Hands the emulator the fault on top of the WAN's delay.
-    fn put_in_force(&self, name: &Name, fault: LinkRule) {
-        let Some(peer) = self.peers.get(name) else {
-            return;
-        };
+    fn put_in_force(&self, peer: &Peer, fault: LinkRule) {
         let rule = LinkRule { delay: peer.wan_delay + fault.delay, ..fault };
         for &address in &peer.addresses {
             if rule == LinkRule::default() {
@@ -109,10 +119,8 @@ impl EmulatedLinks {
     }
 
     fn show(&self) -> Vec<String> {
-        let faults = self.faults.lock();
         let mut lines = Vec::new();
-        for (name, peer) in &self.peers {
-            let fault = faults.get(name).copied().unwrap_or_default();
+        for (name, (peer, fault)) in self.links.lock().iter() {
             let mut parts = Vec::new();
             if !peer.wan_delay.is_zero() {
                 parts.push(format!("wan {:?}", peer.wan_delay));

@@ -46,10 +46,7 @@ pub async fn serve_links(server: LinkServer, transport: Arc<dyn Transport>) {
             Protocol::Client => server.serve_client(link),
             Protocol::Peer => match server.handler.admit_peer(link.identity()) {
                 Ok(peer) => server.serve_peer(peer, link),
-                Err(reason) => {
-                    tracing::warn!(remote = link.remote(), reason, "peer refused");
-                    link.close(LinkClose::Denied(reason));
-                }
+                Err(_) => server.handler.on_stranger(link),
             },
         }
     }

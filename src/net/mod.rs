@@ -225,6 +225,9 @@ pub trait Handler: Send + Sync + 'static {
     /// # Errors
     /// Why it is not, for the close reason.
     fn admit_peer(&self, identity: &Identity) -> Result<NodeIndex, String>;
+
+    /// Takes a peer link that was not admitted, and closes it soon with the reason.
+    fn on_stranger(&self, link: Arc<dyn Link>);
     /// A client's link was opened or closed.
     fn on_client_link(&self, change: LinkChange);
 }

@@ -29,6 +29,7 @@ mod pace;
 mod parts;
 mod data;
 mod opening;
+mod emulation;
 mod error;
 
 #[cfg(test)]
@@ -41,12 +42,14 @@ use atoll_protocol::topology::Topology;
 use atoll_storage::Engine;
 
 use crate::admin::{AdminSocket, push_metrics};
+use crate::changes::Changes;
 use crate::conditions::Trouble;
 use crate::coordinator::Coordinator;
 use crate::counters::Counters;
 use crate::credentials::Certificates;
 use crate::deps::Deps;
 use crate::directory::Directory;
+use crate::directory::FOUNDING_WAIT;
 use crate::epochs::Epochs;
 use crate::handoff::{Handoff, HintStore};
 use crate::membership::{Detection, Membership};
@@ -205,6 +208,7 @@ impl Node {
             directory: directory.clone(),
             moves: Moves::start(&deps, repair.clone(), epochs.clone(), directory.clone()),
             scaling: scaling.clone(),
+            changes: Changes::start(&deps, epochs.clone(), directory.clone(), handoff.clone()),
             epochs,
             detection: detection.clone(),
             scrub,
@@ -247,6 +251,14 @@ impl Node {
             certificates,
             engine,
             hints,
+        }
+    }
+
+    /// Resolves once it knows which cluster it belongs to: at once, unless it is a lone founder with a new data directory.
+    async fn founded(&self) {
+        if self.directory.is_on_hold() {
+            tracing::info!(wait = ?FOUNDING_WAIT, "the data directory is new: waiting for calls from an existing cluster");
+            self.deps.replica.decided(self.deps.env.mono().after(FOUNDING_WAIT + DRAIN_MAX)).await;
         }
     }
 

@@ -3,22 +3,19 @@
 //! Order matters: nothing is listened on before the data directory is known to be ours and readable, and the clean
 //! marker is gone (durably) before the first request can be served.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use atoll_protocol::identity::{Identity, Role};
-use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::Topology;
 use atoll_quic::{
     BindError, CredentialPaths, Credentials, Endpoint, EndpointConfig, LinkEmulator, Revoked, Stamp,
 };
 use atoll_storage::{Options, RealDisk};
-use futures_util::future::join_all;
 
 use super::data::{Claim, Data, DataDisks};
+use super::emulation;
 use super::error::StartError;
 use super::open_files::raise_open_files;
 use super::topology::find_own;
@@ -30,7 +27,7 @@ use crate::disk::SyncMeter;
 use crate::env::Env;
 use crate::handoff::HandoffLimits;
 use crate::meta::{Meta, Owner};
-use crate::net::{EmulatedLinks, EmulatedPeer, FaultPolicy, QuicTransport};
+use crate::net::{FaultPolicy, QuicTransport};
 use crate::purge::PurgePacing;
 use crate::repair::RepairPacing;
 use crate::scale::ScalingParts;
@@ -75,10 +72,9 @@ pub async fn start(env: Env, config: &Config, options: NodeOptions) -> Result<No
     let topology = data.topology.clone();
     let (stored, credentials) = with_revoked(&data.meta, credentials)?;
     let emulator = Arc::new(LinkEmulator::new(env.random_u64()));
-    let faults = emulated_links(&topology, own, options, emulator.clone()).await;
+    let faults = Arc::new(emulation::links(&topology, own.0, options, emulator.clone()).await);
     let endpoint = bind(&env, config, credentials.clone(), emulator)?;
     let life = data.begin_incarnation(&env)?;
-    tracing::info!(node = %config.node, listen = %config.listen, epoch = %topology.epoch(), "serving");
     let admin = AdminSocket::bind(config.admin).await;
     let facts = ProcessFacts {
         data_dir: Some(config.data_dir.clone()),
@@ -95,7 +91,7 @@ pub async fn start(env: Env, config: &Config, options: NodeOptions) -> Result<No
         env,
         transport: Arc::new(QuicTransport::new(endpoint.clone())),
         credentials: Some(Loaded { endpoint, paths, stamp, credentials, stored }),
-        faults: Arc::new(faults),
+        faults: faults.clone(),
         engine: data.engine,
         meta: data.meta,
         life,
@@ -121,12 +117,15 @@ pub async fn start(env: Env, config: &Config, options: NodeOptions) -> Result<No
         node.open_admin_port(admin);
     }
     node.measure();
+    emulation::follow_topology(&node.deps, faults, options);
     if let Some(collector) = collector {
         if let Some(spans) = spans {
             node.export_spans(spans, (collector.clone(), resource(config)));
         }
         node.push_metrics(collector, config.telemetry.interval);
     }
+    node.founded().await;
+    tracing::info!(node = %config.node, listen = %config.listen, epoch = %node.topology().epoch(), "serving");
     Ok(node)
 }
 
@@ -268,28 +267,4 @@ pub(super) fn make_private_directory(path: &Path) -> Result<(), StartError> {
         path: path.display().to_string(),
         detail: error.to_string(),
     })
-}
-
-/// The links to emulate. A node that emulates none looks no name up: it serves, however long that takes.
-async fn emulated_links(
-    topology: &Topology,
-    (own, own_dc): (NodeIndex, DcIndex),
-    options: NodeOptions,
-    emulator: Arc<LinkEmulator>,
-) -> EmulatedLinks {
-    if options == (NodeOptions { faults: FaultPolicy::Refused, wan: Wan::Real }) {
-        return EmulatedLinks::new(options.faults, emulator, BTreeMap::new());
-    }
-    let others = topology.node_indices().filter(|&index| index != own);
-    let peers = others.filter_map(|index| topology.node(index)).map(async |node| {
-        let address = node.address.as_deref()?;
-        let addresses = tokio::net::lookup_host(address).await.ok()?.collect();
-        let wan_delay = match options.wan {
-            Wan::Emulated => topology.rtt(own_dc, node.dc) / 2,
-            Wan::Real => Duration::ZERO,
-        };
-        Some((node.name.clone(), EmulatedPeer { addresses, wan_delay }))
-    });
-    let peers = join_all(peers).await.into_iter().flatten().collect();
-    EmulatedLinks::new(options.faults, emulator, peers)
 }

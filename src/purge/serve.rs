@@ -5,7 +5,8 @@
 //! - A frontier is stored durably before it is gone by, and gone by before that is said.
 //! - Nothing is deleted under a frontier that this owner has not stored.
 //! - An owner whose data directory is being filled agrees to nothing.
-//! - A leader with an older topology gets no cut: it may take nodes for owners that have handed the partition over.
+//! - A leader with another topology gets no cut: it may take nodes for owners that have handed the partition over, or compare trees
+//!   that cover other keyspaces here.
 
 use std::sync::Arc;
 
@@ -22,9 +23,9 @@ use crate::replica::{Reach, StoredKey};
 impl Purge {
     /// Answers the leader of a partition, whose topology has the epoch `planned`.
     pub async fn answer(&self, request: PurgeRequest, planned: Epoch) -> PurgeReply {
-        let is_outdated = planned < self.deps().cluster.view().topology.epoch();
+        let is_other_epoch = planned != self.deps().cluster.view().topology.epoch();
         let answered = match request {
-            PurgeRequest::Cut { .. } if is_outdated => Err(CHANGED.to_owned()),
+            PurgeRequest::Cut { .. } if is_other_epoch => Err(CHANGED.to_owned()),
             PurgeRequest::Cut { partitions } => self.cut(&partitions).await.map(PurgeReply::Cut),
             PurgeRequest::Adopt { cut, keyspaces, frontiers } => {
                 self.adopt(cut, &keyspaces, &frontiers).await.map(|()| PurgeReply::Adopted)

@@ -66,7 +66,7 @@ impl Initiator {
     ) -> Result<Vec<MerkleTreeId>, Trouble> {
         let Some(sets) = step.first().map(|tree| tree.sets) else { return Ok(Vec::new()) };
         let partitions: Vec<_> = step.iter().map(|tree| tree.partition).collect();
-        let before = self.frontiers_before(peer, sets, partitions.clone()).await?;
+        let scope = self.open_scope(peer, sets, partitions.clone()).await?;
         let compared = self.differing(peer, sets, partitions).await?;
         let mut equal = compared.equal;
         for partition in compared.differing {
@@ -81,9 +81,7 @@ impl Initiator {
                 self.rest_beside_requests(pace).await;
             }
         }
-        if !equal.is_empty() {
-            self.level_frontiers(compared.incarnations, sets, &equal, before).await?;
-        }
-        Ok(equal.into_iter().map(|partition| MerkleTreeId { sets, partition }).collect())
+        let valid = self.close_scope(scope, equal).await?;
+        Ok(valid.into_iter().map(|partition| MerkleTreeId { sets, partition }).collect())
     }
 }

@@ -22,6 +22,12 @@ impl Due {
         }
     }
 
+    /// Puts `trees` off until `at`, together with those that wait already.
+    pub(super) fn postpone(&mut self, trees: &[MerkleTreeId], at: MonoTime) {
+        self.later.extend(trees);
+        self.later_at = at;
+    }
+
     pub(super) fn len(&self) -> usize {
         self.now.len() + self.later.len()
     }

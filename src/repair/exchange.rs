@@ -14,7 +14,7 @@ use atoll_protocol::merkle::{Leaf, PlacementGroup, Tree, record_digest};
 use atoll_protocol::record::PIECE_BYTES_MAX;
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{
-    HOLDINGS_BYTES_MAX, PeerReply, PeerRequest, RECORDS_MAX, RepairReply, RepairRequest,
+    Failure, HOLDINGS_BYTES_MAX, PeerReply, PeerRequest, RECORDS_MAX, RepairReply, RepairRequest,
 };
 use atoll_storage::KeyRange;
 use bytes::Bytes;
@@ -23,7 +23,7 @@ use super::RecordBatch;
 use super::claims::Side;
 use super::pages::{TransferPlan, cut, transfer};
 use super::plan::MerkleTreeId;
-use super::purged::{Incarnations, Repaired};
+use super::purged::Repaired;
 use super::ranges::is_within;
 use super::records::{Joined, split};
 use super::state::Initiator;
@@ -42,7 +42,6 @@ pub(super) struct Compared {
     pub(super) equal: Vec<Partition>,
     /// Whether the two have different purge frontiers somewhere there.
     pub(super) frontiers_differ: bool,
-    pub(super) incarnations: Incarnations,
 }
 
 impl Initiator {
@@ -55,11 +54,9 @@ impl Initiator {
     ) -> Result<Compared, Trouble> {
         let request = RepairRequest::Roots { sets, partitions: partitions.clone() };
         let reply = self.ask(peer, request, Bytes::new()).await?.0;
-        let ours = self.local.replica.incarnation();
-        let RepairReply::Roots { roots: theirs, frontiers, incarnation } = reply else {
+        let RepairReply::Roots { roots: theirs, frontiers, .. } = reply else {
             return Err(unexpected());
         };
-        let incarnations = Incarnations { peer, ours, theirs: incarnation };
         if theirs.len() != partitions.len() {
             return Err(unexpected());
         }
@@ -72,15 +69,15 @@ impl Initiator {
         let names =
             |pairs: Vec<(Partition, (u64, u64))>| pairs.into_iter().map(|(of, _)| of).collect();
         let (differing, equal) = (names(differing), names(equal));
-        Ok(Compared { differing, equal, frontiers_differ, incarnations })
+        Ok(Compared { differing, equal, frontiers_differ })
     }
 
-    /// Compares one partition with `peer` and repairs what differs.
+    /// Compares one partition with `peer` and repairs what differs. The result lists what either side still refused as purged.
     pub(super) async fn repair_tree(
         &self,
         peer: NodeIndex,
         tree: MerkleTreeId,
-    ) -> Result<(), Trouble> {
+    ) -> Result<Repaired, Trouble> {
         self.claimed(peer, tree.partition, self.repair_claimed(peer, tree)).await
     }
 
@@ -104,14 +101,19 @@ impl Initiator {
         done
     }
 
-    async fn repair_claimed(&self, peer: NodeIndex, tree: MerkleTreeId) -> Result<(), Trouble> {
-        let (_, repaired) = self.repair_difference(peer, tree).await?;
+    async fn repair_claimed(
+        &self,
+        peer: NodeIndex,
+        tree: MerkleTreeId,
+    ) -> Result<Repaired, Trouble> {
+        let repaired = self.repair_difference(peer, tree).await?;
         if !repaired.has_purged() {
-            return Ok(());
+            return Ok(repaired);
         }
-        let before = self.frontiers_before(peer, tree.sets, vec![tree.partition]).await?;
-        let (incarnations, repaired) = self.repair_difference(peer, tree).await?;
-        self.settle_purged(incarnations, tree, repaired, before).await
+        let scope = self.open_scope(peer, tree.sets, vec![tree.partition]).await?;
+        let repaired = self.repair_difference(peer, tree).await?;
+        self.settle_purged(peer, scope, tree.partition, &repaired).await?;
+        Ok(repaired)
     }
 
     /// Moves what one side has and the other lacks.
@@ -119,16 +121,14 @@ impl Initiator {
         &self,
         peer: NodeIndex,
         tree: MerkleTreeId,
-    ) -> Result<(Incarnations, Repaired), Trouble> {
+    ) -> Result<Repaired, Trouble> {
         let MerkleTreeId { sets, partition } = tree;
         let request = RepairRequest::Leaves { sets, partition };
-        let ours = self.local.replica.incarnation();
         let reply = self.ask(peer, request, Bytes::new()).await?.0;
-        let RepairReply::Leaves { leaves: theirs, incarnation } = reply else {
+        let RepairReply::Leaves { leaves: theirs, .. } = reply else {
             return Err(unexpected());
         };
-        let (incarnations, mut repaired) =
-            (Incarnations { peer, ours, theirs: incarnation }, Repaired::default());
+        let mut repaired = Repaired::default();
         let theirs = Tree::from_leaves(&theirs).ok_or_else(unexpected)?;
         let ours = self.local.tree(sets, partition).await?;
         let is_empty = |leaf: &Leaf| ours.leaves().get(usize::from(leaf.0)) == Some(&0);
@@ -138,7 +138,7 @@ impl Initiator {
         if repaired.fetched > 0 {
             self.schedule.pass_on(peer, tree);
         }
-        Ok((incarnations, repaired))
+        Ok(repaired)
     }
 
     /// Fetches all that `leaves` hold there, because they hold nothing here, or of all `wanted`.
@@ -335,6 +335,9 @@ impl Initiator {
         match answered.reply {
             PeerReply::Tree(RepairReply::Busy) => Err(Trouble::Busy),
             PeerReply::Tree(reply) => Ok((reply, answered.payload)),
+            PeerReply::Failed(Failure::Invalid(invalid)) => {
+                Err(Trouble::Refused(format!("the peer says: {invalid}")))
+            }
             PeerReply::Failed(failure) => Err(Trouble::Failed(format!("the peer says: {failure}"))),
             _ => Err(unexpected()),
         }

@@ -75,7 +75,7 @@ impl Initiator {
             Ok(records) => Gathered::Complete(records),
             Err(Trouble::Busy) => Gathered::Busy,
             Err(Trouble::Gone) => Gathered::Missing("a connection was lost".to_owned()),
-            Err(Trouble::Failed(detail)) => Gathered::Missing(detail),
+            Err(Trouble::Failed(detail) | Trouble::Refused(detail)) => Gathered::Missing(detail),
         }
     }
 

@@ -15,6 +15,7 @@
 //!
 //! 5. In 24 rounds every tree is built anew once, and compared with the one that was kept up to date (`verify.rs`).
 //! 6. What one side has purged is not repaired but forgotten by the other side, too (`purged.rs`).
+//!    Replicas that still differ afterwards are reported (`divergence.rs`).
 //! 7. What this node has lost to damage is gathered from all other replicas (`gather.rs`), for `src/scrub`.
 //!
 //! Invariants
@@ -31,7 +32,9 @@ mod exchange;
 mod gather;
 mod rounds;
 mod reconcile;
+mod divergence;
 mod purged;
+mod scope;
 mod serve;
 mod local;
 mod verify;
@@ -68,6 +71,7 @@ use crate::deps::Deps;
 use crate::throttle::WorkTimes;
 
 use claims::Claims;
+use divergence::Divergences;
 use pending::PendingComparisons;
 use progress::RepairProgress;
 use rounds::PeerRepair;
@@ -115,6 +119,7 @@ impl Repair {
             frontiers,
             counters: counters.clone(),
             trees,
+            salt: env.random_u64(),
             received: Mutex::default(),
         });
         let schedule = Arc::new(Schedule {
@@ -128,6 +133,7 @@ impl Repair {
         let responder =
             Responder { local: local.clone(), schedule: schedule.clone(), claims: claims.clone() };
         let initiator = Initiator {
+            divergences: Divergences::new(cluster.clone(), deps.conditions.clone()),
             env,
             cluster,
             peers,
@@ -253,6 +259,10 @@ impl Repair {
             RepairCommand::Status => {}
             RepairCommand::Start => progress.start(),
             RepairCommand::Pause => progress.pause(),
+            RepairCommand::Restore => {
+                let trees = self.initiator.divergences.restore_all();
+                trees.into_iter().for_each(|(peer, tree)| pending.add(peer, tree));
+            }
         }
         let view = cluster.view();
         let is_compared =

@@ -74,7 +74,7 @@ impl Initiator {
             Urgency::Paced => Some(self.exchanges.acquire().await.map_err(|_| Trouble::Gone)?),
             Urgency::Urgent => None,
         };
-        self.repair_tree(peer, tree).await
+        self.repair_tree(peer, tree).await.map(drop)
     }
 }
 
@@ -82,6 +82,6 @@ fn in_words(trouble: Trouble) -> String {
     match trouble {
         Trouble::Busy => "it waits for hints, or is being repaired with another node".to_owned(),
         Trouble::Gone => "the connection to it was lost".to_owned(),
-        Trouble::Failed(detail) => detail,
+        Trouble::Failed(detail) | Trouble::Refused(detail) => detail,
     }
 }

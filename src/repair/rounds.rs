@@ -11,6 +11,7 @@ use atoll_protocol::token::Partition;
 use atoll_protocol::wire::ROOTS_MAX;
 
 use super::LOOK_EVERY;
+use super::divergence::Convergence;
 use super::due::Due;
 use super::plan::{self, MerkleTreeId};
 use super::state::Initiator;
@@ -82,6 +83,7 @@ impl Worker for PeerRepair {
             return next;
         }
         if !self.initiator.cluster.view().topology.has(self.peer) {
+            self.initiator.divergences.clear_peer(peer);
             return Next::End;
         }
         if let Some(session) = self.session.take() {
@@ -189,6 +191,8 @@ impl Initiator {
                     continue;
                 }
                 let partitions = self.still_shared(peer, step);
+                let is_over = |tree: &&MerkleTreeId| !partitions.contains(&tree.partition);
+                self.divergences.clear(peer, step.iter().filter(is_over).copied());
                 if partitions.is_empty() {
                     continue;
                 }
@@ -202,6 +206,8 @@ impl Initiator {
                     }
                 };
                 let mut equal = compared.equal;
+                let tree_of = |partition: &Partition| MerkleTreeId { sets, partition: *partition };
+                self.divergences.clear(peer, equal.iter().map(tree_of));
                 equal.extend(self.repair_all(peer, sets, compared.differing, due).await);
                 if compared.frontiers_differ && !equal.is_empty() {
                     let levelled = self.compare_for_frontiers(peer, sets, equal).await;
@@ -221,9 +227,9 @@ impl Initiator {
         sets: PlacementGroup,
         partitions: Vec<Partition>,
     ) -> Result<(), Trouble> {
-        let before = self.frontiers_before(peer, sets, partitions.clone()).await?;
+        let scope = self.open_scope(peer, sets, partitions.clone()).await?;
         let compared = self.differing(peer, sets, partitions).await?;
-        self.level_frontiers(compared.incarnations, sets, &compared.equal, before).await
+        self.close_scope(scope, compared.equal).await.map(drop)
     }
 
     /// Repairs `partitions` one after the other; those that were.
@@ -247,8 +253,11 @@ impl Initiator {
             }
             self.counters.increment(Counter::PartitionsDiffered);
             let step = self.step(peer);
-            match self.repair_tree(peer, tree).await {
-                Ok(()) => repaired.push(partition),
+            match self.repair_and_watch(peer, tree).await {
+                Ok(Convergence::Reached) => repaired.push(partition),
+                Ok(Convergence::Refused) => {
+                    due.postpone(&[tree], self.env.mono().after(LATER_AFTER))
+                }
                 Err(trouble) => self.put_off(peer, &[tree], &trouble, due),
             }
             self.rest_after(step).await;
@@ -260,14 +269,13 @@ impl Initiator {
     fn put_off(&self, peer: NodeIndex, trees: &[MerkleTreeId], trouble: &Trouble, due: &mut Due) {
         match trouble {
             Trouble::Busy | Trouble::Gone => due.now.extend(trees),
-            Trouble::Failed(detail) => {
+            Trouble::Failed(detail) | Trouble::Refused(detail) => {
                 self.counters.increment(Counter::RepairFailures);
                 if self.schedule.progress.note_failure(peer) {
                     tracing::warn!(?peer, detail, "repair failed; trying again until it works");
                 }
-                due.later.extend(trees);
+                due.postpone(trees, self.env.mono().after(LATER_AFTER));
                 due.errors.push(detail.clone());
-                due.later_at = self.env.mono().after(LATER_AFTER);
             }
         }
     }

@@ -15,8 +15,11 @@ use bytes::Bytes;
 use super::claims::Side;
 use super::plan::MerkleTreeId;
 use super::ranges::sets_of;
+use super::records::split;
+use super::scope::Opening;
 use super::state::Responder;
-use super::trouble::{failure, invalid};
+use super::trouble::{failure, invalid, malformed};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::replica::StoredKey;
 
 /// Bytes of keys looked for at once where their records follow: about [`RECORDS_MAX`] keys of 56 bytes with digest.
@@ -33,6 +36,9 @@ impl Responder {
         request: RepairRequest,
         payload: Bytes,
     ) -> Result<(RepairReply, Bytes), Failure> {
+        if self.lacks_group_of(&request) {
+            return Ok((RepairReply::Busy, Bytes::new()));
+        }
         let reply = match request {
             RepairRequest::Roots { sets, partitions } => {
                 self.answer_roots(from, sets, partitions).await?
@@ -41,14 +47,12 @@ impl Responder {
                 if self.schedule.is_deferred(from) || !self.is_free_for(from, partition) {
                     return Ok((RepairReply::Busy, Bytes::new()));
                 }
-                let incarnation = self.local.replica.incarnation();
+                let incarnation = self.local.stamp();
                 let tree = self.local.tree(sets, partition).await.map_err(failure)?;
                 RepairReply::Leaves { leaves: tree.leaves().to_vec(), incarnation }
             }
             RepairRequest::Holdings { sets, partition, leaves, after } => {
-                if !leaves.is_sorted_by(|left, right| left < right) {
-                    return Err(invalid("leaves must ascend"));
-                }
+                check_leaves(&leaves)?;
                 if !self.is_free_for(from, partition) {
                     return Ok((RepairReply::Busy, Bytes::new()));
                 }
@@ -58,9 +62,7 @@ impl Responder {
                 RepairReply::Holdings { holdings, more }
             }
             RepairRequest::Everything { sets, partition, leaves, after } => {
-                if !leaves.is_sorted_by(|left, right| left < right) {
-                    return Err(invalid("leaves must ascend"));
-                }
+                check_leaves(&leaves)?;
                 if !self.is_free_for(from, partition) {
                     return Ok((RepairReply::Busy, Bytes::new()));
                 }
@@ -89,8 +91,37 @@ impl Responder {
                 self.claims.release(partition, (from, Side::Responder));
                 RepairReply::Done
             }
+            RepairRequest::Open { sets, partitions } => {
+                check_partitions(&partitions)?;
+                let Opening { stamp, keyspaces, frontiers } = self.local.opening(sets, &partitions);
+                RepairReply::Opened { stamp, keyspaces, frontiers }
+            }
+            RepairRequest::Confirm { mut partitions, stamp } => {
+                partitions.retain(|partition| self.local.is_valid(stamp, *partition));
+                RepairReply::Confirmed(partitions)
+            }
+            RepairRequest::Restore { keys, lengths } => {
+                check_count(keys.len())?;
+                let records =
+                    split(&keys, &lengths, payload).ok_or_else(|| failure(malformed()))?;
+                self.local.restore(records).await.map_err(failure)?;
+                RepairReply::Done
+            }
         };
         Ok((reply, Bytes::new()))
+    }
+
+    /// Whether `request` is about a placement group without a keyspace here. Its trees would look empty.
+    fn lacks_group_of(&self, request: &RepairRequest) -> bool {
+        let (RepairRequest::Roots { sets, .. }
+        | RepairRequest::Leaves { sets, .. }
+        | RepairRequest::Holdings { sets, .. }
+        | RepairRequest::Everything { sets, .. }) = request
+        else {
+            return false;
+        };
+        self.local.cluster.view().keyspaces_of(*sets).is_empty()
+            && !seeded_bug(Mutant::ChangedScopeCounts)
     }
 
     async fn answer_roots(
@@ -99,15 +130,13 @@ impl Responder {
         sets: PlacementGroup,
         partitions: Vec<Partition>,
     ) -> Result<RepairReply, Failure> {
-        if partitions.len() > ROOTS_MAX {
-            return Err(invalid("too many partitions at once"));
-        }
+        check_partitions(&partitions)?;
         if self.schedule.is_deferred(from) {
             // It lacks what its hints are bringing: most partitions would differ.
             return Ok(RepairReply::Busy);
         }
         let frontiers = self.local.frontiers_digest(sets, &partitions);
-        let incarnation = self.local.replica.incarnation();
+        let incarnation = self.local.stamp();
         let roots = self.local.roots(sets, partitions).await.map_err(failure)?;
         Ok(RepairReply::Roots { roots, frontiers, incarnation })
     }
@@ -118,9 +147,7 @@ impl Responder {
         theirs: Vec<KnownFrontier>,
         incarnation: Incarnation,
     ) -> Result<RepairReply, Failure> {
-        if partitions.len() > ROOTS_MAX {
-            return Err(invalid("too many partitions at once"));
-        }
+        check_partitions(partitions)?;
         let ours = self.local.frontiers_of(sets, partitions);
         self.local.take_frontiers(sets, theirs, incarnation).await.map_err(failure)?;
         Ok(RepairReply::Frontiers(ours))
@@ -173,4 +200,16 @@ impl Responder {
 /// A message names so many keys at most.
 fn check_count(keys: usize) -> Result<(), Failure> {
     if keys > RECORDS_MAX { Err(invalid("too many keys at once")) } else { Ok(()) }
+}
+
+fn check_partitions(partitions: &[Partition]) -> Result<(), Failure> {
+    if partitions.len() > ROOTS_MAX { Err(invalid("too many partitions at once")) } else { Ok(()) }
+}
+
+fn check_leaves(leaves: &[Leaf]) -> Result<(), Failure> {
+    if leaves.is_sorted_by(|left, right| left < right) {
+        Ok(())
+    } else {
+        Err(invalid("leaves must ascend"))
+    }
 }

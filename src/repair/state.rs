@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::claims::Claims;
+use super::divergence::Divergences;
 use super::pending::PendingComparisons;
 use super::plan::MerkleTreeId;
 use super::progress::RepairProgress;
@@ -38,6 +39,8 @@ pub(super) struct LocalReplica {
     pub(super) frontiers: FrontierStore,
     pub(super) counters: Counters,
     pub(super) trees: Trees,
+    /// Random, so that no stamp of an earlier process is valid.
+    pub(super) salt: u64,
     /// Partitions that got records which this node may not own; see [`Repair::take_received`](super::Repair::take_received).
     pub(super) received: Mutex<BTreeSet<Partition>>,
 }
@@ -64,6 +67,7 @@ pub(super) struct Initiator {
     /// Places for partitions that are being repaired.
     pub(super) exchanges: Semaphore,
     pub(super) times: WorkTimes,
+    pub(super) divergences: Divergences,
 }
 
 /// Answers peers that compare themselves with this node.

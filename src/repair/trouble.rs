@@ -7,10 +7,12 @@ use crate::replica::ReplicaError;
 /// Why a comparison came to nothing.
 #[derive(Debug)]
 pub(super) enum Trouble {
-    /// The partition is being repaired with another node.
+    /// The partition is being repaired with another node, or the two nodes have different placement groups for now.
     Busy,
     /// The connection is gone.
     Gone,
+    /// The peer refuses the request as invalid, as an older release does with a request that it does not know.
+    Refused(String),
     /// Anything else, in words.
     Failed(String),
 }
@@ -24,7 +26,7 @@ impl From<ReplicaError> for Trouble {
 /// What a peer is told of it.
 pub(super) fn failure(trouble: Trouble) -> Failure {
     match trouble {
-        Trouble::Failed(detail) => Failure::Storage { detail },
+        Trouble::Failed(detail) | Trouble::Refused(detail) => Failure::Storage { detail },
         Trouble::Busy | Trouble::Gone => Failure::Internal { detail: format!("{trouble:?}") },
     }
 }

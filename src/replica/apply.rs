@@ -6,7 +6,7 @@ use atoll_protocol::time::{MonoTime, WallTime};
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use super::stripe::{Job, Then};
+use super::stripe::{Admission, Job, Then};
 use super::{Applied, Replica, ReplicaError, StoredKey, overloaded};
 
 impl Replica {
@@ -26,7 +26,7 @@ impl Replica {
             inner.throttle.note(now, now.since(since));
             then(applied);
         });
-        self.submit((key, record), None, then);
+        self.submit((key, record), Admission::Frontier, then);
     }
 
     /// [`apply_then`](Replica::apply_then) as a future.
@@ -55,18 +55,28 @@ impl Replica {
         before: WallTime,
     ) -> Result<Applied, ReplicaError> {
         let (then, applied) = awaited();
-        self.submit((key, record), Some(before), then);
+        self.submit((key, record), Admission::Before(before), then);
         applied.await
+    }
+
+    /// [Applies](Replica::apply) a record in spite of the purge frontier (`src/repair/divergence.rs`).
+    ///
+    /// # Errors
+    /// As [`apply`](Replica::apply).
+    pub async fn restore(&self, key: StoredKey, record: Bytes) -> Result<(), ReplicaError> {
+        let (then, applied) = awaited();
+        self.submit((key, record), Admission::Unchecked, then);
+        applied.await.map(drop)
     }
 
     /// Hands a record from another node to its stripe; `then` is also called if the stripe's queue is full.
     pub(super) fn submit(
         &self,
         (key, record): (StoredKey, Bytes),
-        before: Option<WallTime>,
+        admission: Admission,
         then: Then,
     ) {
-        let refused = self.enqueue(Job::Apply { key, record, before, then }).err();
+        let refused = self.enqueue(Job::Apply { key, record, admission, then }).err();
         if let Some(Job::Apply { then, .. }) = refused.map(|job| *job) {
             then(Err(overloaded()));
         }

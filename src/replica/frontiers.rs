@@ -111,6 +111,11 @@ impl Frontiers {
         self.cuts.lock().clear();
     }
 
+    /// Forgets the cuts of `partitions`: records are dropped there.
+    pub fn forget_cuts(&self, partitions: &[Partition]) {
+        self.cuts.lock().retain(|partition, _| !partitions.contains(partition));
+    }
+
     /// Begins a cut of `partitions` under `id`.
     pub fn begin_cut(&self, id: u64, partitions: &[Partition]) {
         let mut cuts = self.cuts.lock();

@@ -259,7 +259,7 @@ impl Replica {
     /// [`ReplicaError`]; the record is not stored, or storage failed and the node is about to stop.
     pub async fn apply(&self, key: StoredKey, record: Bytes) -> Result<Applied, ReplicaError> {
         let (then, applied) = apply::awaited();
-        self.submit((key, record), None, then);
+        self.submit((key, record), stripe::Admission::Frontier, then);
         applied.await
     }
 

@@ -4,6 +4,7 @@
 //! - A list ends by the work done: it may be empty, and says where it would go on.
 //! - Nothing beyond the partition in which the range begins is listed.
 
+use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use atoll_protocol::limits::Limit;
@@ -87,16 +88,23 @@ impl Inner {
             entries_max: (*keys_max).min(KEYS_MAX) as usize,
             bytes_max: (*bytes_max).min(BYTES_MAX) as usize,
         };
+        // Keys of other keyspaces are not counted: the client may have no right to know of them.
+        // The engine may walk the range several times.
+        let (examined, last) = (Cell::new(0), RefCell::new(Vec::new()));
         let takes = |stored: &[u8]| {
-            StoredKey::keyspace_in(stored) == Some(*keyspace)
-                && StoredKey::key_in(stored).is_some_and(|key| keys.takes(key))
+            let is_own = StoredKey::keyspace_in(stored) == Some(*keyspace);
+            if is_own && stored > last.borrow().as_slice() {
+                examined.set(examined.get() + 1);
+                stored.clone_into(&mut last.borrow_mut());
+            }
+            is_own && StoredKey::key_in(stored).is_some_and(|key| keys.takes(key))
         };
         let mut records = Vec::new();
-        let (entries, next, examined) = if *told == Told::Digests {
+        let (entries, next) = if *told == Told::Digests {
             let page = self.engine.scan_some_digests(range, limit, &takes);
             let page = page.map_err(|error| self.unread(&error))?;
             let entry = |(key, digest)| RangeEntry { key, digest, bytes: None };
-            (page.entries.into_iter().map(entry).collect(), page.next, page.examined)
+            (page.entries.into_iter().map(entry).collect(), page.next)
         } else {
             let page = self.engine.scan_some(range, limit, &takes);
             let page = page.map_err(|error| self.unread(&error))?;
@@ -113,13 +121,9 @@ impl Inner {
                 };
                 Ok(RangeEntry { key, digest, bytes })
             };
-            (
-                page.entries.into_iter().map(entry).collect::<Result<_, _>>()?,
-                page.next,
-                page.examined,
-            )
+            (page.entries.into_iter().map(entry).collect::<Result<_, _>>()?, page.next)
         };
-        let (next, examined) = (next.map(Bytes::from), examined as u64);
+        let (next, examined) = (next.map(Bytes::from), examined.get());
         Ok((RangeReply { entries, next, examined }, records))
     }
 }

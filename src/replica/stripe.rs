@@ -49,7 +49,7 @@ use image::Image;
 use overlap::Overlap;
 
 pub use draft::Applied;
-pub(super) use draft::{Forget, Job, Then};
+pub(super) use draft::{Admission, Forget, Job, Then};
 
 /// Jobs in one batch: 256 records of 10 KiB are 2.5 MiB of log, a few milliseconds of disk.
 const BATCH_JOBS_MAX: usize = 256;
@@ -162,17 +162,18 @@ impl Stripe {
                     }
                 }
             }
-            Job::Apply { key, record, before, then } => {
+            Job::Apply { key, record, admission, then } => {
                 // Asked here, so that a cut of a purge comes before or after it (`src/purge`).
-                let is_late = before.is_some_and(|before| self.inner.env.wall() >= before);
+                let is_late =
+                    matches!(admission, Admission::Before(at) if self.inner.env.wall() >= at);
                 if is_late && !seeded_bug(Mutant::ExtendedTooLate) {
                     then(Err(ReplicaError::Storage("the value has expired".to_owned())));
                     return None;
                 }
-                match self.apply(draft, key.clone(), record.clone()) {
+                match self.apply(draft, key.clone(), record.clone(), admission) {
                     Ok(applied) => draft.waiters.push(Waiter::Apply(applied, then)),
                     Err(ReplicaError::NotInMemory) => {
-                        return Some(Job::Apply { key, record, before, then });
+                        return Some(Job::Apply { key, record, admission, then });
                     }
                     Err(error) => then(Err(error)),
                 }
@@ -275,10 +276,14 @@ impl Stripe {
         draft: &mut Draft,
         key: StoredKey,
         bytes: Bytes,
+        admission: Admission,
     ) -> Result<Applied, ReplicaError> {
         let mut incoming = Record::decode(bytes.clone())
             .map_err(|error| ReplicaError::Storage(error.to_string()))?;
-        let applied = self.strip(draft, &key, &mut incoming)?;
+        let applied = match admission {
+            Admission::Frontier | Admission::Before(_) => self.strip(draft, &key, &mut incoming)?,
+            Admission::Unchecked => Applied::Joined,
+        };
         if applied != Applied::Joined && incoming.cells().next().is_none() {
             return Ok(applied);
         }

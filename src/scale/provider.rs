@@ -13,10 +13,12 @@
 //! Invariant: a call takes at most [`CALL_MAX`]; its answer has at most [`ANSWER_BYTES_MAX`] bytes.
 
 use std::path::PathBuf;
+use std::pin::pin;
 use std::process::Stdio;
 use std::time::Duration;
 
 use atoll_protocol::ids::Name;
+use futures_util::future::join3;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
@@ -27,6 +29,9 @@ pub const PROVIDER_VERSION: u32 = 1;
 
 /// Longest time of a call.
 const CALL_MAX: Duration = Duration::from_secs(60);
+
+/// Time to read what a command has written, once it has ended.
+const DRAIN_MAX: Duration = Duration::from_secs(1);
 
 /// Longest answer, and longest complaint.
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
@@ -156,25 +161,53 @@ impl Command {
                 let _ = stdin.write_all(&question).await;
             }
         };
-        let ((), answer, complaint) = tokio::join!(ask, read(stdout), read(stderr));
-        let status = child.wait().await.map_err(|error| error.to_string())?;
+        let (mut answer, mut complaint) = (Vec::new(), Vec::new());
+        let status = {
+            let mut pipes =
+                pin!(join3(ask, read(stdout, &mut answer), read(stderr, &mut complaint)));
+            tokio::select! {
+                _ = &mut pipes => child.wait().await,
+                status = child.wait() => {
+                    // A process that it has started may keep the pipes open. What the command wrote is in them already.
+                    let _ = tokio::time::timeout(DRAIN_MAX, pipes).await;
+                    status
+                }
+            }
+        };
+        let status = status.map_err(|error| error.to_string())?;
+        let (answer, complaint) =
+            (String::from_utf8_lossy(&answer), String::from_utf8_lossy(&complaint));
         if !status.success() {
             let last = complaint.lines().rev().find(|line| !line.trim().is_empty());
-            return Err(format!("failed ({status}): {}", last.unwrap_or("it said nothing")));
+            return Err(format!(
+                "failed ({status}): {}",
+                printable(last.unwrap_or("it said nothing"))
+            ));
         }
         serde_json::from_str(&answer)
             .map_err(|error| format!("answered no list of servers: {error}"))
     }
 }
 
-/// All that comes, up to [`ANSWER_BYTES_MAX`].
-async fn read(from: Option<impl AsyncRead + Unpin>) -> String {
-    let mut bytes = Vec::new();
+/// Adds all that comes to `bytes`, up to [`ANSWER_BYTES_MAX`].
+async fn read(from: Option<impl AsyncRead + Unpin>, bytes: &mut Vec<u8>) {
     if let Some(from) = from {
         // What came until an error is judged as it is.
-        let _ = from.take(ANSWER_BYTES_MAX).read_to_end(&mut bytes).await;
+        let _ = from.take(ANSWER_BYTES_MAX).read_to_end(bytes).await;
     }
-    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+/// `text` with control characters escaped: it reaches terminals through status and logs.
+fn printable(text: &str) -> String {
+    text.chars()
+        .map(|letter| {
+            if letter.is_control() {
+                letter.escape_default().to_string()
+            } else {
+                letter.to_string()
+            }
+        })
+        .collect()
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::wire::{Failure, HintsCommand, RepairCommand, Request};
+use atoll_protocol::wire::{Failure, Request, Rule};
 
 use crate::cluster::{Cluster, removal_reason};
 
@@ -47,46 +47,9 @@ pub(super) fn admit_peer(cluster: &Cluster, identity: &Identity) -> Result<NodeI
 /// # Errors
 /// [`Failure::Denied`] names what would be needed.
 pub(super) fn authorize(identity: &Identity, request: &Request) -> Result<(), Failure> {
-    let operation = match request {
-        Request::Get(_)
-        | Request::Put(_)
-        | Request::TracedGet(..)
-        | Request::TracedPut(..)
-        | Request::Features
-        | Request::Cluster
-        | Request::Topology
-        | Request::Status
-        | Request::Storage
-        | Request::Repair(RepairCommand::Status)
-        | Request::Hints(HintsCommand::List)
-        | Request::Tombstones
-        | Request::Conditions
-        | Request::Activity
-        | Request::Listeners
-        | Request::Scaling
-        | Request::Scan(_)
-        | Request::Keyspaces
-        | Request::Touch(..)
-        | Request::Explain { .. } => return Ok(()),
-        // Who may do this is a matter of grants.
-        Request::ChangeKeyspace { .. } | Request::DropKeyspace { .. } => return Ok(()),
-        Request::Revocations { lists } if lists.is_empty() => return Ok(()),
-        Request::Revocations { .. } => "revoking certificates",
-        Request::EditTopology(edits) | Request::EditTopologyWithScaling(edits)
-            if edits.is_empty() =>
-        {
-            return Ok(());
-        }
-        Request::ChangeTopology(_)
-        | Request::EditTopology(_)
-        | Request::EditTopologyWithScaling(_)
-        | Request::ReplaceVoters { .. } => "changing the topology",
-        Request::CreateKeyspace(_) | Request::CreateGroupedKeyspace(..) => "creating a keyspace",
-        Request::Fault(_) => "injecting faults",
-        Request::Repair(RepairCommand::Start) => "starting a repair",
-        Request::Repair(RepairCommand::Pause) => "pausing repair",
-        Request::Hints(HintsCommand::Replay) => "replaying hints",
-        Request::Hints(HintsCommand::Drop { .. }) => "dropping hints",
+    let operation = match request.access().rule {
+        Rule::Anyone | Rule::Grant(..) => return Ok(()),
+        Rule::Admin(operation) => operation,
     };
     if identity.is_admin() {
         return Ok(());

@@ -1,6 +1,6 @@
 //! Keyspaces that exist: other settings, who may use them, and those that are dropped and restored.
 //!
-//! 1. The voters decide on each change, as a part of the topology. If another change of keyspaces comes first, the name and the
+//! 1. The voters decide on each change, as a part of the topology. If another change comes first, the name and the
 //!    client's grant are looked up again.
 //! 2. The answer waits a moment until all connected nodes have the new topology.
 //! 3. A name that a dropped keyspace had is free. A new keyspace of that name is defined with a number behind it, since no definition
@@ -9,6 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::change::{Plan, plan_keyspace};
 use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::keyspace::{Keyspace, KeyspaceExists};
@@ -16,9 +17,12 @@ use atoll_protocol::put::Liveness;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::{Edit, KeyspaceEdit, Right, Topology};
-use atoll_protocol::wire::{Failure, Feature, Invalid, KeyspaceReport, PeerRequest, Reply};
+use atoll_protocol::wire::{
+    ChangeReport, Failure, Feature, Invalid, KeyspaceReport, PeerRequest, Reply,
+};
 use bytes::Bytes;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 
 use super::Service;
 use super::grants::{check_right, right_to};
@@ -30,61 +34,61 @@ use crate::epochs::ChangeError;
 const SPREAD_MAX: Duration = Duration::from_secs(1);
 
 impl Service {
-    /// Changes, drops, restores or erases a keyspace for `client`.
+    /// Changes, drops, restores or erases the keyspace `name` for `client`, and gives it `factors`: all of that, or nothing.
     pub(super) async fn change_keyspace(
         &self,
         client: &Identity,
-        (name, edit): (Name, KeyspaceEdit),
+        name: &Name,
+        edits: &[KeyspaceEdit],
+        factors: &[(Name, u8)],
         deadline: MonoTime,
-    ) -> Result<Reply, Failure> {
-        self.check_versions(Feature::Keyspaces)?;
-        let find = |view: &View| keyspace_to_change(view, client, &name, &edit);
-        let (id, topology) = self.decide_on_keyspace(find, &edit, deadline).await?;
-        tracing::warn!(%client, keyspace = %name, ?edit, "a keyspace was changed");
-        let view = self.parts.deps.cluster.view();
-        let changed = view.keyspaces.by_id(id).map(|defined| defined.as_changed(&topology));
-        Ok(Reply::Keyspaces(changed.map(|of| report(of, &topology)).into_iter().collect()))
+    ) -> Result<(ChangeReport, Arc<Topology>), ChangeError> {
+        let changed = Mutex::new(None);
+        let plan = |view: &View| {
+            let mut meant =
+                edits.iter().map(|edit| keyspace_to_change(view, client, name, Some(edit)));
+            let id =
+                meant.next().unwrap_or_else(|| keyspace_to_change(view, client, name, None))?;
+            if meant.any(|other| other != Ok(id)) {
+                let detail =
+                    "these edits are about different keyspaces; make them one by one".to_owned();
+                return Err(Failure::from(Invalid::Keyspace { detail }).into());
+            }
+            *changed.lock() = view.keyspaces.by_id(id).cloned();
+            Ok(plan_keyspace(id, edits, factors, &view.topology, &view.keyspaces)?)
+        };
+        let (Plan { actions, .. }, topology) = self.parts.changes.decide(plan, deadline).await?;
+        self.spread(&topology, deadline).await;
+        let keyspace =
+            changed.into_inner().map(|defined| report(defined.as_changed(&topology), &topology));
+        Ok((ChangeReport { actions, departing: Vec::new(), keyspace }, topology))
     }
 
-    /// Gives a keyspace that was just defined the name that clients use.
+    /// Gives a keyspace that was just defined the name that clients use. If a dropped keyspace of that name is closed, the new one gets
+    /// its grants in the same decision.
     pub(super) async fn name_keyspace(
         &self,
         keyspace: KeyspaceId,
         name: &Name,
         deadline: MonoTime,
     ) -> Result<(), Failure> {
-        let find = |view: &View| match view.keyspace(name) {
-            Some(other) if other.id != keyspace => Err(exists(other)),
-            Some(_) => Ok(keyspace),
-            None if is_unnamed(&view.topology, keyspace) => Ok(keyspace),
-            // This node had not heard that the same definition was used before: its data must not come back.
-            None => Err(ChangeError::Overtaken.into()),
-        };
-        let edit = KeyspaceEdit::Name(name.clone());
-        self.decide_on_keyspace(find, &edit, deadline).await.map(drop)
-    }
-
-    /// Makes `edit` to the keyspace that `find` names; returns it, and the topology with the change.
-    async fn decide_on_keyspace(
-        &self,
-        find: impl Fn(&View) -> Result<KeyspaceId, Failure>,
-        edit: &KeyspaceEdit,
-        deadline: MonoTime,
-    ) -> Result<(KeyspaceId, Arc<Topology>), Failure> {
-        let Deps { env, cluster, .. } = &self.parts.deps;
-        loop {
-            let view = cluster.view();
-            let keyspace = find(&view)?;
-            let edits = vec![Edit::Keyspace { keyspace, edit: edit.clone() }];
-            match self.parts.epochs.change_keyspaces(&view.topology, edits, deadline).await {
-                Ok(topology) => {
-                    self.spread(&topology, deadline).await;
-                    return Ok((keyspace, topology));
+        let plan = |view: &View| {
+            let mut edits = vec![KeyspaceEdit::Name(name.clone())];
+            match view.keyspace(name) {
+                Some(other) if other.id != keyspace => return Err(exists(other).into()),
+                Some(_) => {}
+                None if is_unnamed(&view.topology, keyspace) => {
+                    edits.extend(inherited_grants(view, name))
                 }
-                Err(ChangeError::Overtaken) if env.mono() < deadline => {}
-                Err(error) => return Err(error.into()),
+                // This node had not heard that the same definition was used before: its data must not come back.
+                None => return Err(ChangeError::Overtaken),
             }
-        }
+            let edits = edits.into_iter().map(|edit| Edit::Keyspace { keyspace, edit }).collect();
+            Ok(Plan { edits, ..Plan::default() })
+        };
+        let (_, topology) = self.parts.changes.decide(plan, deadline).await?;
+        self.spread(&topology, deadline).await;
+        Ok(())
     }
 
     /// Has the connected nodes fetch `topology`, so that the client's next request meets it at any of them.
@@ -147,19 +151,35 @@ impl Service {
     }
 }
 
-/// The keyspace that `edit` means by `name`, if `client` may change it. One in use and a dropped one may have the same name, and
+/// The edits that give a new keyspace `name` the grants of the dropped one.
+fn inherited_grants(view: &View, name: &Name) -> Vec<KeyspaceEdit> {
+    let Some(grants) = view.dropped_keyspace(name).and_then(|id| view.topology.grants_of(id))
+    else {
+        return Vec::new();
+    };
+    // Closes it even if no grant is left.
+    let close =
+        [KeyspaceEdit::Grant(name.clone(), Right::Read), KeyspaceEdit::Revoke(name.clone())];
+    close
+        .into_iter()
+        .chain(grants.iter().map(|(client, right)| KeyspaceEdit::Grant(client.clone(), *right)))
+        .collect()
+}
+
+/// The keyspace that `edit`, or a change of replicas alone, means by `name`, if `client` may change it. One in use and a dropped one may have the same name, and
 /// other grants.
 fn keyspace_to_change(
     view: &View,
     client: &Identity,
     name: &Name,
-    edit: &KeyspaceEdit,
+    edit: Option<&KeyspaceEdit>,
 ) -> Result<KeyspaceId, Failure> {
     let invalid = |detail| Failure::from(Invalid::Keyspace { detail });
     let administers = |id| right_to(&view.topology, id, client) == Some(Right::Administer);
     let in_use = view.keyspace(name).map(|keyspace| keyspace.id);
     let dropped = view.dropped_keyspace(name).filter(|id| administers(*id));
-    let keyspace = match edit {
+    // Replicas belong to the keyspace in use, as settings do.
+    let keyspace = match edit.unwrap_or(&KeyspaceEdit::Open) {
         KeyspaceEdit::Name(_) | KeyspaceEdit::Erase if dropped.is_none() => {
             return Err(invalid(format!(
                 "there is no dropped keyspace `{name}`; `atoll keyspace list --dropped` names those that there are"

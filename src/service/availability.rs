@@ -7,8 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
-use atoll_protocol::put::Liveness;
+use atoll_protocol::ids::{DcIndex, Name};
 use atoll_protocol::quorum::{Level, QuorumSpec, Tally, Verdict};
 use atoll_protocol::wire::Condition;
 
@@ -25,13 +24,16 @@ pub struct Availability {
     pub level: Level,
     /// The datacenter that the clients are in.
     pub dc: Name,
-    /// Of all keys, the share that can be read and written; `None` if the level needs more replicas than there are.
+    /// The share of partitions that can be read and written, in the keyspace that is worst off. `None` if the level needs more replicas
+    /// than any keyspace has.
     pub share: Option<f64>,
 }
 
 /// The cluster as one node sees it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Overview {
+    /// The cluster's name.
+    pub cluster: Name,
     /// The node that looks.
     pub node: Name,
     /// Why it does not serve; empty if it does.
@@ -63,12 +65,6 @@ pub struct NodeOverview {
 type Patterns = BTreeMap<Vec<(u8, u8)>, u32>;
 
 impl Service {
-    /// Whether this node can ask `node`.
-    pub(super) fn reaches(&self, node: NodeIndex) -> bool {
-        let (cluster, peers) = (&self.parts.deps.cluster, &self.parts.deps.peers);
-        node == cluster.own() || peers.liveness(node) == Liveness::Alive
-    }
-
     /// The cluster as this node sees it.
     pub fn overview(&self) -> Overview {
         let deps = &self.parts.deps;
@@ -79,11 +75,12 @@ impl Service {
                 name: node.name.clone(),
                 dc: view.dc_name(node.dc)?.clone(),
                 rack: node.rack.clone(),
-                is_up: self.reaches(index),
+                is_up: self.parts.deps.lives(index),
                 round_trip: deps.peers.state(index).rtt,
             })
         });
         Overview {
+            cluster: view.topology.cluster().clone(),
             node: self.parts.facts.node.clone(),
             obstacles: self.obstacles(),
             availability: self.availability(),
@@ -95,26 +92,34 @@ impl Service {
     /// What clients in each datacenter can do now, level by level.
     fn availability(&self) -> Vec<Availability> {
         let view = self.parts.deps.cluster.view();
-        let mut patterns = Patterns::new();
-        for (_, keyspace) in view.representatives() {
+        let mut groups = Vec::new();
+        for (_, keyspace) in view.representatives().filter(|(sets, _)| {
+            view.keyspaces_of(*sets).iter().any(|id| view.topology.is_in_use(*id))
+        }) {
+            let mut patterns = Patterns::new();
             for partition in view.topology.partitions().iter() {
                 let replicas = view.replicas(keyspace, partition);
                 let mut pattern: Vec<_> = replicas.counts.iter().map(|&all| (all, 0)).collect();
                 for (node, dc) in replicas.complete() {
                     if let Some((_, up)) = pattern.get_mut(usize::from(dc.0)) {
-                        *up += u8::from(self.reaches(node));
+                        *up += u8::from(self.parts.deps.lives(node));
                     }
                 }
                 *patterns.entry(pattern).or_default() += 1;
             }
+            groups.push(patterns);
         }
         let of_level = |level| {
             let dcs = view.topology.dc_indices().zip(view.topology.dcs());
-            let patterns = &patterns;
+            let (dcs, groups) =
+                (dcs.filter(|(index, _)| view.topology.nodes_in(*index).next().is_some()), &groups);
             dcs.map(move |(index, dc)| Availability {
                 level,
                 dc: dc.name.clone(),
-                share: share(patterns, level, index),
+                share: groups
+                    .iter()
+                    .filter_map(|patterns| share(patterns, level, index))
+                    .min_by(f64::total_cmp),
             })
         };
         LEVELS.into_iter().flat_map(of_level).collect()

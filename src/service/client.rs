@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::change::Change;
 use atoll_protocol::directory::Standing;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
@@ -11,11 +12,10 @@ use atoll_protocol::put::Liveness;
 use atoll_protocol::record::CellBody;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Grouping;
-use atoll_protocol::topology::KeyspaceEdit;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::wire::{
-    self, Acknowledged, Failure, Feature, Features, GetRequest, Invalid, PutBody, PutRequest,
-    QuorumKind, Reply, Request,
+    self, Acknowledged, Class, Failure, Feature, Features, GetRequest, Invalid, PutBody,
+    PutRequest, QuorumKind, Reply, Request,
 };
 use bytes::Bytes;
 
@@ -75,16 +75,21 @@ impl Service {
         }
         let terms = self.terms_of(&frame);
         let request = (request, frame.payload);
-        let is_data = is_for_data(&request.0);
+        let class = request.0.access().class;
+        let is_data = class == Class::Data;
         if is_data && let Some(refused) = self.beyond_cap(&request.0, terms.arrival.at) {
             return reply_to.fail(refused);
         }
-        if !is_data || self.parts.deps.replica.standing() != Standing::Undecided {
+        let is_on_hold = class != Class::Discovery && self.parts.directory.is_on_hold();
+        if !is_on_hold && (!is_data || self.parts.deps.replica.standing() != Standing::Undecided) {
             return self.carry_out(request, terms, reply_to);
         }
         let service = self.clone();
         self.parts.deps.tasks.spawn("early-request", async move {
-            service.reports.wait_for_peers(terms.deadline).await;
+            match is_on_hold {
+                true => service.parts.deps.replica.decided(terms.deadline).await,
+                false => service.reports.wait_for_peers(terms.deadline).await,
+            }
             service.carry_out(request, terms, reply_to);
         });
     }
@@ -126,18 +131,17 @@ impl Service {
             Request::Scan(scan) => self.scan(scan, terms, reply_to),
             Request::Features => reply_to.send(&Reply::Features(Features::OWN), Bytes::new()),
             Request::Cluster => self.send_cluster(reply_to),
-            Request::Topology => {
-                self.change_topology(Vec::new(), deadline, (reply_to, Form::Nodes))
-            }
+            Request::Topology => self.edit_topology(Vec::new(), Form::Nodes, deadline, reply_to),
             Request::ChangeTopology(edits) => {
-                self.change_topology(edits, deadline, (reply_to, Form::Nodes));
+                self.edit_topology(edits, Form::Nodes, deadline, reply_to)
             }
             Request::EditTopology(edits) => {
-                self.change_topology(edits, deadline, (reply_to, Form::WithoutScaling));
+                self.edit_topology(edits, Form::WithoutScaling, deadline, reply_to)
             }
             Request::EditTopologyWithScaling(edits) => {
-                self.change_topology(edits, deadline, (reply_to, Form::WithScaling));
+                self.edit_topology(edits, Form::WithScaling, deadline, reply_to)
             }
+            Request::Change(change) => self.change(change, Form::Report, deadline, reply_to),
             Request::ReplaceVoters { lost } => self.replace_voters(lost, deadline, reply_to),
             request @ (Request::Status
             | Request::Repair(_)
@@ -151,11 +155,16 @@ impl Service {
             | Request::Storage) => self.report(request, deadline, reply_to),
             Request::Keyspaces => self.send_keyspace_reports(reply_to),
             Request::ChangeKeyspace { keyspace, edit } => {
-                self.alter((keyspace, edit), deadline, reply_to)
+                let change = Change::Keyspace { keyspace, edits: vec![edit], factors: Vec::new() };
+                self.change(change, Form::Keyspace, deadline, reply_to);
             }
             Request::DropKeyspace { keyspace, keep } => {
-                let edit = KeyspaceEdit::Drop(self.parts.deps.env.wall().after(keep));
-                self.alter((keyspace, edit), deadline, reply_to);
+                self.change(
+                    Change::DropKeyspace { keyspace, keep },
+                    Form::Keyspace,
+                    deadline,
+                    reply_to,
+                );
             }
             Request::Explain { keyspace, key } => self.explain((keyspace, key), deadline, reply_to),
             Request::CreateKeyspace(request) => {
@@ -233,7 +242,10 @@ impl Service {
         let target = check_key(&put.key)
             .and_then(|()| Target::locate(&self.parts.deps.cluster, &put.keyspace, put.key.clone()))
             .and_then(|target| {
-                check_size(&target.keyspace, &target.key, &value)?;
+                // The limit may have been lowered since the key was written.
+                if put.body != PutBody::Tombstone {
+                    check_size(&target.keyspace, &target.key, &value)?;
+                }
                 let context = check_context(&target, put.context.as_ref())?;
                 let at_least = check_session(&target, put.at_least.as_ref())?;
                 Ok((target, context, at_least))
@@ -297,19 +309,6 @@ impl Service {
         let lives = |(node, _): &(NodeIndex, DcIndex)| peers.liveness(*node) == Liveness::Alive;
         self.parts.deps.replica.is_refusing() && target.replicas.nodes.iter().any(lives)
     }
-}
-
-/// Whether `request` reads or writes records.
-pub(super) fn is_for_data(request: &Request) -> bool {
-    matches!(
-        request,
-        Request::Get(_)
-            | Request::Put(_)
-            | Request::Touch(..)
-            | Request::Scan(_)
-            | Request::TracedGet(..)
-            | Request::TracedPut(..)
-    )
 }
 
 impl Terms {

@@ -4,14 +4,14 @@ use atoll_protocol::ids::Name;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Grouping;
-use atoll_protocol::topology::{KeyspaceEdit, Topology};
+use atoll_protocol::topology::Topology;
 use atoll_protocol::wire::{
     ClusterView, Failure, FaultCommand, Invalid, KeyspaceRequest, Reply, Request,
 };
 use bytes::Bytes;
 
 use super::Service;
-use super::grants::{hides_keyspaces, right_to, without_names};
+use super::grants::{hides_keyspaces, right_to, visible_to, without_names};
 use super::reply::ReplyTo;
 
 impl Service {
@@ -36,7 +36,8 @@ impl Service {
         };
         let topology = Some(&view.topology).filter(|topology| !is_enough(topology));
         // Without it a client asks a node that forwards.
-        let document = topology.and_then(|topology| topology.to_client_document().ok());
+        let document =
+            topology.and_then(|topology| visible_to(topology, client).to_client_document().ok());
         reply_to.send(&reply, document.unwrap_or_default());
     }
 
@@ -80,19 +81,6 @@ impl Service {
         let ask = move |service: Service| async move {
             let created = service.create_keyspace(request, grouping, deadline).await;
             created.unwrap_or_else(Reply::Failed)
-        };
-        reply_to.ask_all(ask, deadline, unknown());
-    }
-
-    pub(super) fn alter(
-        &self,
-        change: (Name, KeyspaceEdit),
-        deadline: MonoTime,
-        reply_to: ReplyTo,
-    ) {
-        let client = reply_to.client().clone();
-        let ask = move |service: Service| async move {
-            service.change_keyspace(&client, change, deadline).await.unwrap_or_else(Reply::Failed)
         };
         reply_to.ask_all(ask, deadline, unknown());
     }

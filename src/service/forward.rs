@@ -3,23 +3,33 @@
 //! 1. Candidates are the key's replicas, nearest first; for a local level only those of the local datacenter.
 //! 2. A candidate that was not reached at all is skipped, and so is one to which too much waits to be sent; once the
 //!    request left this node, its outcome is the candidate's answer or `Unknown`.
-//! 3. It takes a place among this node's operations, as if it were coordinated here.
+//! 3. A put cannot be sent twice, so a candidate that has not just been heard must answer a probe first. If it is slow, all candidates
+//!    are probed: it may have died, and not be marked down yet.
+//! 4. It takes a place among this node's operations, as if it were coordinated here.
 
 use std::time::Duration;
 
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::limits::Limit;
 use atoll_protocol::put::Liveness;
-use atoll_protocol::wire::{Acknowledged, Failure, Feature, PeerReply, PeerRequest, PutRequest};
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::{
+    Acknowledged, Failure, Feature, Invalid, PeerReply, PeerRequest, PutRequest,
+};
 use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 
 use super::Service;
 use super::client::Terms;
-use crate::coordinator::{Answer, Target, overloaded};
+use crate::coordinator::{Answer, Coordinator, Target, overloaded};
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::net::CallError;
 use crate::telemetry::{Span, SpanKind};
+
+/// A peer that was heard so recently gets a put without a probe. If it has just died, the put is like one that was in flight.
+const HEARD_WITHIN: Duration = Duration::from_millis(10);
 
 impl Service {
     pub(super) async fn forward(
@@ -41,7 +51,8 @@ impl Service {
             None => PeerRequest::Forward { request: put, local },
             Some(span) => PeerRequest::TracedForward { trace: span.context(), request: put, local },
         };
-        for node in self.forward_candidates(&target, local) {
+        let mut candidates = self.forward_candidates(&target, local);
+        while let Some(node) = self.next_candidate(&mut candidates, deadline).await {
             if self.parts.deps.peers.is_full(node) {
                 is_any_full = true;
                 continue;
@@ -51,6 +62,12 @@ impl Service {
             let reply = peers.call_planned(planned, &request, value.clone(), deadline).await;
             let result = match reply {
                 Ok((PeerReply::Forwarded(acknowledged), _)) => Ok(acknowledged),
+                // It has not heard of the keyspace yet, and has written nothing.
+                Ok((PeerReply::Failed(Failure::Invalid(Invalid::UnknownKeyspace { .. })), _))
+                    if !candidates.is_empty() =>
+                {
+                    continue;
+                }
                 Ok((PeerReply::Failed(failure), _)) => Err(failure),
                 Err(CallError::NotSent) => continue,
                 Err(CallError::Lost) if seeded_bug(Mutant::ForwardRetried) => continue,
@@ -72,6 +89,36 @@ impl Service {
         }
         let dc = target.view.dc_name(local).cloned();
         answer(Err(Failure::Unavailable { level, dc, needed: 1, alive: 0 }));
+    }
+
+    /// Takes the next candidate off the list: the first one if it shows that it is alive, otherwise the first to answer a probe.
+    async fn next_candidate(
+        &self,
+        candidates: &mut Vec<NodeIndex>,
+        deadline: MonoTime,
+    ) -> Option<NodeIndex> {
+        let Deps { env, peers, .. } = &self.parts.deps;
+        let (first, now) = (*candidates.first()?, env.mono());
+        let is_heard = now.since(peers.last_heard(first)) <= HEARD_WITHIN;
+        if candidates.len() == 1 || is_heard || seeded_bug(Mutant::ForwardedToSilent) {
+            return Some(candidates.remove(0));
+        }
+        let probe = |node| async move {
+            let answer = peers.call(node, &PeerRequest::Probe, Bytes::new(), deadline).await;
+            // A full outbox is reported as such.
+            (answer.is_ok() || peers.is_full(node)).then_some(node)
+        };
+        let mut probes = FuturesUnordered::from_iter([probe(first)]);
+        let patience = Coordinator::patience_with(peers.rtt(first)).min(deadline.since(now) / 4);
+        let mut alive = env.until(now.after(patience), probes.next()).await.flatten().flatten();
+        if alive.is_none() {
+            probes.extend(candidates.iter().skip(1).copied().map(probe));
+        }
+        while alive.is_none() {
+            alive = probes.next().await?;
+        }
+        candidates.retain(|node| Some(*node) != alive);
+        alive
     }
 
     /// Live replicas, nearest first. A replica of another datacenter coordinates only when the local one has none

@@ -5,7 +5,7 @@
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::topology::{Right, Topology};
-use atoll_protocol::wire::{ConditionsReport, Failure, Invalid, Request};
+use atoll_protocol::wire::{ConditionsReport, Failure, Invalid, Request, Rule};
 
 use crate::cluster::View;
 use crate::conditions::Trouble;
@@ -28,7 +28,7 @@ pub(super) fn hides_keyspaces(topology: &Topology, identity: &Identity) -> bool 
     topology.has_grants() && !identity.is_admin()
 }
 
-/// Checks that `identity` may read or write what `request` names, if it names keys. Changes of keyspaces check for themselves.
+/// Checks that `identity` has the right that `request` needs to the keyspace that it names.
 ///
 /// # Errors
 /// As [`check_right`], and [`Invalid::UnknownKeyspace`] for a name that no keyspace has.
@@ -37,10 +37,18 @@ pub(super) fn check_grants(
     identity: &Identity,
     request: &Request,
 ) -> Result<(), Failure> {
-    if !view.topology.has_changed_keyspaces() {
+    let Rule::Grant(name, needed) = request.access().rule else { return Ok(()) };
+    if needed < Right::Administer && !view.topology.has_changed_keyspaces() {
         return Ok(());
     }
-    let Some((name, needed)) = needed_for(request) else { return Ok(()) };
+    // A dropped keyspace can still be restored or erased. `alterations.rs` checks the one that an edit means.
+    let administers =
+        |id: &KeyspaceId| right_to(&view.topology, *id, identity) == Some(Right::Administer);
+    if needed == Right::Administer
+        && (identity.is_admin() || view.dropped_keyspace(name).is_some_and(|id| administers(&id)))
+    {
+        return Ok(());
+    }
     let keyspace = view.keyspace(name).ok_or_else(|| unknown(name))?;
     check_right(&view.topology, (keyspace.id, name), identity, needed)
 }
@@ -77,21 +85,20 @@ fn unknown(name: &Name) -> Failure {
     Invalid::UnknownKeyspace { name: name.clone() }.into()
 }
 
-/// The keyspace that a request is about, and what it does with it.
-fn needed_for(request: &Request) -> Option<(&Name, Right)> {
-    match request {
-        Request::Get(get) | Request::TracedGet(_, get) => Some((&get.keyspace, Right::Read)),
-        Request::Scan(scan) => Some((&scan.keyspace, Right::Read)),
-        Request::Explain { keyspace, .. } => Some((keyspace, Right::Read)),
-        Request::Put(put) | Request::TracedPut(_, put) => Some((&put.keyspace, Right::Write)),
-        Request::Touch(get, _) => Some((&get.keyspace, Right::Write)),
-        _ => None,
-    }
-}
-
-/// Leaves conditions out that name keyspaces which not every client may know of.
+/// Takes the names of keyspaces out of conditions, for a client that may not know of all keyspaces.
 pub(super) fn without_names(reports: &mut [ConditionsReport]) {
     for conditions in reports.iter_mut().filter_map(|report| report.told.as_mut().ok()) {
         conditions.retain(|condition| condition.code != Trouble::KeyspaceDefinedTwice.code());
+        for lost in
+            conditions.iter_mut().filter(|condition| condition.code == Trouble::DataLost.code())
+        {
+            "data is lost; `atoll status` with an admin certificate names the keyspaces"
+                .clone_into(&mut lost.detail);
+        }
     }
+}
+
+/// `topology` as `identity` may see it: without the replication factors of keyspaces that it has no right to.
+pub(super) fn visible_to(topology: &Topology, identity: &Identity) -> Topology {
+    topology.without_factors_of(|keyspace| right_to(topology, keyspace, identity).is_none())
 }

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use atoll_protocol::directory::Verdict;
+use atoll_protocol::identity::Role;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::wire::{Gossip, Introduction, PeerReply, PeerRequest};
 
 use super::Service;
-use crate::net::{Admission, LinkClose, PeerLink};
+use super::admit::admit_peer;
+use crate::net::{Admission, Link, LinkClose, PeerLink};
 
 /// Time in which a process that is turned away reads why, before its connection is closed.
 const FAREWELL: Duration = Duration::from_millis(500);
@@ -50,6 +52,23 @@ impl Service {
             }
         };
         PeerReply::Introduced { introduction: self.parts.directory.introduction(), verdict }
+    }
+
+    /// Closes a link that was not admitted. A node of this cluster is first asked whether it has a later topology.
+    pub(super) async fn hear_stranger(&self, link: &dyn Link) {
+        let (cluster, identity) = (&self.parts.deps.cluster, link.identity());
+        if identity.cluster == *cluster.view().topology.cluster()
+            && matches!(identity.role, Role::Node { .. })
+        {
+            self.parts.epochs.learn_from_stranger(link).await;
+        }
+        match admit_peer(cluster, identity) {
+            Ok(_) => link.close(LinkClose::Replaced),
+            Err(reason) => {
+                tracing::warn!(remote = link.remote(), reason, "peer refused");
+                link.close(LinkClose::Denied(reason));
+            }
+        }
     }
 
     /// Notes that another process was turned away that claims to be this node.

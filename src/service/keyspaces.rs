@@ -8,6 +8,7 @@
 //!
 //! Other settings, grants, and keyspaces that were dropped are changes of the topology (`service/alterations.rs`).
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use atoll_protocol::ids::{Epoch, Name, NodeIndex};
@@ -205,9 +206,11 @@ impl Service {
             return;
         }
         let service = self.clone();
+        self.exchanges.fetch_add(1, Ordering::Relaxed);
         self.parts.deps.tasks.spawn("keyspace-exchange", async move {
             let deadline = service.parts.deps.env.mono().after(super::BUDGET_DEFAULT);
             service.exchange_keyspaces(peer, deadline).await;
+            service.exchanges.fetch_sub(1, Ordering::Relaxed);
         });
     }
 
@@ -265,6 +268,11 @@ impl Service {
         }
         let view = self.parts.deps.cluster.view();
         let mut keyspace = Keyspace::default_for(&view.topology);
+        // A shrinking datacenter has fewer nodes than its present factor.
+        for (index, dc) in view.topology.dc_indices().zip(view.topology.dcs()) {
+            let nodes = u8::try_from(view.topology.candidates(index).len()).unwrap_or(u8::MAX);
+            keyspace.replication_factor.insert(dc.name.clone(), dc.replication_factor.min(nodes));
+        }
         check_dcs(&view.topology, &request.replication_factor)?;
         for (dc, factor) in request.replication_factor {
             keyspace.replication_factor.insert(dc, factor);

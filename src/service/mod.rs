@@ -8,8 +8,8 @@
 //! 1. What memory can answer is answered where its frame arrives. Every other request runs in a task of its own, which owns
 //!    it: a client that goes away loses only its answer.
 //! 2. The remaining time budget in the frame becomes a deadline the moment the frame is read.
-//! 3. Two functions authorise every request, after decoding and before anything else: by the role of the client (`admit.rs`), and by its
-//!    grants for the keyspace that is asked (`grants.rs`).
+//! 3. `Request::access` gives the rule of every request. It is checked after decoding and before anything else: the role of the client
+//!    in `admit.rs`, and its grants in `grants.rs`.
 //!
 //! Invariants
 //! - Every request gets exactly one reply (`reply.rs`), unless its link is gone or its sender cancelled it.
@@ -49,6 +49,7 @@ use atoll_protocol::ids::{Epoch, Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use bytes::Bytes;
 
+use crate::changes::Changes;
 use crate::coordinator::Coordinator;
 use crate::credentials::Certificates;
 use crate::deps::Deps;
@@ -58,7 +59,7 @@ use crate::epochs::Epochs;
 use crate::handoff::Handoff;
 use crate::membership::{Detection, Input};
 use crate::moves::Moves;
-use crate::net::{ClientLink, Faults, Handler, LinkChange, PeerLink};
+use crate::net::{ClientLink, Faults, Handler, Link, LinkChange, PeerLink};
 use crate::purge::Purge;
 use crate::repair::Repair;
 use crate::scale::Scaling;
@@ -115,6 +116,8 @@ pub struct ServiceParts {
     pub directory: Directory,
     /// Decides on changes of the topology.
     pub epochs: Epochs,
+    /// Carries out operator commands.
+    pub changes: Changes,
     /// Data on its way to other nodes.
     pub moves: Moves,
     /// The door to the failure detector.
@@ -143,6 +146,8 @@ pub struct Shared {
     reports: Arc<Reports>,
     stopping: Stopping,
     cancelled: Cancelled,
+    /// Exchanges of keyspaces in flight with peers that know other ones.
+    exchanges: AtomicU32,
 }
 
 impl std::ops::Deref for Service {
@@ -163,6 +168,7 @@ impl Service {
             reports: Arc::new(reports),
             stopping: Stopping::default(),
             cancelled: Cancelled::default(),
+            exchanges: AtomicU32::default(),
         }))
     }
 
@@ -217,6 +223,14 @@ impl Handler for Service {
 
     fn admit_peer(&self, identity: &Identity) -> Result<NodeIndex, String> {
         admit::admit_peer(&self.parts.deps.cluster, identity)
+    }
+
+    fn on_stranger(&self, link: Arc<dyn Link>) {
+        let service = self.clone();
+        self.parts
+            .deps
+            .tasks
+            .spawn_until_stopped("stranger", async move { service.hear_stranger(&*link).await });
     }
 
     fn on_client_link(&self, change: LinkChange) {

@@ -230,6 +230,12 @@ impl Service {
             PeerRequest::Range(request) => self.list(request, (deadline, planned)).await,
             PeerRequest::Listeners => (PeerReply::Listeners(self.reports.own_listeners()), nothing),
             PeerRequest::Probe => (PeerReply::Noted, nothing),
+            PeerRequest::Reach(node) => {
+                (PeerReply::Reached(self.parts.changes.reaches(node).await), nothing)
+            }
+            PeerRequest::Features => {
+                (PeerReply::Features(self.parts.directory.known_features()), nothing)
+            }
             PeerRequest::Activity => (PeerReply::Activity(self.reports.own_activity()), nothing),
             PeerRequest::Tombstones => (PeerReply::Tombstones(self.parts.purge.status()), nothing),
             PeerRequest::Status => (PeerReply::Status(self.reports.own_status()), nothing),

@@ -1,12 +1,16 @@
-//! Requests that come to a node that was removed from the cluster and still runs.
+//! Requests that come to a node whose picture of the cluster may be wrong.
 //!
-//! Its topology stays that of its removal, so what it says of the cluster gets outdated. Profiles may still name it as a seed.
+//! The topology of a removed node stays that of its removal, and profiles may still name it as a seed. A node with a new data directory
+//! knows only the founding file until it has heard from another one. Both send the client to another node.
 
-use atoll_protocol::wire::{Failure, Request};
+use std::sync::atomic::Ordering;
+
+use atoll_protocol::directory::Standing;
+use atoll_protocol::wire::{Class, Failure, Invalid, Request};
 
 use super::Service;
-use super::client::is_for_data;
 use crate::cluster::View;
+use crate::mutants::{Mutant, seeded_bug};
 
 impl Service {
     /// Has the client ask another node, if this one was removed.
@@ -14,17 +18,36 @@ impl Service {
     /// # Errors
     /// [`Failure::NotServing`] for all that a removed node cannot answer correctly.
     pub(super) fn check_membership(&self, view: &View, request: &Request) -> Result<(), Failure> {
-        let deps = &self.parts.deps;
+        let (deps, class) = (&self.parts.deps, request.access().class);
+        if class != Class::Discovery && self.parts.directory.is_on_hold() {
+            return Err(self.not_serving(
+                "its data directory is new, and it waits for calls from an existing cluster",
+            ));
+        }
         let has_links = || view.topology.holders().any(|node| deps.peers.is_connected(node));
         let is_served = !deps.cluster.is_removed()
             // The answer leads the client to the members.
-            || matches!(request, Request::Cluster | Request::Features)
+            || class == Class::Discovery
             // Links stay for a few seconds, while clients learn of the change. Its topology must name the new owners.
-            || (is_for_data(request) && has_links() && !view.topology.has(deps.cluster.own()));
+            || (class == Class::Data && has_links() && !view.topology.has(deps.cluster.own()));
         if is_served {
             return Ok(());
         }
-        let (node, reason) = (self.parts.facts.node.clone(), "it was removed from the cluster");
-        Err(Failure::NotServing { node, reason: reason.to_owned() })
+        Err(self.not_serving("it was removed from the cluster"))
+    }
+
+    /// What to answer in place of `failure`, if that denies a keyspace which this node may not have heard of yet.
+    pub(super) fn instead_of_denial(&self, failure: &Failure) -> Option<Failure> {
+        let is_denial = matches!(failure, Failure::Invalid(Invalid::UnknownKeyspace { .. }));
+        let may_lack = || {
+            self.parts.deps.replica.standing() != Standing::Serving
+                || self.exchanges.load(Ordering::Relaxed) > 0
+        };
+        (is_denial && may_lack() && !seeded_bug(Mutant::UnheardKeyspaceDenied))
+            .then(|| self.not_serving("it may not know all keyspaces yet"))
+    }
+
+    pub(super) fn not_serving(&self, reason: &str) -> Failure {
+        Failure::NotServing { node: self.parts.facts.node.clone(), reason: reason.to_owned() }
     }
 }

@@ -90,23 +90,39 @@ impl ReplyTo {
     ) where
         F: Future<Output = Reply> + Send + 'static,
     {
+        let service = self.service.clone();
+        let reply = ask(service.clone());
+        self.in_turn(move |reply_to| async move {
+            let reply = service.parts.deps.env.until(deadline.after(GATHERING), reply).await;
+            reply_to.send(&reply.unwrap_or(Reply::Failed(late)), Bytes::new());
+        });
+    }
+
+    /// Runs `answer` as a task, if the client has few enough requests in flight that are work for every node.
+    pub(super) fn in_turn<F>(self, answer: impl FnOnce(Self) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
         let Some(place) = &self.place else { return };
         let question = match place.client().question() {
             Ok(question) => question,
             Err(limit) => return self.fail(overloaded(limit)),
         };
-        let (env, tasks) =
-            (self.service.parts.deps.env.clone(), self.service.parts.deps.tasks.clone());
-        let reply = ask(self.service.clone());
+        let tasks = self.service.parts.deps.tasks.clone();
+        let answering = answer(self);
         tasks.spawn("client-request", async move {
-            let reply = env.until(deadline.after(GATHERING), reply).await;
-            self.send(&reply.unwrap_or(Reply::Failed(late)), Bytes::new());
+            answering.await;
             drop(question);
         });
     }
 
     fn answer(&mut self, reply: &Reply, payload: Bytes) {
         let Some(place) = self.place.take() else { return };
+        let retryable = match reply {
+            Reply::Failed(failure) => self.service.instead_of_denial(failure).map(Reply::Failed),
+            _ => None,
+        };
+        let reply = retryable.as_ref().unwrap_or(reply);
         let epoch = self.service.parts.deps.peers.epoch();
         let envelope = Envelope { request: self.request, epoch, budget: None };
         let failed = |failure| wire::to_frame(&Reply::Failed(failure), Bytes::new(), envelope);

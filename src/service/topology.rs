@@ -3,15 +3,18 @@
 use std::sync::Arc;
 
 use atoll_protocol::ballot::BallotRequest;
-use atoll_protocol::ids::{Name, NodeIndex};
+use atoll_protocol::change::{Change, Rejection};
+use atoll_protocol::identity::Role;
+use atoll_protocol::ids::Name;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::{Edit, Topology};
+use atoll_protocol::topology::{Edit, KeyspaceEdit, Topology};
 use atoll_protocol::wire::{
-    Failure, Feature, Invalid, MoveRequest, PeerReply, Reply, ScaleRequest,
+    ChangeReport, Failure, Feature, Invalid, MoveRequest, PeerReply, Reply, ScaleRequest,
 };
 use bytes::Bytes;
 
 use super::Service;
+use super::grants::visible_to;
 use super::reply::ReplyTo;
 use crate::epochs::ChangeError;
 
@@ -24,9 +27,11 @@ impl Service {
         if let Some(ballot) = ballot {
             return (PeerReply::Ballot(self.parts.epochs.vote(ballot).await), Bytes::new());
         }
-        match Form::Whole.of(&self.parts.deps.cluster.view().topology) {
+        match self.parts.deps.cluster.view().topology.to_document() {
             Ok(document) => (PeerReply::Topology, document),
-            Err(failure) => (PeerReply::Failed(failure), Bytes::new()),
+            Err(error) => {
+                (PeerReply::Failed(Failure::Internal { detail: error.to_string() }), Bytes::new())
+            }
         }
     }
 
@@ -40,154 +45,127 @@ impl Service {
         PeerReply::Scale(self.parts.scaling.answer(request).await)
     }
 
-    /// Has the voters decide on `edits`, if there are any, and answers with what comes of it.
-    pub(super) fn change_topology(
+    /// Answers with the topology, once it has `edits`.
+    pub(super) fn edit_topology(
         &self,
         edits: Vec<Edit>,
+        form: Form,
         deadline: MonoTime,
-        (reply_to, form): (ReplyTo, Form),
+        reply_to: ReplyTo,
     ) {
         if edits.is_empty() {
-            return form.answer(&self.parts.deps.cluster.view().topology, reply_to);
+            let topology = self.parts.deps.cluster.view().topology.clone();
+            return form.answer(Ok((ChangeReport::default(), topology)), reply_to);
         }
-        let needed = [
-            (edits.iter().any(Edit::changes_keyspace), Feature::Keyspaces),
-            (edits.iter().any(Edit::scales), Feature::Scaling),
-            (edits.iter().any(Edit::moves_data), Feature::Moves),
-            (true, Feature::Epochs),
-        ];
-        let mut needed = needed.into_iter().filter(|(is_needed, _)| *is_needed);
-        let gone = edits.iter().filter_map(|edit| match edit {
-            Edit::Lose { node } | Edit::Remove { node } => Some(node),
-            _ => None,
+        self.change(Change::Edits(edits), form, deadline, reply_to);
+    }
+
+    /// Carries out an operator's command.
+    pub(super) fn change(&self, change: Change, form: Form, deadline: MonoTime, reply_to: ReplyTo) {
+        let (service, client) = (self.clone(), reply_to.client().clone());
+        reply_to.in_turn(move |reply_to| async move {
+            let changed = match &change {
+                Change::Keyspace { keyspace, edits, factors } => {
+                    service.change_keyspace(&client, keyspace, edits, factors, deadline).await
+                }
+                Change::DropKeyspace { keyspace, keep } => {
+                    let drop = KeyspaceEdit::Drop(service.parts.deps.env.wall().after(*keep));
+                    service.change_keyspace(&client, keyspace, &[drop], &[], deadline).await
+                }
+                change => service.parts.changes.carry_out(change, deadline).await,
+            };
+            // A removal is repeated while its data moves; that is no news.
+            let is_repeated =
+                |report: &ChangeReport| report.actions.is_empty() && !report.departing.is_empty();
+            match &changed {
+                Ok((report, _)) if is_repeated(report) => {}
+                Ok(_) => tracing::warn!(%client, ?change, "an operator's change is made"),
+                Err(error) => {
+                    tracing::warn!(%client, ?change, %error, "an operator's change has failed")
+                }
+            }
+            form.answer(changed, reply_to);
         });
-        let gone: Vec<&Name> = gone.collect();
-        let checked = needed
-            .try_for_each(|(_, feature)| self.check_versions_without(&gone, feature))
-            .and_then(|()| self.check_factors(&edits));
-        if let Err(failure) = checked {
-            return reply_to.fail(failure);
-        }
-        tracing::warn!(client = %reply_to.client(), ?edits, "the topology is to be changed");
-        let epochs = self.parts.epochs.clone();
-        self.answer_with((reply_to, form), async move { epochs.change(edits, deadline).await });
     }
 
     /// Has other nodes vote in place of `lost` ones.
     pub(super) fn replace_voters(&self, lost: Vec<Name>, deadline: MonoTime, reply_to: ReplyTo) {
         tracing::warn!(client = %reply_to.client(), ?lost, "voters are to be replaced without a vote");
         let epochs = self.parts.epochs.clone();
-        let change = async move { epochs.replace_voters(&lost, deadline).await };
-        self.answer_with((reply_to, Form::Nodes), change);
-    }
-
-    /// Answers with the topology that a change leads to.
-    fn answer_with(
-        &self,
-        (reply_to, form): (ReplyTo, Form),
-        change: impl Future<Output = Result<Arc<Topology>, ChangeError>> + Send + 'static,
-    ) {
-        self.parts.deps.tasks.spawn("topology-change", async move {
-            match change.await {
-                Ok(topology) => form.answer(&topology, reply_to),
-                Err(error) => reply_to.fail(error.into()),
-            }
+        reply_to.in_turn(move |reply_to| async move {
+            let forced = epochs.replace_voters(&lost, deadline).await;
+            Form::Nodes
+                .answer(forced.map(|topology| (ChangeReport::default(), topology)), reply_to);
         });
     }
 
-    /// Checks that every keyspace has enough nodes afterwards.
-    fn check_factors(&self, edits: &[Edit]) -> Result<(), Failure> {
-        let view = self.parts.deps.cluster.view();
-        // What cannot be made at all is refused later, with its reason.
-        let Ok(next) = view.topology.edited(edits) else { return Ok(()) };
-        for keyspace in view.keyspaces.iter() {
-            let wanted = keyspace.next_pairs(&view.topology);
-            for (dc, factor) in keyspace.pairs(&view.topology).chain(wanted) {
-                let (before, left) =
-                    (view.topology.candidates(dc).len(), next.candidates(dc).len());
-                if left < before && left < usize::from(factor) {
-                    let dc = view.dc_name(dc).map_or("?", Name::as_str);
-                    let name = view.topology.name_of(keyspace.id).unwrap_or(&keyspace.name);
-                    let fix = match view.topology.is_in_use(keyspace.id) {
-                        true => "add another node first".to_owned(),
-                        false => format!(
-                            "it was dropped, and can be restored: give its data up with `atoll keyspace erase {name}` first"
-                        ),
-                    };
-                    let detail = format!(
-                        "datacenter `{dc}` would have {left} nodes with data, and keyspace `{name}` has {factor} replicas there; \
-                         {fix}"
-                    );
-                    return Err(Invalid::Message { detail }.into());
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Checks that every node understands later epochs, and `feature` in them.
+    /// Checks that every node understands `feature`.
+    ///
+    /// # Errors
+    /// [`Failure::NotServing`] if this node does not know that of some nodes: another one may. Otherwise [`Invalid::Message`].
     pub(super) fn check_versions(&self, feature: Feature) -> Result<(), Failure> {
-        self.check_versions_without(&[], feature)
-    }
-
-    /// The same, but for nodes that are lost, or `gone` after this change, if this one has never met them: it came after their end.
-    fn check_versions_without(&self, gone: &[&Name], feature: Feature) -> Result<(), Failure> {
-        let (cluster, directory) = (&self.parts.deps.cluster, &self.parts.directory);
-        if cluster.all_know(feature) {
+        let directory = &self.parts.directory;
+        if self.parts.deps.cluster.all_know(feature) {
             return Ok(());
         }
-        let view = cluster.view();
-        let others = view.topology.node_indices().filter(|node| *node != cluster.own());
-        let is_gone = |node| {
-            view.topology.is_lost(node) || view.node_name(node).is_some_and(|of| gone.contains(&of))
-        };
-        // Who was added and never came cannot join with a release that does not read the topology.
-        let may_come = |node: &NodeIndex| {
-            let is_founder = view.topology.member(*node).added.is_none();
-            directory.has_met(*node) || (is_founder && !is_gone(*node))
-        };
-        let older = others.filter(may_come).filter(|&node| !directory.knows(node, feature));
-        let names: Vec<&str> =
-            older.filter_map(|node| view.node_name(node)).map(|name| name.as_str()).collect();
-        if names.is_empty() {
-            return Ok(());
-        }
-        let detail = format!(
-            "this is not possible while nodes run a release that does not know it, or were never connected: {}; upgrade or \
-             start them first",
-            names.join(", ")
-        );
-        Err(Invalid::Message { detail }.into())
+        self.parts.changes.require(feature, &[]).map_err(|Rejection { detail, .. }| match directory
+            .lacking(feature, &[])
+            .into_iter()
+            .any(|node| directory.is_known(node))
+        {
+            true => Invalid::Message { detail }.into(),
+            false => self.not_serving(&detail),
+        })
     }
 }
 
-/// How much of a topology is answered.
-#[derive(Clone, Copy, Debug)]
+/// How a change is answered, which depends on the request that asked for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
-    Whole,
-    /// What operators read: all but what has changed about keyspaces.
+    /// With what it has done, or a typed rejection; and the topology as for [`Form::WithScaling`].
+    Report,
+    /// With the changed keyspace.
+    Keyspace,
+    /// With the topology that operators read: without intents, and what has changed about keyspaces.
     WithScaling,
-    /// What clients of releases read whose datacenters never scale.
+    /// With what clients of releases read whose datacenters never scale.
     WithoutScaling,
-    /// What clients of releases read that never move data.
+    /// With what clients of releases read that never move data.
     Nodes,
 }
 
 impl Form {
-    fn of(self, topology: &Topology) -> Result<Bytes, Failure> {
-        let document = match self {
-            Self::Whole => topology.to_document(),
-            Self::WithScaling => topology.to_operator_document(),
-            Self::WithoutScaling => topology.to_client_document(),
-            Self::Nodes => topology.to_document_of_nodes(),
+    fn answer(
+        self,
+        changed: Result<(ChangeReport, Arc<Topology>), ChangeError>,
+        reply_to: ReplyTo,
+    ) {
+        let (report, topology) = match changed {
+            Ok(changed) => changed,
+            Err(error) if self == Self::Report => {
+                let reply = error
+                    .into_rejection()
+                    .map_or_else(Reply::Failed, |rejection| Reply::Changed(Err(rejection)));
+                return reply_to.send(&reply, Bytes::new());
+            }
+            Err(error) => return reply_to.fail(error.into()),
         };
-        document.map_err(|error| Failure::Internal { detail: error.to_string() })
-    }
-
-    fn answer(self, topology: &Topology, reply_to: ReplyTo) {
-        match self.of(topology) {
-            Ok(document) => reply_to.send(&Reply::Topology, document),
-            Err(failure) => reply_to.fail(failure),
+        let visible = visible_to(&topology, reply_to.client());
+        // A node that joins stores what it gets here, and must have the same topology as the others.
+        let is_node = matches!(reply_to.client().role, Role::Node { .. });
+        let (reply, document) = match self {
+            Self::Keyspace => {
+                (Reply::Keyspaces(report.keyspace.into_iter().collect()), Ok(Bytes::new()))
+            }
+            Self::Report => (Reply::Changed(Ok(report)), visible.to_operator_document()),
+            Self::WithScaling if is_node => (Reply::Topology, topology.to_document()),
+            Self::WithScaling => (Reply::Topology, visible.to_operator_document()),
+            Self::WithoutScaling => (Reply::Topology, visible.to_client_document()),
+            Self::Nodes => (Reply::Topology, visible.to_document_of_nodes()),
+        };
+        match document {
+            Ok(document) => reply_to.send(&reply, document),
+            Err(error) => reply_to.fail(Failure::Internal { detail: error.to_string() }),
         }
     }
 }

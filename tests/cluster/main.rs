@@ -20,6 +20,7 @@
 //! | `certificates` | renewed ones are taken, and revoked ones refused, without another failed request |
 //! | `topology` | nodes join, move and leave while the others serve |
 //! | `lost_machines` | they are replaced, and one that comes back serves nothing |
+//! | `operator` | commands are checked as a whole, lose no data silently, and lead out of every state |
 //! | `storage` | `atoll storage` verifies and shows a store, and changes nothing |
 //! | `broken_disk` | a disk that fails stops the node or the request, and nothing acknowledged is lost |
 //! | `unwritable_log` | a log that cannot be written holds up neither requests nor the end of a node |
@@ -86,6 +87,7 @@ mod threads;
 mod wan;
 
 mod directories;
+mod operator;
 mod repair;
 
 mod tombstones;

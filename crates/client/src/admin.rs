@@ -1,6 +1,9 @@
 //! What operators ask of a cluster, and what it answers: the types of [`Client::status`](crate::Client::status) and its
 //! neighbours. Applications that read and write data need none of them.
 
+pub use atoll_protocol::change::{
+    Action, Change, NewNode, Reason as RejectionReason, Rejection, Removal,
+};
 pub use atoll_protocol::scale::{
     DcScaling, ElasticServer, Peak, Rules as ScaleRules, ScaleChange, ScaleEdit, ScaleEvent,
     Scaling, Signals, Stage as ServerStage,
@@ -8,11 +11,11 @@ pub use atoll_protocol::scale::{
 pub use atoll_protocol::token::Grouping;
 pub use atoll_protocol::topology::{Edit as TopologyEdit, KeyspaceEdit, Right, Topology};
 pub use atoll_protocol::wire::{
-    Activity, ActivityReport, ClusterView, Condition, ConditionsReport, CounterStatus, Explanation,
-    FaultCommand, HintsCommand, HintsReport, HintsStatus, HintsWaiting, KeyspaceReport,
-    KeyspaceRequest, LinkFault, ListenerStatus, ListenersReport, NodeReport, NodeState, NodeStatus,
-    PathStatus, PeerStatus, PurgeObstacle, RepairCommand, RepairReport, RepairStatus,
-    ReplicaReport, ReplicaState, Revocations, RevocationsReport, ScalingStatus, Severity,
-    StorageReport, StorageStatus, SuspicionState, SuspicionStatus, TombstonesReport,
+    Activity, ActivityReport, ChangeReport, ClusterView, Condition, ConditionsReport,
+    CounterStatus, Explanation, FaultCommand, HintsCommand, HintsReport, HintsStatus, HintsWaiting,
+    KeyspaceReport, KeyspaceRequest, LinkFault, ListenerStatus, ListenersReport, NodeReport,
+    NodeState, NodeStatus, PathStatus, PeerStatus, PurgeObstacle, RepairCommand, RepairReport,
+    RepairStatus, ReplicaReport, ReplicaState, Revocations, RevocationsReport, ScalingStatus,
+    Severity, StorageReport, StorageStatus, SuspicionState, SuspicionStatus, TombstonesReport,
     TombstonesStatus, Unit, VersionSummary, WorkerError, WorkerStatus,
 };

@@ -18,6 +18,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::change::{Reason, Rejection};
 use atoll_protocol::ids::Name;
 use atoll_protocol::session::SessionFull;
 use atoll_protocol::wire::{Failure, Invalid};
@@ -113,7 +114,7 @@ pub enum Error {
         tried: Vec<Tried>,
     },
     /// A node answered that it failed.
-    #[error("{failure} (answered by {node})")]
+    #[error("{failure} (answered by {node}){}", unwritten(*operation, failure))]
     Failed {
         /// The node.
         node: Name,
@@ -181,6 +182,9 @@ pub enum Error {
     /// The session cannot know another key. Nothing was sent.
     #[error(transparent)]
     SessionFull(#[from] SessionFull),
+    /// A node has rejected an operator's command.
+    #[error(transparent)]
+    Rejected(Rejection),
     /// The client was closed.
     #[error("the client is closed")]
     Closed,
@@ -202,6 +206,8 @@ impl Error {
             Self::Backlog { .. } => ErrorKind::Overloaded,
             Self::Conflict { .. } => ErrorKind::Conflict,
             Self::Socket(_) | Self::Malformed { .. } => ErrorKind::Internal,
+            Self::Rejected(Rejection { reason: Reason::Undecided, .. }) => ErrorKind::Unknown,
+            Self::Rejected(_) => ErrorKind::Invalid,
             Self::Closed => ErrorKind::Closed,
         }
     }
@@ -217,6 +223,7 @@ impl Error {
             }
             Self::Deadline { outcome, .. } => *outcome == Outcome::Unknown,
             Self::Conflict { .. } => true,
+            Self::Rejected(rejection) => rejection.reason == Reason::Undecided,
             Self::Invalid(_)
             | Self::Configuration { .. }
             | Self::Credentials(_)
@@ -241,6 +248,9 @@ impl Error {
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Failed { failure, .. } => failure.is_retryable(),
+            Self::Rejected(rejection) => {
+                matches!(rejection.reason, Reason::Overtaken | Reason::Undecided)
+            }
             Self::Unreachable { .. }
             | Self::Lost { .. }
             | Self::Deadline { .. }
@@ -346,4 +356,14 @@ fn list(tried: &[Tried]) -> String {
     let lines: Vec<String> =
         tried.iter().map(|Tried { node, reason }| format!("{node}: {reason}")).collect();
     lines.join("; ")
+}
+
+/// The end of the text of a write that a node has refused before it began.
+fn unwritten(operation: Operation, failure: &Failure) -> &'static str {
+    use Failure::{NotServing, Overloaded, SessionBehind, Unavailable};
+    let is_refused = matches!(
+        failure,
+        Unavailable { .. } | Overloaded { .. } | NotServing { .. } | SessionBehind { .. }
+    );
+    if operation == Operation::Write && is_refused { "; nothing was written" } else { "" }
 }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::limits::META_BYTES_MAX;
+use crate::limits::{META_BYTES_MAX, PAYLOAD_BYTES_MAX};
 
 /// Messages up to this length are encoded on the stack, and allocated once: gets and puts with ordinary keys.
 const SHORT_BYTES: usize = 256;
@@ -75,6 +75,38 @@ pub fn decode<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, CodecError> {
         return Err(CodecError::Trailing { extra: bytes.len() - used });
     }
     Ok(message)
+}
+
+fn payload_configuration() -> impl bincode::config::Config {
+    bincode::config::legacy().with_limit::<PAYLOAD_BYTES_MAX>()
+}
+
+/// Encodes a document that travels as a payload, and may be longer than a message.
+///
+/// # Errors
+/// [`CodecError::TooLarge`] if it does not fit the payload of a frame.
+pub fn encode_payload<M: Serialize>(document: &M) -> Result<Bytes, CodecError> {
+    let bytes = bincode::serde::encode_to_vec(document, payload_configuration())
+        .map_err(|error| CodecError::Malformed { detail: error.to_string() })?;
+    match bytes.len() {
+        got if got > PAYLOAD_BYTES_MAX => {
+            Err(CodecError::TooLarge { part: "payload", got, limit: PAYLOAD_BYTES_MAX })
+        }
+        _ => Ok(Bytes::from(bytes)),
+    }
+}
+
+/// Decodes what [`encode_payload`] has produced.
+///
+/// # Errors
+/// [`CodecError`] for anything else.
+pub fn decode_payload<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, CodecError> {
+    let (document, used) = bincode::serde::borrow_decode_from_slice(bytes, payload_configuration())
+        .map_err(|error| CodecError::Malformed { detail: error.to_string() })?;
+    match bytes.len() - used {
+        0 => Ok(document),
+        extra => Err(CodecError::Trailing { extra }),
+    }
 }
 
 /// Decodes one message at the beginning of `bytes`, and tells how many of them it takes.

@@ -37,8 +37,12 @@ pub const META_BYTES_MAX: usize = 1_024 * 1_024;
 /// Longest name of a cluster, datacenter, rack, node, client or keyspace, in bytes.
 pub const NAME_BYTES_MAX: usize = 48;
 
-/// Most nodes in a topology; indices are 16 bit and tables stay small.
+/// Most nodes that belong to a cluster at one time; tables stay small.
 pub const NODES_MAX: usize = 1_024;
+
+/// Most nodes that a cluster ever had, removed ones included. Indices are 16 bit and are never reused; a removed node takes at most
+/// 200 bytes of the topology document, which must fit a payload.
+pub const NODE_NUMBERS_MAX: usize = 65_000;
 
 /// Most datacenters in a topology.
 pub const DCS_MAX: usize = 32;

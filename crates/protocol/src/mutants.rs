@@ -219,4 +219,44 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a session whose write was overwritten and purged, and whose coordinator has died.
     DeadWriterUncovered = "dead-writer-uncovered", "U23 session after fail-over", "P4", Tests("atoll_protocol", "purge::"),
         "a session can never go on after a purge, because the writer of what it saw has died";
+
+    /// A get backs overdue replicas up only once (`protocol/get`).
+    /// Circumstance: several replicas die at once, and are not marked down yet.
+    GetSpeculatesOnce = "get-speculates-once", "Atoll 2026-12", "P11", Cluster,
+        "a get reaches its deadline although enough replicas would answer";
+
+    /// The answer of a data directory that is gone still counts (`protocol/get`).
+    /// Circumstance: a disk is emptied between its answer and the end of the get.
+    ReplacedAnswerCounts = "replaced-answer-counts", "B4 scylla#24415", "P3", Tests("atoll_protocol", "get::"),
+        "a get counts a replica after its data directory was replaced";
+
+    /// A founder that was no voter is never chosen (`protocol/topology/voters`).
+    /// Circumstance: a cluster with more than five founders shrinks.
+    FounderNeverVotes = "founder-never-votes", "Atoll 2026-12", "P9", Tests("atoll_protocol", "change::"),
+        "voters dwindle until the last one cannot be removed";
+
+    /// A revert without an epoch always goes to the last other shares (`protocol/change`).
+    /// Circumstance: the command is repeated.
+    RevertRedone = "revert-redone", "Atoll 2026-12", "P1", Tests("atoll_protocol", "change::"),
+        "a repeated revert makes the change again";
+
+    /// A node may be named as its own replacement (`protocol/change`).
+    /// Circumstance: a new machine has the name and address of the old one.
+    ReplacedByItself = "replaced-by-itself", "Atoll 2026-12", "P1", Tests("atoll_protocol", "change::"),
+        "replacing a node by itself removes it";
+
+    /// No check for keys without another replica (`protocol/change`).
+    /// Circumstance: a node with the only replica of some keys is declared lost.
+    LastReplicaDropped = "last-replica-dropped", "Atoll 2026-12", "P1", Tests("atoll_protocol", "change::"),
+        "the last replica of keys is given up without consent or a record";
+
+    /// A loss never lowers a replication factor (`protocol/change`).
+    /// Circumstance: a datacenter loses a node, and has no spare.
+    LossNeedsSpare = "loss-needs-spare", "Atoll 2026-12", "P9", Cluster,
+        "a lost node cannot be removed without a new one";
+
+    /// A datacenter that a command does not name loses its replicas (`protocol/change`).
+    /// Circumstance: the factor of one of several datacenters is changed.
+    UnnamedDcMeansZero = "unnamed-dc-means-zero", "moves scylladb#25549", "P1", Tests("atoll_protocol", "change::"),
+        "a change of the factor in one datacenter drops the data of the others";
 }

@@ -4,14 +4,15 @@
 //! - Rows go out page by page: memory does not grow with the keyspace.
 //! - If a page fails, what was printed is whole, and the error says how to go on.
 
-use atoll_client::{Cursor, Item, Role};
+use atoll_client::{Cursor, Item};
 use clap::{Args, ValueEnum};
 
 use super::scan::WhichArgs;
 use crate::cli::common::ConnectArgs;
-use crate::cli::context::connect;
+use crate::cli::context::connect_as_admin_if_possible;
 use crate::cli::exit::Error;
 use crate::cli::exported::ExportedRow;
+use crate::cli::output::counted;
 use crate::cli::output::{Console, brief};
 use crate::cli::retry;
 
@@ -42,7 +43,7 @@ enum ExportFormat {
 /// `atoll export`.
 pub(in crate::cli) async fn export(args: ExportArgs, console: &mut Console) -> Result<(), Error> {
     let ExportArgs { which, format, after, connect: how } = args;
-    let client = connect(&how, Role::Client).await?;
+    let client = connect_as_admin_if_possible(&how).await?;
     let name = which.keyspace.keyspace.clone();
     let mut scan = which.into_scan(&client.keyspace(name.as_str()));
     if format == ExportFormat::Csv && after.is_none() {
@@ -58,7 +59,10 @@ pub(in crate::cli) async fn export(args: ExportArgs, console: &mut Console) -> R
             Err(error) => {
                 console.flush()?;
                 if let Some(cursor) = cursor {
-                    console.talk(format!("{rows} rows are written; the rest: --after {cursor}"));
+                    console.talk(format!(
+                        "{} written; the rest: --after {cursor}",
+                        counted(rows, "row")
+                    ));
                 }
                 return Err(Error::read(error));
             }
@@ -73,7 +77,7 @@ pub(in crate::cli) async fn export(args: ExportArgs, console: &mut Console) -> R
     }
     client.close().await;
     console.flush()?;
-    console.talk(format!("exported {rows} rows of keyspace `{name}`"));
+    console.talk(format!("exported {} of keyspace `{name}`", counted(rows, "row")));
     Ok(())
 }
 
@@ -93,7 +97,8 @@ fn print(item: &Item, format: ExportFormat, console: &mut Console) -> Result<boo
         ExportFormat::Csv => {
             let rest = row.rest.as_ref().map(serde_json::to_string).transpose();
             let rest = rest.map_err(|error| Error::Output(error.into()))?.unwrap_or_default();
-            console.data([row.key, row.value, rest].map(|field| quoted(&field)).join(","))?;
+            let line = [row.key, row.value, rest].map(|field| quoted(&field)).join(",") + "\n";
+            console.bytes(line.as_bytes())?;
         }
     }
     Ok(true)

@@ -6,7 +6,7 @@ use std::ffi::OsString;
 
 use atoll_client::{
     Batch, BatchResult, BatchResults, Client, Context, Delete, Deleted, Error as ClientError,
-    Keyspace, Role, Scan,
+    Keyspace, Scan,
 };
 use clap::Args;
 use serde_json::json;
@@ -15,8 +15,9 @@ use super::print::{item_json, items_table};
 use super::scan::Shown;
 use super::{RequestArgs, SloppyArg};
 use crate::cli::common::key_bytes;
-use crate::cli::context::connect;
+use crate::cli::context::connect_as_admin_if_possible;
 use crate::cli::exit::Error;
+use crate::cli::output::counted;
 use crate::cli::output::{Console, Format, brief};
 use crate::cli::retry;
 
@@ -49,7 +50,7 @@ async fn connected(how: &RequestArgs) -> Result<(Client, Keyspace), Error> {
         let what = "--session, --trace, -o raw and -o context are for one key";
         return Err(Error::usage(what, "leave them out, or name one key"));
     }
-    let client = connect(&how.connect, Role::Client).await?;
+    let client = connect_as_admin_if_possible(&how.connect).await?;
     let keyspace = client.keyspace(how.keyspace.keyspace.as_str());
     Ok((client, keyspace))
 }
@@ -195,7 +196,7 @@ async fn preview(scan: Scan, format: Format, console: &mut Console) -> Result<()
         shown.iter().chain(&more).try_for_each(|line| console.data(line))?;
     }
     console.flush()?;
-    console.talk(format!("{count} keys would be deleted; add --yes to do that"));
+    console.talk(format!("{} would be deleted; add --yes to do that", counted(count, "key")));
     Ok(())
 }
 

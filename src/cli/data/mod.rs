@@ -23,13 +23,13 @@ use std::io::{self, IsTerminal, Read};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use atoll_client::{Client, Context, Deleted, Level, Role, TraceContext};
+use atoll_client::{Client, Context, Deleted, Level, TraceContext};
 use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
 use atoll_protocol::units::parse_positive_span;
 use clap::{ArgAction, Args};
 
 use super::common::{ConnectArgs, KeyspaceArg, key_bytes};
-use super::context::connect;
+use super::context::connect_as_admin_if_possible;
 use super::exit::Error;
 use super::output::{Console, Format};
 
@@ -128,6 +128,8 @@ struct SloppyArg {
 }
 
 /// Read a value, or all siblings; of several keys a row for each value
+///
+/// With `-o json`, one key gives one JSON document, and several keys give JSON Lines: one document on a line for each key.
 #[derive(Debug, Args)]
 pub(super) struct GetArgs {
     /// The key, 1 to 1024 bytes, or several
@@ -172,7 +174,7 @@ pub(super) async fn set(args: SetArgs, console: &mut Console) -> Result<(), Erro
     let value = take_value(value.as_deref(), file, console)?;
     let KeyArgs { key, how: at } = at;
     let session = at.session.map(SessionFile::open).transpose()?;
-    let client = connect(&at.connect, Role::Client).await?;
+    let client = connect_as_admin_if_possible(&at.connect).await?;
     let target = RequestTarget::new(&client, &at.keyspace.keyspace, session);
     let mut set = target.keyspace.set(key_bytes(key), value);
     if let Some(ttl) = ttl {
@@ -200,7 +202,7 @@ pub(super) async fn put(args: PutArgs, console: &mut Console) -> Result<(), Erro
     let value = take_value(value.as_deref(), file, console)?;
     let KeyArgs { key, how: at } = at;
     let session = at.session.map(SessionFile::open).transpose()?;
-    let client = connect(&at.connect, Role::Client).await?;
+    let client = connect_as_admin_if_possible(&at.connect).await?;
     let target = RequestTarget::new(&client, &at.keyspace.keyspace, session);
     let mut put = target.keyspace.put(key_bytes(key), value);
     if let Some(context) = &context {
@@ -234,7 +236,7 @@ pub(super) async fn get(args: GetArgs, console: &mut Console) -> Result<(), Erro
     let key = keys.pop().unwrap_or_default();
     let RequestArgs { keyspace, level, output, session, trace: traced, connect: connection } = how;
     let session = session.map(SessionFile::open).transpose()?;
-    let client = connect(&connection, Role::Client).await?;
+    let client = connect_as_admin_if_possible(&connection).await?;
     let (keyspace, key) = (keyspace.keyspace, key_bytes(key));
     let target = RequestTarget::new(&client, &keyspace, session);
     let mut get = target.keyspace.get(&key);
@@ -261,7 +263,7 @@ pub(super) async fn delete(args: DeleteArgs, console: &mut Console) -> Result<()
     }
     let key = keys.pop().unwrap_or_default();
     let session = at.session.map(SessionFile::open).transpose()?;
-    let client = connect(&at.connect, Role::Client).await?;
+    let client = connect_as_admin_if_possible(&at.connect).await?;
     let target = RequestTarget::new(&client, &at.keyspace.keyspace, session);
     let mut delete = target.keyspace.delete(key_bytes(key));
     if let Some(context) = &context {
@@ -289,7 +291,7 @@ pub(super) async fn delete(args: DeleteArgs, console: &mut Console) -> Result<()
 pub(super) async fn touch(args: TouchArgs, console: &mut Console) -> Result<(), Error> {
     let TouchArgs { at: KeyArgs { key, how: at }, ttl } = args;
     let session = at.session.map(SessionFile::open).transpose()?;
-    let client = connect(&at.connect, Role::Client).await?;
+    let client = connect_as_admin_if_possible(&at.connect).await?;
     let target = RequestTarget::new(&client, &at.keyspace.keyspace, session);
     let key = key_bytes(key);
     let mut touch = target.keyspace.touch(&key, ttl);

@@ -6,14 +6,15 @@
 
 use std::ffi::OsString;
 
-use atoll_client::{Cursor, Item, Keyspace, Level, Role, Scan};
+use atoll_client::{Cursor, Item, Keyspace, Level, Scan};
 use atoll_protocol::ids::Name;
 use clap::Args;
 
 use super::print::{item_json, items_table};
 use crate::cli::common::{ConnectArgs, KeyspaceArg, ReportArg, key_bytes};
-use crate::cli::context::connect;
+use crate::cli::context::connect_as_admin_if_possible;
 use crate::cli::exit::Error;
+use crate::cli::output::counted;
 use crate::cli::output::{Console, ReportFormat};
 use crate::cli::retry;
 
@@ -59,7 +60,7 @@ pub(super) enum Shown {
 /// Which keys.
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct WhichArgs {
-    /// What the keys begin with; all keys if it is left out
+    /// What the keys begin with, not a pattern; all keys if it is left out
     prefix: Option<OsString>,
     #[command(flatten)]
     pub(super) keyspace: KeyspaceArg,
@@ -104,8 +105,9 @@ pub(in crate::cli) async fn scan(args: ScanArgs, console: &mut Console) -> Resul
         (false, true) => Shown::Keys,
         (false, false) => Shown::Values,
     };
-    let client = connect(&how, Role::Client).await?;
+    let client = connect_as_admin_if_possible(&how).await?;
     let name = which.keyspace.keyspace.clone();
+    let prefix = which.prefix.clone().unwrap_or_default().to_string_lossy().into_owned();
     let mut scan = which.into_scan(&client.keyspace(name.as_str()));
     if shown != Shown::Values {
         scan = scan.keys_only();
@@ -145,7 +147,15 @@ pub(in crate::cli) async fn scan(args: ScanArgs, console: &mut Console) -> Resul
         return console.data(found.to_string());
     }
     if found == 0 && output.output == ReportFormat::Table {
-        console.talk(format!("no such key in keyspace `{name}`; {examined} keys were looked at"));
+        console.talk(format!(
+            "no such key in keyspace `{name}`; {} examined",
+            counted(examined, "key")
+        ));
+        if let Some((plain, _)) = prefix.split_once(['*', '?', '%']) {
+            console.talk(format!(
+                "a prefix is not a pattern: for all keys that begin with `{plain}`, write only that"
+            ));
+        }
     }
     Ok(())
 }

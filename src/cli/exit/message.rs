@@ -6,7 +6,10 @@
 //! Invariants
 //! - A failed write always says whether it may have been applied, and only once.
 
-use atoll_client::{Error as ClientError, ErrorKind, ProfileError, Tried};
+use atoll_client::{
+    Error as ClientError, ErrorKind, Failure, Level, ProfileError, Rejection, RejectionReason,
+    Tried,
+};
 
 use super::{Error, Intent};
 use crate::config::ConfigError;
@@ -51,6 +54,11 @@ fn parts(error: &Error) -> (String, Vec<String>) {
             let (what, more) = parts(cause);
             (format!("{place}: {what}"), more)
         }
+        Error::Unfinished(error) => {
+            let (what, mut more) = parts_of_client(error, Intent::Read);
+            more.push("the change is made, and the nodes go on with it; repeat the command to wait for it".to_owned());
+            (what, more)
+        }
         Error::LoadStopped { hint, cause } => {
             let (what, mut more) = parts(cause);
             more.push(hint.clone());
@@ -85,6 +93,18 @@ fn parts_of_client(error: &ClientError, intent: Intent) -> (String, Vec<String>)
             format!("{node} runs an older release, which does not know this request"),
             vec![format!("it answered: {failure}"), "try: upgrade all nodes first".to_owned()],
         ),
+        // Requests of released clients get the failure of a put for it.
+        ClientError::Failed {
+            node,
+            failure: Failure::Unknown { level: Level::Quorum, needed, acked, .. },
+            ..
+        } if intent == Intent::Change => (
+            format!("no majority of the voters agreed in time ({acked} of the {needed} needed)"),
+            vec![
+                format!("answered by {node}"),
+                "try: start the voters that are down (`atoll topology show` lists them)".to_owned(),
+            ],
+        ),
         ClientError::Failed { node, failure, .. } => {
             (failure.to_string(), vec![format!("answered by {node}")])
         }
@@ -100,7 +120,7 @@ fn parts_of_client(error: &ClientError, intent: Intent) -> (String, Vec<String>)
         }
         _ => (error.to_string(), Vec::new()),
     };
-    let last = outcome(error, intent, &what).into_iter().chain(advice(error.kind()));
+    let last = outcome(error, intent, &what).into_iter().chain(advice(error.kind(), intent));
     more.extend(last.map(str::to_owned));
     (what, more)
 }
@@ -115,20 +135,38 @@ fn advice_to_start(error: &StartError) -> Vec<String> {
     }
 }
 
-/// What became of a write, unless `said` says it already.
+/// What became of a write or a change, unless `said` says it already.
 fn outcome(error: &ClientError, intent: Intent, said: &str) -> Option<&'static str> {
-    if intent == Intent::Read {
-        return None;
+    use RejectionReason::{Cancelled, Undecided};
+    match (intent, error.may_have_applied()) {
+        (Intent::Read, _) => None,
+        (Intent::Write, true) => {
+            Some("it may have been applied, now or later: read the key before writing again")
+        }
+        (Intent::Write, false) => {
+            (!said.contains("nothing was written")).then_some("nothing was written")
+        }
+        _ if matches!(
+            error,
+            ClientError::Rejected(Rejection { reason: Undecided | Cancelled, .. })
+        ) =>
+        {
+            None
+        }
+        (Intent::Change, true) => {
+            Some("the change may still be made; it is safe to repeat the command")
+        }
+        (Intent::Change, false) => Some("nothing was changed"),
     }
-    if error.may_have_applied() {
-        return Some("it may have been applied, now or later: read the key before writing again");
-    }
-    (!said.contains("nothing was written")).then_some("nothing was written")
 }
 
 /// What to do about it, where the text itself does not say.
-fn advice(kind: ErrorKind) -> Option<&'static str> {
+fn advice(kind: ErrorKind, intent: Intent) -> Option<&'static str> {
     match kind {
+        ErrorKind::Unavailable if intent == Intent::Change => {
+            Some("try: again in a moment; `atoll status` shows the nodes")
+        }
+        ErrorKind::Deadline if intent == Intent::Change => Some("try: a longer --deadline"),
         ErrorKind::Unavailable => Some(
             "try: a lower --level, or bring the missing nodes back (`atoll status` names them)",
         ),

@@ -4,17 +4,18 @@
 
 use std::time::Duration;
 
-use atoll_client::{Client, KeyspaceEdit, Right};
+use atoll_client::{Action, Change, Client, KeyspaceEdit, KeyspaceReport, Right};
 use atoll_protocol::ids::Name;
 use atoll_protocol::units::parse_positive_span;
 use clap::Args;
 
-use super::{find, parse_record_bytes, parse_replicas, print_report};
+use super::{parse_record_bytes, parse_replicas, print_report};
 use crate::cli::common::ReachArgs;
 use crate::cli::context::connect_as_admin_if_possible;
 use crate::cli::exit::Error;
 use crate::cli::output::Console;
-use crate::cli::topology::set_factors;
+use crate::cli::topology;
+use crate::operator;
 
 /// Change the settings or the replicas of a keyspace
 ///
@@ -84,7 +85,8 @@ fn parse_right(text: &str) -> Result<Right, String> {
 
 /// Take the grant of a client back
 ///
-/// After the last one, only administrators may use the keyspace; `atoll keyspace open` lets every client in.
+/// Fails if the client has no grant. After the last one, only administrators may use the keyspace; `atoll keyspace open` lets every
+/// client in.
 #[derive(Debug, Args)]
 pub(super) struct RevokeArgs {
     /// Name of the keyspace
@@ -110,13 +112,11 @@ pub(super) async fn alter(args: AlterArgs, console: &mut Console) -> Result<(), 
     let client = connect_as_admin_if_possible(&reach.connect).await?;
     let ttl = ttl.map(|Ttl(ttl)| KeyspaceEdit::Ttl(ttl));
     let bytes = record_bytes_max.map(KeyspaceEdit::RecordBytesMax);
-    for edit in ttl.into_iter().chain(bytes) {
-        client.change_keyspace(name.as_str(), edit).await.map_err(Error::write)?;
-    }
-    if !rf.is_empty() {
-        set_factors(&client, &name, rf, console).await?;
-    }
-    let changed = find(&client, &name).await?;
+    let edits = ttl.into_iter().chain(bytes).collect();
+    let changed = match rf.is_empty() {
+        true => send(&client, Change::Keyspace { keyspace: name, edits, factors: rf }).await?,
+        false => topology::alter(&client, &name, edits, rf, console).await?,
+    };
     client.close().await;
     print_report(&changed, reach.output.output, console)
 }
@@ -144,8 +144,25 @@ async fn change(
     reach: &ReachArgs,
     console: &mut Console,
 ) -> Result<(), Error> {
-    let client: Client = connect_as_admin_if_possible(&reach.connect).await?;
-    let changed = client.change_keyspace(name.as_str(), edit).await.map_err(Error::write)?;
+    let client = connect_as_admin_if_possible(&reach.connect).await?;
+    let changed = send(&client, edit_of(name, edit)).await?;
     client.close().await;
     print_report(&changed, reach.output.output, console)
+}
+
+/// The change that makes one `edit` to keyspace `name`.
+pub(super) fn edit_of(name: &Name, edit: KeyspaceEdit) -> Change {
+    Change::Keyspace { keyspace: name.clone(), edits: vec![edit], factors: Vec::new() }
+}
+
+/// Makes a change of a keyspace; returns the keyspace afterwards.
+pub(super) async fn send(client: &Client, change: Change) -> Result<KeyspaceReport, Error> {
+    let (report, _) = operator::send(client, &change).await.map_err(Error::change)?;
+    if let Some(action) = report.actions.iter().find(|action| action.code == Action::NO_SUCH_GRANT)
+    {
+        return Err(Error::usage(&action.detail, "nothing was changed; check the name"));
+    }
+    let silent =
+        || Error::usage("the node did not describe the keyspace", "see `atoll keyspace list`");
+    report.keyspace.ok_or_else(silent)
 }

@@ -3,11 +3,12 @@
 use std::io::{self, BufRead, IsTerminal};
 use std::time::Duration;
 
-use atoll_client::{KeyspaceEdit, KeyspaceReport};
+use atoll_client::{Change, KeyspaceEdit, KeyspaceReport};
 use atoll_protocol::ids::Name;
 use atoll_protocol::units::parse_span;
 use clap::Args;
 
+use super::change::{edit_of, send};
 use super::{ListArgs, print_report, report_json};
 use crate::cli::common::{ConnectArgs, ReachArgs};
 use crate::cli::context::connect_as_admin_if_possible;
@@ -43,7 +44,7 @@ pub(super) struct RestoreArgs {
     reach: ReachArgs,
 }
 
-/// Delete the data of a dropped keyspace now, for good
+/// Delete the data of a dropped keyspace now, permanently
 ///
 /// Asks for its name once more. A keyspace in use that has the same name stays as it is.
 #[derive(Debug, Args)]
@@ -66,7 +67,7 @@ pub(super) async fn drop(args: DropArgs, console: &mut Console) -> Result<(), Er
         &format!("dropping `{name}` takes it away from all clients"),
         console,
     )?;
-    let dropped = client.drop_keyspace(name.as_str(), keep).await.map_err(Error::write)?;
+    let dropped = send(&client, Change::DropKeyspace { keyspace: name.clone(), keep }).await?;
     client.close().await;
     match dropped.dropped_until.filter(|_| !keep.is_zero()).map(wall_moment) {
         None => console.talk(format!("keyspace `{name}` is dropped, and its data is given up")),
@@ -89,7 +90,7 @@ pub(super) async fn erase(args: EraseArgs, console: &mut Console) -> Result<(), 
         &format!("once `{name}` is erased, it cannot be restored"),
         console,
     )?;
-    client.change_keyspace(name.as_str(), KeyspaceEdit::Erase).await.map_err(Error::write)?;
+    send(&client, edit_of(&name, KeyspaceEdit::Erase)).await?;
     client.close().await;
     console.talk(format!("the dropped keyspace `{name}` is erased; the nodes delete its data"));
     Ok(())
@@ -127,7 +128,7 @@ pub(super) async fn restore(args: RestoreArgs, console: &mut Console) -> Result<
     let RestoreArgs { name, new_name, reach } = args;
     let client = connect_as_admin_if_possible(&reach.connect).await?;
     let edit = KeyspaceEdit::Name(new_name.unwrap_or_else(|| name.clone()));
-    let restored = client.change_keyspace(name.as_str(), edit).await.map_err(Error::write)?;
+    let restored = send(&client, edit_of(&name, edit)).await?;
     client.close().await;
     print_report(&restored, reach.output.output, console)
 }
@@ -141,10 +142,14 @@ pub(super) async fn list(args: &ListArgs, console: &mut Console) -> Result<(), E
     if args.output.output == ReportFormat::Json {
         return console.json(&dropped.iter().map(report_json).collect::<Vec<_>>());
     }
-    let mut table = Columns::new(&[("NAME", Align::Left), ("RESTORABLE UNTIL", Align::Left)]);
+    let mut table = Columns::new(&[
+        ("NAME", Align::Left),
+        ("RESTORABLE UNTIL", Align::Left),
+        ("ID", Align::Left),
+    ]);
     for KeyspaceReport { definition, dropped_until, .. } in &dropped {
-        table
-            .row([definition.name.to_string(), dropped_until.map(wall_moment).unwrap_or_default()]);
+        let until = dropped_until.map(wall_moment).unwrap_or_default();
+        table.row([definition.name.to_string(), until, format!("{:016x}", definition.id.0)]);
     }
     console.data(table.render(0))
 }

@@ -36,8 +36,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_client::{
-    Client, Error as ClientError, Invalid, KeyspaceDefinition, Level, ProfileFile, Role,
-    find_profile,
+    Client, Error as ClientError, Invalid, KeyspaceDefinition, Level, ProfileFile, find_profile,
 };
 use atoll_protocol::ids::Name;
 use clap::Args;
@@ -45,8 +44,9 @@ use indicatif::{ProgressBar, ProgressStyle};
 use tokio::task::block_in_place;
 
 use super::common::{ConnectArgs, KeyspaceArg};
-use super::context::connect;
+use super::context::connect_as_admin_if_possible;
 use super::exit::Error;
+use super::output::counted;
 use super::output::{Console, span};
 use input::{Lasting, is_stdin};
 use layout::{FileFormat, Hint, Wanted};
@@ -115,7 +115,7 @@ struct ReadingArgs {
 pub(super) async fn load(args: LoadArgs, console: &mut Console) -> Result<(), Error> {
     let LoadArgs { file, reading, keyspace, level, concurrency, progress, connect: mut how } = args;
     how.deadline.get_or_insert(DEADLINE_DEFAULT);
-    let client = connect(&how, Role::Client).await?;
+    let client = connect_as_admin_if_possible(&how).await?;
     let (cluster, definition) = find_keyspace(&client, &keyspace.keyspace).await?;
     let reading = reading.into_reading(file.clone());
     let record_bytes_max = definition.record_bytes_max;
@@ -272,7 +272,8 @@ fn report(
     console: &mut Console,
 ) {
     let name = &keyspace.name;
-    let mut line = format!("loaded {rows} rows into keyspace `{name}` in {}", span(took));
+    let mut line =
+        format!("loaded {} into keyspace `{name}` in {}", counted(rows, "row"), span(took));
     if first > 0 {
         line.push_str(&format!(", {} of them in this run", rows - first));
     }

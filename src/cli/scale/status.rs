@@ -165,6 +165,9 @@ impl DcJson {
             servers(self.capacity)
         )];
         match (&self.decided_by, &self.decision) {
+            _ if self.paused.is_some() => {
+                lines.extend(self.paused.iter().map(|why| format!("  paused: {why}")))
+            }
             (Some(node), Some(decision)) => lines.push(format!("  {decision} (says {node})")),
             _ => lines.push("  no node decides yet: they begin within seconds".to_owned()),
         }

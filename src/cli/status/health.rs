@@ -4,7 +4,7 @@
 //! of them up.
 //!
 //! Invariants
-//! - The answer is about nodes that answered the node that was asked; a node that is cut off from it counts as down.
+//! - A node counts as down if no report finds it up.
 
 use std::collections::BTreeSet;
 
@@ -25,6 +25,8 @@ pub(super) struct Health {
     pub(super) dcs: Vec<DcHealth>,
     /// The problems, a line each.
     pub(super) problems: Vec<String>,
+    /// Whether nodes that are up do not reach each other.
+    has_cut_links: bool,
 }
 
 /// The health of one datacenter.
@@ -88,7 +90,9 @@ impl Health {
                 format!("node {} of {} is down{why}", node.name, dc_name(node.dc))
             })
             .collect();
-        problems.extend(links::cut(reports));
+        let cut = links::cut(reports);
+        let has_cut_links = !cut.is_empty();
+        problems.extend(cut);
         // Keyspaces with the same replication factor have the same placement, and so the same problems.
         problems.extend(pairs.iter().filter_map(|&(dc, factor)| {
             let table = placement.table(dc, factor)?;
@@ -99,7 +103,7 @@ impl Health {
                 format!("{lacking} of {all} partitions have no LOCAL_QUORUM in {dc} for keyspaces with rf {factor}")
             })
         }));
-        Self { dcs, problems }
+        Self { dcs, problems, has_cut_links }
     }
 
     /// The verdict in one line.
@@ -111,7 +115,9 @@ impl Health {
         let nodes = if down == 1 { "node" } else { "nodes" };
         let lost = self.dcs.iter().filter(|dc| dc.without_quorum > 0);
         let lost: Vec<&str> = lost.map(|dc| dc.dc.as_str()).collect();
-        let quorum = if lost.is_empty() {
+        let quorum = if lost.is_empty() && self.has_cut_links {
+            "links are cut".to_owned()
+        } else if lost.is_empty() {
             "quorum intact everywhere".to_owned()
         } else {
             format!("quorum lost in {}", lost.join(" "))

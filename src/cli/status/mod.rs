@@ -1,6 +1,7 @@
 //! `atoll status`: every node of the cluster, and what can be done with those that are up.
 //!
 //! 1. Ask one node for the topology and the keyspaces, and one for a report on every node.
+//!    A datacenter that looks dead from there is asked itself (`far_side.rs`).
 //! 2. Compute, per datacenter and over all keyspaces, which partitions have a LOCAL_QUORUM (`health.rs`).
 //! 3. Ask every node for its problems (`conditions.rs`).
 //! 4. Print, grouped by datacenter. With `--check` a cluster that is not whole is exit code 8.
@@ -12,6 +13,7 @@
 
 mod activity;
 mod conditions;
+mod far_side;
 mod health;
 mod links;
 mod listeners;
@@ -19,16 +21,18 @@ mod report;
 mod storage;
 mod told;
 
-use atoll_client::{ClusterView, NodeReport, Role};
+use atoll_client::{Client, ClusterView, NodeReport};
 use atoll_protocol::wire::{NodeState, NodeStatus, SuspicionState, SuspicionStatus};
 use clap::{ArgAction, Args};
 use futures_util::future::join;
 
 use super::common::{ConnectArgs, ReportArg};
-use super::context::connect;
+use super::context::connect_as_admin_if_possible;
 use super::exit::Error;
 use super::flags::flag;
+use super::output::counted;
 use super::output::{Align, Columns, Console, Mark, NOTHING, ReportFormat, round_trip, size, span};
+use super::topology::{PendingFactors, pending_factors};
 use conditions::NodeCondition;
 use health::{DcHealth, Health};
 use listeners::AdminPorts;
@@ -77,11 +81,38 @@ struct Status {
     health: Health,
     conditions: Vec<NodeCondition>,
     admin_ports: AdminPorts,
+    changes: Changes,
+}
+
+/// What operators have begun.
+#[derive(Default)]
+struct Changes {
+    factors: Vec<PendingFactors>,
+    /// Partitions that change their owners.
+    moving: usize,
+    is_paused: bool,
+}
+
+/// Nothing if the node does not say: those of the first release change nothing.
+async fn changes_in_progress(client: &Client) -> Changes {
+    let Ok(topology) = client.topology().await else { return Changes::default() };
+    let factors = pending_factors(client, &topology).await;
+    Changes { factors, moving: topology.moves().len(), is_paused: topology.is_paused() }
+}
+
+impl Changes {
+    fn lines(&self) -> impl Iterator<Item = String> {
+        let moving = (self.moving > 0)
+            .then(|| format!("{} moving: atoll topology show", counted(self.moving, "partition")));
+        let paused =
+            self.is_paused.then(|| "moves are paused until `atoll topology resume`".to_owned());
+        self.factors.iter().map(PendingFactors::line).chain(moving).chain(paused)
+    }
 }
 
 /// `atoll status`.
 pub(super) async fn status(args: StatusArgs, console: &mut Console) -> Result<(), Error> {
-    let client = connect(&args.connect, Role::Client).await?;
+    let client = connect_as_admin_if_possible(&args.connect).await?;
     if args.subject == Subject::Storage {
         let reports = client.storage().await.map_err(Error::read)?;
         client.close().await;
@@ -103,10 +134,14 @@ pub(super) async fn status(args: StatusArgs, console: &mut Console) -> Result<()
         };
     }
     let view = client.cluster().await.map_err(Error::read)?;
-    let reports = client.status().await.map_err(Error::read)?;
+    let mut reports = client.status().await.map_err(Error::read)?;
     let (conditions, admin_ports) = join(conditions::ask(&client), listeners::ask(&client)).await;
+    let changes = changes_in_progress(&client).await;
     client.close().await;
-    let mut status = Status::new(view, reports, conditions?);
+    let mut conditions = conditions?;
+    far_side::complete(&args.connect, &view, &mut reports, &mut conditions).await;
+    let mut status = Status::new(view, reports, conditions);
+    status.changes = changes;
     status.admin_ports = admin_ports?;
     match args.output.output {
         ReportFormat::Table => console.marked(status.lines())?,
@@ -123,7 +158,14 @@ impl Status {
         let mut health = Health::of(&view, &reports);
         let degraded = conditions.iter().filter(|condition| condition.is_degraded());
         health.problems.extend(degraded.map(NodeCondition::line));
-        Self { view, reports, health, conditions, admin_ports: AdminPorts::new() }
+        Self {
+            view,
+            reports,
+            health,
+            conditions,
+            admin_ports: AdminPorts::new(),
+            changes: Changes::default(),
+        }
     }
 
     /// The node that round-trip times are measured to: the one that answered, unless it fell silent since.
@@ -156,7 +198,8 @@ impl Status {
         }
         let problems = self.health.problems.iter().map(|problem| (Mark::Bad, problem.clone()));
         let notices = self.conditions.iter().filter(|condition| !condition.is_degraded());
-        let notes = notices.map(NodeCondition::line).chain(self.notes());
+        let notes =
+            notices.map(NodeCondition::line).chain(self.changes.lines()).chain(self.notes());
         let remarks = problems.chain(notes.map(|note| (Mark::Well, note)));
         lines.extend(Some((Mark::Well, String::new())).into_iter().chain(remarks));
         if lines.last().is_some_and(|(_, line)| line.is_empty()) {
@@ -168,11 +211,11 @@ impl Status {
     fn title(&self) -> String {
         let topology = &self.view.topology;
         let mut title = format!(
-            "cluster {}   epoch {}   {} DCs  {} nodes",
+            "cluster {}   epoch {}   {}  {}",
             topology.cluster(),
             topology.epoch(),
-            self.health.dcs.len(),
-            self.reports.len(),
+            counted(self.health.dcs.len(), "DC"),
+            counted(self.reports.len(), "node"),
         );
         if let Some(reference) = self.reference() {
             title.push_str(&format!("   rtt to {}", reference.node));

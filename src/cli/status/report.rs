@@ -12,6 +12,7 @@ use super::Status;
 use super::conditions::{ConditionJson, NodeCondition};
 use super::listeners::AdminPorts;
 use crate::cli::output::{micros, millis};
+use crate::cli::topology::PendingFactors;
 
 /// The document.
 #[derive(Serialize)]
@@ -23,6 +24,8 @@ pub(super) struct StatusJson<'a> {
     dcs: Vec<DcJson<'a>>,
     nodes: Vec<NodeJson<'a>>,
     conditions: Vec<ConditionJson<'a>>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    factor_changes: &'a [PendingFactors],
 }
 
 #[derive(Serialize)]
@@ -128,6 +131,7 @@ pub(super) fn of(status: &Status) -> StatusJson<'_> {
         dcs: dcs.collect(),
         nodes: status.reports.iter().map(|report| node(report, &status.admin_ports)).collect(),
         conditions: status.conditions.iter().map(NodeCondition::json).collect(),
+        factor_changes: &status.changes.factors,
     }
 }
 

@@ -5,23 +5,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_client::{
-    Client, Error as ClientError, Invalid, KeyspaceDefinition, Role, Topology, TopologyEdit,
+    Change, Client, Invalid, KeyspaceDefinition, KeyspaceEdit, KeyspaceReport, Role, TopologyEdit,
 };
 use atoll_protocol::ids::Name;
 use clap::Args;
 
-use super::explained;
+use super::pending::stage;
 use super::plan::refuse_full_disks;
 use crate::cli::common::ReachArgs;
 use crate::cli::context::connect;
 use crate::cli::exit::Error;
 use crate::cli::keyspace::{parse_replicas, print};
 use crate::cli::output::Console;
-use crate::leave::{away, wait_until_known};
-use crate::mutants::{Mutant, seeded_bug};
+use crate::operator::{self, obstacle, wait_until_known};
 
-/// Between two looks at how far it is.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// How often progress is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Change how many replicas a keyspace has; needs the profile's admin certificate
 ///
@@ -42,28 +41,44 @@ pub(super) struct FactorArgs {
 pub(super) async fn change(args: FactorArgs, console: &mut Console) -> Result<(), Error> {
     let FactorArgs { keyspace: name, factors, reach: ReachArgs { output, connect: reach } } = args;
     let client = connect(&reach, Role::Admin).await?;
-    let changed = set_factors(&client, &name, factors, console).await?;
+    let changed = alter(&client, &name, Vec::new(), factors, console).await?;
     client.close().await;
-    changed.map_or(Ok(()), |keyspace| print(&keyspace, output.output, console))
+    print(&changed.definition, output.output, console)
 }
 
-/// Has keyspace `name` get other replicas in some datacenters, and waits until they count. The keyspace as it is then.
-pub(in crate::cli) async fn set_factors(
+/// Makes `edits` to keyspace `name` and gives it `factors` in some datacenters, as one change. Waits until the new replicas count, and
+/// returns the keyspace as it is then.
+pub(in crate::cli) async fn alter(
     client: &Client,
     name: &Name,
+    edits: Vec<KeyspaceEdit>,
     factors: Vec<(Name, u8)>,
     console: &mut Console,
-) -> Result<Option<Arc<KeyspaceDefinition>>, Error> {
+) -> Result<KeyspaceReport, Error> {
     let keyspaces = client.keyspaces().await.map_err(Error::read)?;
-    let keyspace = named(&keyspaces, name)?.clone();
-    let id = keyspace.id;
-    let edits = [replication(&keyspace, &factors)];
-    refuse_full_disks(client, &edits).await.map_err(explained)?;
-    let mut tell = |news: &str| console.talk(news);
-    let changed = replicate(client, vec![(keyspace, factors)], &mut tell).await;
-    changed.map_err(explained)?;
-    let keyspaces = client.keyspaces().await.map_err(Error::read)?;
-    Ok(keyspaces.into_iter().find(|keyspace| keyspace.id == id))
+    let keyspace = named(&keyspaces, name)?;
+    refuse_full_disks(client, &[replication(keyspace, &factors)]).await.map_err(Error::change)?;
+    let change = Change::Keyspace { keyspace: name.clone(), edits, factors };
+    let (report, mut topology) = operator::send(client, &change).await.map_err(Error::change)?;
+    report.actions.iter().for_each(|action| console.talk(&action.detail));
+    let id = report.keyspace.map_or(keyspace.id, |changed| changed.definition.id);
+    let mut told = String::new();
+    while let Some(next) = topology.next_factors(id) {
+        let obstacle = obstacle(client, &topology).await.map(|obstacle| format!("; {obstacle}"));
+        let news = format!("`{name}`: {}{}", stage(next), obstacle.unwrap_or_default());
+        if told != news {
+            console.talk(&news);
+            told = news;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        topology = client.topology().await.map_err(Error::Unfinished)?;
+    }
+    if let Some(warning) = wait_until_known(client, topology.epoch()).await {
+        console.talk(&warning);
+    }
+    let reports = client.keyspace_reports().await.map_err(Error::Unfinished)?;
+    let changed = reports.into_iter().find(|report| report.definition.id == id);
+    changed.ok_or_else(|| Error::read(Invalid::UnknownKeyspace { name: name.clone() }.into()))
 }
 
 /// The keyspace `name`.
@@ -72,55 +87,12 @@ pub(super) fn named<'a>(
     name: &Name,
 ) -> Result<&'a Arc<KeyspaceDefinition>, Error> {
     let found = keyspaces.iter().find(|keyspace| keyspace.name == *name);
-    found.ok_or_else(|| Error::write(Invalid::UnknownKeyspace { name: name.clone() }.into()))
+    found.ok_or_else(|| Error::change(Invalid::UnknownKeyspace { name: name.clone() }.into()))
 }
 
 /// Has `keyspace` get `factors`; it keeps its replicas in datacenters that are not named.
 pub(super) fn replication(keyspace: &KeyspaceDefinition, factors: &[(Name, u8)]) -> TopologyEdit {
     let mut wanted: BTreeMap<Name, u8> = keyspace.replication_factor.clone();
-    if seeded_bug(Mutant::UnnamedDcMeansZero) {
-        wanted.clear();
-    }
     wanted.extend(factors.iter().cloned());
     TopologyEdit::Replicate { keyspace: keyspace.id, factors: wanted.into_iter().collect() }
-}
-
-/// A keyspace, and the replicas that it is to have in some datacenters.
-pub(super) type Change = (Arc<KeyspaceDefinition>, Vec<(Name, u8)>);
-
-/// Has keyspaces get other replicas in some datacenters, and waits for them. `tell` hears how far that is, whenever it changes.
-pub(super) async fn replicate(
-    client: &Client,
-    changes: Vec<Change>,
-    tell: &mut impl FnMut(&str),
-) -> Result<(), ClientError> {
-    let edit = |(keyspace, factors): &Change| replication(keyspace, factors);
-    let mut topology = client.change_topology(changes.iter().map(edit).collect()).await?;
-    let mut told = String::new();
-    let stage_of = |topology: &Topology| {
-        changes.iter().find_map(|(keyspace, _)| {
-            let next = topology.next_factors(keyspace.id)?;
-            let stage = match next.joint {
-                None => "its new replicas copy the data",
-                Some(_) => "for some seconds, its old and its new replicas count",
-            };
-            Some(format!("`{}`: {stage}", keyspace.name))
-        })
-    };
-    while let Some(mut news) = stage_of(&topology) {
-        if let Some(away) = away(client, &topology).await {
-            news +=
-                &format!("; this waits for {away}: start what is down, or remove it with --lost");
-        }
-        if told != news {
-            tell(&news);
-            told = news;
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
-        topology = client.topology().await?;
-    }
-    if let Some(warning) = wait_until_known(client, topology.epoch()).await {
-        tell(&warning);
-    }
-    Ok(())
 }

@@ -13,19 +13,19 @@ mod rows;
 
 use std::collections::BTreeMap;
 
-use atoll_client::{Client, Error as ClientError, Invalid, Role, TopologyEdit};
+use atoll_client::{Change, Client, Error as ClientError, Invalid, Role, TopologyEdit};
 use atoll_protocol::ids::{Epoch, Name};
 use clap::{ArgAction, Args};
 
-use super::{Place, explained, factor, parse_capacity, parse_place};
+use super::{Place, factor, parse_capacity, parse_place};
 use crate::cli::common::ReachArgs;
-use crate::cli::context::connect;
+use crate::cli::context::{connect, connect_as_admin_if_possible};
 use crate::cli::exit::Error;
 use crate::cli::flags::flag;
 use crate::cli::keyspace::parse_replicas;
 use crate::cli::meter::Meter;
 use crate::cli::output::Console;
-use crate::leave::{self, Fate};
+use crate::operator;
 
 use report::{Plan, print};
 
@@ -84,8 +84,10 @@ pub(super) async fn plan(
     purpose: Purpose,
     console: &mut Console,
 ) -> Result<(), Error> {
-    let role = if purpose == Purpose::Apply { Role::Admin } else { Role::Client };
-    let client = connect(&args.reach.connect, role).await?;
+    let client = match purpose {
+        Purpose::Apply => connect(&args.reach.connect, Role::Admin).await?,
+        Purpose::Show => connect_as_admin_if_possible(&args.reach.connect).await?,
+    };
     let edits = edits(&client, &args).await?;
     if edits.is_empty() {
         return Err(Error::usage(
@@ -93,16 +95,15 @@ pub(super) async fn plan(
             "write --add, --weigh, --remove, --factor, --add-dc or --revert",
         ));
     }
-    let plan = compute(&client, &edits).await.map_err(explained)?;
+    let plan = compute(&client, &edits).await.map_err(Error::change)?;
     print(&plan, args.price, args.reach.output.output, console)?;
     if purpose == Purpose::Apply {
-        plan.refuse_full_disks().map_err(explained)?;
-        client.change_topology(edits).await.map_err(explained)?;
+        plan.refuse_full_disks().map_err(Error::change)?;
+        operator::send(&client, &Change::Edits(edits)).await.map_err(Error::change)?;
         let mut meter = Meter::new(console, args.reach.output.output);
-        for node in args.remove {
-            let leaving = (node, Fate::Leaving);
-            let removed = leave::remove(&client, leaving, &mut |left| meter.show(left)).await;
-            removed.map_err(explained)?;
+        for node in &args.remove {
+            operator::complete(&client, &operator::removal_of(node), &mut |news| meter.tell(news))
+                .await?;
         }
     }
     client.close().await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use atoll_client::{Client, Error as ClientError, Topology};
 
 use crate::cli::meter::Meter;
-use crate::leave::{Left, wait_until_known};
+use crate::operator::{Left, wait_until_known};
 
 /// Between two looks.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

@@ -2,10 +2,11 @@
 //!
 //! Invariant: member names of the document are stable: scripts depend on them.
 
-use atoll_client::Topology;
+use atoll_client::{Action, Topology};
 use atoll_protocol::ids::Name;
 use serde::Serialize;
 
+use super::PendingFactors;
 use crate::cli::exit::Error;
 use crate::cli::output::{Align, Columns, Console, NOTHING, ReportFormat};
 
@@ -53,30 +54,52 @@ enum Data {
     Lost,
 }
 
-pub(super) fn print(
-    topology: &Topology,
-    output: ReportFormat,
-    console: &mut Console,
-) -> Result<(), Error> {
-    let document = TopologyJson::of(topology);
-    if output == ReportFormat::Json {
-        return console.json(&document);
-    }
-    let voters = topology.voters().len();
-    console.data(format!(
-        "cluster {}   epoch {}   {} of {voters} voters decide on changes",
-        document.cluster, document.epoch, document.votes_needed
-    ))?;
-    if document.moving > 0 {
+/// A topology, what is in progress in it, and what the command has done.
+pub(super) struct Shown {
+    pub(super) topology: Topology,
+    pub(super) factors: Vec<PendingFactors>,
+    pub(super) actions: Vec<Action>,
+}
+
+/// The document of a command.
+#[derive(Serialize)]
+struct ShownJson<'a> {
+    #[serde(flatten)]
+    topology: &'a TopologyJson,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    factor_changes: &'a [PendingFactors],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    actions: &'a [Action],
+}
+
+impl Shown {
+    pub(super) fn print(&self, output: ReportFormat, console: &mut Console) -> Result<(), Error> {
+        let Self { topology, factors, actions } = self;
+        let document = TopologyJson::of(topology);
+        if output == ReportFormat::Json {
+            return console.json(&ShownJson {
+                topology: &document,
+                factor_changes: factors,
+                actions,
+            });
+        }
+        let voters = topology.voters().len();
         console.data(format!(
-            "{} of {} partitions are moving",
-            document.moving, document.partitions
+            "cluster {}   epoch {}   {} of {voters} voters decide on changes",
+            document.cluster, document.epoch, document.votes_needed
         ))?;
+        if document.moving > 0 {
+            console.data(format!(
+                "{} of {} partitions are moving",
+                document.moving, document.partitions
+            ))?;
+        }
+        factors.iter().try_for_each(|pending| console.data(pending.line()))?;
+        if document.paused {
+            console.data("no data is copied until `atoll topology resume`")?;
+        }
+        console.data(table(&document).render(0))
     }
-    if document.paused {
-        console.data("no data is copied until `atoll topology resume`")?;
-    }
-    console.data(table(&document).render(0))
 }
 
 fn table(document: &TopologyJson) -> Columns {

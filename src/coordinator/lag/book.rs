@@ -65,6 +65,11 @@ impl LagBook {
         }
     }
 
+    /// Forgets every datacenter but `dcs`.
+    pub(super) fn retain(&self, dcs: &[DcIndex]) {
+        self.paths.lock().retain(|dc, _| dcs.contains(dc));
+    }
+
     pub(super) fn probe_answered(&self, dc: DcIndex, sent: MonoTime, now: MonoTime) {
         let mut paths = self.paths.lock();
         let path = paths.entry(dc).or_default();

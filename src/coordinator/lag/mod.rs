@@ -29,11 +29,8 @@ pub(super) use book::LagBook;
 /// Pause between two probes: a figure that follows within two seconds needs an answer in that time, also at a round trip of one.
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 
-/// How long an answer counts: longer than any round trip, and short enough for `PROBES_MAX`.
+/// How long an answer counts: longer than any round trip. It limits the probes in flight to 16 for each datacenter.
 const PROBE_DEADLINE: Duration = Duration::from_secs(8);
-
-/// Probes under way to one datacenter.
-const PROBES_MAX: usize = 16;
 
 impl Coordinator {
     /// How far every other datacenter is behind this node.
@@ -43,10 +40,8 @@ impl Coordinator {
         let oldest_hint = |node: NodeIndex| inner.handoff.waits_since(node);
         let now = (inner.env.mono(), inner.env.wall());
         inner.operations.lag().forget_delivered(now.1, oldest_hint);
-        let own = inner.cluster.own_dc();
-        let view = inner.cluster.view();
-        let others = view.topology.dc_indices().filter(|dc| *dc != own);
-        others
+        self.other_dcs()
+            .into_iter()
             .filter_map(|dc| {
                 let oldest = under_way.get(&dc).copied();
                 Some((dc, inner.operations.lag().lag(dc, now, oldest, oldest_hint)?))
@@ -56,16 +51,22 @@ impl Coordinator {
 
     /// Keeps the replication lag true where there are no writes, until the node stops.
     pub fn probe_datacenters(&self) {
-        let (own, view) = (self.inner.cluster.own_dc(), self.inner.cluster.view());
-        for dc in view.topology.dc_indices().filter(|dc| *dc != own) {
-            let coordinator = self.clone();
-            let probe = async move { coordinator.probe(dc).await };
-            self.inner.tasks.spawn_until_stopped("lag-probe", probe);
-        }
+        let coordinator = self.clone();
+        self.inner.tasks.spawn_until_stopped("lag-probe", async move { coordinator.probe().await });
     }
 
-    /// Probes one datacenter. Never returns.
-    async fn probe(&self, dc: DcIndex) {
+    /// The other datacenters in which a node holds data by the current topology, and has been seen.
+    fn other_dcs(&self) -> Vec<DcIndex> {
+        let (topology, own) = (&self.inner.cluster.view().topology, self.inner.cluster.own_dc());
+        let counts = |node| !topology.is_lost(node) && !topology.member(node).never_came();
+        topology
+            .dc_indices()
+            .filter(|dc| *dc != own && topology.holders_in(*dc).any(counts))
+            .collect()
+    }
+
+    /// Probes the other datacenters. Never returns.
+    async fn probe(&self) {
         let (env, book) = (&self.inner.env, self.inner.operations.lag());
         let mut answers = FuturesUnordered::new();
         let mut next = env.mono();
@@ -73,13 +74,16 @@ impl Coordinator {
             let now = env.mono();
             if now >= next {
                 next = now.after(PROBE_EVERY);
-                book.probe_sent(dc, now);
-                if let Some(node) = self.nearest_in(dc).filter(|_| answers.len() < PROBES_MAX) {
-                    answers.push(self.ask(node, now));
+                let dcs = self.other_dcs();
+                book.retain(&dcs);
+                for dc in dcs {
+                    book.probe_sent(dc, now);
+                    let probe = |node| async move { (dc, self.ask(node, now).await) };
+                    answers.extend(self.nearest_in(dc).map(probe));
                 }
             }
             tokio::select! {
-                Some(answered) = answers.next() => {
+                Some((dc, answered)) = answers.next() => {
                     if let Some(sent) = answered {
                         book.probe_answered(dc, sent, env.mono());
                     }

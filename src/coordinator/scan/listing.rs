@@ -1,99 +1,205 @@
-//! Has as many replicas of a partition list their keys as the level of a scan needs.
+//! Asks as many replicas of a partition for their keys as the level of a scan needs.
 //!
 //! 1. The nearest one lists keys with records, the others with digests.
-//! 2. If a replica fails or is silent, another one takes its place, and all are asked again. If the partition has moved, it is planned
-//!    anew.
+//! 2. If a replica fails or is overdue, others are asked in addition, in other racks and datacenters if possible. After a third of the
+//!    time to the deadline all are asked that help the level. Replacements list with records, so that any set of answers that meets
+//!    the level has one such list.
+//! 3. If the partition has moved, it is planned anew.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::get::enough;
+use atoll_protocol::get::{enough, nearness_to_overdue};
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::put::Liveness;
+use atoll_protocol::put::{Liveness, Replica as ReplicaSlot};
+use atoll_protocol::quorum::{QuorumSpec, Shortfall, Tally};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::token::Token;
 use atoll_protocol::wire::{
     Failure, PeerReply, PeerRequest, RangeReply, RangeRequest, Told, Wanted,
 };
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 
 use super::{Room, Scan};
 use crate::coordinator::failure::unavailable;
 use crate::coordinator::{Coordinator, Target, quorum_spec};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::net::CallError;
-use crate::replica::StoredKey;
 
-/// Pause before the replicas are asked again: by then a partition that has moved is known to have.
-const AGAIN_AFTER: Duration = Duration::from_millis(20);
+/// Pause before a partition that cannot be listed is planned anew: by then a move is known.
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// Longest wait for a replica that another one can replace: a round trip of 300 ms, a pause for other requests of 200 ms, and as
-/// much again for the disk.
-const LIST_TIMEOUT: Duration = Duration::from_secs(1);
+/// What a list may take beyond the time for a get: a replica rests up to 200 ms for other requests.
+const LIST_ALLOWANCE: Duration = Duration::from_millis(200);
 
 /// What one replica has listed, with the records of those entries that have one.
 pub(super) type ReplicaList = (RangeReply, Vec<Bytes>);
 
+/// The replicas of one partition, and what has become of asking them.
+struct Listers {
+    spec: QuorumSpec,
+    /// Nearest first.
+    replicas: Vec<ReplicaSlot>,
+    /// What each was asked to tell.
+    asked: BTreeMap<NodeIndex, Told>,
+    lists: BTreeMap<NodeIndex, ReplicaList>,
+    failed: BTreeSet<NodeIndex>,
+    /// Those that had not answered when a timer expired.
+    overdue: Vec<ReplicaSlot>,
+}
+
+impl Listers {
+    /// Enough replicas for the level among those that `counts` accepts. Those that were asked come first.
+    fn choose(&self, counts: impl Fn(NodeIndex) -> bool) -> Result<Vec<NodeIndex>, Shortfall> {
+        let mut replicas = self.replicas.clone();
+        for replica in &mut replicas {
+            if self.failed.contains(&replica.node) || !counts(replica.node) {
+                replica.liveness = Liveness::Down;
+            }
+        }
+        replicas.sort_by_key(|replica| match self.asked.get(&replica.node) {
+            Some(told) => (0, u8::from(*told == Told::Digests)),
+            None => (1, nearness_to_overdue(replica, &self.overdue)),
+        });
+        enough(&self.spec, &replicas)
+    }
+
+    /// The replicas that must have been asked by now.
+    ///
+    /// # Errors
+    /// What the level lacks even if every overdue replica answers.
+    fn wanted(&self) -> Result<Vec<NodeIndex>, Shortfall> {
+        let is_prompt = |node| self.overdue.iter().all(|replica| replica.node != node);
+        self.choose(is_prompt).or_else(|_| self.choose(|_| true).map(|_| self.helpful()))
+    }
+
+    /// Every live replica that the level can count.
+    fn helpful(&self) -> Vec<NodeIndex> {
+        let none = Tally::new(&self.spec);
+        let counts =
+            |of: &&ReplicaSlot| of.liveness == Liveness::Alive && self.spec.wants(&none, of.dc);
+        self.replicas.iter().filter(counts).map(|replica| replica.node).collect()
+    }
+
+    fn note_overdue(&mut self) {
+        let is_waited_for = |node| {
+            self.asked.contains_key(&node)
+                && !self.lists.contains_key(&node)
+                && !self.failed.contains(&node)
+        };
+        self.overdue = self.replicas.iter().filter(|of| is_waited_for(of.node)).copied().collect();
+    }
+
+    /// The lists, one with records first, once they meet the level.
+    fn complete(&mut self) -> Option<Vec<ReplicaList>> {
+        let mut nodes = self.choose(|node| self.lists.contains_key(&node)).ok()?;
+        let has_records = |node: &NodeIndex| self.asked.get(node) != Some(&Told::Digests);
+        let first = nodes.iter().position(has_records)?;
+        nodes.swap(0, first);
+        Some(nodes.iter().filter_map(|node| self.lists.remove(node)).collect())
+    }
+}
+
 impl Coordinator {
-    /// Has enough replicas list `range`; the first one with records. What they have told, in the order in which they were asked.
+    /// The lists of `range` from enough replicas; the first one has records.
     pub(super) async fn list_everywhere(
         &self,
         scan: &Scan,
         range: &Range<Vec<u8>>,
         limit: Room,
     ) -> Result<(Target, Vec<ReplicaList>), Failure> {
-        let (env, cluster) = (&self.inner.env, &self.inner.cluster);
-        let mut failed = BTreeSet::<NodeIndex>::new();
-        let mut planned = None;
+        let env = &self.inner.env;
         loop {
-            let view = cluster.view();
-            if planned != Some(view.topology.epoch()) {
-                // Who refused may own the partition now.
-                failed.clear();
+            let target = self.target_at(scan, &range.start);
+            let failure = match self.list_planned(scan, &target, range, limit).await {
+                Ok(lists) => return Ok((target, lists)),
+                Err(failure) => failure,
+            };
+            if !matches!(failure, Failure::Unavailable { .. }) {
+                return Err(failure);
             }
-            planned = Some(view.topology.epoch());
-            let token = StoredKey::head(&range.start).unwrap_or(Token(0));
-            let place = StoredKey::before(token, scan.keyspace.id);
-            let target = Target::at((view, Arc::clone(&scan.keyspace)), Bytes::new(), place);
-            let spec = quorum_spec(&target, scan.level, scan.local)?;
-            let replicas = self.nearest_first(&target, env.mono());
-            let choose = |without: Option<NodeIndex>| {
-                let is_out = |node| failed.contains(&node) || without == Some(node);
-                let mut replicas = replicas.clone();
-                for replica in replicas.iter_mut().filter(|replica| is_out(replica.node)) {
-                    replica.liveness = Liveness::Down;
+            env.sleep(env.jitter(RETRY_DELAY)).await;
+            // A replica that refused may know a later topology, which this node is fetching.
+            if self.inner.peers.latest_epoch() <= target.planned() || env.mono() >= scan.deadline {
+                return Err(failure);
+            }
+        }
+    }
+
+    /// The same by the topology of `target`.
+    async fn list_planned(
+        &self,
+        scan: &Scan,
+        target: &Target,
+        range: &Range<Vec<u8>>,
+        limit: Room,
+    ) -> Result<Vec<ReplicaList>, Failure> {
+        let (env, began) = (&self.inner.env, self.inner.env.mono());
+        let mut listers = Listers {
+            spec: quorum_spec(target, scan.level, scan.local)?,
+            replicas: self.nearest_first(target, began),
+            asked: BTreeMap::new(),
+            lists: BTreeMap::new(),
+            failed: BTreeSet::new(),
+            overdue: Vec::new(),
+        };
+        let allowed = scan.deadline.since(began);
+        let patience = self.patience(&listers.replicas, &[], allowed) + LIST_ALLOWANCE;
+        let ask_all_at = began.after(allowed / 3);
+        let (mut timer, mut pending) =
+            (began.after(patience).min(ask_all_at), FuturesUnordered::new());
+        let whole = if scan.wanted == Wanted::Values { Told::Records } else { Told::Sizes };
+        loop {
+            let mut wanted =
+                listers.wanted().map_err(|short| unavailable(target, scan.level, short))?;
+            if env.mono() >= ask_all_at && !seeded_bug(Mutant::ScanWaitsForSilent) {
+                wanted = listers.helpful();
+            }
+            let is_first_round = listers.asked.is_empty();
+            wanted.retain(|node| !listers.asked.contains_key(node));
+            for (index, node) in wanted.into_iter().enumerate() {
+                let told = if is_first_round && index > 0 { Told::Digests } else { whole };
+                listers.asked.insert(node, told);
+                let request = request(scan, range, told, limit);
+                pending.push(async move {
+                    (node, self.list((node, target), request, scan.deadline).await)
+                });
+            }
+            match env.until(timer, pending.next()).await {
+                Some(Some((node, Some(list)))) => {
+                    listers.overdue.retain(|replica| replica.node != node);
+                    listers.lists.insert(node, list);
                 }
-                enough(&spec, &replicas)
-            };
-            let asked = match choose(None) {
-                Ok(asked) => asked,
-                Err(_) if cluster.view().topology.epoch() > target.planned() => continue,
-                Err(short) => return Err(unavailable(&target, scan.level, short)),
-            };
-            let soon = scan.deadline.min(env.mono().after(LIST_TIMEOUT));
-            let lists = asked.iter().enumerate().map(|(index, &node)| {
-                let told = match scan.wanted {
-                    _ if index > 0 => Told::Digests,
-                    Wanted::Values => Told::Records,
-                    Wanted::Keys => Told::Sizes,
-                };
-                let deadline = if choose(Some(node)).is_ok() { soon } else { scan.deadline };
-                self.list((node, &target), request(scan, range, told, limit), deadline)
-            });
-            let lists = join_all(lists).await;
-            let Some((&node, _)) = asked.iter().zip(&lists).find(|(_, list)| list.is_none()) else {
-                return Ok((target, lists.into_iter().flatten().collect()));
-            };
-            failed.insert(node);
-            if env.mono() >= scan.deadline {
-                let count = |replicas| u16::try_from(replicas).unwrap_or(u16::MAX);
-                let (needed, answered) =
-                    (count(lists.len()), count(lists.iter().flatten().count()));
-                return Err(Failure::Deadline { level: scan.level, dc: None, needed, answered });
+                Some(Some((node, None))) if env.mono() < scan.deadline => {
+                    drop(listers.failed.insert(node))
+                }
+                None if timer < scan.deadline => {
+                    if !seeded_bug(Mutant::ScanWaitsForSilent) {
+                        listers.note_overdue();
+                    }
+                    timer = if timer < ask_all_at {
+                        timer.after(patience).min(ask_all_at)
+                    } else {
+                        scan.deadline
+                    };
+                }
+                _ => {
+                    let short = listers.choose(|node| listers.lists.contains_key(&node)).err();
+                    let (needed, answered) =
+                        short.map_or((1, 0), |short| (short.needed, short.have));
+                    return Err(Failure::Deadline {
+                        level: scan.level,
+                        dc: None,
+                        needed,
+                        answered,
+                    });
+                }
             }
-            env.sleep(env.jitter(AGAIN_AFTER)).await;
+            if let Some(lists) = listers.complete() {
+                return Ok(lists);
+            }
         }
     }
 

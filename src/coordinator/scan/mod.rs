@@ -5,30 +5,36 @@
 //! ```
 //!
 //! 1. A page ends when it is full, when everything was looked at, or after [`WORK_MAX`]. It may be empty.
-//! 2. While partitions have little to show, more of them are asked at once.
+//! 2. While partitions have little to show, more of them are asked at once. If the level needs another datacenter, the second round
+//!    asks as many as are likely to fit, because each round costs a round trip.
 //! 3. A page that is well filled ends with a partition: the client asks a replica of the next one, and values travel once.
 //! 4. If a partition cannot be read after others were, the page ends before it: the next one says why.
 //!
-//! Invariant: what a page has passed over is in it, or no get at its level would find it.
+//! Invariants
+//! - What a page has passed over is in it, or no get at its level would find it.
+//! - The place where a scan continues contains nothing of another keyspace (`place.rs`).
 
 mod listing;
 mod partition;
+mod place;
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::get::enough;
 use atoll_protocol::ids::DcIndex;
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{PIECE_BYTES_MIN, Record};
 use atoll_protocol::scan::KeyFilter;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::token::Partition;
+use atoll_protocol::token::{Partition, Token};
 use atoll_protocol::wire::{Failure, Pace, Wanted};
+use bytes::Bytes;
 use futures_util::future::join_all;
 
-use super::Coordinator;
+use super::{Coordinator, Target, quorum_spec};
 use crate::counters::Counter;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::replica::StoredKey;
@@ -53,6 +59,18 @@ const ITEM_BYTES: usize = 64;
 
 /// Partitions that are asked at once.
 const PARTITIONS_AT_ONCE: usize = 16;
+
+/// The same if the lists cross datacenters. Their requests take a sixteenth of a peer's outbox.
+const PARTITIONS_AT_ONCE_FAR: usize = 256;
+
+/// Round trip from which a replica counts as far: a page of [`WORK_MAX`] would have ten rounds at most.
+const FAR_RTT: Duration = Duration::from_millis(5);
+
+/// Round trips to the farthest replica that a page may take beyond [`WORK_MAX`].
+const ROUND_TRIPS: u32 = 4;
+
+/// Keys that a partition may have beyond twice the average without ending its round early.
+const ITEMS_SLACK: usize = 16;
 
 /// A page that is asked for.
 #[derive(Clone)]
@@ -139,16 +157,24 @@ impl Filling {
     /// What the replicas of each of `at_once` partitions are asked for. Deleted keys make lists end early: then they get longer.
     fn limit(&self, at_once: usize) -> Room {
         let room = self.room();
-        let share = |all: usize| all.min(2 * all.div_ceil(at_once));
-        let items = share(room.items).saturating_mul(1 << (2 * self.short_lists).min(12));
-        Room { items: items.min(self.whole.bytes / LISTED_BYTES_MIN), bytes: share(room.bytes) }
+        let share = |all: usize, slack: usize| all.min(2 * all.div_ceil(at_once) + slack);
+        let items =
+            share(room.items, ITEMS_SLACK).saturating_mul(1 << (2 * self.short_lists).min(12));
+        let bytes = share(room.bytes, ITEMS_SLACK * self.used.bytes / self.used.items.max(1));
+        Room { items: items.min(self.whole.bytes / LISTED_BYTES_MIN), bytes }
     }
 
-    /// How many further partitions are likely to fit, if they have as much as those before. Their number doubles at most.
-    fn partitions_that_fit(&self) -> usize {
+    /// How many further partitions are likely to fit, if they have as much as those before. `rtt` is the time for one round. If it
+    /// is short, their number doubles at most.
+    fn partitions_that_fit(&self, rtt: Duration) -> usize {
         let each = |used: usize| used.div_ceil(self.partitions.max(1));
         let each = Room { items: each(self.used.items), bytes: each(self.used.bytes) };
-        self.room().holds(each).min(self.partitions + 1).min(PARTITIONS_AT_ONCE)
+        let most = if rtt < FAR_RTT {
+            PARTITIONS_AT_ONCE.min(self.partitions + 1)
+        } else {
+            PARTITIONS_AT_ONCE_FAR
+        };
+        self.room().holds(each).min(most)
     }
 
     /// Adds what one partition had; `behind` is where the scan goes on after it. Whether the page has all of the partition.
@@ -182,7 +208,11 @@ impl Coordinator {
     /// Those of a get, if nothing could be read.
     pub async fn scan(&self, scan: Scan) -> Result<ScanPage, Failure> {
         let _slot = self.enter()?;
-        let page = self.fill_page(&scan).await?;
+        let mut page = self.fill_page(&scan).await?;
+        let reached =
+            page.items.last().map_or(&scan.range.start[..], |last| last.stored.as_bytes());
+        let partitions = self.inner.replica.partitions();
+        page.next = page.next.take().map(|next| place::for_client(next, reached, partitions));
         debug_assert!(page.next.as_ref().is_none_or(|next| *next > scan.range.start));
         self.inner.counters.increment(Counter::ScanPages);
         self.inner.counters.add(Counter::ScanKeysExamined, page.examined);
@@ -201,7 +231,9 @@ impl Coordinator {
             partitions: 0,
             short_lists: 0,
         };
-        let mut at_once = 1;
+        let rtt = self.round_trip_of(scan);
+        let until = began.after((WORK_MAX + rtt * ROUND_TRIPS).min(scan.deadline.since(began) / 3));
+        let (mut at_once, mut rounds) = (1, 0);
         while let Some(start) = filling.page.next.clone() {
             let ranges = self.next_ranges(start..scan.range.end.clone(), at_once);
             let limit = filling.limit(at_once);
@@ -222,13 +254,32 @@ impl Coordinator {
                     break;
                 }
             }
-            at_once = if is_whole { filling.partitions_that_fit().max(1) } else { 1 };
+            at_once = if is_whole { filling.partitions_that_fit(rtt).max(1) } else { 1 };
             let is_enough = is_whole && filling.used.bytes >= BYTES_ENOUGH;
-            if is_enough || filling.room().is_used_up() || env.mono().since(began) >= WORK_MAX {
+            rounds += 1;
+            // A first round that ends among foreign keys is followed by another, so that cursors do not converge on such a key.
+            let is_late =
+                env.mono() >= until && (is_whole || rounds > 1 || !filling.page.items.is_empty());
+            if is_enough || filling.room().is_used_up() || is_late {
                 break;
             }
         }
         Ok(filling.page)
+    }
+
+    /// The round trip to the farthest replica that the level of `scan` needs where it begins.
+    fn round_trip_of(&self, scan: &Scan) -> Duration {
+        let target = self.target_at(scan, &scan.range.start);
+        let Ok(spec) = quorum_spec(&target, scan.level, scan.local) else { return Duration::ZERO };
+        let replicas = self.nearest_first(&target, self.inner.env.mono());
+        let asked = enough(&spec, &replicas).unwrap_or_default();
+        asked.into_iter().filter_map(|node| self.inner.peers.rtt(node)).max().unwrap_or_default()
+    }
+
+    /// The replicas of the partition in which the stored bytes `start` lie.
+    fn target_at(&self, scan: &Scan, start: &[u8]) -> Target {
+        let place = StoredKey::before(StoredKey::head(start).unwrap_or(Token(0)), scan.keyspace.id);
+        Target::at((self.inner.cluster.view(), Arc::clone(&scan.keyspace)), Bytes::new(), place)
     }
 
     /// The first parts of `range` that lie in one partition each, `count` at most.

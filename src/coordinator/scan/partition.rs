@@ -15,7 +15,7 @@ use futures_util::stream::{self, StreamExt};
 use tokio::sync::oneshot;
 
 use super::listing::ReplicaList;
-use super::{Found, Room, Scan, ScanPage};
+use super::{Found, Room, Scan, ScanPage, place};
 use crate::coordinator::{Coordinator, Get, Target};
 use crate::replica::StoredKey;
 use crate::telemetry::Arrival;
@@ -39,6 +39,8 @@ impl Coordinator {
             || Failure::Storage { detail: "a replica lists what is no record".to_owned() };
         let (mut page, unread) =
             agreed(lists, scan.wanted, self.inner.env.wall()).ok_or_else(malformed)?;
+        page.next =
+            page.next.and_then(|next| place::in_keyspace(next, scan.keyspace.id, &range.end));
         if unread.is_empty() {
             return Ok(page);
         }

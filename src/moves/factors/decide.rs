@@ -31,7 +31,7 @@ impl FactorDecider {
     ) -> Option<Edit> {
         let holders: Vec<NodeIndex> =
             topology.holders().filter(|node| !topology.is_lost(*node)).collect();
-        let is_whole = holders.iter().all(|node| self.moves.lives(*node));
+        let is_whole = holders.iter().all(|node| self.moves.inner.deps.lives(*node));
         let all = |has: &dyn Fn(&KeyspaceProgress) -> bool| {
             holders.iter().all(|node| told.get(node).is_some_and(has))
         };
@@ -46,10 +46,12 @@ impl FactorDecider {
             let is_late = !is_whole && now.since(seen) >= JOINT_AWAY_MAX;
             return is_late.then_some(Edit::TakeBackKeyspace(keyspace, since));
         }
-        // What moves finishes first: a request counts two sets of replicas at most.
+        // What moves finishes first: a request counts two sets of replicas at most, and no next replica may be a lost node.
         if !is_whole
             || topology.is_paused()
-            || topology.moves().any(|(_, next)| next.joint().is_some())
+            || topology
+                .moves()
+                .any(|(place, next)| next.joint().is_some() || topology.replaces_lost(place))
         {
             return None;
         }
@@ -63,7 +65,7 @@ impl Worker for FactorDecider {
         let topology = self.moves.inner.deps.cluster.view().topology.clone();
         let count = topology.factor_changes().count();
         report.pending(count as u64);
-        if count == 0 || !self.moves.is_in_charge(&topology) {
+        if count == 0 || !self.moves.inner.deps.is_first_live_voter(&topology) {
             return Next::Wait(LOOK_EVERY);
         }
         let read = |reply| match reply {

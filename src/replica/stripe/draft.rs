@@ -28,13 +28,7 @@ pub(in crate::replica) enum Job {
         since: MonoTime,
     },
     /// A record from another node.
-    Apply {
-        key: StoredKey,
-        record: Bytes,
-        /// It is refused once the clock is past this.
-        before: Option<WallTime>,
-        then: Then,
-    },
+    Apply { key: StoredKey, record: Bytes, admission: Admission, then: Then },
     /// The last counter minted in a partition, once it is durable.
     Cut { partition: Partition, cut: oneshot::Sender<u64> },
     /// Forget something of the record of a key, as far as the frontier allows.
@@ -159,4 +153,15 @@ fn dead_from((key, write): (&StoredKey, &Write)) -> Option<(Token, WallTime)> {
         }
         Write::Purge => None,
     }
+}
+
+/// What a record from another node is checked against.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::replica) enum Admission {
+    /// The purge frontier.
+    Frontier,
+    /// The purge frontier, and the clock: it is refused from this time on.
+    Before(WallTime),
+    /// Nothing, by an operator's command.
+    Unchecked,
 }

@@ -26,6 +26,7 @@ impl Reports {
             // That of who asks may be one that ends soon.
             certificates.warn();
         }
+        self.parts.changes.report_losses();
         self.parts.deps.conditions.list()
     }
 }

@@ -117,7 +117,7 @@ impl Service {
     }
 
     fn of_cluster(&self, view: &View) -> Vec<Family> {
-        let is_up = |node| self.reaches(node);
+        let is_up = |node| self.parts.deps.lives(node);
         let dcs: Vec<(DcIndex, String)> = view
             .topology
             .dc_indices()

@@ -64,7 +64,7 @@ impl Reports {
         let state = self.parts.deps.peers.state(index);
         match state.liveness {
             Liveness::Down => NodeState::Down {
-                silent_for: state.ever_connected.then_some(state.since),
+                silent_for: state.ever_connected.then_some(state.silent_for.max(state.since)),
                 reason: state.trouble,
             },
             Liveness::Alive => NodeState::Down { silent_for: None, reason: error.to_owned() },

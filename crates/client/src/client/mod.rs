@@ -15,6 +15,7 @@ use crate::runtime;
 
 mod admin;
 mod builder;
+mod change;
 mod session;
 
 pub use builder::ClientBuilder;

@@ -225,6 +225,10 @@ impl Shared {
                 let document = self.topology.lock().to_document().unwrap();
                 return Ok((Reply::Topology, document));
             }
+            Request::Change(_) => {
+                let unknown = Invalid::Message { detail: "unknown variant".to_owned() };
+                return Ok((Reply::Failed(unknown.into()), empty));
+            }
             Request::Scan(_) => {
                 let page = Reply::Page { items: Vec::new(), cursor: None, examined: 0 };
                 return Ok((page, empty));

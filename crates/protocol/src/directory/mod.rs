@@ -70,7 +70,7 @@ pub enum Standing {
 /// Where a directory comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Origin {
-    /// It was made empty, and this is its first start.
+    /// It was made empty at this start, and some node has not accepted it yet.
     Blank,
     /// It has been in use.
     Used,

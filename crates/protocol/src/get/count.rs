@@ -1,6 +1,6 @@
 //! Which replicas count for the level of a get.
 
-use super::{GetMachine, Hedge, ReplicaState};
+use super::{GetMachine, ReplicaState};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::put::Replica;
 use crate::quorum::Tally;
@@ -10,7 +10,7 @@ impl GetMachine {
     pub(super) fn standing(&self) -> Tally {
         let digest = self.digest;
         if self.plan.spec.demands_write_back() || self.extended_before.is_some() {
-            let hedged = self.hedge == Hedge::Spent && seeded_bug(Mutant::OverdueReadCounts);
+            let hedged = self.hedge.has_fired && seeded_bug(Mutant::OverdueReadCounts);
             let counts = |s: &ReplicaState| hedged && matches!(s, ReplicaState::Reading { .. });
             self.tally(|state| *state == ReplicaState::Holds { digest } || counts(state))
         } else {

@@ -27,6 +27,8 @@ pub struct GetPlan {
     pub deadline: MonoTime,
     /// How long to wait before speculative reads are asked for beside the replicas that have not answered.
     pub hedge_after: Duration,
+    /// How long to wait for speculative reads before they are backed up in turn: the time in which the farthest replica answers.
+    pub patience: Duration,
     /// Longer lives for the values that are found, if that is what the get is for.
     pub extension: Option<Extension>,
 }
@@ -126,6 +128,11 @@ pub enum GetInput {
         /// The replica.
         from: NodeIndex,
     },
+    /// `from` has another data directory now: what it has answered or stored may be gone.
+    Replaced {
+        /// The replica.
+        from: NodeIndex,
+    },
     /// The speculative reads that were asked for may go out.
     Granted,
     /// Time passed; the driver was woken as it was told to.
@@ -176,6 +183,8 @@ pub enum ReadReason {
     Needed,
     /// Another one is overdue.
     Speculative,
+    /// The get is late, and reads every replica that helps, whatever the budget of speculative reads.
+    Late,
     /// The session has seen more than those that the level needs.
     Session,
 }

@@ -5,9 +5,8 @@
 //! 1. Ask the nearest replicas that satisfy the level. If the coordinator is one of them it is read first, so that the
 //!    others can be asked "your record, unless what I know covers it": equal and older replicas answer with no value.
 //! 2. Join every reply. If a replica fails, or the queue to it is full, read the next nearest one that helps the level; if
-//!    there is none, `full.rs` chooses the error. After `hedge_after`, ask the driver for *speculative reads*, one for each
-//!    replica that has not answered or is still being repaired. Until they are granted, ask again, each time after twice the
-//!    time.
+//!    there is none, `full.rs` chooses the error. Replicas that are overdue are backed up by further reads, again and again, until
+//!    the level is met or the deadline passes (`speculate.rs`).
 //! 3. When enough replicas answered: at ONE and LOCAL_ONE answer at once and repair stale ones behind the answer; at
 //!    every other level first write the joined record back to the stale ones among them, until a quorum holds it.
 //!    A later quorum get then never returns less (promise P3). A local level never asks or repairs another datacenter,
@@ -22,8 +21,9 @@
 //! Invariants
 //! - `Finish` is emitted exactly once.
 //! - At a level that demands write-back the answer stands on replicas that satisfy the level.
-//! - No more reads go out than the level needs, plus one for each failure and one for each replica that was overdue
-//!   when speculation was granted, and those for a session. No replica is read after the answer.
+//! - In the first third of its time, no more reads go out than the level needs, plus one for each failure, one for each replica that
+//!   was overdue when speculation was granted, and those for a session. No replica is read after the answer.
+//! - A get does not reach its deadline while a replica that would help its level has not been asked.
 //! - The answer of a get with a session has seen what the session saw.
 //! - A finished machine is closed at its deadline at the latest.
 //!
@@ -51,6 +51,8 @@ use crate::record::Record;
 use crate::time::{MonoTime, WallTime};
 
 use speculate::Hedge;
+
+pub use speculate::nearness_to_overdue;
 
 pub use interface::{
     Extension, GetEffect, GetError, GetInput, GetOutcome, GetPlan, ReadReason, enough, first_asked,
@@ -100,6 +102,8 @@ pub struct GetMachine {
     joined: Record,
     digest: u128,
     hedge: Hedge,
+    /// From this instant on every replica that helps the level is read.
+    read_all_at: MonoTime,
     /// Replicas that were found stale, each once however often it was repaired.
     stale: BTreeSet<NodeIndex>,
     /// Replicas that are read because others are overdue.
@@ -135,7 +139,8 @@ impl GetMachine {
             states,
             joined,
             digest,
-            hedge: Hedge::Off,
+            hedge: Hedge::default(),
+            read_all_at: MonoTime::ZERO,
             stale: BTreeSet::new(),
             speculative: BTreeSet::new(),
             seek_until: MonoTime::ZERO,
@@ -154,7 +159,8 @@ impl GetMachine {
             GetInput::Repaired { from } => self.on_repaired(from),
             GetInput::Failed { from } => self.on_failed(from),
             GetInput::Full { from } => self.on_full(from),
-            GetInput::Granted if self.stage == Stage::Pending => self.speculate(out),
+            GetInput::Replaced { from } => self.on_replaced(from),
+            GetInput::Granted if self.stage == Stage::Pending => self.speculate(now, out),
             GetInput::Granted | GetInput::Tick => {}
         }
         match self.stage {
@@ -183,7 +189,7 @@ impl GetMachine {
     }
 
     fn on_start(&mut self, now: MonoTime, out: &mut Vec<GetEffect>) {
-        self.hedge_in(self.plan.hedge_after, now, out);
+        self.begin_hedging(now, out);
         out.push(GetEffect::WakeAt(self.plan.deadline));
         if self.plan.at_least.is_some() {
             self.seek_until = now.after(self.plan.deadline.since(now) * 3 / 4);
@@ -246,6 +252,16 @@ impl GetMachine {
         }
     }
 
+    /// What `from` has said was said by a data directory that is gone. The joined record keeps it, but it does not count.
+    fn on_replaced(&mut self, from: NodeIndex) {
+        let state = self.position(from).and_then(|index| self.states.get(index));
+        if state.is_some_and(ReplicaState::has_answered)
+            && !seeded_bug(Mutant::ReplacedAnswerCounts)
+        {
+            self.set_state(from, ReplicaState::Failed);
+        }
+    }
+
     /// Moves towards the answer: answers if it stands, otherwise repairs and asks until it can.
     fn advance(&mut self, now: MonoTime, out: &mut Vec<GetEffect>) {
         let answered = self.tally(ReplicaState::has_answered);
@@ -263,7 +279,10 @@ impl GetMachine {
             Some(short) if now >= self.plan.deadline => {
                 self.finish(Err(GetError::Deadline(short)), out);
             }
-            Some(_) => self.ask_more(out),
+            Some(_) => {
+                self.read_all_if_late(now, &standing, out);
+                self.ask_more(out);
+            }
         }
     }
 
@@ -293,7 +312,7 @@ impl GetMachine {
             let coordinator_reads = self.position(self.plan.coordinator).is_some_and(|index| {
                 matches!(self.states.get(index), Some(ReplicaState::Reading { .. }))
             });
-            if coordinator_reads && self.hedge != Hedge::Spent {
+            if coordinator_reads && !self.hedge.has_fired {
                 return;
             }
             let Some(next) = self.next_to_ask(&hopeful) else {
@@ -303,8 +322,8 @@ impl GetMachine {
         }
     }
 
-    /// The place of the nearest idle replica that helps the level. The partner of one that was asked comes first: a get speculates
-    /// once, and half a pair would be no backup then.
+    /// The place of the nearest idle replica that helps the level. The partner of one that was asked comes first: half a pair counts
+    /// for nothing.
     fn next_to_ask(&self, hopeful: &Tally) -> Option<usize> {
         let is_asked = |node| {
             let state = self.position(node).and_then(|index| self.states.get(index));
@@ -328,7 +347,7 @@ impl GetMachine {
         let is_allowed = is_near || reason == ReadReason::Session;
         assert!(is_allowed, "a local level asks its own datacenter only");
         *state = ReplicaState::Reading { known };
-        if reason == ReadReason::Speculative {
+        if matches!(reason, ReadReason::Speculative | ReadReason::Late) {
             self.speculative.insert(replica.node);
         }
         out.push(GetEffect::Read { to: replica.node, known, reason });

@@ -6,7 +6,6 @@
 //! 3. When no replica is left, the get fails as `Behind`. So it does after three quarters of its time: a client that hears of it
 //!    knows more than one whose patience has ended, and can ask elsewhere.
 
-use super::speculate::Hedge;
 use super::{GetEffect, GetMachine, ReadReason, ReplicaState};
 use crate::ids::DcIndex;
 use crate::mutants::{Mutant, seeded_bug};
@@ -35,7 +34,7 @@ impl GetMachine {
             *dc == own && matches!(state, ReplicaState::Reading { .. })
         };
         let slots = || self.plan.replicas.iter().map(|replica| replica.dc).zip(&self.states);
-        let is_patient = matches!(self.hedge, Hedge::At { .. });
+        let is_patient = self.hedge.is_patient();
         if is_patient && slots().any(|(dc, state)| is_waiting(&dc, state)) {
             return;
         }

@@ -1,75 +1,133 @@
-//! When a get reads more replicas than its level needs: because others are overdue, and the driver's budget allows it.
+//! When a get reads more replicas than its level needs, because others are overdue.
 //!
-//! 1. At `hedge_after`, count the replicas that would satisfy the level if no overdue one ever answered, and ask for them.
-//! 2. Once granted they go out, once per get. Until then they are asked for again, each time after twice the time: others
-//!    may have answered, failed, or fallen silent meanwhile.
+//! 1. At `hedge_after`, choose the replicas that would satisfy the level if no overdue one ever answered, and ask the driver, whose
+//!    budget may refuse. Replicas in other racks and datacenters than the overdue ones come first: those fail together.
+//! 2. After a refusal, ask again at growing intervals: replicas may have answered, failed or fallen silent meanwhile.
+//! 3. After a grant, wait `patience`, and repeat from 1 with the replicas that are left.
+//! 4. After a third of the time to the deadline, read every replica that helps, without asking. The other two thirds are for these
+//!    reads and for the write-back.
 
 use std::time::Duration;
 
 use super::{GetEffect, GetMachine, ReadReason, ReplicaState};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::put::Replica;
+use crate::quorum::Tally;
 use crate::time::MonoTime;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Hedge {
-    /// Not begun, or no time for one.
-    Off,
-    /// To be asked for at this instant, after waiting so long.
-    At { at: MonoTime, waited: Duration },
-    /// Sent, or no replica was left to ask.
-    Spent,
+/// How far a get is with its speculative reads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Hedge {
+    /// When to ask for speculative reads next, and how long to wait if they are refused then.
+    next: Option<(MonoTime, Duration)>,
+    /// Whether the first replicas were found overdue, and backed up as far as that is possible.
+    pub(super) has_fired: bool,
+}
+
+impl Hedge {
+    /// Whether the replicas that were asked first are still waited for.
+    pub(super) fn is_patient(self) -> bool {
+        self.next.is_some() && !self.has_fired
+    }
+}
+
+/// How likely `replica` is to have failed together with the `overdue` ones: 2 in the same rack as one of them, 1 in the same
+/// datacenter, otherwise 0.
+pub fn nearness_to_overdue(replica: &Replica, overdue: &[Replica]) -> u8 {
+    let nearness = |other: &Replica| match other.dc == replica.dc {
+        true => 1 + u8::from(other.rack == replica.rack),
+        false => 0,
+    };
+    overdue.iter().map(nearness).max().unwrap_or(0)
 }
 
 impl GetMachine {
-    pub(super) fn hedge_in(&mut self, wait: Duration, now: MonoTime, out: &mut Vec<GetEffect>) {
-        let at = now.after(wait);
-        self.hedge = Hedge::Off;
-        if at < self.plan.deadline {
-            self.hedge = Hedge::At { at, waited: wait };
-            out.push(GetEffect::WakeAt(at));
-        }
+    pub(super) fn begin_hedging(&mut self, now: MonoTime, out: &mut Vec<GetEffect>) {
+        self.read_all_at = now.after(self.plan.deadline.since(now) / 3);
+        self.hedge_in(self.plan.hedge_after, self.plan.hedge_after / 2, now, out);
+    }
+
+    /// Sets the next timer, which is never later than `read_all_at`.
+    fn hedge_in(
+        &mut self,
+        wait: Duration,
+        retry: Duration,
+        now: MonoTime,
+        out: &mut Vec<GetEffect>,
+    ) {
+        let at = now.after(wait).min(self.read_all_at);
+        self.hedge.next = (now < at).then_some((at, retry));
+        out.extend(self.hedge.next.map(|_| GetEffect::WakeAt(at)));
     }
 
     pub(super) fn hedge_if_due(&mut self, now: MonoTime, out: &mut Vec<GetEffect>) {
-        if let Hedge::At { at, waited } = self.hedge
-            && now >= at
-            && now < self.plan.deadline
-        {
-            self.ask_to_speculate(waited, now, out);
+        let Some((_, retry)) = self.hedge.next.take_if(|(at, _)| now >= *at) else { return };
+        if now >= self.read_all_at {
+            self.hedge.has_fired = true;
+            return;
         }
-    }
-
-    fn ask_to_speculate(&mut self, waited: Duration, now: MonoTime, out: &mut Vec<GetEffect>) {
         let reads = u16::try_from(self.backups().len()).unwrap_or(u16::MAX);
         if reads == 0 {
-            self.hedge = Hedge::Spent;
-            return;
+            self.hedge.has_fired = true;
+            return self.hedge_in(self.plan.patience, retry, now, out);
         }
-        let asked = self.plan.replicas.iter().zip(&self.states);
-        let overdue = asked.filter(|(_, state)| state.is_under_way()).map(|(r, _)| r.node);
-        out.push(GetEffect::Speculate { overdue: overdue.collect(), reads });
-        self.hedge_in(waited * 2, now, out);
+        let overdue = self.overdue().iter().map(|replica| replica.node).collect();
+        out.push(GetEffect::Speculate { overdue, reads });
+        self.hedge_in(retry, retry * 2, now, out);
     }
 
-    pub(super) fn speculate(&mut self, out: &mut Vec<GetEffect>) {
-        if self.hedge == Hedge::Spent {
-            return;
-        }
-        self.hedge = Hedge::Spent;
+    pub(super) fn speculate(&mut self, now: MonoTime, out: &mut Vec<GetEffect>) {
+        self.hedge.has_fired = true;
         for index in self.backups() {
             self.read(index, ReadReason::Speculative, out);
         }
+        match seeded_bug(Mutant::GetSpeculatesOnce) {
+            true => self.hedge.next = None,
+            false => self.hedge_in(self.plan.patience, self.plan.patience / 2, now, out),
+        }
+    }
+
+    /// Reads every idle replica that would add to `standing`, once the get is late.
+    pub(super) fn read_all_if_late(
+        &mut self,
+        now: MonoTime,
+        standing: &Tally,
+        out: &mut Vec<GetEffect>,
+    ) {
+        if now < self.read_all_at || seeded_bug(Mutant::GetSpeculatesOnce) {
+            return;
+        }
+        let slots = self.plan.replicas.iter().zip(&self.states).enumerate();
+        let helpful = slots.filter(|(_, (replica, state))| {
+            **state == ReplicaState::Idle && self.plan.spec.wants(standing, replica.dc)
+        });
+        for index in helpful.map(|(index, _)| index).collect::<Vec<_>>() {
+            self.read(index, ReadReason::Late, out);
+        }
+    }
+
+    fn overdue(&self) -> Vec<Replica> {
+        let slots = self.plan.replicas.iter().zip(&self.states);
+        slots.filter(|(_, state)| state.is_under_way()).map(|(replica, _)| *replica).collect()
     }
 
     /// Places of the idle replicas that would satisfy the level if no overdue one ever answered. Two partners count as one replica,
     /// and may take two reads: they come last.
     fn backups(&self) -> Vec<usize> {
         let mut without_overdue = self.tally(|s| matches!(s, ReplicaState::Holds { .. }));
+        let overdue = self.overdue();
+        let replicas = self.plan.replicas.iter().enumerate();
+        let mut candidates: Vec<(usize, &Replica)> =
+            replicas.filter(|(_, of)| of.partner.is_none_or(|other| other < of.node)).collect();
+        // The coordinator's own datacenter has evidently not failed, so only the rack counts there.
+        let own = self.position(self.plan.coordinator).and_then(|at| self.plan.replicas.get(at));
+        let own_dc = own.map_or(self.plan.spec.local(), |own| own.dc);
+        candidates.sort_by_key(|(_, replica)| {
+            let nearness = nearness_to_overdue(replica, &overdue);
+            (replica.partner.is_some(), if replica.dc == own_dc { nearness / 2 } else { nearness })
+        });
         let mut backups = Vec::new();
-        let replicas = || self.plan.replicas.iter().enumerate();
-        let alone = replicas().filter(|(_, of)| of.partner.is_none());
-        let pairs = replicas().filter(|(_, of)| of.partner.is_some_and(|other| other < of.node));
-        for (index, replica) in alone.chain(pairs) {
+        for (index, replica) in candidates {
             if self.plan.spec.shortfall(&without_overdue).is_none() {
                 break;
             }

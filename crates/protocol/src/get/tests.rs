@@ -63,6 +63,7 @@ impl Scenario {
             ["granted"] => GetInput::Granted,
             ["repaired", from] => GetInput::Repaired { from: node(from) },
             ["fail", from] => GetInput::Failed { from: node(from) },
+            ["replaced", from] => GetInput::Replaced { from: node(from) },
             ["full", from] => GetInput::Full { from: node(from) },
             ["tick", at] => {
                 self.now = millis(at);
@@ -115,6 +116,7 @@ impl Scenario {
                 let speculative = match reason {
                     ReadReason::Needed => "",
                     ReadReason::Speculative => " too",
+                    ReadReason::Late => " late",
                     ReadReason::Session => " for the session",
                 };
                 let known = known.map_or(String::new(), |digest| {
@@ -151,6 +153,7 @@ fn plan(cluster: &Cluster, level: Level, local: DcIndex) -> GetPlan {
         at_least: None,
         deadline: DEADLINE,
         hedge_after: HEDGE_AFTER,
+        patience: HEDGE_AFTER * 4,
     }
 }
 

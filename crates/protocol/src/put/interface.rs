@@ -14,6 +14,8 @@ pub struct Replica {
     pub node: NodeIndex,
     /// Its datacenter.
     pub dc: DcIndex,
+    /// Its rack, as a number that the replicas in one rack share.
+    pub rack: u64,
     /// Whether it can be reached.
     pub liveness: Liveness,
     /// The node that takes this one's place, or whose place it takes, while the owners of the key change. The two count as one

@@ -52,7 +52,13 @@ impl Cluster {
 
     fn add_fallback(&mut self, dc: DcIndex, name: &str) {
         let node = NodeIndex(u16::try_from(self.names.len()).unwrap());
-        self.fallbacks.push(Replica { node, dc, liveness: Liveness::Alive, partner: None });
+        self.fallbacks.push(Replica {
+            node,
+            dc,
+            rack: node.0.into(),
+            liveness: Liveness::Alive,
+            partner: None,
+        });
         self.names.push(name.to_owned());
     }
 
@@ -60,7 +66,13 @@ impl Cluster {
         let name = node.trim_end_matches('!');
         let liveness = if name == node { Liveness::Alive } else { Liveness::Down };
         let index = NodeIndex(u16::try_from(self.names.len()).unwrap());
-        self.replicas.push(Replica { node: index, dc, liveness, partner: None });
+        self.replicas.push(Replica {
+            node: index,
+            dc,
+            rack: index.0.into(),
+            liveness,
+            partner: None,
+        });
         self.names.push(name.to_owned());
     }
 

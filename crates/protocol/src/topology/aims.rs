@@ -39,6 +39,14 @@ struct Aim {
 }
 
 impl Aims {
+    /// Keeps the shares of these nodes only, in this order.
+    pub(super) fn keep_only(&mut self, nodes: &[NodeIndex]) {
+        for Aim { capacities, .. } in &mut self.earlier {
+            let capacity = |node: &NodeIndex| capacities.get(usize::from(node.0)).copied();
+            *capacities = nodes.iter().map_while(capacity).collect();
+        }
+    }
+
     /// Adds them to a digest. A topology without any keeps the digest that it had before there were aims.
     pub(super) fn describe(&self, canonical: &mut Canonical) {
         if *self == Self::default() {

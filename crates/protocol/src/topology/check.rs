@@ -69,6 +69,7 @@ impl TopologyFile {
                 aims: Arc::default(),
                 scaling: Arc::default(),
                 keyspaces: Arc::default(),
+                intents: Arc::default(),
             };
             topology.dcs.sort_by(|a, b| a.name.cmp(&b.name));
             topology.nodes = nodes

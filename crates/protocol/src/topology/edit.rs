@@ -10,12 +10,12 @@ use serde::{Deserialize, Serialize};
 
 use super::aims::Copying;
 use super::keyspaces::KeyspaceEdit;
+use super::numbers::Counting;
 use super::owners::MoveEnd;
 use super::problem::fix_for_unknown;
 use super::raw::broken_rule;
-use super::{Dc, DirectoryVersion, Place, Topology};
+use super::{DirectoryVersion, InternalEdit, Place, Topology};
 use crate::ids::{Epoch, KeyspaceId, Name, NodeIndex};
-use crate::limits::DCS_MAX;
 use crate::placement::Handing;
 use crate::scale::ScaleEdit;
 
@@ -114,6 +114,8 @@ pub enum Edit {
     /// Has the moves that the other edits cause planned with [`Handing::Scattered`]. It is an edit because every node must compute
     /// the same epoch from the same edits. The proposer adds it, if all have [`Feature::Scatter`](crate::wire::Feature::Scatter).
     Scatter,
+    /// An edit that only nodes propose. They refuse it from clients.
+    Internal(InternalEdit),
 }
 
 impl Edit {
@@ -125,6 +127,7 @@ impl Edit {
             | Self::Move { .. }
             | Self::Directories(_)
             | Self::Keyspace { .. }
+            | Self::Internal(_)
             | Self::Scatter => false,
             Self::Weigh { .. }
             | Self::Lose { .. }
@@ -155,18 +158,25 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    pub(super) fn new(found: impl Into<String>, fix: impl Into<String>) -> Self {
+    pub(crate) fn new(found: impl Into<String>, fix: impl Into<String>) -> Self {
         Self { found: found.into(), fix: fix.into() }
     }
 }
 
 impl Topology {
-    /// What a cluster of this release makes of `edits`: the node that proposes them adds [`Edit::Scatter`].
+    /// What a cluster of this release makes of `edits`: the node that proposes them adds [`Edit::Scatter`] and some
+    /// [`InternalEdit`]s. All nodes are assumed to be alive.
     ///
     /// # Errors
     /// Those of [`Self::after`].
     pub fn after_proposal(&self, edits: &[Edit]) -> Result<Self, Refusal> {
-        self.after(&[edits, &[Edit::Scatter]].concat())
+        let electorate = InternalEdit::Electorate(self.node_indices().collect());
+        let added = [
+            Edit::Scatter,
+            Edit::Internal(InternalEdit::IgnoreRemoved),
+            Edit::Internal(electorate),
+        ];
+        self.after(&[edits, &added].concat())
     }
 
     /// The next epoch, with these edits made. Cost: where other nodes are to hold data, that of ten [`assign`](crate::placement::assign)s.
@@ -177,11 +187,15 @@ impl Topology {
         let mut next = self.edited(edits)?;
         let is_scattered = edits.contains(&Edit::Scatter);
         next.plan_moves(self, if is_scattered { Handing::Scattered } else { Handing::Together });
-        next.renew_voters();
+        let alive = edits.iter().find_map(|edit| match edit {
+            Edit::Internal(InternalEdit::Electorate(alive)) => Some(alive.as_slice()),
+            _ => None,
+        });
+        next.renew_voters(alive.unwrap_or_default());
         let voter = next.voters().iter().find(|voter| !next.has(**voter));
         if let Some(node) = voter.and_then(|voter| next.node(*voter)) {
             let found = format!(
-                "`{}` decides on changes until all who do have told who they are",
+                "`{}` is a voter, and no other node that has been seen can take its vote yet",
                 node.name
             );
             return Err(Refusal::new(found, "repeat this in some seconds, while all nodes run"));
@@ -206,7 +220,8 @@ impl Topology {
         let epoch = Epoch(self.epoch.0 + 1);
         let mut next = Self { epoch, ..self.clone() };
         next.membership.parent = self.digest();
-        edits.iter().try_for_each(|edit| next.make(edit))?;
+        let counting = Counting::of(edits);
+        edits.iter().try_for_each(|edit| next.make(edit, counting))?;
         Ok(next)
     }
 
@@ -220,11 +235,15 @@ impl Topology {
             && self.is_paused() == other.is_paused()
             && self.scaling == other.scaling
             && self.keyspaces == other.keyspaces
+            && self.intents == other.intents
     }
 
-    fn make(&mut self, edit: &Edit) -> Result<(), Refusal> {
+    fn make(&mut self, edit: &Edit, counting: Counting) -> Result<(), Refusal> {
         match edit {
             Edit::Add { node, dc, rack, address, capacity } => {
+                if self.node_by_name(node).is_none() {
+                    self.make_room_for_node(counting)?;
+                }
                 self.add(node, (dc, rack), address, *capacity)
             }
             Edit::Remove { node } => self.remove(node),
@@ -256,7 +275,7 @@ impl Topology {
                 Ok(())
             }
             Edit::Replicate { keyspace, factors } => self.replicate(*keyspace, factors),
-            Edit::AddDc { dc } => self.add_dc(dc),
+            Edit::AddDc { dc } => self.add_dc(dc, counting),
             Edit::JoinKeyspace(keyspace) => {
                 self.join_keyspace(*keyspace);
                 Ok(())
@@ -281,30 +300,19 @@ impl Topology {
             Edit::Scale { dc, edit } => self.scale(dc, edit),
             Edit::Keyspace { keyspace, edit } => self.change_keyspace(*keyspace, edit),
             Edit::Scatter => Ok(()),
+            Edit::Internal(edit) => self.make_internal(edit),
         }
-    }
-
-    fn add_dc(&mut self, name: &Name) -> Result<(), Refusal> {
-        if self.dc_by_name(name).is_some() {
-            return Ok(());
-        }
-        if self.dcs.len() >= DCS_MAX {
-            let found = format!("the cluster has given out all {DCS_MAX} numbers for datacenters");
-            return Err(Refusal::new(found, "use one that has no nodes any more"));
-        }
-        self.dcs.push(Dc { name: name.clone(), replication_factor: 0 });
-        Ok(())
     }
 
     /// Why there is no edit of a node called `name`.
-    pub(super) fn unknown(&self, name: &Name) -> Refusal {
+    pub(crate) fn unknown(&self, name: &Name) -> Refusal {
         let known: Vec<&str> = self.present().map(|(_, node)| node.name.as_str()).collect();
         let fix = fix_for_unknown(name.as_str(), known);
         Refusal::new(format!("there is no node `{name}`"), fix)
     }
 
     /// Why there is no edit in a datacenter called `name`.
-    pub(super) fn unknown_dc(&self, name: &Name) -> Refusal {
+    pub(crate) fn unknown_dc(&self, name: &Name) -> Refusal {
         let known = self.dcs.iter().map(|dc| dc.name.as_str());
         let fix = fix_for_unknown(name.as_str(), known);
         let fix = format!("{fix}; or add it with `atoll topology add-dc {name}`");

@@ -97,6 +97,14 @@ impl Topology {
         self.factors.0.get(&keyspace).map_or(Epoch::default(), |factors| factors.floor)
     }
 
+    /// The same topology without the replication factors of the keyspaces that `is_hidden` selects, for a client without a grant.
+    #[must_use]
+    pub fn without_factors_of(&self, is_hidden: impl Fn(KeyspaceId) -> bool) -> Self {
+        let mut told = self.clone();
+        Arc::make_mut(&mut told.factors).0.retain(|keyspace, _| !is_hidden(*keyspace));
+        told
+    }
+
     /// Has a keyspace get other factors. Those that it has end a change that is under way.
     pub(super) fn replicate(
         &mut self,

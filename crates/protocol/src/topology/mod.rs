@@ -12,7 +12,8 @@
 //! Invariants, of a checked file and of a decoded topology alike
 //! - Names are unique. The number of a datacenter or node is its position, and is given once: hints, and all that is kept per
 //!   node, go by it. Epoch 1 sorts datacenters by name and nodes by (datacenter, name); later epochs append.
-//! - Every datacenter has a node and 1 ≤ replication factor ≤ its nodes.
+//! - In epoch 1 every datacenter has a node and a replica. Its replication factor is at most its nodes, unless it is shrinking
+//!   (`intents.rs`).
 //! - Links join two different datacenters, lower index first, sorted, each pair once.
 //! - A node that was removed keeps its number. Its name may be given to another node.
 //!
@@ -39,9 +40,11 @@ mod edit;
 pub(crate) mod digest;
 mod factors;
 mod file;
+mod intents;
 mod keyspaces;
 mod member;
 mod node_edits;
+mod numbers;
 mod owners;
 pub(crate) mod problem;
 mod raw;
@@ -54,6 +57,7 @@ mod voters;
 
 use aims::Aims;
 use factors::FactorChanges;
+use intents::Intents;
 use keyspaces::KeyspaceChanges;
 use member::Membership;
 use owners::Owners;
@@ -63,6 +67,7 @@ pub use document::DocumentError;
 pub use edit::{Edit, Refusal};
 pub use factors::{Factors, NextFactors};
 pub use file::{DcEntry, LinkEntry, NodeEntry, TopologyFile};
+pub use intents::{InternalEdit, Loss};
 pub use keyspaces::{Dropped, KeyspaceEdit, Right};
 pub use member::{DirectoryVersion, Member};
 pub use owners::{Handover, Move, Place};
@@ -94,6 +99,7 @@ pub struct Topology {
     aims: Arc<Aims>,
     scaling: Arc<Scaling>,
     keyspaces: Arc<KeyspaceChanges>,
+    intents: Arc<Intents>,
 }
 
 /// A datacenter.
@@ -285,6 +291,7 @@ impl Topology {
         self.aims.describe(&mut canonical);
         self.describe_scaling(&mut canonical);
         self.describe_keyspaces(&mut canonical);
+        self.intents.describe(&mut canonical);
         if self.epoch > Epoch(1) {
             let Membership { parent, members, voters } = &*self.membership;
             canonical.number(*parent).number(voters.len() as u64);

@@ -3,7 +3,6 @@
 use super::edit::Refusal;
 use super::{CAPACITY_MAX, Member, Node, Topology};
 use crate::ids::{Name, NodeIndex};
-use crate::limits::NODES_MAX;
 use crate::units::is_host_and_port;
 
 impl Topology {
@@ -30,10 +29,6 @@ impl Topology {
             return Err(Refusal::new(found, "give each node its own name"));
         }
         self.check_address(name, address)?;
-        if self.nodes.len() >= NODES_MAX {
-            let found = format!("the cluster has given out all {NODES_MAX} numbers for nodes");
-            return Err(Refusal::new(found, "no further node can be added"));
-        }
         self.nodes.push(Node {
             name: name.clone(),
             dc,
@@ -58,6 +53,7 @@ impl Topology {
         if let Some(member) = self.membership.members.get_mut(usize::from(index.0)) {
             member.removed = Some(self.epoch);
         }
+        self.end_retiring(index);
         Ok(())
     }
 
@@ -69,6 +65,12 @@ impl Topology {
         if let Some(node) = self.nodes.get_mut(usize::from(index.0)) {
             node.capacity = capacity;
         }
+        if capacity > 0 {
+            self.end_retiring(index);
+        }
+        if self.is_shrinking(dc) {
+            return Ok(index);
+        }
         let left = self.candidates(dc).len();
         let Some(dc) = self.dc(dc) else { return Ok(index) };
         if left < before && left < usize::from(dc.replication_factor) {
@@ -76,7 +78,11 @@ impl Topology {
                 "without `{name}`, datacenter `{}` would have {left} nodes for {} replicas",
                 dc.name, dc.replication_factor
             );
-            return Err(Refusal::new(found, "add another node there first"));
+            let fix = format!(
+                "add another node there first, or lower the replication factor: atoll topology factor default {}={left}",
+                dc.name
+            );
+            return Err(Refusal::new(found, fix));
         }
         Ok(index)
     }

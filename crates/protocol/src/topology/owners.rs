@@ -126,13 +126,20 @@ impl Owners {
         let most =
             |count: usize| u8::try_from(count).unwrap_or(u8::MAX).min(REPLICATION_FACTOR_MAX);
         self.moves.retain(|(of, _), _| *of != dc);
-        self.tables.retain(|(of, factor), _| *of != dc || *factor <= most(new.len()));
-        for factor in 1..=most(old.len().min(new.len())) {
+        let kept = if after.is_shrinking(dc) { REPLICATION_FACTOR_MAX } else { most(new.len()) };
+        self.tables.retain(|(of, factor), _| *of != dc || *factor <= kept);
+        for factor in 1..=kept {
+            if factor > most(old.len()) && !self.tables.contains_key(&(dc, factor)) {
+                continue;
+            }
             let partitions = before.partitions;
             let table = self
                 .tables
                 .entry((dc, factor))
                 .or_insert_with(|| Arc::new(assign(&old, partitions, factor, None)));
+            if factor > most(new.len()) {
+                continue;
+            }
             let wanted = reassign(&new, factor, table, handing);
             for partition in partitions.iter() {
                 let (row, next) = (table.row(partition), wanted.row(partition));
@@ -207,6 +214,14 @@ impl Topology {
     /// Notes that an owner is gone for good.
     pub(super) fn lose(&mut self, index: NodeIndex) {
         Arc::make_mut(&mut self.owners).lost.insert(index);
+    }
+
+    /// Drops the tables of `dc` for more replicas than it has nodes with a share.
+    pub(super) fn drop_oversized_tables(&mut self, dc: DcIndex) {
+        let nodes = self.candidates(dc).len();
+        let owners = Arc::make_mut(&mut self.owners);
+        owners.tables.retain(|(of, factor), _| *of != dc || usize::from(*factor) <= nodes);
+        owners.note_holders();
     }
 
     /// Notes that an owner is not gone for good after all.

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::member::{Member, Membership};
 use super::{CAPACITY_MAX, Dc, Link, Node, Topology};
 use crate::ids::{DcIndex, Epoch, Name};
-use crate::limits::{DCS_MAX, NODES_MAX, REPLICATION_FACTOR_MAX};
+use crate::limits::{DCS_MAX, NODE_NUMBERS_MAX, NODES_MAX, REPLICATION_FACTOR_MAX};
 use crate::token::Partitions;
 
 /// A decoded topology that breaks an invariant.
@@ -105,6 +105,7 @@ impl RawTopology {
             aims,
             scaling,
             keyspaces,
+            intents: Arc::default(),
         }
     }
 }
@@ -112,6 +113,9 @@ impl RawTopology {
 impl TryFrom<RawTopology> for Topology {
     type Error = TopologyInvalid;
     fn try_from(raw: RawTopology) -> Result<Self, TopologyInvalid> {
+        if raw.nodes.len() > NODES_MAX {
+            return Err(TopologyInvalid { rule: "too many nodes" });
+        }
         let members = vec![Member::default(); raw.nodes.len()];
         let mut topology = raw.with(Membership { members, ..Membership::default() });
         topology.membership.voters = topology.choose_voters();
@@ -125,9 +129,17 @@ impl TryFrom<RawTopology> for Topology {
 /// The first invariant that does not hold.
 pub(super) fn broken_rule(topology: &Topology) -> Option<&'static str> {
     let Topology { dcs, nodes, links, .. } = topology;
+    if nodes.len() > NODE_NUMBERS_MAX {
+        return Some("too many nodes");
+    }
     let in_range = |dc: &DcIndex| usize::from(dc.0) < dcs.len();
     let legal_dc = |(index, dc): (DcIndex, &Dc)| {
-        let most = topology.candidates(index).len().min(usize::from(REPLICATION_FACTOR_MAX));
+        let nodes = if topology.is_shrinking(index) {
+            usize::MAX
+        } else {
+            topology.candidates(index).len()
+        };
+        let most = nodes.min(usize::from(REPLICATION_FACTOR_MAX));
         let fewest = usize::from(topology.epoch <= Epoch(1));
         (fewest..=most).contains(&usize::from(dc.replication_factor))
     };
@@ -139,7 +151,7 @@ pub(super) fn broken_rule(topology: &Topology) -> Option<&'static str> {
     };
     let rules = [
         (dcs.len() <= DCS_MAX, "too many datacenters"),
-        (nodes.len() <= NODES_MAX, "too many nodes"),
+        (topology.present().count() <= NODES_MAX, "too many nodes"),
         (
             !is_first || dcs.is_sorted_by(|a, b| a.name < b.name),
             "datacenters are sorted by name in epoch 1",
@@ -165,6 +177,7 @@ pub(super) fn broken_rule(topology: &Topology) -> Option<&'static str> {
         (topology.has_legal_owners(), "owners are nodes of their datacenter"),
         (topology.has_legal_factors(), "replication factors of keyspaces are within bounds"),
         (nodes.iter().all(|node| node.capacity <= CAPACITY_MAX), "capacities are in range"),
+        (topology.has_legal_intents(), "departing nodes and datacenters exist"),
         (topology.has_legal_keyspaces(), "changes of keyspaces are within bounds"),
         (topology.scaling().is_legal(), "scaling has rules, and servers with numbers that ascend"),
         (

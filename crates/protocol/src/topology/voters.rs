@@ -10,6 +10,7 @@
 
 use super::{DirectoryVersion, Edit, Member, Node, Refusal, Topology};
 use crate::ids::{DcIndex, Epoch, Name, NodeIndex};
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Most voters: any two may be away.
 const VOTERS_MAX: usize = 5;
@@ -93,19 +94,30 @@ impl Topology {
         self.choose_voters_without(&[])
     }
 
-    /// Replaces voters that are to hold no data any more, and has more vote as nodes join. Only nodes whose data directories are
-    /// known are chosen; and none that was left out by force, since it may be lost.
-    pub(super) fn renew_voters(&mut self) {
-        if !self.has_known_voters() {
-            return;
-        }
+    /// Whether there would be more voters if the `alive` nodes could be chosen.
+    pub fn lacks_voters(&self, alive: &[NodeIndex]) -> bool {
+        self.has_known_voters() && self.choose_voters_among(alive).len() > self.voters().len()
+    }
+
+    /// Chooses among the voters, the `alive` nodes, and those added since the last forced change, as far as their data directories
+    /// are known. Any other node may have been named as lost in that change.
+    fn choose_voters_among(&self, alive: &[NodeIndex]) -> Vec<NodeIndex> {
         let may_vote = |node: &NodeIndex| {
             let Member { directory, added, .. } = self.member(*node);
             let is_new = added.is_some_and(|added| added.era() == self.epoch.era());
-            directory.is_some() && (is_new || self.voters().contains(node))
+            let is_alive = alive.contains(node) && !seeded_bug(Mutant::FounderNeverVotes);
+            directory.is_some() && (is_new || is_alive || self.voters().contains(node))
         };
         let others: Vec<NodeIndex> = self.node_indices().filter(|node| !may_vote(node)).collect();
-        let chosen = self.choose_voters_without(&others);
+        self.choose_voters_without(&others)
+    }
+
+    /// Replaces voters that are to hold no data any more, and adds voters as nodes join.
+    pub(super) fn renew_voters(&mut self, alive: &[NodeIndex]) {
+        if !self.has_known_voters() {
+            return;
+        }
+        let chosen = self.choose_voters_among(alive);
         let stays =
             |voter: &NodeIndex| self.has(*voter) && self.node(*voter).is_some_and(Node::holds_data);
         let are_all_there = self.voters().iter().all(stays);

@@ -11,6 +11,7 @@ use super::{
     Kind, ListenersReport, Message, NodeReport, RepairCommand, RepairReport, Revocations,
     ScalingStatus, ScanItem, ScanRequest, StorageReport, TombstonesReport,
 };
+use crate::change::{Action, Change, Rejection};
 use crate::ids::Name;
 use crate::keyspace::{Conflict, Keyspace, KeyspaceMap};
 use crate::quorum::Level;
@@ -108,6 +109,8 @@ pub enum Request {
     /// Read a key, and let its values live for so long from now on at least; answered like [`Get`](Self::Get). As many replicas as the level
     /// names hold the longer life then.
     Touch(GetRequest, Duration),
+    /// Carry out an operator's command. Only for nodes with [`Feature::Changes`](super::Feature::Changes).
+    Change(Change),
 }
 
 /// Read a key.
@@ -257,6 +260,19 @@ pub enum Reply {
     },
     /// Those that the client may see after [`Request::Keyspaces`], the changed one after [`Request::ChangeKeyspace`].
     Keyspaces(Vec<KeyspaceReport>),
+    /// The answer to [`Request::Change`]. After a change, the payload is the [topology](Topology::to_operator_document).
+    Changed(Result<ChangeReport, Rejection>),
+}
+
+/// What an operator's command has done.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeReport {
+    /// What this request has changed, or has found; empty if everything was as asked already.
+    pub actions: Vec<Action>,
+    /// Nodes that are still to be removed. The cluster does that by itself; repeating the request tells when it has.
+    pub departing: Vec<Name>,
+    /// The keyspace as it is now, after a change of one.
+    pub keyspace: Option<KeyspaceReport>,
 }
 
 /// A put that reached its level.

@@ -27,7 +27,7 @@ pub enum Failure {
     },
     /// The live replicas cannot satisfy the level. Nothing was written.
     #[error(
-        "not enough live replicas{} for {level}: {needed} needed, {alive} alive; nothing was written",
+        "not enough live replicas{} for {level}: {needed} needed, {alive} alive",
         in_dc(dc.as_ref())
     )]
     Unavailable {
@@ -71,7 +71,7 @@ pub enum Failure {
         answered: u16,
     },
     /// The node had too much to do and did not begin. Nothing was written.
-    #[error("overloaded: too many {what}; nothing was written, retry after {retry_after:?}")]
+    #[error("overloaded: too many {what}; retry after {retry_after:?}")]
     Overloaded {
         /// The bound that was reached.
         what: Limit,
@@ -79,7 +79,7 @@ pub enum Failure {
         retry_after: Duration,
     },
     /// The node is shutting down or still starting. Nothing was written; another node can serve.
-    #[error("node {node} is not serving: {reason}; nothing was written")]
+    #[error("node {node} is not serving: {reason}")]
     NotServing {
         /// The node.
         node: Name,
@@ -102,7 +102,7 @@ pub enum Failure {
     /// nothing was written.
     #[error(
         "the session has seen more of this key than the {answered} replica(s) that answered hold; nothing older is \
-         returned and nothing was written; retry, or wait until the datacenter that has it can be reached"
+         returned; retry, or wait until the datacenter that has it can be reached"
     )]
     SessionBehind {
         /// Replicas that answered.

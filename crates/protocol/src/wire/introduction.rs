@@ -33,6 +33,8 @@ pub enum Feature {
     Keyspaces = 8,
     /// Votes on edits that contain [`Edit::Scatter`](crate::topology::Edit::Scatter).
     Scatter = 9,
+    /// Operator commands that the nodes carry out: topologies with intents, internal edits, and questions about third nodes.
+    Changes = 10,
 }
 
 /// A set of [features](Feature).
@@ -68,7 +70,8 @@ impl Features {
         .with(Feature::CopiesNearby)
         .with(Feature::Scans)
         .with(Feature::Keyspaces)
-        .with(Feature::Scatter);
+        .with(Feature::Scatter)
+        .with(Feature::Changes);
 
     /// These, and `feature`.
     #[must_use]

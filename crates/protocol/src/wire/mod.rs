@@ -15,6 +15,7 @@
 //! - Nothing in a message says who its sender is: identity comes from the certificate.
 //! - `NodeIndex` travels only beside the epoch in the frame header.
 
+mod access;
 mod activity;
 mod client;
 mod condition;
@@ -47,10 +48,12 @@ use crate::frame::Frame;
 use crate::ids::Epoch;
 use crate::limits::{META_BYTES_MAX, PAYLOAD_BYTES_MAX};
 
+pub use access::{Access, Class, Rule};
 pub use activity::{Activity, ActivityReport, CounterStatus, Unit, WorkerError, WorkerStatus};
 pub use client::{
-    Acknowledged, CellMeta, ClusterView, Explanation, GetRequest, KeyspaceReport, KeyspaceRequest,
-    PutBody, PutRequest, QuorumKind, ReplicaReport, ReplicaState, Reply, Request, VersionSummary,
+    Acknowledged, CellMeta, ChangeReport, ClusterView, Explanation, GetRequest, KeyspaceReport,
+    KeyspaceRequest, PutBody, PutRequest, QuorumKind, ReplicaReport, ReplicaState, Reply, Request,
+    VersionSummary,
 };
 pub use condition::{CONDITIONS_MAX, Condition, ConditionsReport, Severity};
 pub use datagram::{DATAGRAM_HEADER_BYTES, DATAGRAM_VERSION, Datagram, DatagramError, Pool};

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Acknowledged, Activity, Condition, Failure, HandoffReply, HandoffRequest, HintsCommand,
-    HintsStatus, Introduction, Kind, ListenerStatus, Message, MoveReply, MoveRequest, NodeStatus,
-    PurgeReply, PurgeRequest, PutRequest, RangeReply, RangeRequest, RepairCommand, RepairReply,
-    RepairRequest, RepairStatus, ScaleReply, ScaleRequest, StorageStatus, TombstonesStatus,
+    Acknowledged, Activity, Condition, Failure, Features, HandoffReply, HandoffRequest,
+    HintsCommand, HintsStatus, Introduction, Kind, ListenerStatus, Message, MoveReply, MoveRequest,
+    NodeStatus, PurgeReply, PurgeRequest, PutRequest, RangeReply, RangeRequest, RepairCommand,
+    RepairReply, RepairRequest, RepairStatus, ScaleReply, ScaleRequest, StorageStatus,
+    TombstonesStatus,
 };
 use crate::ballot::{BallotReply, BallotRequest};
 use crate::directory::Verdict;
@@ -128,6 +129,11 @@ pub enum PeerRequest {
     /// Fetch the topology whose epoch this frame names from its sender; answered with [`PeerReply::Noted`] once it is stored. Only
     /// for nodes with [`Feature::Keyspaces`](super::Feature::Keyspaces).
     FetchTopology,
+    /// Whether this third node answers the asked one now. This and what follows only for nodes with
+    /// [`Feature::Changes`](super::Feature::Changes).
+    Reach(NodeIndex),
+    /// What the nodes understand that the asked one knows of.
+    Features,
 }
 
 /// What a node answers another.
@@ -199,6 +205,10 @@ pub enum PeerReply {
     Scale(ScaleReply),
     /// The answer to [`PeerRequest::Range`]; the payload has the records.
     Range(RangeReply),
+    /// The answer to [`PeerRequest::Reach`].
+    Reached(bool),
+    /// The answer to [`PeerRequest::Features`].
+    Features(Vec<(NodeIndex, Features)>),
 }
 
 /// The record that the sender of a read knows.

@@ -91,7 +91,7 @@ pub enum RepairRequest {
         partitions: Vec<Partition>,
         /// The sender's.
         frontiers: Vec<KnownFrontier>,
-        /// What the receiver minted under when the two were compared.
+        /// The receiver's stamp from before the comparison.
         incarnation: Incarnation,
     },
     /// Forget what is dead of this.
@@ -99,9 +99,33 @@ pub enum RepairRequest {
         /// What the sender has purged and the receiver holds; at most [`RECORDS_MAX`] keys.
         purged: Vec<Purged>,
     },
+    /// Begins a comparison whose result the sender relies on. Released nodes refuse this and the following requests as invalid.
+    Open {
+        /// Which trees.
+        sets: PlacementGroup,
+        /// Which partitions; at most [`ROOTS_MAX`].
+        partitions: Vec<Partition>,
+    },
+    /// Asks in which of these partitions the receiver's trees still cover what they covered at `stamp`.
+    Confirm {
+        /// Which partitions; at most [`ROOTS_MAX`].
+        partitions: Vec<Partition>,
+        /// The stamp of [`RepairReply::Opened`].
+        stamp: Incarnation,
+    },
+    /// Like [`Store`](Self::Store), but the receiver's purge frontiers do not apply. Sent only on an operator's command.
+    Restore {
+        /// Stored keys; at most [`RECORDS_MAX`].
+        keys: Vec<Bytes>,
+        /// Length of each record, in the order of the keys.
+        lengths: Vec<u32>,
+    },
 }
 
 /// What a replica answers.
+///
+/// A *stamp* is an opaque number that only its issuer can check. It becomes invalid for a partition when the issuer loses or drops
+/// records there, or when a keyspace changes its placement group. Releases up to `4bece52` use their incarnation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RepairReply {
     /// What was asked for.
@@ -110,14 +134,14 @@ pub enum RepairReply {
         roots: Vec<u64>,
         /// Digest of the purge frontiers there.
         frontiers: u64,
-        /// What the receiver mints under: another one than later means that it lost records.
+        /// The receiver's stamp.
         incarnation: Incarnation,
     },
     /// The hashes of all leaves.
     Leaves {
         /// In their order.
         leaves: Vec<u64>,
-        /// What the receiver mints under.
+        /// The receiver's stamp.
         incarnation: Incarnation,
     },
     /// A page of keys and digests.
@@ -152,6 +176,17 @@ pub enum RepairReply {
     Busy,
     /// The receiver's frontiers, as they were before it took the sender's.
     Frontiers(Vec<KnownFrontier>),
+    /// The answer to [`RepairRequest::Open`].
+    Opened {
+        /// The receiver's stamp, taken before the rest of this answer.
+        stamp: Incarnation,
+        /// The keyspaces in the placement group at the receiver, ascending.
+        keyspaces: Vec<KeyspaceId>,
+        /// Its purge frontiers of these trees.
+        frontiers: Vec<KnownFrontier>,
+    },
+    /// The partitions for which the stamp is still valid.
+    Confirmed(Vec<Partition>),
 }
 
 /// A purge frontier, and what it is about.
@@ -183,6 +218,8 @@ pub enum RepairCommand {
     Start,
     /// Begin no comparison until `Start`, or until the node starts again.
     Pause,
+    /// Make replicas accept the live values that they refuse as purged (condition `replicas-differ`). Nodes up to `4bece52` refuse it.
+    Restore,
 }
 
 /// A node's anti-entropy in its own words. Counters are since it started, and of comparisons that it began.

@@ -25,6 +25,7 @@ impl Joint {
         let replica = |node| Replica {
             node: NodeIndex(node),
             dc: DcIndex(0),
+            rack: node.into(),
             liveness: Liveness::Alive,
             partner: partner(node),
         };

@@ -100,6 +100,23 @@ impl Owners {
         from.is_empty().then(|| Self::new(tables, moves, lost, floors))
     }
 
+    /// The same owners under other numbers.
+    pub(in crate::topology) fn renumbered(
+        &self,
+        partitions: Partitions,
+        renumber: impl Fn(NodeIndex) -> NodeIndex + Copy,
+    ) -> Self {
+        let tables = self.tables.iter().filter_map(|(&(dc, factor), table)| {
+            let rows = table.nodes().map(renumber).collect();
+            Some(((dc, factor), Arc::new(Table::from_rows(partitions, factor, rows)?)))
+        });
+        let mut moves = self.moves.clone();
+        let next = moves.values_mut().flat_map(|next| next.rows.values_mut().flatten());
+        next.for_each(|node| *node = renumber(*node));
+        let lost = self.lost.iter().copied().map(renumber).collect();
+        Self::new(tables.collect(), moves, lost, self.floors.clone())
+    }
+
     /// Adds them to a digest. Topologies without any keep the digest that they had before there were owners.
     pub(in crate::topology) fn describe(&self, canonical: &mut Canonical) {
         if !self.is_empty() {

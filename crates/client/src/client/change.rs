@@ -1,0 +1,32 @@
+//! Operator commands that a node checks as a whole and carries out as one decision.
+
+use atoll_protocol::change::Change;
+use atoll_protocol::topology::Topology;
+use atoll_protocol::wire::{ChangeReport, Reply, Request};
+
+use super::Client;
+use crate::dispatch::Job;
+use crate::error::{Error, Operation};
+
+impl Client {
+    /// Makes `change` completely or not at all; returns what it has done, and the topology afterwards. It is safe to repeat. A removal
+    /// continues after this returns, and is complete when a repeated call reports no [departing](ChangeReport::departing) node.
+    ///
+    /// Needs an admin certificate, or for the settings of a keyspace a grant to administer it.
+    ///
+    /// # Errors
+    /// [`Error::Rejected`] with the reason; [`Error::is_not_understood`] if the node runs release `4bece52` or an older one.
+    pub async fn change(&self, change: Change) -> Result<(ChangeReport, Topology), Error> {
+        let job = Job::control(Request::Change(change), Operation::Write, &self.profile);
+        let answer = self.dispatcher.run(&job).await?;
+        match &answer.reply {
+            Reply::Changed(Ok(report)) => {
+                let topology = Topology::from_document(&answer.payload)
+                    .map_err(|error| answer.malformed(&error.to_string()))?;
+                Ok((report.clone(), topology))
+            }
+            Reply::Changed(Err(rejection)) => Err(Error::Rejected(rejection.clone())),
+            _ => Err(answer.unexpected()),
+        }
+    }
+}

@@ -1,0 +1,306 @@
+//! Nodes and datacenters that leave or are lost.
+//!
+//! 1. The departing nodes lose their shares, and are marked as retiring.
+//! 2. If a datacenter is removed, or is left with too few nodes by a loss, it is marked as shrinking, and the replication factors
+//!    there are lowered. A node that merely leaves never lowers one.
+//! 3. When every keyspace fits again, the shrinking ends. When a retiring node holds no data, it is removed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::factors::{fit_all, most_in, name_of, target};
+use super::{Action, NewNode, Plan, Reason, Rejection, Removal, edited};
+use crate::ids::{DcIndex, KeyspaceId, Name, NodeIndex};
+use crate::keyspace::KeyspaceMap;
+use crate::mutants::{Mutant, seeded_bug};
+use crate::topology::{Edit, InternalEdit, Loss, Node, Placement, Refusal, Topology};
+
+/// The share of an ordinary node, in hundredths.
+const ORDINARY: u32 = 100;
+
+/// Keyspaces that a description of a loss names; a condition is short.
+const KEYSPACES_NAMED: usize = 4;
+
+/// The plan for edits that a client has composed.
+pub(super) fn check_edits(
+    edits: &[Edit],
+    topology: &Topology,
+    keyspaces: &KeyspaceMap,
+) -> Result<Plan, Rejection> {
+    if edits.iter().any(|edit| matches!(edit, Edit::Internal(_))) {
+        return Err(Refusal::new("only nodes make internal edits", "leave them out").into());
+    }
+    let lost = edits.iter().filter_map(|edit| match edit {
+        Edit::Lose { node } => Some(topology.node_by_name(node)?.0),
+        _ => None,
+    });
+    let mut plan = Plan { edits: edits.to_vec(), ..Plan::default() };
+    declare_lost(&lost.collect::<Vec<_>>(), Removal::Lost, topology, keyspaces, &mut plan)?;
+    Ok(plan)
+}
+
+pub(super) fn remove(
+    name: &Name,
+    removal: Removal,
+    topology: &Topology,
+    keyspaces: &KeyspaceMap,
+) -> Result<Plan, Rejection> {
+    let mut plan =
+        Plan { departing: member(name, topology)?.into_iter().collect(), ..Plan::default() };
+    depart(removal, topology, keyspaces, &mut plan)?;
+    Ok(plan)
+}
+
+pub(super) fn replace(
+    old: &Name,
+    new: &NewNode,
+    removal: Removal,
+    topology: &Topology,
+    keyspaces: &KeyspaceMap,
+) -> Result<Plan, Rejection> {
+    let NewNode { node, dc, rack, address } = new.clone();
+    if node == *old && !seeded_bug(Mutant::ReplacedByItself) {
+        let fix = format!(
+            "a new machine with the same name needs no command: start it with an empty data directory and `join = true`, and it is \
+             filled from the other replicas. If its address differs, run `atoll topology address {old} HOST:PORT`"
+        );
+        return Err(Refusal::new(format!("`{old}` cannot replace itself"), fix).into());
+    }
+    let mut plan =
+        Plan { departing: member(old, topology)?.into_iter().collect(), ..Plan::default() };
+    let share = topology.node_by_name(old).map(|(_, old)| old.capacity).filter(|share| *share > 0);
+    let present = topology.node_by_name(&node).map(|(_, present)| present.capacity);
+    if plan.departing.is_empty() && present.is_none() {
+        let fix = format!("add the new node: atoll topology add {dc}/{rack}/{node} {address}");
+        return Err(Refusal::new(format!("`{old}` was already removed"), fix).into());
+    }
+    let capacity = present.or(share).unwrap_or(ORDINARY);
+    if present.is_none() {
+        plan.actions.push(Action::new(
+            "node-added",
+            format!("`{node}` is added with the share of `{old}`"),
+        ));
+    }
+    // For a node that is there already, this checks its place and address.
+    plan.edits.push(Edit::Add { node: node.clone(), dc, rack, address, capacity });
+    if let (Some(0), Some(capacity)) = (present, share) {
+        plan.edits.push(Edit::Weigh { node, capacity });
+    }
+    depart(removal, topology, keyspaces, &mut plan)?;
+    Ok(plan)
+}
+
+pub(super) fn remove_dc(
+    name: &Name,
+    removal: Removal,
+    topology: &Topology,
+    keyspaces: &KeyspaceMap,
+) -> Result<Plan, Rejection> {
+    let Some((dc, _)) = topology.dc_by_name(name) else {
+        return Err(Refusal::new(
+            format!("there is no datacenter `{name}`"),
+            "see `atoll topology show`",
+        )
+        .into());
+    };
+    let only_there =
+        keyspaces.iter().filter(|keyspace| target(keyspace, topology).keys().eq([&dc]));
+    let only_there: Vec<&str> =
+        only_there.map(|keyspace| name_of(keyspace, topology).as_str()).collect();
+    if removal == Removal::Leaving && !only_there.is_empty() {
+        let detail = format!(
+            "`{name}` has the only replicas of these keyspaces: {}; give each one replicas in another datacenter first (`atoll \
+             topology factor KEYSPACE DC=N`), or drop and erase it",
+            only_there.join(", ")
+        );
+        return Err(Rejection::new(Reason::LastReplicas, detail));
+    }
+    let mut plan = Plan { departing: topology.nodes_in(dc).collect(), ..Plan::default() };
+    if topology.scaling().of(name).is_some() {
+        plan.edits.push(Edit::Internal(InternalEdit::EndScaling(name.clone())));
+        plan.actions.push(Action::new(
+            "scaling-ended",
+            format!("the scaling rules of `{name}` are deleted"),
+        ));
+    }
+    if !topology.is_shrinking(dc)
+        && keyspaces.iter().any(|keyspace| most_in(keyspace, topology, dc) > 0)
+    {
+        plan.edits.push(Edit::Internal(InternalEdit::BeginShrinking(dc)));
+    }
+    depart(removal, topology, keyspaces, &mut plan)?;
+    Ok(plan)
+}
+
+/// The steps that are due for shrinking datacenters, and for those `departing` nodes that hold no data.
+pub fn due_steps(topology: &Topology, keyspaces: &KeyspaceMap, departing: &[NodeIndex]) -> Plan {
+    let mut plan = Plan::default();
+    let shrinking: Vec<DcIndex> =
+        topology.dc_indices().filter(|dc| topology.is_shrinking(*dc)).collect();
+    if !shrinking.is_empty() {
+        // A keyspace may have been created meanwhile, at a node with an older topology.
+        fit_all(topology, keyspaces, &mut plan);
+    }
+    for dc in shrinking {
+        let nodes = topology.candidates(dc).len();
+        if keyspaces.iter().all(|keyspace| most_in(keyspace, topology, dc) <= nodes) {
+            plan.edits.push(Edit::Internal(InternalEdit::EndShrinking(dc)));
+        }
+    }
+    let is_empty = |node: &&NodeIndex| topology.has(**node) && !topology.holds_data(**node);
+    for Node { name, .. } in
+        departing.iter().filter(is_empty).filter_map(|node| topology.node(*node))
+    {
+        plan.edits.push(Edit::Remove { node: name.clone() });
+    }
+    assert!(plan.lost.is_empty(), "only an operator declares a node lost");
+    plan
+}
+
+/// What was lost, in words.
+pub fn describe_loss(loss: &Loss, topology: &Topology, keyspaces: &KeyspaceMap) -> String {
+    let all = topology.partitions().count();
+    let describe = |(id, partitions): &(KeyspaceId, u32)| {
+        let name =
+            keyspaces.by_id(*id).map_or("?", |keyspace| name_of(keyspace, topology).as_str());
+        format!("`{name}` ({partitions} of {all} partitions)")
+    };
+    let mut named: Vec<String> =
+        loss.keyspaces.iter().take(KEYSPACES_NAMED).map(describe).collect();
+    let more = loss.keyspaces.len() - named.len();
+    named.extend((more > 0).then(|| format!("{more} more")));
+    let nodes: Vec<&str> = loss.nodes.iter().map(Name::as_str).collect();
+    format!("the last replicas of keys in {} were on {}", named.join(", "), nodes.join(", "))
+}
+
+/// The member called `name`; `None` if it was removed, so that a repeated command succeeds.
+fn member(name: &Name, topology: &Topology) -> Result<Option<NodeIndex>, Refusal> {
+    match topology.node_by_name(name) {
+        Some((index, _)) => Ok(Some(index)),
+        None if topology.was_removed(name).is_some() => Ok(None),
+        None => Err(topology.unknown(name)),
+    }
+}
+
+/// Adds to `plan` what its departing nodes need.
+fn depart(
+    removal: Removal,
+    topology: &Topology,
+    keyspaces: &KeyspaceMap,
+    plan: &mut Plan,
+) -> Result<(), Rejection> {
+    let departing = plan.departing.clone();
+    let is_lost = removal != Removal::Leaving;
+    let with_added = edited(topology, &plan.edits)?;
+    let staying =
+        |dc| with_added.candidates(dc).iter().filter(|of| !departing.contains(&of.node)).count();
+    if with_added.dc_indices().all(|dc| staying(dc) == 0) {
+        return Err(
+            Refusal::new("no node with data would be left", "add another node first").into()
+        );
+    }
+    if is_lost {
+        declare_lost(&departing, removal, topology, keyspaces, plan)?;
+        let is_short = |dc: &DcIndex| {
+            keyspaces.iter().any(|keyspace| most_in(keyspace, topology, *dc) > staying(*dc))
+        };
+        let short =
+            topology.dc_indices().filter(|dc| !with_added.is_shrinking(*dc)).filter(is_short);
+        let short = short.filter(|_| !seeded_bug(Mutant::LossNeedsSpare));
+        plan.edits.extend(short.map(|dc| Edit::Internal(InternalEdit::BeginShrinking(dc))));
+    }
+    for (index, Node { name, capacity, .. }) in
+        departing.iter().filter_map(|index| Some((*index, topology.node(*index)?)))
+    {
+        let node = name.clone();
+        if *capacity > 0 || (topology.holds_data(index) && topology.is_lost(index) != is_lost) {
+            let (edit, code, what) = match is_lost {
+                true => (
+                    Edit::Lose { node },
+                    "node-lost",
+                    "is declared lost; its data is copied from the other replicas",
+                ),
+                false => (Edit::Weigh { node, capacity: 0 }, "node-leaving", "hands its data over"),
+            };
+            plan.edits.push(edit);
+            plan.actions.push(Action::new(code, format!("`{name}` {what}")));
+        }
+        if topology.retiring().all(|retiring| retiring != index) {
+            plan.edits.push(Edit::Internal(InternalEdit::Retire(index)));
+        }
+    }
+    let is_shrunk = |edit: &Edit| matches!(edit, Edit::Internal(InternalEdit::BeginShrinking(_)));
+    if is_lost || plan.edits.iter().any(is_shrunk) {
+        fit_all(&edited(topology, &plan.edits)?, keyspaces, plan);
+    }
+    Ok(())
+}
+
+/// Adds `nodes` to the lost ones of `plan`, and records the keys that have no other replica.
+///
+/// # Errors
+/// There are such keys, and `removal` does not accept that.
+fn declare_lost(
+    nodes: &[NodeIndex],
+    removal: Removal,
+    topology: &Topology,
+    keyspaces: &KeyspaceMap,
+    plan: &mut Plan,
+) -> Result<(), Rejection> {
+    let is_on_its_way =
+        |node| !topology.holds_data(node) && topology.retiring().any(|retiring| retiring == node);
+    plan.lost = nodes
+        .iter()
+        .copied()
+        .filter(|node| !topology.is_lost(*node) && !is_on_its_way(*node))
+        .collect();
+    let without_replica =
+        without_replica(&plan.lost.iter().copied().collect(), topology, keyspaces);
+    if without_replica.is_empty() || seeded_bug(Mutant::LastReplicaDropped) {
+        return Ok(());
+    }
+    let names = plan.lost.iter().filter_map(|node| Some(topology.node(*node)?.name.clone()));
+    let loss = Loss { nodes: names.collect(), keyspaces: without_replica };
+    let described = describe_loss(&loss, topology, keyspaces);
+    if removal != Removal::LostWithData {
+        let detail = format!(
+            "{described}. If that data can be recovered, start the node with it. To give these keys up permanently, run `atoll \
+             topology lost`, `replace --lost` or `remove-dc --lost` with --accept-data-loss"
+        );
+        return Err(Rejection::new(Reason::LastReplicas, detail));
+    }
+    let detail = format!(
+        "data is lost: {described}. `atoll status` reports this until `atoll topology acknowledge-loss`"
+    );
+    plan.actions.push(Action::new("data-lost", detail));
+    plan.edits.push(Edit::Internal(InternalEdit::RecordLoss(loss)));
+    Ok(())
+}
+
+/// The keyspaces with partitions that lose their last replica with the `lost` nodes, and the number of such partitions.
+fn without_replica(
+    lost: &BTreeSet<NodeIndex>,
+    topology: &Topology,
+    keyspaces: &KeyspaceMap,
+) -> Vec<(KeyspaceId, u32)> {
+    if lost.is_empty() {
+        return Vec::new();
+    }
+    let placement = Placement::compute(topology, keyspaces.pairs(topology));
+    let count = |pairs: &Vec<(DcIndex, u8)>| {
+        let is_gone = |partition: &_| {
+            let rows = pairs
+                .iter()
+                .filter_map(|(dc, factor)| placement.replicas(*partition, *dc, *factor));
+            let mut left = rows.flatten().filter(|node| !topology.is_lost(**node)).peekable();
+            left.peek().is_some() && left.all(|node| lost.contains(node))
+        };
+        u32::try_from(topology.partitions().iter().filter(is_gone).count()).unwrap_or(u32::MAX)
+    };
+    let mut by_pairs = BTreeMap::new();
+    let counts = keyspaces.iter().map(|keyspace| {
+        (keyspace.id, *by_pairs.entry(keyspace.pairs(topology).collect()).or_insert_with_key(count))
+    });
+    let counts: Vec<(KeyspaceId, u32)> = counts.filter(|(_, partitions)| *partitions > 0).collect();
+    assert!(counts.iter().all(|(_, partitions)| *partitions <= topology.partitions().count()));
+    counts
+}

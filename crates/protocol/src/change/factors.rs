@@ -1,0 +1,135 @@
+//! Replication factors in changes: setting them, fitting them to the nodes that remain, and checking that enough nodes remain.
+
+use super::{Action, Plan, Rejection};
+use crate::ids::{DEFAULT_KEYSPACE_ID, DcIndex, Name};
+use crate::keyspace::{Keyspace, KeyspaceMap};
+use crate::mutants::{Mutant, seeded_bug};
+use crate::topology::{Edit, Factors, Refusal, Topology};
+
+/// The name that clients use for `keyspace`, or used last.
+pub(super) fn name_of<'a>(keyspace: &'a Keyspace, topology: &'a Topology) -> &'a Name {
+    topology.name_of(keyspace.id).unwrap_or(&keyspace.name)
+}
+
+/// The factors that `keyspace` has once a change in progress is complete.
+pub(super) fn target(keyspace: &Keyspace, topology: &Topology) -> Factors {
+    let next = topology.next_factors(keyspace.id).map(|next| next.factors.clone());
+    next.unwrap_or_else(|| keyspace.pairs(topology).collect())
+}
+
+/// The most replicas that `keyspace` has in `dc`, now or after a change in progress.
+pub(super) fn most_in(keyspace: &Keyspace, topology: &Topology, dc: DcIndex) -> usize {
+    let all = keyspace.pairs(topology).chain(keyspace.next_pairs(topology));
+    all.filter(|(of, _)| *of == dc).map(|(_, factor)| usize::from(factor)).max().unwrap_or(0)
+}
+
+/// Plans that `keyspace` gets `named` factors, and keeps its others.
+pub(super) fn change(
+    keyspace: &Keyspace,
+    named: &[(Name, u8)],
+    topology: &Topology,
+    plan: &mut Plan,
+) -> Result<(), Rejection> {
+    let mut wanted = target(keyspace, topology);
+    if !named.is_empty() && seeded_bug(Mutant::UnnamedDcMeansZero) {
+        wanted.clear();
+    }
+    for (name, factor) in named {
+        let (dc, _) = topology.dc_by_name(name).ok_or_else(|| topology.unknown_dc(name))?;
+        wanted.insert(dc, *factor);
+    }
+    wanted.retain(|_, factor| *factor > 0);
+    replicate(keyspace, &wanted, topology, plan);
+    Ok(())
+}
+
+/// Plans lower factors for every keyspace that has more replicas in a datacenter than `topology` has nodes with a share there. One
+/// that would have no replica left gets those of the `default` keyspace, or else a single one.
+pub(super) fn fit_all(topology: &Topology, keyspaces: &KeyspaceMap, plan: &mut Plan) {
+    let nodes = |dc: DcIndex| u8::try_from(topology.candidates(dc).len()).unwrap_or(u8::MAX);
+    let fitted = |keyspace: &Keyspace| {
+        let fitted =
+            target(keyspace, topology).into_iter().map(|(dc, factor)| (dc, factor.min(nodes(dc))));
+        Some(fitted.filter(|(_, factor)| *factor > 0).collect::<Factors>())
+            .filter(|left| !left.is_empty())
+    };
+    let single =
+        || topology.dc_indices().find(|dc| nodes(*dc) > 0).map(|dc| Factors::from([(dc, 1)]));
+    let fallback =
+        keyspaces.by_id(DEFAULT_KEYSPACE_ID).and_then(|default| fitted(default)).or_else(single);
+    for keyspace in keyspaces.iter().filter(|keyspace| !topology.is_erased(keyspace.id)) {
+        if let Some(wanted) = fitted(keyspace).or_else(|| fallback.clone()) {
+            debug_assert!(wanted.iter().all(|(dc, factor)| *factor <= nodes(*dc)), "they fit");
+            replicate(keyspace, &wanted, topology, plan);
+        }
+    }
+}
+
+/// Plans that `keyspace` gets `wanted`, unless it has them or is getting them.
+fn replicate(keyspace: &Keyspace, wanted: &Factors, topology: &Topology, plan: &mut Plan) {
+    assert!(wanted.values().all(|factor| *factor > 0), "no replica is no entry");
+    let before = target(keyspace, topology);
+    if *wanted == before {
+        return;
+    }
+    let named = |factors: &Factors| -> Vec<(Name, u8)> {
+        factors
+            .iter()
+            .filter_map(|(dc, factor)| Some((topology.dc(*dc)?.name.clone(), *factor)))
+            .collect()
+    };
+    let text = |factors| {
+        named(factors)
+            .iter()
+            .map(|(dc, factor)| format!("{dc}={factor}"))
+            .collect::<Vec<_>>()
+            .join(",")
+    };
+    let name = name_of(keyspace, topology);
+    let detail = format!(
+        "keyspace `{name}` changes its replicas from {} to {}",
+        text(&before),
+        text(wanted)
+    );
+    plan.actions.push(Action::new("replicas-changed", detail));
+    plan.edits.push(Edit::Replicate { keyspace: keyspace.id, factors: named(wanted) });
+}
+
+/// Checks that no datacenter gets fewer nodes with a share than a keyspace has replicas there, unless it is shrinking.
+pub(super) fn check_enough_nodes(
+    before: &Topology,
+    after: &Topology,
+    keyspaces: &KeyspaceMap,
+) -> Result<(), Refusal> {
+    for (index, dc) in before.dc_indices().zip(before.dcs()) {
+        let left = after.candidates(index).len();
+        if left >= before.candidates(index).len() {
+            continue;
+        }
+        // In a shrinking datacenter the present factors are on their way down.
+        let replicas = |keyspace: &Keyspace| match after.is_shrinking(index) {
+            true => target(keyspace, after).get(&index).map_or(0, |factor| usize::from(*factor)),
+            false => most_in(keyspace, before, index).max(most_in(keyspace, after, index)),
+        };
+        let Some(keyspace) = keyspaces.iter().find(|keyspace| replicas(keyspace) > left) else {
+            continue;
+        };
+        let (dc, name, factor) = (&dc.name, name_of(keyspace, before), replicas(keyspace));
+        let found = format!(
+            "datacenter `{dc}` would have {left} nodes with data, and keyspace `{name}` has {factor} replicas there"
+        );
+        let fix = match (before.is_in_use(keyspace.id), left) {
+            (false, _) => format!(
+                "it was dropped, and can be restored: give its data up with `atoll keyspace erase {name}` first"
+            ),
+            (true, 0) => format!(
+                "add another node first, or remove the datacenter: atoll topology remove-dc {dc}"
+            ),
+            (true, _) => format!(
+                "add another node first, or lower the replication factor: atoll topology factor {name} {dc}={left}"
+            ),
+        };
+        return Err(Refusal::new(found, fix));
+    }
+    Ok(())
+}

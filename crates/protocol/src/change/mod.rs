@@ -1,0 +1,252 @@
+//! Operator commands: each one is checked as a whole, and becomes one decision of the voters.
+//!
+//! 1. A node turns a [`Change`] into a [`Plan`] for its current topology ([`plan`]). A rejected change has changed nothing.
+//! 2. The voters decide on all edits of the plan together. If another decision comes first, the node plans again.
+//! 3. What has to wait for data to move is recorded in the topology (`topology/intents.rs`). The nodes take those steps when they are
+//!    due ([`due_steps`]), whether or not the operator is still connected.
+//!
+//! Invariants
+//! - A change that is repeated plans no edit that changes anything.
+//! - No plan removes the last replica of a key without [`Removal::LostWithData`], and such a plan records the loss.
+
+mod depart;
+mod factors;
+mod rejection;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{Epoch, KeyspaceId, Name, NodeIndex};
+use crate::keyspace::KeyspaceMap;
+use crate::mutants::{Mutant, seeded_bug};
+use crate::topology::{Edit, InternalEdit, KeyspaceEdit, Refusal, Topology};
+
+pub use depart::{describe_loss, due_steps};
+pub use rejection::{Reason, Rejection};
+
+/// An operator's command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Change {
+    /// Makes these edits, all or none.
+    Edits(Vec<Edit>),
+    /// Removes a node, once other nodes have its data.
+    Remove {
+        /// Its name.
+        node: Name,
+        /// Where its data comes from.
+        removal: Removal,
+    },
+    /// Adds a node with the share of another one, and removes that one.
+    Replace {
+        /// The node to remove.
+        old: Name,
+        /// The node to add.
+        new: NewNode,
+        /// Where the data comes from.
+        removal: Removal,
+    },
+    /// Removes all replicas, nodes and scaling rules of a datacenter.
+    RemoveDc {
+        /// Its name.
+        dc: Name,
+        /// Whether its nodes still run.
+        removal: Removal,
+    },
+    /// Gives nodes the shares that they had in an epoch.
+    Revert {
+        /// That epoch. With `None` the last change of shares is reverted, unless it was such a revert itself.
+        to: Option<Epoch>,
+    },
+    /// Clears the condition `data-lost`.
+    AcknowledgeLoss,
+    /// Changes the settings and the replication factors of a keyspace together.
+    Keyspace {
+        /// Its name.
+        keyspace: Name,
+        /// The settings to change.
+        edits: Vec<KeyspaceEdit>,
+        /// Replicas by datacenter; those that are not named keep theirs.
+        factors: Vec<(Name, u8)>,
+    },
+    /// Takes a keyspace away from clients.
+    DropKeyspace {
+        /// Its name.
+        keyspace: Name,
+        /// How long it can be restored.
+        keep: Duration,
+    },
+}
+
+/// How nodes leave the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Removal {
+    /// They run, and hand their data over.
+    Leaving,
+    /// They are permanently gone, and the other replicas have their data. Rejected if some keys have no other replica.
+    Lost,
+    /// They are permanently gone, and the operator accepts losing the keys that have no other replica.
+    LostWithData,
+}
+
+/// A node to add.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewNode {
+    /// Its name.
+    pub node: Name,
+    /// Its datacenter.
+    pub dc: Name,
+    /// Its rack.
+    pub rack: Name,
+    /// `host:port`.
+    pub address: String,
+}
+
+/// One thing that a change has done, or has found.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Action {
+    /// A short name for scripts, such as `node-lost`. New ones may come with any release.
+    pub code: String,
+    /// A sentence for people.
+    pub detail: String,
+}
+
+impl Action {
+    /// The code of a revoke that named a client without a grant.
+    pub const NO_SUCH_GRANT: &str = "no-such-grant";
+
+    /// An action with this code.
+    pub fn new(code: &str, detail: impl Into<String>) -> Self {
+        Self { code: code.to_owned(), detail: detail.into() }
+    }
+}
+
+/// What a change comes to in one topology.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Plan {
+    /// The edits, to be decided together.
+    pub edits: Vec<Edit>,
+    /// What they do.
+    pub actions: Vec<Action>,
+    /// Nodes that the edits declare lost. The change must be rejected if one of them answers.
+    pub lost: Vec<NodeIndex>,
+    /// Nodes that are removed when the change is complete.
+    pub departing: Vec<NodeIndex>,
+}
+
+impl Plan {
+    /// Drops the edits that only let the nodes finish the change by themselves, for a cluster with older releases. The operator's
+    /// program then repeats the change until it is complete. Returns whether the remaining edits are ones that such nodes know.
+    pub fn restrict_to_released(&mut self) -> bool {
+        use InternalEdit::{MarkRevert, Retire};
+        self.edits.retain(|edit| !matches!(edit, Edit::Internal(Retire(_) | MarkRevert)));
+        !self.edits.iter().any(|edit| matches!(edit, Edit::Internal(_)))
+    }
+}
+
+/// The plan for `change`. `keyspaces` has all definitions. A change of a keyspace needs [`plan_keyspace`]: the caller looks its name up
+/// with the client's grants.
+///
+/// # Errors
+/// Why the change cannot be made.
+pub fn plan(
+    change: &Change,
+    topology: &Topology,
+    keyspaces: &KeyspaceMap,
+) -> Result<Plan, Rejection> {
+    let plan = match change {
+        Change::Edits(edits) => depart::check_edits(edits, topology, keyspaces)?,
+        Change::Remove { node, removal } => depart::remove(node, *removal, topology, keyspaces)?,
+        Change::Replace { old, new, removal } => {
+            depart::replace(old, new, *removal, topology, keyspaces)?
+        }
+        Change::RemoveDc { dc, removal } => depart::remove_dc(dc, *removal, topology, keyspaces)?,
+        Change::Revert { to } => revert(*to, topology)?,
+        Change::AcknowledgeLoss => acknowledge_loss(topology, keyspaces),
+        Change::Keyspace { .. } | Change::DropKeyspace { .. } => {
+            return Err(
+                Refusal::new("the keyspace was not looked up", "report this as a defect").into()
+            );
+        }
+    };
+    factors::check_enough_nodes(topology, &edited(topology, &plan.edits)?, keyspaces)?;
+    debug_assert!(plan.lost.iter().chain(&plan.departing).all(|node| topology.has(*node)));
+    Ok(plan)
+}
+
+/// The plan that makes `edits` to `keyspace`, and gives it `factors` in some datacenters.
+///
+/// # Errors
+/// Why one of these cannot be made.
+pub fn plan_keyspace(
+    keyspace: KeyspaceId,
+    edits: &[KeyspaceEdit],
+    factors: &[(Name, u8)],
+    topology: &Topology,
+    keyspaces: &KeyspaceMap,
+) -> Result<Plan, Rejection> {
+    let unknown = || Refusal::new("this node does not know the keyspace yet", "repeat the command");
+    let definition = keyspaces.by_id(keyspace).ok_or_else(unknown)?;
+    let mut plan = Plan::default();
+    let name = factors::name_of(definition, topology);
+    for edit in edits {
+        plan.edits.push(Edit::Keyspace { keyspace, edit: edit.clone() });
+        if let (KeyspaceEdit::Revoke(client), Some(grants)) = (edit, topology.grants_of(keyspace))
+            && !grants.contains_key(client)
+        {
+            let granted: Vec<&str> = grants.keys().map(Name::as_str).collect();
+            let granted = if granted.is_empty() { "none".to_owned() } else { granted.join(", ") };
+            let detail = format!(
+                "client `{client}` has no grant for keyspace `{name}`; clients with one: {granted}"
+            );
+            plan.actions.push(Action::new(Action::NO_SUCH_GRANT, detail));
+        }
+    }
+    factors::change(definition, factors, topology, &mut plan)?;
+    edited(topology, &plan.edits)?;
+    assert!(plan.departing.is_empty(), "a change of a keyspace removes no node");
+    Ok(plan)
+}
+
+/// `topology` with `edits`, but without a plan for the data. The proposer checks which limits apply.
+fn edited(topology: &Topology, edits: &[Edit]) -> Result<Topology, Refusal> {
+    topology.edited(&[edits, &[Edit::Internal(InternalEdit::IgnoreRemoved)]].concat())
+}
+
+fn revert(to: Option<Epoch>, topology: &Topology) -> Result<Plan, Rejection> {
+    let mut plan = Plan::default();
+    let Some(epoch) = to.or_else(|| topology.earlier_aims().next()) else {
+        return Err(Refusal::new(
+            "the shares of the nodes have never changed",
+            "there is nothing to revert",
+        )
+        .into());
+    };
+    if to.is_none() && topology.is_reverted() && !seeded_bug(Mutant::RevertRedone) {
+        let detail = format!(
+            "the last change is already reverted; to make it again: atoll topology revert {epoch}"
+        );
+        plan.actions.push(Action::new("already-reverted", detail));
+        return Ok(plan);
+    }
+    plan.edits.push(Edit::Revert { to: epoch });
+    plan.edits.extend(to.is_none().then_some(Edit::Internal(InternalEdit::MarkRevert)));
+    plan.actions
+        .push(Action::new("reverted", format!("the nodes have the shares of epoch {epoch}")));
+    Ok(plan)
+}
+
+fn acknowledge_loss(topology: &Topology, keyspaces: &KeyspaceMap) -> Plan {
+    let acknowledged = |loss| {
+        Action::new(
+            "loss-acknowledged",
+            format!("acknowledged: {}", describe_loss(loss, topology, keyspaces)),
+        )
+    };
+    let actions: Vec<Action> = topology.losses().iter().map(acknowledged).collect();
+    let edit = (!actions.is_empty()).then_some(Edit::Internal(InternalEdit::AcknowledgeLosses));
+    Plan { edits: edit.into_iter().collect(), actions, ..Plan::default() }
+}

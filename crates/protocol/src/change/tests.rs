@@ -1,0 +1,272 @@
+//! What each command plans and rejects, and that repeating it changes nothing.
+
+use super::*;
+use crate::ids::{DEFAULT_KEYSPACE_ID, DcIndex, DirectoryId};
+use crate::keyspace::Keyspace;
+use crate::topology::{Addresses, DirectoryVersion, TopologyFile};
+
+/// A topology and its keyspaces, changed as a node does it.
+struct Cluster {
+    topology: Topology,
+    keyspaces: KeyspaceMap,
+}
+
+fn name(text: &str) -> Name {
+    Name::new(text).unwrap()
+}
+
+fn remove(node: &str, removal: Removal) -> Change {
+    Change::Remove { node: name(node), removal }
+}
+
+fn weigh(node: &str, capacity: u32) -> Change {
+    Change::Edits(vec![Edit::Weigh { node: name(node), capacity }])
+}
+
+fn replace(old: &str, new: &str, address: &str) -> Change {
+    let new =
+        NewNode { node: name(new), dc: name("eu"), rack: name("a"), address: address.to_owned() };
+    Change::Replace { old: name(old), new, removal: Removal::Leaving }
+}
+
+impl Cluster {
+    /// Datacenters by name, nodes and replication factor. Every data directory is known.
+    fn of(dcs: &[(&str, u8, u8)]) -> Self {
+        let mut text = "cluster = \"c\"\npartitions = 8\n".to_owned();
+        for (dc, nodes, factor) in dcs {
+            text += &format!("[[dc]]\nname = \"{dc}\"\nreplication_factor = {factor}\n");
+            for node in 1..=*nodes {
+                text += &format!(
+                    "[[node]]\nid = \"{dc}-{node}\"\ndc = \"{dc}\"\nrack = \"a\"\naddress = \"{dc}:{node}\"\n"
+                );
+            }
+        }
+        let founded = TopologyFile::parse(&text).unwrap().check(Addresses::Required).unwrap();
+        let directory = DirectoryVersion { id: DirectoryId(7), generation: 0 };
+        let directories =
+            Edit::Directories(founded.node_indices().map(|node| (node, directory)).collect());
+        Self {
+            keyspaces: KeyspaceMap::new(&founded),
+            topology: founded.after(&[directories]).unwrap(),
+        }
+    }
+
+    /// Adds keyspace `single`, with one replica in `dc`.
+    fn with_single_replica_in(mut self, dc: &str) -> Self {
+        let replication_factor = [(name(dc), 1)].into();
+        let single = Keyspace {
+            id: KeyspaceId(2),
+            name: name("single"),
+            replication_factor,
+            ..Keyspace::default_for(&self.topology)
+        };
+        self.keyspaces.insert_new(single).unwrap();
+        self
+    }
+
+    /// Carries `change` out; the codes of its actions.
+    fn make(&mut self, change: &Change) -> Result<Vec<String>, Rejection> {
+        let plan = plan(change, &self.topology, &self.keyspaces)?;
+        self.decide(&plan.edits);
+        Ok(plan.actions.into_iter().map(|action| action.code).collect())
+    }
+
+    fn decide(&mut self, edits: &[Edit]) {
+        let next = self.topology.after(edits).unwrap();
+        assert_eq!(Topology::from_document(&next.to_document().unwrap()).as_ref(), Ok(&next));
+        if !next.has_same_nodes(&self.topology) {
+            self.topology = next;
+        }
+    }
+
+    #[track_caller]
+    fn assert_repeating_changes_nothing(&mut self, change: &Change) {
+        let epoch = self.topology.epoch();
+        self.make(change).unwrap();
+        assert_eq!(self.topology.epoch(), epoch);
+    }
+
+    fn share(&self, node: &str) -> u32 {
+        self.topology.node_by_name(&name(node)).unwrap().1.capacity
+    }
+
+    fn next_factors(&self, keyspace: KeyspaceId) -> Vec<(u8, u8)> {
+        let next = &self.topology.next_factors(keyspace).unwrap().factors;
+        next.iter().map(|(dc, factor)| (dc.0, *factor)).collect()
+    }
+}
+
+#[test]
+fn the_last_replica_goes_only_with_consent_and_stays_on_record() {
+    let mut cluster = Cluster::of(&[("eu", 3, 2)]).with_single_replica_in("eu");
+    for change in
+        [remove("eu-3", Removal::Lost), Change::Edits(vec![Edit::Lose { node: name("eu-3") }])]
+    {
+        let rejection = cluster.make(&change).unwrap_err();
+        assert_eq!(rejection.reason, Reason::LastReplicas);
+        assert!(
+            rejection.detail.contains("`single`") && !rejection.detail.contains("`default`"),
+            "{rejection}"
+        );
+    }
+    let accepted = remove("eu-3", Removal::LostWithData);
+    assert_eq!(cluster.make(&accepted).unwrap(), ["data-lost", "node-lost"]);
+    cluster.assert_repeating_changes_nothing(&accepted);
+    assert_eq!(cluster.topology.losses().len(), 1);
+    assert_eq!(cluster.make(&Change::AcknowledgeLoss).unwrap(), ["loss-acknowledged"]);
+    assert_eq!(cluster.topology.losses(), []);
+}
+
+#[test]
+fn a_second_loss_counts_the_first_one() {
+    let mut cluster = Cluster::of(&[("eu", 2, 2), ("us", 1, 1)]);
+    cluster.make(&remove("eu-1", Removal::Lost)).unwrap();
+    cluster.make(&remove("us-1", Removal::Lost)).unwrap();
+    let add = Edit::Add {
+        node: name("eu-3"),
+        dc: name("eu"),
+        rack: name("a"),
+        address: "eu:3".to_owned(),
+        capacity: 100,
+    };
+    cluster.make(&Change::Edits(vec![add])).unwrap();
+    assert_eq!(
+        cluster.make(&remove("eu-2", Removal::Lost)).unwrap_err().reason,
+        Reason::LastReplicas
+    );
+}
+
+#[test]
+fn a_loss_without_a_spare_lowers_the_factor_and_a_removal_does_not() {
+    let mut cluster = Cluster::of(&[("eu", 3, 3)]);
+    let rejection = cluster.make(&remove("eu-3", Removal::Leaving)).unwrap_err();
+    assert!(rejection.detail.contains("factor"), "{rejection}");
+    let lost = remove("eu-3", Removal::Lost);
+    assert_eq!(cluster.make(&lost).unwrap(), ["node-lost", "replicas-changed"]);
+    assert_eq!(cluster.next_factors(DEFAULT_KEYSPACE_ID), [(0, 2)]);
+    cluster.assert_repeating_changes_nothing(&lost);
+}
+
+#[test]
+fn a_datacenter_with_the_only_replicas_of_a_keyspace_stays_whole() {
+    let mut cluster = Cluster::of(&[("eu", 2, 2), ("us", 2, 2)]).with_single_replica_in("us");
+    let change = |removal| Change::RemoveDc { dc: name("us"), removal };
+    for removal in [Removal::Leaving, Removal::Lost] {
+        let rejection = cluster.make(&change(removal)).unwrap_err();
+        assert!(
+            rejection.reason == Reason::LastReplicas && rejection.detail.contains("single"),
+            "{rejection}"
+        );
+    }
+    cluster.make(&change(Removal::LostWithData)).unwrap();
+    assert!(cluster.topology.is_shrinking(DcIndex(1)));
+    for keyspace in [DEFAULT_KEYSPACE_ID, KeyspaceId(2)] {
+        assert_eq!(cluster.next_factors(keyspace), [(0, 2)]);
+    }
+    cluster.assert_repeating_changes_nothing(&change(Removal::LostWithData));
+}
+
+#[test]
+fn a_replacement_can_be_repeated_and_is_never_by_the_node_itself() {
+    let mut cluster = Cluster::of(&[("eu", 4, 3)]);
+    assert!(
+        cluster
+            .make(&replace("eu-1", "eu-1", "eu:1"))
+            .unwrap_err()
+            .detail
+            .contains("cannot replace itself")
+    );
+    cluster.make(&weigh("eu-1", 200)).unwrap();
+    let change = replace("eu-1", "eu-9", "eu:9");
+    assert_eq!(cluster.make(&change).unwrap(), ["node-added", "node-leaving"]);
+    assert_eq!((cluster.share("eu-1"), cluster.share("eu-9")), (0, 200));
+    cluster.assert_repeating_changes_nothing(&change);
+    assert!(cluster.make(&replace("eu-1", "eu-9", "eu:10")).is_err(), "that is another node");
+}
+
+#[test]
+fn a_repeated_revert_does_not_redo_the_change() {
+    let mut cluster = Cluster::of(&[("eu", 3, 2)]);
+    let revert = Change::Revert { to: None };
+    assert!(cluster.make(&revert).is_err());
+    for share in [200, 300] {
+        cluster.make(&weigh("eu-1", share)).unwrap();
+        assert_eq!(cluster.make(&revert).unwrap(), ["reverted"]);
+        assert_eq!(cluster.make(&revert).unwrap(), ["already-reverted"]);
+        assert_eq!(cluster.share("eu-1"), 100);
+    }
+}
+
+#[test]
+fn settings_and_factors_change_together_and_unnamed_datacenters_keep_their_replicas() {
+    let mut cluster = Cluster::of(&[("eu", 3, 3), ("us", 3, 3)]);
+    let ttl = [KeyspaceEdit::Ttl(Some(Duration::from_secs(1)))];
+    let alter = |factor| {
+        plan_keyspace(
+            DEFAULT_KEYSPACE_ID,
+            &ttl,
+            &[(name("us"), factor)],
+            &cluster.topology,
+            &cluster.keyspaces,
+        )
+    };
+    assert!(alter(4).is_err());
+    let plan = alter(1).unwrap();
+    cluster.decide(&plan.edits);
+    assert_eq!(cluster.next_factors(DEFAULT_KEYSPACE_ID), [(0, 3), (1, 1)]);
+    assert!(cluster.topology.has_changed_keyspaces());
+}
+
+#[test]
+fn founders_that_did_not_vote_take_over_from_voters_that_leave() {
+    let mut cluster = Cluster::of(&[("eu", 6, 3)]);
+    for leaver in ["eu-1", "eu-2", "eu-3"] {
+        let mut edits =
+            plan(&remove(leaver, Removal::Leaving), &cluster.topology, &cluster.keyspaces)
+                .unwrap()
+                .edits;
+        edits.push(Edit::Internal(InternalEdit::Electorate(
+            cluster.topology.node_indices().collect(),
+        )));
+        cluster.decide(&edits);
+    }
+    let voters = cluster
+        .topology
+        .voters()
+        .iter()
+        .map(|voter| cluster.topology.node(*voter).unwrap().name.as_str());
+    assert_eq!(voters.collect::<Vec<_>>(), ["eu-4", "eu-5", "eu-6"]);
+}
+
+#[test]
+fn clients_cannot_make_internal_edits_and_unknown_reasons_read_as_invalid() {
+    let mut cluster = Cluster::of(&[("eu", 1, 1)]);
+    assert!(
+        cluster
+            .make(&Change::Edits(vec![Edit::Internal(InternalEdit::AcknowledgeLosses)]))
+            .is_err()
+    );
+    assert_eq!(
+        [1, 6, 7].map(Reason::from),
+        [Reason::NodeAnswers, Reason::Cancelled, Reason::Invalid]
+    );
+}
+
+// format: topology document v5
+#[test]
+fn golden_bytes_of_a_document_with_intents() {
+    let mut cluster = Cluster::of(&[("eu", 1, 1), ("us", 1, 1)]).with_single_replica_in("us");
+    assert!(cluster.topology.to_document().unwrap()[0] < 5, "it is written only when it is needed");
+    cluster.make(&Change::RemoveDc { dc: name("us"), removal: Removal::LostWithData }).unwrap();
+    let document = cluster.topology.to_document().unwrap();
+    let hex: String = document.iter().map(|byte| format!("{byte:02x}")).collect();
+    assert_eq!(hex, include_str!("document.hex").trim());
+    for length in 0..document.len() {
+        assert!(Topology::from_document(&document[..length]).is_err(), "{length} bytes");
+    }
+    let for_operators = cluster.topology.to_operator_document().unwrap();
+    assert!(
+        for_operators[0] <= 3 && Topology::from_document(&for_operators).is_ok(),
+        "released clients read it"
+    );
+}

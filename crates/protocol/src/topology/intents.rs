@@ -1,0 +1,147 @@
+//! What operators have asked for and is not finished yet, and losses of data that they have not acknowledged.
+//!
+//! An operator's command is one decision of the voters (`change`). What must happen later is recorded here, so that the nodes finish it
+//! without the operator.
+//!
+//! - A *retiring* node is removed as soon as it holds no data.
+//! - A *shrinking* datacenter has fewer nodes with a share than some keyspace has replicas there. It keeps the owner tables of those
+//!   replication factors, with the departing nodes in them, until every keyspace has settled on a lower factor.
+//!
+//! Invariant: nothing here exists until all nodes have [`Feature::Changes`](crate::wire::Feature::Changes).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::Topology;
+use super::digest::Canonical;
+use super::edit::Refusal;
+use crate::codec;
+use crate::ids::{DcIndex, Epoch, KeyspaceId, Name, NodeIndex};
+
+/// Losses that are kept until they are acknowledged. A further one replaces the oldest.
+const LOSSES_MAX: usize = 16;
+
+/// An edit that only nodes propose, and only when all have [`Feature::Changes`](crate::wire::Feature::Changes).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum InternalEdit {
+    /// These nodes are alive, and may become voters in this epoch.
+    Electorate(Vec<NodeIndex>),
+    /// Removed nodes and empty datacenters do not count against the limits of the other edits.
+    IgnoreRemoved,
+    /// Lets a datacenter have fewer nodes with a share than replicas.
+    BeginShrinking(DcIndex),
+    /// Drops the owner tables of a datacenter that it has too few nodes for. No keyspace uses them any more.
+    EndShrinking(DcIndex),
+    /// Removes this node once it holds no data.
+    Retire(NodeIndex),
+    /// Deletes the scaling rules of a datacenter.
+    EndScaling(Name),
+    /// Records that the last replicas of some keys are lost.
+    RecordLoss(Loss),
+    /// Clears the recorded losses.
+    AcknowledgeLosses,
+    /// Marks the change of shares in this epoch as a revert of the one before.
+    MarkRevert,
+}
+
+/// Keys whose last replicas were declared lost.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Loss {
+    /// The nodes that had them.
+    pub nodes: Vec<Name>,
+    /// The keyspaces, each with the number of its partitions that lost all replicas.
+    pub keyspaces: Vec<(KeyspaceId, u32)>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Intents {
+    retiring: BTreeSet<NodeIndex>,
+    shrinking: BTreeSet<DcIndex>,
+    losses: Vec<Loss>,
+    /// The last epoch before the latest revert without a named epoch.
+    reverted: Option<Epoch>,
+}
+
+impl Intents {
+    pub(super) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Adds them to a digest. A topology without any keeps the digest that earlier releases compute.
+    pub(super) fn describe(&self, canonical: &mut Canonical) {
+        if !self.is_empty() {
+            canonical.bytes(&codec::encode_payload(self).unwrap_or_default());
+        }
+    }
+}
+
+impl Topology {
+    /// The nodes that are removed as soon as they hold no data.
+    pub fn retiring(&self) -> impl Iterator<Item = NodeIndex> {
+        self.intents.retiring.iter().copied()
+    }
+
+    /// Whether `dc` may have fewer nodes with a share than replicas, until its replication factors are lowered.
+    pub fn is_shrinking(&self, dc: DcIndex) -> bool {
+        self.intents.shrinking.contains(&dc)
+    }
+
+    /// The losses that no operator has acknowledged, the oldest first.
+    pub fn losses(&self) -> &[Loss] {
+        &self.intents.losses
+    }
+
+    /// Whether the latest change of shares was a revert of the one before it.
+    pub fn is_reverted(&self) -> bool {
+        self.intents.reverted.is_some() && self.intents.reverted == self.earlier_aims().next()
+    }
+
+    /// The node at `index` has a share again, or was removed.
+    pub(super) fn end_retiring(&mut self, index: NodeIndex) {
+        if self.intents.retiring.contains(&index) {
+            Arc::make_mut(&mut self.intents).retiring.remove(&index);
+        }
+    }
+
+    pub(super) fn make_internal(&mut self, edit: &InternalEdit) -> Result<(), Refusal> {
+        let mut intents = Intents::clone(&self.intents);
+        match edit {
+            // These change how the other edits are made.
+            InternalEdit::Electorate(_) | InternalEdit::IgnoreRemoved => {}
+            InternalEdit::BeginShrinking(dc) => drop(intents.shrinking.insert(*dc)),
+            InternalEdit::EndShrinking(dc) => {
+                intents.shrinking.remove(dc);
+                self.drop_oversized_tables(*dc);
+            }
+            InternalEdit::Retire(index) => {
+                if self.node(*index).is_none_or(|node| node.capacity > 0) || !self.has(*index) {
+                    return Err(Refusal::new(
+                        "only a member without a share can retire",
+                        "repeat the command",
+                    ));
+                }
+                intents.retiring.insert(*index);
+            }
+            InternalEdit::EndScaling(dc) => drop(Arc::make_mut(&mut self.scaling).dcs.remove(dc)),
+            InternalEdit::RecordLoss(loss) => {
+                intents.losses.push(loss.clone());
+                intents.losses.drain(..intents.losses.len().saturating_sub(LOSSES_MAX));
+            }
+            InternalEdit::AcknowledgeLosses => intents.losses.clear(),
+            InternalEdit::MarkRevert => intents.reverted = Some(Epoch(self.epoch.0 - 1)),
+        }
+        assert!(intents.losses.len() <= LOSSES_MAX, "the list of losses is bounded");
+        self.intents = Arc::new(intents);
+        Ok(())
+    }
+
+    /// Whether everything that is named exists.
+    pub(super) fn has_legal_intents(&self) -> bool {
+        let Intents { retiring, shrinking, losses, .. } = &*self.intents;
+        retiring.iter().all(|node| self.has(*node))
+            && shrinking.iter().all(|dc| self.dc(*dc).is_some())
+            && losses.len() <= LOSSES_MAX
+    }
+}

@@ -1,0 +1,106 @@
+//! Who may send which request.
+//!
+//! Invariant: every `match` here is exhaustive, so a new request or command does not compile until it has a rule.
+
+use super::{HintsCommand, RepairCommand, Request};
+use crate::change::Change;
+use crate::ids::Name;
+use crate::topology::{Edit, Right};
+
+/// What a node checks before it carries out a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Access<'a> {
+    /// Who may send it.
+    pub rule: Rule<'a>,
+    /// What it is about.
+    pub class: Class,
+}
+
+/// Who may send a request. An admin certificate satisfies every rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rule<'a> {
+    /// Every client. The answer leaves out the keyspaces that the client has no right to.
+    Anyone,
+    /// Clients with this right to the keyspace of this name.
+    Grant(&'a Name, Right),
+    /// Admins only; with the operation in words, for the refusal.
+    Admin(&'static str),
+}
+
+/// What a request is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Class {
+    /// It reads or writes records.
+    Data,
+    /// A client needs it to find the nodes.
+    Discovery,
+    /// It reports on the cluster, or changes it.
+    Control,
+}
+
+const TOPOLOGY: Rule<'static> = Rule::Admin("changing the topology");
+
+impl Request {
+    /// Who may send this request, and what it is about.
+    pub fn access(&self) -> Access<'_> {
+        let data =
+            |keyspace, right| Access { rule: Rule::Grant(keyspace, right), class: Class::Data };
+        let unless_empty = |edits: &[Edit]| if edits.is_empty() { Rule::Anyone } else { TOPOLOGY };
+        let rule = match self {
+            Self::Get(get) | Self::TracedGet(_, get) => return data(&get.keyspace, Right::Read),
+            Self::Scan(scan) => return data(&scan.keyspace, Right::Read),
+            Self::Put(put) | Self::TracedPut(_, put) => return data(&put.keyspace, Right::Write),
+            Self::Touch(get, _) => return data(&get.keyspace, Right::Write),
+            Self::Cluster | Self::Features => {
+                return Access { rule: Rule::Anyone, class: Class::Discovery };
+            }
+            Self::Explain { keyspace, .. } => Rule::Grant(keyspace, Right::Read),
+            Self::ChangeKeyspace { keyspace, .. } | Self::DropKeyspace { keyspace, .. } => {
+                Rule::Grant(keyspace, Right::Administer)
+            }
+            Self::Topology
+            | Self::Status
+            | Self::Storage
+            | Self::Repair(RepairCommand::Status)
+            | Self::Hints(HintsCommand::List)
+            | Self::Tombstones
+            | Self::Conditions
+            | Self::Activity
+            | Self::Listeners
+            | Self::Scaling
+            | Self::Keyspaces => Rule::Anyone,
+            Self::Revocations { lists } if lists.is_empty() => Rule::Anyone,
+            Self::Revocations { .. } => Rule::Admin("revoking certificates"),
+            Self::EditTopology(edits) | Self::EditTopologyWithScaling(edits) => unless_empty(edits),
+            Self::ChangeTopology(_) | Self::ReplaceVoters { .. } => TOPOLOGY,
+            Self::CreateKeyspace(_) | Self::CreateGroupedKeyspace(..) => {
+                Rule::Admin("creating a keyspace")
+            }
+            Self::Fault(_) => Rule::Admin("injecting faults"),
+            Self::Repair(RepairCommand::Start) => Rule::Admin("starting a repair"),
+            Self::Repair(RepairCommand::Pause) => Rule::Admin("pausing repair"),
+            Self::Repair(RepairCommand::Restore) => Rule::Admin("restoring refused values"),
+            Self::Hints(HintsCommand::Replay) => Rule::Admin("replaying hints"),
+            Self::Hints(HintsCommand::Drop { .. }) => Rule::Admin("dropping hints"),
+            Self::Change(change) => rule_of(change),
+        };
+        Access { rule, class: Class::Control }
+    }
+}
+
+fn rule_of(change: &Change) -> Rule<'_> {
+    match change {
+        Change::Keyspace { factors, .. } if !factors.is_empty() => {
+            Rule::Admin("changing replication factors")
+        }
+        Change::Keyspace { keyspace, .. } | Change::DropKeyspace { keyspace, .. } => {
+            Rule::Grant(keyspace, Right::Administer)
+        }
+        Change::Edits(_)
+        | Change::Remove { .. }
+        | Change::Replace { .. }
+        | Change::RemoveDc { .. }
+        | Change::Revert { .. }
+        | Change::AcknowledgeLoss => TOPOLOGY,
+    }
+}

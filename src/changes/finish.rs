@@ -1,0 +1,93 @@
+//! The steps of a removal that wait for data to move, and the condition that reports lost data.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_protocol::change::{describe_loss, due_steps};
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::Topology;
+
+use super::Changes;
+use crate::cluster::View;
+use crate::conditions::Trouble;
+use crate::epochs::ChangeError;
+use crate::handoff::due_before_leaving;
+use crate::mutants::{Mutant, seeded_bug};
+use crate::workers::{Next, Report, Worker};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Longest wait for the voters.
+const DECISION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Longest wait for the hints of a departing node. One that does not answer cannot deliver them.
+const HINTS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Takes the due steps at the first live voter.
+pub(super) struct Finisher(pub(super) Changes);
+
+impl Worker for Finisher {
+    async fn step(&mut self, report: &Report) -> Next {
+        let deps = &self.0.deps;
+        self.0.report_losses();
+        let topology = deps.cluster.view().topology.clone();
+        let retiring: Vec<NodeIndex> = topology.retiring().collect();
+        report.pending(retiring.len() as u64);
+        let is_due =
+            !retiring.is_empty() || topology.dc_indices().any(|dc| topology.is_shrinking(dc));
+        if is_due
+            && deps.is_first_live_voter(&topology)
+            && !seeded_bug(Mutant::RemovalNeedsOperator)
+        {
+            let deadline = deps.env.mono().after(DECISION_TIMEOUT);
+            if let Err(error) = self.0.take_due_steps(&retiring, deadline).await {
+                report.error(format!("the next step of a removal is not decided: {error}"));
+            }
+        }
+        Next::Wait(POLL_INTERVAL)
+    }
+}
+
+impl Changes {
+    /// Raises or clears the condition `data-lost`, by the current topology.
+    pub fn report_losses(&self) {
+        let (view, conditions) = (self.deps.cluster.view(), &self.deps.conditions);
+        let Some((last, earlier)) = view.topology.losses().split_last() else {
+            return conditions.clear(Trouble::DataLost, "");
+        };
+        let earlier = if earlier.is_empty() {
+            String::new()
+        } else {
+            format!(" (earlier losses: {})", earlier.len())
+        };
+        let detail = format!(
+            "data is lost{earlier}; restore it from a copy if it matters, and run `atoll topology acknowledge-loss`: {}",
+            describe_loss(last, &view.topology, &view.keyspaces)
+        );
+        conditions.raise(Trouble::DataLost, "", detail);
+    }
+
+    /// Ends what is shrinking, and removes `departing` nodes that have neither data nor hints, as far as that is due.
+    pub(super) async fn take_due_steps(
+        &self,
+        departing: &[NodeIndex],
+        deadline: MonoTime,
+    ) -> Result<Arc<Topology>, ChangeError> {
+        let topology = self.deps.cluster.view().topology.clone();
+        let mut ready = Vec::new();
+        for &node in
+            departing.iter().filter(|node| topology.has(**node) && !topology.holds_data(**node))
+        {
+            let waiting = match self.deps.lives(node) {
+                true => self.handoff.waiting_at(node, HINTS_TIMEOUT).await.unwrap_or_default(),
+                false => Vec::new(),
+            };
+            if due_before_leaving(&topology, node, &waiting).is_empty() {
+                ready.push(node);
+            }
+        }
+        let plan = |view: &View| Ok(due_steps(&view.topology, &view.keyspaces, &ready));
+        self.decide(plan, deadline).await.map(|(_, topology)| topology)
+    }
+}

@@ -1,0 +1,162 @@
+//! Carries out operator commands, which `protocol::change` plans.
+//!
+//! 1. The command is planned for the current topology. Nodes that it declares lost must not answer (`probe.rs`).
+//! 2. The voters decide on the whole plan, and only if the topology is still that one. Otherwise it is planned again.
+//! 3. The first live voter takes the steps that follow once data has moved (`finish.rs`). So does a repeated command, which is how a
+//!    cluster with older releases gets there.
+//!
+//! Invariant: a command that is rejected has changed nothing.
+
+mod finish;
+mod probe;
+
+use std::sync::Arc;
+
+use atoll_protocol::change::{self, Change, Plan, Reason, Rejection, Removal};
+use atoll_protocol::ids::{Name, NodeIndex};
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::{Edit, Topology};
+use atoll_protocol::wire::{ChangeReport, Feature};
+
+use crate::cluster::View;
+use crate::deps::Deps;
+use crate::directory::Directory;
+use crate::epochs::{ChangeError, Epochs};
+use crate::handoff::Handoff;
+
+/// Operator commands at one node. Cheap to clone.
+#[derive(Clone)]
+pub struct Changes {
+    deps: Deps,
+    epochs: Epochs,
+    directory: Directory,
+    handoff: Handoff,
+}
+
+impl Changes {
+    /// Starts the worker that finishes removals.
+    pub fn start(deps: &Deps, epochs: Epochs, directory: Directory, handoff: Handoff) -> Self {
+        let changes = Self { deps: deps.clone(), epochs, directory, handoff };
+        deps.workers.start(&deps.tasks, "node-remove", finish::Finisher(changes.clone()));
+        changes
+    }
+
+    /// Carries out a change of the topology; returns what it has done, and the topology afterwards.
+    ///
+    /// # Errors
+    /// [`ChangeError`].
+    pub async fn carry_out(
+        &self,
+        change: &Change,
+        deadline: MonoTime,
+    ) -> Result<(ChangeReport, Arc<Topology>), ChangeError> {
+        let plan = |view: &View| {
+            let plan = change::plan(change, &view.topology, &view.keyspaces)?;
+            self.check_dc_runs(change, view, &plan)?;
+            Ok(plan)
+        };
+        let (plan, mut topology) = self.decide(plan, deadline).await?;
+        if !plan.departing.is_empty() {
+            // The command stands. If these steps fail, they are taken later.
+            topology = self.take_due_steps(&plan.departing, deadline).await.unwrap_or(topology);
+        }
+        let departing = plan.departing.iter().filter(|node| topology.has(**node));
+        let departing =
+            departing.filter_map(|node| Some(topology.node(*node)?.name.clone())).collect();
+        Ok((ChangeReport { actions: plan.actions, departing, keyspace: None }, topology))
+    }
+
+    /// Has the voters decide on what `plan` makes of the current view; returns that plan, and the topology that has it.
+    ///
+    /// # Errors
+    /// What `plan` returns, and the other [`ChangeError`]s.
+    pub async fn decide(
+        &self,
+        plan: impl Fn(&View) -> Result<Plan, ChangeError>,
+        deadline: MonoTime,
+    ) -> Result<(Plan, Arc<Topology>), ChangeError> {
+        let Deps { env, cluster, .. } = &self.deps;
+        let mut silent: Vec<NodeIndex> = Vec::new();
+        loop {
+            let view = cluster.view();
+            let mut plan = plan(&view)?;
+            if plan.edits.is_empty() {
+                return Ok((plan, view.topology.clone()));
+            }
+            self.check_releases(&mut plan)?;
+            if plan.lost.iter().any(|node| !silent.contains(node)) {
+                self.check_silent(&view, &plan.lost, deadline).await?;
+                silent = plan.lost;
+                continue;
+            }
+            match self.epochs.change_exactly(&view.topology, plan.edits.clone(), deadline).await {
+                Ok(topology) => return Ok((plan, topology)),
+                Err(ChangeError::Overtaken) if env.mono() < deadline => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Checks that all nodes understand `feature`, except those that `edits` remove or declare lost.
+    ///
+    /// # Errors
+    /// [`Reason::NeedsUpgrade`], with their names.
+    pub fn require(&self, feature: Feature, edits: &[Edit]) -> Result<(), Rejection> {
+        let lacking = self.directory.lacking(feature, edits);
+        if lacking.is_empty() {
+            return Ok(());
+        }
+        let detail = format!(
+            "this is not possible while nodes run a release that does not know it, or were never connected: {}; upgrade or \
+             start them first",
+            names(&self.deps.cluster.view(), &lacking)
+        );
+        Err(Rejection::new(Reason::NeedsUpgrade, detail))
+    }
+
+    /// Checks that all nodes understand `plan`, and leaves out what older releases can do without.
+    fn check_releases(&self, plan: &mut Plan) -> Result<(), Rejection> {
+        let needed = [
+            (plan.edits.iter().any(Edit::changes_keyspace), Feature::Keyspaces),
+            (plan.edits.iter().any(Edit::scales), Feature::Scaling),
+            (plan.edits.iter().any(Edit::moves_data), Feature::Moves),
+            (true, Feature::Epochs),
+        ];
+        for (_, feature) in needed.into_iter().filter(|(is_needed, _)| *is_needed) {
+            self.require(feature, &plan.edits)?;
+        }
+        match self.require(Feature::Changes, &plan.edits) {
+            Err(rejection) if !plan.restrict_to_released() => Err(rejection),
+            _ => Ok(()),
+        }
+    }
+
+    /// Rejects handing over the data of a datacenter in which no node runs: that would never end.
+    fn check_dc_runs(&self, change: &Change, view: &View, plan: &Plan) -> Result<(), Rejection> {
+        let Change::RemoveDc { dc, removal: Removal::Leaving } = change else { return Ok(()) };
+        let has_data = |node: &NodeIndex| {
+            view.topology.holds_data(*node) && !view.topology.member(*node).never_came()
+        };
+        let runs = |node: &NodeIndex| self.deps.lives(*node);
+        if plan.actions.is_empty()
+            || plan.departing.iter().any(runs)
+            || !plan.departing.iter().any(has_data)
+        {
+            return Ok(());
+        }
+        let detail = format!(
+            "no node of `{dc}` answers; start them, or if they are permanently gone: atoll topology remove-dc {dc} --lost"
+        );
+        Err(Rejection::new(Reason::Invalid, detail))
+    }
+}
+
+/// The names of `nodes`, as a list in a sentence.
+fn names(view: &View, nodes: &[NodeIndex]) -> String {
+    nodes
+        .iter()
+        .filter_map(|node| view.node_name(*node))
+        .map(Name::as_str)
+        .collect::<Vec<_>>()
+        .join(", ")
+}

@@ -1,0 +1,101 @@
+//! A founder with a new data directory: it may be founding a cluster, or have lost its disk long after the cluster has grown.
+//!
+//! 1. If the founding file has no other node, there is no node to ask. The founder waits a few seconds for calls, and serves nothing.
+//! 2. Whenever a caller brings a topology that names another data directory for this node, the node stops answering reads, adopts the
+//!    topology, and is filled from the other replicas. That also holds after the wait.
+
+use std::time::Duration;
+
+use atoll_protocol::directory::Standing;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::DirectoryVersion;
+
+use super::Directory;
+use crate::deps::Deps;
+use crate::mutants::{Mutant, seeded_bug};
+
+/// How long a lone founder with a new data directory waits for calls. Nodes try to reach a missing peer at least every 1.5 s, and an
+/// attempt that is in flight repeats its first packet within a second.
+pub const FOUNDING_WAIT: Duration = Duration::from_secs(3);
+
+/// Why the verdicts of other nodes are not acted on for now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Hold {
+    None,
+    /// A lone founder waits for calls until then.
+    Founding(MonoTime),
+    /// The topology is being replaced by that of the cluster.
+    Rejoining,
+}
+
+impl Hold {
+    /// The hold of a node whose data directory is stored as `stored`.
+    pub(super) fn at_start(deps: &Deps, stored: Standing) -> Self {
+        let is_alone = deps.cluster.view().topology.nodes().len() == 1;
+        match is_alone
+            && stored == Standing::Unconfirmed
+            && !seeded_bug(Mutant::FounderServesAtOnce)
+        {
+            true => Self::Founding(deps.env.mono().after(FOUNDING_WAIT)),
+            false => Self::None,
+        }
+    }
+
+    pub(super) fn is_active(self, now: MonoTime) -> bool {
+        match self {
+            Self::None => false,
+            Self::Founding(until) => now < until,
+            Self::Rejoining => true,
+        }
+    }
+}
+
+impl Directory {
+    /// Whether this node does not know yet which cluster it belongs to. It then takes no writes either.
+    pub fn is_on_hold(&self) -> bool {
+        let deps = &self.inner.deps;
+        deps.replica.standing() == Standing::Undecided
+            && self.inner.hold.lock().is_active(deps.env.mono())
+    }
+
+    /// Runs `install`, which adopts a topology in which this node has the data directory `named`. `None` if it was not run now.
+    pub async fn rejoin<T, E>(
+        &self,
+        named: Option<DirectoryVersion>,
+        install: impl Future<Output = Result<T, E>>,
+    ) -> Option<Result<T, E>> {
+        let (replica, own) = (&self.inner.deps.replica, self.own());
+        let is_outdated =
+            named.is_some_and(|named| named.id != own.id && named.generation >= own.generation);
+        if !is_outdated || replica.standing() == Standing::Filling {
+            let installed = install.await;
+            let mut hold = self.inner.hold.lock();
+            if installed.is_ok() && matches!(*hold, Hold::Founding(_)) {
+                *hold = Hold::None;
+            }
+            return Some(installed);
+        }
+        {
+            let mut hold = self.inner.hold.lock();
+            *hold = Hold::Rejoining;
+            replica.set_standing(Standing::Undecided);
+        }
+        // After a crash from here on, the node waits for the verdict of another one. After a failure the hold lasts until the next call.
+        let mut directory = self.inner.own.lock().directory;
+        directory.standing = Standing::Unconfirmed;
+        if !self.has_stored(move |meta| meta.store_directory(&directory)).await {
+            return None;
+        }
+        let installed = install.await;
+        let mut hold = self.inner.hold.lock();
+        if installed.is_ok() && *hold == Hold::Rejoining {
+            tracing::warn!(
+                "the cluster exists already, and this node had another data directory in it: rejoining"
+            );
+            replica.set_standing(Standing::Filling);
+            *hold = Hold::None;
+            self.inner.changed.notify_one();
+        }
+        Some(installed)
+    }
+}

@@ -1,0 +1,60 @@
+//! The peers of the link emulator, by the current topology. Only for nodes that were started with `--wan` or `--allow-faults`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_protocol::ids::{Name, NodeIndex};
+use atoll_protocol::topology::Topology;
+use atoll_quic::LinkEmulator;
+use futures_util::future::join_all;
+
+use super::start::{NodeOptions, Wan};
+use crate::deps::Deps;
+use crate::net::{EmulatedLinks, EmulatedPeer, FaultPolicy};
+
+const NO_EMULATION: NodeOptions = NodeOptions { faults: FaultPolicy::Refused, wan: Wan::Real };
+
+/// The links of node `own`.
+pub(super) async fn links(
+    topology: &Topology,
+    own: NodeIndex,
+    options: NodeOptions,
+    emulator: Arc<LinkEmulator>,
+) -> EmulatedLinks {
+    let peers = if options == NO_EMULATION {
+        BTreeMap::new()
+    } else {
+        peers(topology, own, options.wan).await
+    };
+    EmulatedLinks::new(options.faults, emulator, peers)
+}
+
+/// Updates `links` whenever the topology changes.
+pub(super) fn follow_topology(deps: &Deps, links: Arc<EmulatedLinks>, options: NodeOptions) {
+    if options == NO_EMULATION {
+        return;
+    }
+    let cluster = deps.cluster.clone();
+    deps.tasks.spawn_until_stopped("link-emulation", async move {
+        loop {
+            let topology = cluster.view().topology.clone();
+            links.set_peers(peers(&topology, cluster.own(), options.wan).await);
+            cluster.later_epoch(topology.epoch()).await;
+        }
+    });
+}
+
+async fn peers(topology: &Topology, own: NodeIndex, wan: Wan) -> BTreeMap<Name, EmulatedPeer> {
+    let others = topology.node_indices().filter(|&index| index != own);
+    let peers = others.filter_map(|index| topology.node(index)).map(async |node| {
+        let address = node.address.as_deref()?;
+        let addresses = tokio::net::lookup_host(address).await.ok()?.collect();
+        let wan_delay = match wan {
+            Wan::Emulated => topology.rtt(topology.node(own)?.dc, node.dc) / 2,
+            Wan::Real => Duration::ZERO,
+        };
+        Some((node.name.clone(), EmulatedPeer { addresses, wan_delay }))
+    });
+    join_all(peers).await.into_iter().flatten().collect()
+}

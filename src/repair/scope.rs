@@ -1,0 +1,248 @@
+//! Comparisons whose result is relied on: to adopt a peer's purge frontiers, or to count a copy as complete.
+//!
+//! A Merkle tree covers the keyspaces of one placement group. If a replication factor changes, a keyspace moves to another group, and
+//! its old tree is empty. A tree is also empty after its partition was dropped. Two such trees are equal although one side lacks
+//! records; if that side then adopts the other's frontiers, it refuses those records permanently. Therefore:
+//!
+//! 1. Before the comparison, each side takes a *stamp* and then reads its frontiers. Both must have the same keyspaces in the group.
+//! 2. After the comparison, each side checks its stamp. It is invalid for a partition if a keyspace has changed its group, or records
+//!    were lost or dropped there.
+//! 3. Where both stamps are valid, each side adopts the frontiers that the other read in step 1. Later frontiers may cover records
+//!    that came from a third node since.
+//!
+//! A peer of release `4bece52` or older has no stamps. It is asked again for its frontiers instead, which it forgets before a drop and
+//! does not list under an old group.
+//!
+//! Invariant: a replica adopts a frontier only if it has seen every record that the peer held when the peer read that frontier.
+
+use atoll_protocol::ids::{Incarnation, KeyspaceId, NodeIndex};
+use atoll_protocol::merkle::PlacementGroup;
+use atoll_protocol::token::Partition;
+use atoll_protocol::wire::{KnownFrontier, RepairReply, RepairRequest};
+use bytes::Bytes;
+
+use super::state::{Initiator, LocalReplica};
+use super::trouble::{Trouble, unexpected};
+use crate::mutants::{Mutant, seeded_bug};
+
+/// Bytes of frontiers in one message, about; the rest is for the next comparison.
+const FRONTIERS_BYTES_MAX: usize = 256 * 1_024;
+
+/// Spreads a small count over 64 bits: 2⁶⁴ divided by the golden ratio.
+const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// A stamp has the type of an incarnation, because it travels in the field where older releases send theirs.
+pub(super) type Stamp = Incarnation;
+
+/// What both sides had before a comparison.
+pub(super) struct Scope {
+    peer: NodeIndex,
+    group: PlacementGroup,
+    ours: Opening,
+    theirs: Opening,
+    checked_by: Check,
+}
+
+/// What one side had.
+pub(super) struct Opening {
+    pub(super) stamp: Stamp,
+    pub(super) keyspaces: Vec<KeyspaceId>,
+    pub(super) frontiers: Vec<KnownFrontier>,
+}
+
+/// How the peer's side is checked after the comparison.
+#[derive(Clone, Copy)]
+enum Check {
+    Stamp,
+    Frontiers,
+}
+
+impl Initiator {
+    /// Begins a comparison of `partitions`.
+    ///
+    /// # Errors
+    /// [`Trouble::Busy`] while the two nodes have different keyspaces in `group`.
+    pub(super) async fn open_scope(
+        &self,
+        peer: NodeIndex,
+        group: PlacementGroup,
+        partitions: Vec<Partition>,
+    ) -> Result<Scope, Trouble> {
+        let ours = self.local.opening(group, &partitions);
+        let request = RepairRequest::Open { sets: group, partitions: partitions.clone() };
+        let (theirs, checked_by) = match self.ask(peer, request, Bytes::new()).await {
+            Ok((RepairReply::Opened { stamp, keyspaces, frontiers }, _)) => {
+                (Opening { stamp, keyspaces, frontiers }, Check::Stamp)
+            }
+            Err(Trouble::Refused(_)) => {
+                let request = RepairRequest::Roots { sets: group, partitions: Vec::new() };
+                let (reply, _) = self.ask(peer, request, Bytes::new()).await?;
+                let RepairReply::Roots { incarnation: stamp, .. } = reply else {
+                    return Err(unexpected());
+                };
+                let frontiers =
+                    self.swap_frontiers(peer, group, (partitions, Vec::new()), stamp).await?;
+                (Opening { stamp, keyspaces: ours.keyspaces.clone(), frontiers }, Check::Frontiers)
+            }
+            Ok(_) => return Err(unexpected()),
+            Err(trouble) => return Err(trouble),
+        };
+        let is_same_group = !ours.keyspaces.is_empty() && ours.keyspaces == theirs.keyspaces;
+        if !is_same_group && !seeded_bug(Mutant::ChangedScopeCounts) {
+            return Err(Trouble::Busy);
+        }
+        Ok(Scope { peer, group, ours, theirs, checked_by })
+    }
+
+    /// Ends a comparison that found `equal` equal, or repaired them. Returns those for which that counts; both sides have adopted the
+    /// other's frontiers there.
+    pub(super) async fn close_scope(
+        &self,
+        scope: Scope,
+        equal: Vec<Partition>,
+    ) -> Result<Vec<Partition>, Trouble> {
+        if equal.is_empty() {
+            return Ok(equal);
+        }
+        let mut valid = self.confirmed(&scope, equal).await?;
+        let Scope { peer, group, mut ours, mut theirs, .. } = scope;
+        valid.retain(|partition| self.local.is_valid(ours.stamp, *partition));
+        ours.frontiers.retain(|known| valid.contains(&known.partition));
+        theirs.frontiers.retain(|known| valid.contains(&known.partition));
+        if !ours.frontiers.is_empty() {
+            self.swap_frontiers(peer, group, (Vec::new(), ours.frontiers), theirs.stamp).await?;
+        }
+        self.local.take_frontiers(group, theirs.frontiers, ours.stamp).await?;
+        Ok(valid)
+    }
+
+    /// Those of `partitions` in which the peer's side has not changed.
+    async fn confirmed(
+        &self,
+        scope: &Scope,
+        mut partitions: Vec<Partition>,
+    ) -> Result<Vec<Partition>, Trouble> {
+        let (peer, stamp, asked) = (scope.peer, scope.theirs.stamp, partitions.clone());
+        match scope.checked_by {
+            Check::Stamp => {
+                let request = RepairRequest::Confirm { partitions: asked, stamp };
+                let (reply, _) = self.ask(peer, request, Bytes::new()).await?;
+                let RepairReply::Confirmed(valid) = reply else { return Err(unexpected()) };
+                partitions.retain(|partition| valid.contains(partition));
+            }
+            Check::Frontiers => {
+                let now =
+                    self.swap_frontiers(peer, scope.group, (asked, Vec::new()), stamp).await?;
+                let place = |known: &KnownFrontier| (known.partition, known.keyspace);
+                let earlier = scope.theirs.frontiers.iter();
+                for gone in earlier.filter(|known| !now.iter().any(|of| place(of) == place(known)))
+                {
+                    partitions.retain(|partition| *partition != gone.partition);
+                }
+            }
+        }
+        Ok(partitions)
+    }
+
+    /// Gives the peer frontiers to adopt, and returns its own in some partitions.
+    async fn swap_frontiers(
+        &self,
+        peer: NodeIndex,
+        sets: PlacementGroup,
+        (partitions, frontiers): (Vec<Partition>, Vec<KnownFrontier>),
+        stamp: Stamp,
+    ) -> Result<Vec<KnownFrontier>, Trouble> {
+        let request = RepairRequest::Frontiers { sets, partitions, frontiers, incarnation: stamp };
+        match self.ask(peer, request, Bytes::new()).await?.0 {
+            RepairReply::Frontiers(theirs) => Ok(theirs),
+            _ => Err(unexpected()),
+        }
+    }
+}
+
+impl LocalReplica {
+    /// This node's stamp: the drop clock, offset by a number that changes with the process, the incarnation and the placement groups.
+    pub(super) fn stamp(&self) -> Stamp {
+        Incarnation(self.stamp_offset().wrapping_add(self.frontiers.drop_clock()))
+    }
+
+    /// Whether the trees of `partition` cover what they covered at `stamp`.
+    pub(super) fn is_valid(&self, stamp: Stamp, partition: Partition) -> bool {
+        self.frontiers.is_intact_since(partition, stamp.0.wrapping_sub(self.stamp_offset()))
+    }
+
+    fn stamp_offset(&self) -> u64 {
+        let regroupings = match seeded_bug(Mutant::ChangedScopeCounts) {
+            true => 0,
+            false => self.cluster.view().regroupings(),
+        };
+        self.salt ^ self.replica.incarnation().0 ^ regroupings.wrapping_mul(SPREAD)
+    }
+
+    /// This node's side of a comparison that begins now.
+    pub(super) fn opening(&self, group: PlacementGroup, partitions: &[Partition]) -> Opening {
+        let stamp = self.stamp();
+        let mut keyspaces = self.cluster.view().keyspaces_of(group);
+        keyspaces.sort_unstable();
+        Opening { stamp, keyspaces, frontiers: self.frontiers_of(group, partitions) }
+    }
+
+    /// A number that two nodes share if they have the same frontiers of these trees.
+    pub(super) fn frontiers_digest(&self, sets: PlacementGroup, partitions: &[Partition]) -> u64 {
+        let keyspaces = self.cluster.view().keyspaces_of(sets);
+        self.replica.frontiers().digest(&keyspaces, partitions)
+    }
+
+    /// The purge frontiers of some trees, as many as fit a message.
+    pub(super) fn frontiers_of(
+        &self,
+        sets: PlacementGroup,
+        partitions: &[Partition],
+    ) -> Vec<KnownFrontier> {
+        let keyspaces = self.cluster.view().keyspaces_of(sets);
+        let stored = self.replica.frontiers();
+        let mut frontiers = Vec::new();
+        let mut bytes = 0;
+        for &partition in partitions {
+            for &keyspace in &keyspaces {
+                let Some(frontier) = stored.get(keyspace, partition) else { continue };
+                bytes += frontier.encoded_len();
+                if bytes > FRONTIERS_BYTES_MAX {
+                    return frontiers;
+                }
+                let frontier = frontier.as_ref().clone();
+                frontiers.push(KnownFrontier { partition, keyspace, frontier });
+            }
+        }
+        frontiers
+    }
+
+    /// Adopts a peer's frontiers. This replica has seen all that the peer had, in a comparison that began at its own `stamp`.
+    pub(super) async fn take_frontiers(
+        &self,
+        sets: PlacementGroup,
+        theirs: Vec<KnownFrontier>,
+        stamp: Stamp,
+    ) -> Result<(), Trouble> {
+        let (view, replica) = (self.cluster.view(), &self.replica);
+        let news = theirs.into_iter().filter(|known| {
+            let own = replica.frontiers().get(known.keyspace, known.partition);
+            view.replica_sets_by_id(known.keyspace) == Some(sets)
+                && own.is_none_or(|own| !own.includes(&known.frontier))
+        });
+        let news: Vec<_> =
+            news.map(|known| ((known.keyspace, known.partition), known.frontier)).collect();
+        if news.is_empty() {
+            return Ok(());
+        }
+        let partitions: Vec<Partition> =
+            news.iter().map(|((_, partition), _)| *partition).collect();
+        let is_true = || match partitions.iter().all(|partition| self.is_valid(stamp, *partition)) {
+            true => Ok(()),
+            false => {
+                Err("records were lost, dropped or regrouped during the comparison".to_owned())
+            }
+        };
+        self.frontiers.adopt(news, is_true).await.map_err(Trouble::Failed)
+    }
+}
