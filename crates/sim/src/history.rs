@@ -246,6 +246,10 @@ pub struct History {
     pub ops: Vec<Op>,
     /// Scans that have ended.
     pub scans: Vec<Scan>,
+    /// Pages of scans that have failed, each as a get of some key of the keyspace.
+    pub failed_pages: Vec<Op>,
+    /// When nodes and links were not in order.
+    pub outages: Vec<Outage>,
     /// The gets that stand for items of scans.
     pub items: BTreeSet<OpId>,
     /// Keys that a client has tried to touch: replicas may have different expiries of one value.
@@ -272,6 +276,28 @@ pub struct History {
     pub verdicts: Vec<Verdict>,
     /// Findings of the world itself: panics, exceeded bounds, nodes that did not come back.
     pub findings: Vec<Violation>,
+}
+
+/// A time in which a node or a link may have failed a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Outage {
+    /// What was affected.
+    pub of: Affected,
+    /// When it began, at the earliest.
+    pub from: MonoTime,
+    /// When it ended, at the latest.
+    pub to: MonoTime,
+}
+
+/// What an [`Outage`] affects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Affected {
+    /// A node that has no process.
+    Dead(NodeIndex),
+    /// A node that is slow, paused, stopping or not serving, or whose disk fails.
+    Node(NodeIndex),
+    /// The link between two nodes, in one direction or both.
+    Link(NodeIndex, NodeIndex),
 }
 
 /// A node has changed its mind about another one.

@@ -9,7 +9,10 @@
 use std::time::Duration;
 
 use crate::enumerate;
-use crate::plan::{ALTERATIONS, ELASTIC, HINTS_ALONE, MOVES, PURGES, SCANS, TOUCHES, Tier};
+use crate::plan::{
+    ALTERATIONS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, HINTS_ALONE, LOST_NODE, MOVES, PURGES,
+    REGROUPING, SCANS, TOUCHES, Tier,
+};
 
 use super::candidates::{Candidate, reached};
 use super::{Event, Failure, Options, Repeat, Stop, Summary, Worker, batch, invariants_of_failure};
@@ -29,7 +32,18 @@ pub struct Hunt {
 }
 
 /// Kinds of trouble without which a mutant hardly ever shows. Plans for it have them for certain.
-const NEEDS: [(&str, &[&str]); 18] = [
+const NEEDS: &[(&str, &[&str])] = &[
+    ("absent-is-equal", &[COLD_KEYS, "wipe"]),
+    ("changed-scope-counts", &[REGROUPING]),
+    ("forwarded-to-silent", &["kill", "dc_loss"]),
+    ("founder-serves-at-once", &[EMPTIED_FOUNDER]),
+    ("get-speculates-once", &["dc_loss"]),
+    ("loss-needs-spare", &[LOST_NODE]),
+    ("removal-needs-operator", &[LOST_NODE]),
+    ("scan-waits-for-silent", &[SCANS, "kill"]),
+    ("stranger-never-heard", &[EMPTIED_FOUNDER]),
+    ("unheard-keyspace-denied", &[COLD_KEYS, "wipe"]),
+    ("unmet-node-counts-as-old", &[SCANS, TOUCHES, "kill"]),
     ("corrupt-reads-as-absent", &["bit_rot"]),
     ("drop-before-settled", &[MOVES]),
     ("emptied-file-unlinked-early", &["kill_at_disk_call"]),

@@ -9,6 +9,7 @@
 //! | `honest` | I10/P1 acks count durable copies; P11 failures say what they may |
 //! | `session` | I2/P4 sessions go forward |
 //! | `keyspaces` | I9/P1 definitions stay, and what they held is reachable; P11 a refused one is not there |
+//! | `available` | I32 a request succeeds if enough replicas for its level serve |
 //! | `converged` | I3/P7 owners end with identical bytes |
 //!
 //! 1. [`check`] looks at each key by itself (`view`), with its own arithmetic of levels (`levels`), and passes on what
@@ -26,6 +27,7 @@
 //! Source: Preguiça et al., "Dotted Version Vectors", 2010, for the checks of contexts.
 
 mod account;
+pub mod available;
 mod converged;
 mod durable;
 mod lasting;

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use super::answers::{internal, read_cells};
 use super::{Client, Control, Draw};
 use crate::check::promise;
-use crate::history::{KeyId, OpKind, Outcome, Scan};
+use crate::history::{KeyId, Op, OpKind, Outcome, Scan};
 
 /// Items of a page of a scan: few, so that there are many pages.
 const SCAN_ITEMS_MAX: u32 = 2;
@@ -83,8 +83,8 @@ impl Client {
 
     /// Scans the keyspace of some key, or its group; `None` if it gives up.
     async fn draw_scan(&mut self, draw: &Draw, control: &Control) -> Option<()> {
-        let key = self.draw_key(draw)?;
-        let (keyspace, key, _) = self.names(key)?;
+        let sample = self.draw_key(draw)?;
+        let (keyspace, key, _) = self.names(sample)?;
         let group = key.iter().position(|byte| *byte == b'/').filter(|_| self.prng.per_mille(500));
         let prefix = group.map(|end| key.slice(..=end)).unwrap_or_default();
         let is_asked = |id: &KeyId| {
@@ -108,7 +108,7 @@ impl Client {
             if failures > FAILURES_MAX || control.stopped.load(Ordering::Relaxed) {
                 return None;
             }
-            match self.page(&request, local, &mut unseen).await {
+            match self.page(&request, local, sample, &mut unseen).await {
                 Some(None) => break,
                 Some(cursor) => request.cursor = cursor,
                 None => failures += 1,
@@ -126,19 +126,41 @@ impl Client {
         Some(())
     }
 
-    /// Asks some node of the datacenter `local` for a page; its cursor, or `None` if it fails.
+    /// Asks some node of the datacenter `local` for a page; its cursor, or `None` if it fails. `sample` is a key of the keyspace.
     async fn page(
         &mut self,
         request: &ScanRequest,
         local: DcIndex,
+        sample: KeyId,
         unseen: &mut Unseen,
     ) -> Option<Option<Bytes>> {
         let near: Vec<_> =
             self.nodes.iter().enumerate().filter(|(_, (_, dc))| *dc == local).collect();
         let &(node, &(index, _)) = self.prng.pick(&near)?;
         let (start, before) = (self.exec.now(), self.recorder.wall(index));
-        let answer = self.ask(node, &Request::Scan(request.clone()), Bytes::new()).await?;
-        let (Reply::Page { items, cursor, .. }, mut values) = answer else { return None };
+        let answer = self.ask(node, &Request::Scan(request.clone()), Bytes::new()).await;
+        let Some((Reply::Page { items, cursor, .. }, mut values)) = answer else {
+            let outcome = match answer {
+                Some((Reply::Failed(failure), _)) => Outcome::Failed(failure),
+                _ => Outcome::NoAnswer,
+            };
+            let (client, level, end) = (self.number, request.level, Some(self.exec.now()));
+            let kind = OpKind::Get;
+            let page = Op {
+                client,
+                node: index,
+                local,
+                key: sample,
+                kind,
+                level,
+                in_session: false,
+                start,
+                end,
+                outcome,
+            };
+            self.recorder.state().history.failed_pages.push(page);
+            return None;
+        };
         let wall = self.recorder.wall_since(index, start, before);
         for item in items {
             let Some(key) = unseen.remove(&item.key) else {

@@ -86,6 +86,12 @@ impl Plan {
         check.workload(&self.workload);
         let most = u64::from(self.lost_machines_max());
         check.range("workload.lost_machines", self.workload.lost_machines, 0..=most);
+        if let Some(incident) = self.workload.incident.filter(|incident| !self.allows(*incident)) {
+            let what = format!(
+                "{incident:?} does not fit the shape, the healers or the other changes of the topology"
+            );
+            check.problems.push(Problem { field: "workload.incident".to_owned(), what });
+        }
         check.range("safety_ms", self.safety_ms, 1..=SAFETY_MS_MAX);
         check.faults(self);
         if check.problems.is_empty() { Ok(()) } else { Err(PlanError { problems: check.problems }) }

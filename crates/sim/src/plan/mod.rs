@@ -15,7 +15,10 @@ mod witness;
 use serde::{Deserialize, Serialize};
 
 pub use check::{PlanError, Problem};
-pub use draw::{ALTERATIONS, ELASTIC, HINTS_ALONE, LOST_MACHINES, MOVES, PURGES, SCANS, TOUCHES};
+pub use draw::{
+    ALTERATIONS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, HINTS_ALONE, LOST_DC, LOST_MACHINES,
+    LOST_NODE, MOVES, PURGES, REGROUPING, SCANS, TOUCHES,
+};
 pub use file::{FailureFile, FileError};
 
 /// A whole run.
@@ -173,9 +176,26 @@ pub struct Workload {
     /// Founders whose machines are lost for good during the safety phase, and replaced. Each key keeps a replica.
     #[serde(default)]
     pub lost_machines: u32,
+    /// What an operator has to deal with.
+    #[serde(default)]
+    pub incident: Option<Incident>,
     /// What is done beside gets, puts and deletes.
     #[serde(default)]
     pub data: DataFeatures,
+}
+
+/// Something that an operator deals with, using only documented commands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Incident {
+    /// The machine of the last node is lost, and there is no spare.
+    LostNode,
+    /// All machines of the last datacenter are lost.
+    LostDc,
+    /// Nodes join only after deletions were purged, and replication factors change while their data moves.
+    Regrouping,
+    /// A cluster that was founded with one node grows to three; then the founder gets an empty disk.
+    EmptiedFounder,
 }
 
 /// Scans, touches and changes of keyspaces under faults.

@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use super::{FaultKind, Healers, Knobs, Plan, Shape};
+use super::{FaultKind, Healers, Incident, Knobs, Plan, Shape};
 
 /// Capacity of a disk that no run fills: the simulated disk keeps only what is written.
 const ROOMY_DISK_BYTES: u64 = 1 << 30;
@@ -46,6 +46,23 @@ impl Plan {
         let replicas: u32 = self.shape.replicas().into_iter().map(u32::from).sum();
         let fewest = if self.workload.factor_changes > 0 { replicas.min(2) } else { replicas };
         fewest.saturating_sub(1)
+    }
+
+    /// Whether `incident` can happen in this cluster, and no other administrator is in its way.
+    pub(super) fn allows(&self, incident: Incident) -> bool {
+        let (shape, workload) = (&self.shape, &self.workload);
+        let others = workload.topology_changes
+            + workload.factor_changes
+            + workload.elastic
+            + workload.lost_machines;
+        let is_alone = others + workload.keyspaces + workload.data.keyspace_changes == 0;
+        self.knobs.healers == Healers::All
+            && match incident {
+                Incident::LostNode => is_alone && shape.nodes() >= 2,
+                Incident::LostDc => is_alone && shape.dcs.len() >= 2,
+                Incident::EmptiedFounder => is_alone && shape.nodes() == 1,
+                Incident::Regrouping => shape.nodes() >= 3,
+            }
     }
 }
 

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::admin::Admin;
+use super::incidents::delay_of_changes;
 use super::visitor::PATIENCE;
 use crate::clients::Control;
 use crate::record::Recorder;
@@ -114,8 +115,15 @@ fn bring_newcomers(world: &World, control: &Control, changes: &Changes) {
     let rack = if world.plan().workload.elastic == 0 { dc.as_str() } else { "r0" };
     let rack = Name::new(rack).expect("it is a name");
     // Most of them take data over.
-    let capacity = if world.plan().seed.is_multiple_of(4) { 0 } else { 100 };
+    let capacity =
+        if world.plan().seed.is_multiple_of(4) && world.plan().workload.incident.is_none() {
+            0
+        } else {
+            100
+        };
+    let delay = delay_of_changes(world.plan());
     let work = async move {
+        admin.env.sleep(delay).await;
         let add = |newcomer: &Newcomer| {
             let Newcomer { name, address, .. } = newcomer.clone();
             Edit::Add { node: name, dc: dc.clone(), rack: rack.clone(), address, capacity }

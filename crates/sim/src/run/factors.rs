@@ -15,6 +15,7 @@ use atoll_protocol::keyspace::DEFAULT_KEYSPACE_NAME;
 use atoll_protocol::topology::{Edit, Topology};
 
 use super::admin::Admin;
+use super::incidents::delay_of_changes;
 use super::phases::LWW;
 use super::visitor::PATIENCE;
 use crate::clients::Control;
@@ -36,10 +37,14 @@ pub(super) fn change_factors(world: &World, control: &Control, count: u32) {
     let (control, recorder) = (control.clone(), world.recorder.clone());
     let topology = world.topology.clone();
     let seats = world.members().len() as u64;
+    let delay = delay_of_changes(world.plan());
+    // Late changes follow each other closely, so that they meet the move.
+    let pause_ms_max = if delay.is_zero() { PAUSE_MS_MAX } else { PAUSE_MS_MAX / 3 };
     let work = async move {
+        admin.env.sleep(delay).await;
         let mut changed = BTreeMap::<_, Vec<(Name, u8)>>::new();
         for _ in 0..count {
-            let pause = admin.prng.below(PAUSE_MS_MAX);
+            let pause = admin.prng.below(pause_ms_max);
             admin.env.sleep(Duration::from_millis(pause)).await;
             if control.is_over() {
                 return;

@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 
 use super::admin::Admin;
 use super::epochs::{AGAIN_AFTER, Changes, Fate};
+use super::recovery::has_majority;
 use super::visitor::PATIENCE;
 use crate::clients::Control;
 use crate::exec::Owner;
@@ -231,12 +232,6 @@ impl Replacer {
             .chain(lost)
             .collect()
     }
-}
-
-/// Whether enough voters are left without those that are `lost`.
-fn has_majority(topology: &Topology, lost: &[Name]) -> bool {
-    let voters = topology.voters().iter().filter_map(|voter| topology.node(*voter));
-    voters.filter(|voter| !lost.contains(&voter.name)).count() >= topology.votes_needed()
 }
 
 /// The lost machines are replaced, and those that came back know it. Then each founder is there again.

@@ -13,6 +13,8 @@ mod phases;
 mod keyspaces;
 mod epochs;
 mod factors;
+mod incidents;
+mod recovery;
 mod losses;
 mod scaling;
 mod scans;
@@ -25,9 +27,12 @@ mod visitor;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use atoll_protocol::ids::{DcIndex, NodeIndex};
+
 use crate::check;
+use crate::check::available::Terms;
 use crate::history::{History, Violation};
-use crate::plan::Plan;
+use crate::plan::{Knobs, Plan};
 use crate::world::World;
 
 pub use crate::exec::Trace;
@@ -57,13 +62,18 @@ pub fn run(plan: &Plan, trace: Trace) -> Report {
         Ok(world) => world,
         Err(error) => return refused(error),
     };
+    let founders = world.members();
     phases::carry_out(&mut world);
     world.note_incarnations();
     let (history, situations, operations) = {
         let state = world.recorder.state();
         (state.history.clone(), state.situations.clone(), state.tally())
     };
-    let violations = check::check(&history);
+    let mut violations = check::check(&history);
+    // A disk that a run can fill refuses writes between two samples.
+    if plan.knobs.disk_bytes >= Knobs::plain(0).disk_bytes {
+        violations.extend(check::available::unavailable(&history, &terms(plan, founders)));
+    }
     let report = Report {
         trace_hash: world.trace_hash(),
         simulated: Duration::from_nanos(world.exec.now().as_nanos()),
@@ -75,6 +85,12 @@ pub fn run(plan: &Plan, trace: Trace) -> Report {
     };
     world.tear_down();
     report
+}
+
+fn terms(plan: &Plan, founders: Vec<(NodeIndex, DcIndex)>) -> Terms {
+    let rtt_ms = if plan.shape.dcs.len() > 1 { plan.shape.rtt_ms } else { 0 };
+    let deadline = Duration::from_millis(plan.workload.deadline_ms).min(visitor::READ_DEADLINE);
+    Terms { deadline, round_trip: Duration::from_millis(rtt_ms), founders }
 }
 
 /// The report of a plan that makes no world.

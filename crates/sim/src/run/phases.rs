@@ -10,16 +10,19 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::token::{Grouping, Token};
 use atoll_protocol::topology::Placement;
 use atoll_protocol::wire::ClusterView;
+use atolldb::directory::FOUNDING_WAIT;
 use atolldb::replica::StoredKey;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::incidents::{begin_incident, end_incident};
+use super::recovery::{Doing, check_health};
 use crate::clients::{self, Control, Draw};
 use crate::history::{Final, Key, KeyId, Outcome};
 use crate::world::World;
 
 use super::alterations::{Altered, alter_keyspaces, check_altered};
-use super::epochs::{Changes, change_topology, check_topology};
+use super::epochs::{AGAIN_AFTER, Changes, change_topology, check_topology};
 use super::factors::{change_factors, check_dropped, check_factors};
 use super::keyspaces::{Deeds, check_keyspaces, create_keyspaces};
 use super::losses::{Losses, check_losses, lose_machines};
@@ -47,6 +50,7 @@ struct Done {
     changes: Changes,
     altered: Altered,
     losses: Losses,
+    incident: Doing,
 }
 
 /// Everything from the first start to the last read.
@@ -58,6 +62,9 @@ pub(super) fn carry_out(world: &mut World) {
     world.recorder.state().situations.clear();
     let resting = world.tasks();
     let done = &safety(world, &keys);
+    if !end_incident(world, &done.incident) {
+        return;
+    }
     liveness(world, (&keys, done), &resting);
     let loses_power =
         world.plan().knobs.periodic_ms.is_none() && world.plan().seed.is_multiple_of(2);
@@ -66,6 +73,7 @@ pub(super) fn carry_out(world: &mut World) {
         world.recorder.reach("power loss of all nodes at the end");
         liveness(world, (&keys, done), &resting);
     }
+    check_health(world);
     write_finals(world, &keys);
     world.recorder.note_engines();
 }
@@ -91,6 +99,7 @@ fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
             if needs_lww && let Ok(name) = Name::new(LWW) {
                 while client.create_keyspace(name.clone(), Conflict::Lww, grouping).await.is_none()
                 {
+                    client.env.sleep(AGAIN_AFTER).await;
                 }
             }
             *found.lock() = client.cluster(0).await;
@@ -100,7 +109,9 @@ fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
     if !world.run_until(end, move |_| done.lock().is_some()) {
         return None;
     }
-    let settled = world.exec.now().after(Duration::from_secs(2));
+    // A lone founder first waits for calls from an existing cluster.
+    let founding = if world.plan().shape.nodes() == 1 { FOUNDING_WAIT } else { Duration::ZERO };
+    let settled = world.exec.now().after(Duration::from_secs(2) + founding);
     world.run_until(settled, |_| false);
     let view = view.lock().take()?;
     Some(add_keys(world, &view))
@@ -182,6 +193,7 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     }
     let altered = alter_keyspaces(world, span);
     let losses = lose_machines(world, &control, span);
+    let incident = begin_incident(world, span);
     world.schedule_faults();
     let end = world.exec.now().after(span);
     world.run_until(end, |_| false);
@@ -192,13 +204,13 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     if !world.run_until(over, |_| control.is_over()) {
         world.recorder.find("I13 liveness", "a client's operation did not end".to_owned());
     }
-    Done { deeds, changes, altered, losses }
+    Done { deeds, changes, altered, losses, incident }
 }
 
 /// Everything heals, comes back, and is read.
 fn liveness(
     world: &mut World,
-    (keys, Done { deeds, changes, altered, losses }): (&[KeyId], &Done),
+    (keys, Done { deeds, changes, altered, losses, .. }): (&[KeyId], &Done),
     resting: &[BTreeMap<&'static str, usize>],
 ) {
     world.heal();

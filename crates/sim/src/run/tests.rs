@@ -56,6 +56,7 @@ fn quiet(seed: u64) -> Plan {
             factor_changes: 1,
             elastic: 0,
             lost_machines: 0,
+            incident: None,
             data: crate::plan::DataFeatures {
                 scans: 3,
                 groups: 1,

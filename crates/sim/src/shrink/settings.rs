@@ -28,7 +28,8 @@ type Simplification = fn(&mut Plan);
 
 /// Whatever can be usual becomes usual.
 pub(super) fn simplify(search: &mut impl Attempts) {
-    let changes: [(&str, Simplification); 19] = [
+    let changes: [(&str, Simplification); 20] = [
+        ("no incident", |plan| plan.workload.incident = None),
         ("no sessions", |plan| plan.workload.sessions = 0),
         ("no hot key", |plan| plan.workload.hot_per_mille = 0),
         ("no oversized values", |plan| plan.workload.oversize_per_mille = 0),

@@ -8,9 +8,11 @@ use atolldb::meta::MetaError;
 use atolldb::node::{Node, StartError};
 
 use super::member::{DiskAge, DiskCopy, DiskHealth, Member, Stop};
+use super::verdicts::LOOK;
 use super::{Command, RESTART_AFTER, World};
 use crate::disk::{Loss, SimDisk};
 use crate::exec::{Death, Owner};
+use crate::history::Affected;
 use crate::history::{Forgetting, LossKind};
 
 /// Start attempts on a damaged disk before it is replaced: transient errors pass.
@@ -44,6 +46,8 @@ impl World {
             return;
         }
         let (owner, env) = self.exec.start_process(member.process);
+        let index = member.own.0;
+        self.note_outage(Affected::Node(index), LOOK);
         self.exec.notes().note("boot", [number as u64, owner.life, 0, 0], String::new);
         let started = self.exec.run_as(owner, || self.start_node(number, owner, &env));
         match started {
@@ -57,6 +61,10 @@ impl World {
     pub(super) fn kill(&mut self, number: usize, loss: Loss) {
         self.judge_speculation_of(number);
         self.note_incarnation(number);
+        self.nodes
+            .get(number)
+            .into_iter()
+            .for_each(|member| self.note_outage(Affected::Dead(member.own.0), LOOK));
         let Some(member) = self.nodes.get_mut(number) else { return };
         if member.is_up() {
             let (node, at) = (member.own.0, self.exec.now());

@@ -45,6 +45,14 @@ impl World {
         })
     }
 
+    /// Gives a node an empty disk, and starts it again.
+    pub fn empty_disk(&mut self, number: usize) {
+        self.count("wipe");
+        self.kill(number, Loss::PowerLost);
+        self.replace_disk(number);
+        self.boot_after(number, super::RESTART_AFTER);
+    }
+
     /// Starts a node on an empty disk in the place of a lost one. `topology` has added it under the same name.
     pub fn rejoin(&mut self, number: usize, topology: &Arc<Topology>) {
         self.kill(number, Loss::PowerLost);

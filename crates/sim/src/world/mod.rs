@@ -30,6 +30,7 @@ mod machines;
 mod member;
 mod newcomer;
 mod observations;
+mod outages;
 mod shape;
 
 use std::collections::{BTreeMap, VecDeque};

@@ -68,6 +68,7 @@ impl World {
             return;
         }
         self.exec.notes().note("fault", [number as u64, 0, 0, 0], || format!("{:?}", fault.kind));
+        self.note_fault(&fault);
         let lasting = Duration::from_millis(fault.for_ms);
         if self.begin_kind(number, &fault.kind, lasting) {
             self.later(lasting, Command::End(number));

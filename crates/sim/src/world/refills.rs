@@ -3,7 +3,7 @@
 use atoll_protocol::ids::NodeIndex;
 
 use super::World;
-use crate::plan::{FaultKind, Plan};
+use crate::plan::{FaultKind, Incident, Plan};
 
 impl World {
     /// Looks at every running node, if no fault may have cost one its data or its name.
@@ -21,7 +21,11 @@ impl World {
         let is_added_again =
             |slot: usize, index: NodeIndex| slot < usize::from(founders) && index.0 >= founders;
         let members = self.nodes.iter().enumerate();
-        let judged = members.filter(|(slot, member)| !is_added_again(*slot, member.own.0));
+        let was_emptied = |slot: usize| {
+            slot == 0 && self.plan.workload.incident == Some(Incident::EmptiedFounder)
+        };
+        let judged = members
+            .filter(|(slot, member)| !is_added_again(*slot, member.own.0) && !was_emptied(*slot));
         let lives = judged.filter_map(|(_, member)| member.life.as_ref());
         let refills: Vec<u64> = lives.map(|(_, node)| node.refills()).collect();
         if refills.iter().any(|times| *times > 0) {

@@ -77,7 +77,10 @@ impl World {
     ) -> Result<Data, StartError> {
         let (_, owner) = shape::identity_of(&self.topology, node)
             .expect("every node of the plan is in the topology");
-        let claim = Claim { owner, topology: self.topology.clone() };
+        // A founder is configured with the founding file, however the cluster has changed.
+        let founding =
+            || shape::topology(&self.plan.shape).ok().filter(|_| node.0 < self.plan.shape.nodes());
+        let claim = Claim { owner, topology: founding().unwrap_or_else(|| self.topology.clone()) };
         let places = DataDisks { root: Arc::new(disk.clone()), storage: Arc::new(disk.clone()) };
         let options = options(&self.plan.knobs);
         Data::open(env, places, options, |name: &str| open_meta(disk, name), claim)

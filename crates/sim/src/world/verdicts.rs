@@ -20,7 +20,7 @@ use super::{Command, World};
 use crate::history::Verdict;
 
 /// Time between two looks.
-const LOOK: Duration = Duration::from_millis(250);
+pub(super) const LOOK: Duration = Duration::from_millis(250);
 
 /// What may have led to it lies at most this far back: twice the time in which a node must be marked down.
 const CAUSE_AGE_MAX: Duration = Duration::from_secs(30);
@@ -63,6 +63,7 @@ impl World {
             let had = member.life.as_ref().map(|(_, node)| (node.topology().epoch(), member.own.0));
             self.recorder.state().epochs_had.extend(had);
         }
+        self.sample_outages(LOOK);
         self.strike_moves(&topologies);
         self.watch_verdicts();
     }

@@ -8,7 +8,9 @@ use std::ops::{Range, RangeInclusive};
 use atoll_protocol::quorum::Level;
 use atoll_sim::check::{account, permitted_losses};
 use atoll_sim::history::{History, Op, OpKind, Outcome};
-use atoll_sim::plan::{DcShape, Fault, FaultKind, Knobs, Mix, Plan, Shape, Tier, Workload};
+use atoll_sim::plan::{
+    DcShape, Fault, FaultKind, Incident, Knobs, Mix, Plan, Shape, Tier, Workload,
+};
 use atoll_sim::run::{Report, Trace, run};
 
 /// Enough for every scenario to be no luck, few enough for well under two seconds. After even seeds all nodes lose
@@ -63,6 +65,7 @@ impl Scenario {
             factor_changes: 0,
             elastic: 0,
             lost_machines: 0,
+            incident: None,
             data: Default::default(),
         };
         let (seed, tier, faults, safety_ms) = (0, Tier::Messages, Vec::new(), SAFETY_MS);
@@ -162,6 +165,12 @@ impl Scenario {
     pub(crate) fn erases_a_keyspace(mut self) -> Self {
         let workload = &mut self.plan.workload;
         (workload.topology_changes, workload.data.keyspace_changes) = (1, 6);
+        self
+    }
+
+    /// An operator has to deal with `incident`.
+    pub(crate) fn with(mut self, incident: Incident) -> Self {
+        self.plan.workload.incident = Some(incident);
         self
     }
 

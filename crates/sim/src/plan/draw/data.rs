@@ -1,10 +1,10 @@
-//! Scans, touches and changes of keyspaces.
+//! Scans, touches, changes of keyspaces, and keys that are rarely used.
 
 use atoll_prng::Prng;
 
 use super::Share;
 use super::workload::small;
-use crate::plan::{Healers, Plan};
+use crate::plan::{Healers, Incident, Plan};
 
 /// A client scans while the others write.
 pub const SCANS: &str = "scans";
@@ -15,12 +15,35 @@ pub const TOUCHES: &str = "touches";
 /// A keyspace is altered, dropped and restored, and another one is erased.
 pub const ALTERATIONS: &str = "alterations";
 
+/// There are many keys, each used a few times, and some share a leaf of a Merkle tree.
+pub const COLD_KEYS: &str = "cold_keys";
+
 /// Runs of 1 000 that have each of them.
+const COLD_KEYS_PER_MILLE: u32 = 150;
 const SCANS_PER_MILLE: u32 = 300;
 const TOUCHES_PER_MILLE: u32 = 200;
 const ALTERATIONS_PER_MILLE: u32 = 150;
 
 impl Plan {
+    /// With few keys, the next write or read of a key repairs whatever a replica lacks, and no two keys share a leaf. Faults of
+    /// anti-entropy and of purge frontiers then leave no trace.
+    pub(super) fn draw_cold_keys(&mut self, share: Share) {
+        let mut prng = Prng::stream(self.seed, "plan/cold");
+        let workload = &mut self.workload;
+        if share.draws(&mut prng, COLD_KEYS_PER_MILLE)
+            || workload.incident == Some(Incident::Regrouping)
+        {
+            (workload.keys, workload.lww_keys) =
+                (small(&mut prng, 15, 30), small(&mut prng, 15, 30));
+            (workload.data.groups, workload.hot_per_mille) = (small(&mut prng, 1, 3), 0);
+            // About two operations for each key, spread over the run.
+            workload.operations = 2 * (workload.keys + workload.lww_keys);
+            workload.think_ms =
+                2 * self.safety_ms * u64::from(workload.clients) / u64::from(workload.operations);
+            (workload.mix.get, workload.mix.blind) = (1, workload.mix.blind.max(5));
+        }
+    }
+
     pub(super) fn draw_data(&mut self, share: &impl Fn(&str) -> Share) {
         let mut prng = Prng::stream(self.seed, "plan/scans");
         if share(SCANS).draws(&mut prng, SCANS_PER_MILLE) {

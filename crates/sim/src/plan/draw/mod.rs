@@ -15,6 +15,7 @@
 
 mod data;
 mod faults;
+mod incidents;
 mod knobs;
 mod network;
 mod processes;
@@ -27,7 +28,8 @@ use atoll_prng::Prng;
 
 use super::{Fault, FaultKind, Healers, Knobs, Mix, Plan, Tier};
 
-pub use data::{ALTERATIONS, SCANS, TOUCHES};
+pub use data::{ALTERATIONS, COLD_KEYS, SCANS, TOUCHES};
+pub use incidents::{EMPTIED_FOUNDER, LOST_DC, LOST_NODE, REGROUPING};
 
 /// Runs of 1 000 with sloppy writes.
 const SLOPPY_PER_MILLE: u32 = 250;
@@ -126,6 +128,11 @@ impl Plan {
                 SCANS,
                 TOUCHES,
                 ALTERATIONS,
+                COLD_KEYS,
+                LOST_NODE,
+                LOST_DC,
+                REGROUPING,
+                EMPTIED_FOUNDER,
             ])
             .collect()
     }
@@ -158,6 +165,8 @@ impl Plan {
         plan.draw_elastic(share(ELASTIC));
         plan.draw_losses(share(LOST_MACHINES));
         plan.draw_data(&share);
+        plan.draw_incident(&share);
+        plan.draw_cold_keys(share(COLD_KEYS));
         debug_assert_eq!(plan.check(), Ok(()), "seed {seed} draws a plan that cannot be run");
         plan
     }

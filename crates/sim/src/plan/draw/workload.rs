@@ -52,6 +52,7 @@ pub(super) fn draw(prng: &mut Prng, tier: Tier, shape: &Shape, safety_ms: u64) -
         factor_changes: 0,
         elastic: 0,
         lost_machines: 0,
+        incident: None,
         data: DataFeatures::default(),
     };
     let drawn = if prng.per_mille(PILE_UP_PER_MILLE) { pile_up(drawn) } else { drawn };

@@ -1,0 +1,158 @@
+//! I32: a request succeeds before its deadline if enough replicas for its level are serving.
+//!
+//! A node *serves* a request if it and its link to the node that was asked had no outage from [`RECOVERY`] before the request to its
+//! end. The other replicas may be in any state: dead for a millisecond, paused, or behind a link that loses frames.
+//!
+//! Not judged:
+//! - Requests of a session, which may need one particular replica.
+//! - A put at a node that has no replica of its key, unless all replicas serve or have been dead for a moment. It is forwarded to one
+//!   of them, and cannot be sent twice.
+//! - Runs whose deadline is shorter than [`ROUND_TRIPS`], and refusals for a reason of their own, such as a limit.
+
+use std::time::Duration;
+
+use atoll_protocol::ids::{DcIndex, NodeIndex};
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::{Failure, Invalid};
+
+use super::levels::satisfies;
+use super::promise;
+use crate::history::{Affected, History, Key, LossKind, Op, OpId, OpKind, Outcome, Violation};
+
+/// Time after an outage until the nodes have connected again and withdrawn their suspicions.
+const RECOVERY: Duration = Duration::from_secs(6);
+
+/// Round trips between datacenters that a deadline must allow: a probe or a read, a wait for a silent replica, the read of another one,
+/// and the same for a write-back.
+const ROUND_TRIPS: u32 = 6;
+
+/// What a deadline must allow besides: the least wait for a silent replica, and disks.
+const LOCAL_WORK: Duration = Duration::from_millis(300);
+
+/// A node that was heard this recently is sent a put without a probe.
+const JUST_HEARD: Duration = Duration::from_millis(500);
+
+/// What the checker must know of a run.
+#[derive(Clone, Debug)]
+pub struct Terms {
+    /// The shortest deadline of any client.
+    pub deadline: Duration,
+    /// Between two datacenters.
+    pub round_trip: Duration,
+    /// The founders and their datacenters.
+    pub founders: Vec<(NodeIndex, DcIndex)>,
+}
+
+/// Requests that failed although their level could be met.
+pub fn unavailable(history: &History, terms: &Terms) -> Vec<Violation> {
+    let ops = history.ops.iter().enumerate().map(|(at, op)| (Some(OpId(at)), op));
+    let all = ops.chain(history.failed_pages.iter().map(|page| (None, page)));
+    let violation = |(id, op): (Option<OpId>, &Op)| {
+        let key = history.keys.get(op.key.0)?;
+        let invariant = if is_wrongly_denied(history, terms, op) {
+            promise::DENIED
+        } else {
+            // A page needs the replicas of every partition.
+            let replicas: Vec<_> = key
+                .all_owners()
+                .chain(terms.founders.iter().copied().filter(|_| id.is_none()))
+                .collect();
+            let has_time = terms.deadline >= terms.round_trip * ROUND_TRIPS + LOCAL_WORK;
+            (has_time && has_failed(op) && could_succeed(history, op, key, &replicas))
+                .then_some(promise::UNAVAILABLE)?
+        };
+        let (what, node) = (id.map_or("a page of a scan", |_| "a request"), op.node.0);
+        let detail = format!(
+            "{what} at {} to node {node} at {:?} ended with {:?}",
+            op.level, op.start, op.outcome
+        );
+        Some(Violation { invariant, key: Some(op.key), detail, ops: id.into_iter().collect() })
+    };
+    all.filter_map(violation).take(super::VIOLATIONS_MAX).collect()
+}
+
+fn has_failed(op: &Op) -> bool {
+    use Failure::{Deadline, NotServing, Unavailable, Unknown};
+    match &op.outcome {
+        Outcome::Failed(
+            Unavailable { .. } | Unknown { .. } | Deadline { .. } | NotServing { .. },
+        ) => !op.in_session,
+        // A put that only fallbacks hold is recorded like one without an answer.
+        Outcome::NoAnswer => !op.in_session && matches!(op.kind, OpKind::Get),
+        _ => false,
+    }
+}
+
+/// Clients do not retry "unknown keyspace". A node may say so only if other nodes have lost the definition, too.
+fn is_wrongly_denied(history: &History, terms: &Terms, op: &Op) -> bool {
+    let only_it_forgot = history
+        .forgettings
+        .iter()
+        .all(|lost| lost.node == op.node && lost.how == LossKind::Replaced);
+    matches!(op.outcome, Outcome::Failed(Failure::Invalid(Invalid::UnknownKeyspace { .. })))
+        && terms.founders.len() > 1
+        && only_it_forgot
+}
+
+/// Whether the level is met by the `replicas` that serve, with every number of replicas that the key has had.
+fn could_succeed(history: &History, op: &Op, key: &Key, replicas: &[(NodeIndex, DcIndex)]) -> bool {
+    let Some(end) = op.end else { return false };
+    let recent = || {
+        history
+            .outages
+            .iter()
+            .filter(|outage| outage.from <= end && outage.to.after(RECOVERY) >= op.start)
+    };
+    let is_cut = |a, b| {
+        recent()
+            .any(|outage| outage.of == Affected::Link(a, b) || outage.of == Affected::Link(b, a))
+    };
+    let has_started = |node| {
+        history
+            .outages
+            .iter()
+            .any(|outage| outage.of == Affected::Node(node) && outage.from <= op.start)
+    };
+    let serves = |node| {
+        has_started(node)
+            && !is_cut(op.node, node)
+            && recent().all(|outage| {
+                outage.of != Affected::Node(node) && outage.of != Affected::Dead(node)
+            })
+    };
+    let mut missing: Vec<_> = replicas.iter().filter(|(node, _)| !serves(*node)).collect();
+    missing.sort_unstable();
+    missing.dedup();
+    let is_replica = key.earlier_owners.is_empty()
+        && key.earlier_counts.is_empty()
+        && replicas.iter().any(|(node, _)| *node == op.node);
+    let is_forwarded = !matches!(op.kind, OpKind::Get)
+        && (!is_replica || key.all_owners().all(|(node, _)| node != op.node));
+    let can_forward = || {
+        missing.iter().all(|(node, _)| is_dead(history, *node, op.start, end))
+            && replicas.iter().all(|(a, _)| replicas.iter().all(|(b, _)| !is_cut(*a, *b)))
+    };
+    let is_met = |counts: &Vec<u8>| {
+        let left = |(dc, count): (usize, &u8)| {
+            let missing = missing.iter().filter(|(_, of)| usize::from(of.0) == dc).count();
+            count.saturating_sub(u8::try_from(missing).unwrap_or(u8::MAX))
+        };
+        satisfies(
+            counts,
+            (op.level, op.local),
+            &counts.iter().enumerate().map(left).collect::<Vec<_>>(),
+        )
+    };
+    serves(op.node) && (!is_forwarded || can_forward()) && key.all_counts().all(is_met)
+}
+
+/// Whether `node` had no process from shortly before `start` until `end`.
+fn is_dead(history: &History, node: NodeIndex, start: MonoTime, end: MonoTime) -> bool {
+    let outages = || history.outages.iter();
+    let Some(death) = outages().find(|of| {
+        of.of == Affected::Dead(node) && of.from.after(JUST_HEARD) <= start && of.to >= end
+    }) else {
+        return false;
+    };
+    !outages().any(|of| of.of == Affected::Node(node) && (death.from..=end).contains(&of.from))
+}

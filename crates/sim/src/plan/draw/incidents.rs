@@ -1,0 +1,81 @@
+//! Incidents that an operator has to deal with. They take the place of the other changes of the topology.
+
+use atoll_prng::Prng;
+
+use super::Share;
+use super::workload::small;
+use crate::plan::{FaultKind, Healers, Incident, Plan};
+
+/// A machine is lost, and there is no spare.
+pub const LOST_NODE: &str = "lost_node";
+
+/// A whole datacenter is lost.
+pub const LOST_DC: &str = "lost_dc";
+
+/// Replication factors change during a move, after a purge.
+pub const REGROUPING: &str = "regrouping";
+
+/// The only founder of a cluster that has grown gets an empty disk.
+pub const EMPTIED_FOUNDER: &str = "emptied_founder";
+
+/// Each one, and the runs of 1 000 that have it if their shape allows it.
+const INCIDENTS: [(&str, Incident, u32); 4] = [
+    (LOST_DC, Incident::LostDc, 120),
+    (LOST_NODE, Incident::LostNode, 40),
+    (REGROUPING, Incident::Regrouping, 60),
+    (EMPTIED_FOUNDER, Incident::EmptiedFounder, 300),
+];
+
+/// Time for deletions, a purge, and then a move.
+const REGROUPING_MS_MIN: u64 = 14_000;
+
+impl Plan {
+    pub(super) fn draw_incident(&mut self, share: &impl Fn(&str) -> Share) {
+        let mut prng = Prng::stream(self.seed, "plan/incident");
+        // A plan that is drawn for another kind of trouble must keep it.
+        let is_usual = Self::kinds().into_iter().all(|kind| share(kind) == Share::Usual);
+        for (name, incident, per_mille) in INCIDENTS {
+            let is_drawn = share(name).draws(&mut prng, if is_usual { per_mille } else { 0 });
+            let with = self.with_incident(incident, &mut prng);
+            if is_drawn && with.allows(incident) {
+                *self = with;
+                return;
+            }
+        }
+    }
+
+    fn with_incident(&self, incident: Incident, prng: &mut Prng) -> Self {
+        let mut plan = self.clone();
+        plan.faults.retain(|fault| {
+            !fault.kind.loses_data() && !matches!(fault.kind, FaultKind::Clone { .. })
+        });
+        plan.knobs.healers = Healers::All;
+        let workload = &mut plan.workload;
+        workload.incident = Some(incident);
+        (
+            workload.topology_changes,
+            workload.factor_changes,
+            workload.elastic,
+            workload.lost_machines,
+        ) = (0, 0, 0, 0);
+        (workload.keyspaces, workload.data.keyspace_changes) = (0, 0);
+        let replicas = plan.shape.replicas();
+        let all: u8 = replicas.iter().sum();
+        let fewest = match incident {
+            Incident::Regrouping => {
+                (workload.topology_changes, workload.factor_changes) = (1, small(prng, 4, 8));
+                workload.mix.delete = workload.mix.delete.max(5);
+                plan.knobs.purge_after_ms = Some(1_000);
+                plan.safety_ms = plan.safety_ms.max(REGROUPING_MS_MIN);
+                all
+            }
+            Incident::LostDc => all - replicas.last().copied().unwrap_or(0),
+            Incident::LostNode | Incident::EmptiedFounder => all - 1,
+        };
+        if fewest < 2 {
+            // The recorder does not see what a lone replica purges.
+            plan.knobs.purge_after_ms = None;
+        }
+        plan
+    }
+}

@@ -1,0 +1,205 @@
+//! I33: documented commands bring any cluster back to health.
+//!
+//! [`Operator`] knows only what `docs/cluster.md` says, and follows the typed reason of each rejection. It gives each command until it is
+//! accepted once: the nodes must finish the rest. [`check_health`] runs in every run, after everything else has ended.
+
+use std::sync::Arc;
+
+use atoll_protocol::change::{Change, Reason, Rejection, Removal};
+use atoll_protocol::ids::Name;
+use atoll_protocol::topology::Topology;
+use atoll_protocol::wire::{Reply, Request};
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::admin::Admin;
+use super::epochs::AGAIN_AFTER;
+use super::visitor::PATIENCE;
+use crate::exec::Owner;
+use crate::record::Recorder;
+use crate::world::World;
+
+/// The invariant.
+pub(super) const RECOVERABLE: &str = "I33 documented commands restore health";
+
+/// Conditions that no healthy cluster has.
+const UNHEALTHY: [&str; 2] = ["replicas-differ", "data-lost"];
+
+/// What an operator is doing; `None` when it is done.
+pub(super) type Doing = Arc<Mutex<Option<String>>>;
+
+/// An administrator who gives operator commands.
+pub(super) struct Operator {
+    pub(super) admin: Admin,
+    pub(super) recorder: Recorder,
+    /// It asks the first so many nodes.
+    seats: usize,
+    doing: Doing,
+}
+
+impl Operator {
+    /// Starts one that asks the first `seats` nodes, and does `work`.
+    pub(super) fn start<F>(world: &World, seats: usize, work: impl FnOnce(Self) -> F) -> Doing
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let Some((admin, owner)): Option<(Admin, Owner)> = Admin::new(world) else {
+            return Doing::default();
+        };
+        let doing = Arc::new(Mutex::new(Some("nothing yet".to_owned())));
+        let work =
+            work(Self { admin, recorder: world.recorder.clone(), seats, doing: doing.clone() });
+        let told = doing.clone();
+        world.exec.spawn(
+            owner,
+            "admin",
+            Box::pin(async move {
+                work.await;
+                *told.lock() = None;
+            }),
+        );
+        doing
+    }
+
+    /// The answer of any of its nodes.
+    pub(super) async fn ask(&mut self, request: &Request) -> Option<(Reply, Bytes)> {
+        let seat = self.admin.prng.index(self.seats);
+        self.admin.ask(seat, request, Bytes::new()).await
+    }
+
+    /// Gives a command once. The error has the rejection, if there is one.
+    pub(super) async fn command(&mut self, change: &Change) -> Result<(), Option<Rejection>> {
+        let answer = self.ask(&Request::Change(change.clone())).await.map(|(reply, _)| reply);
+        *self.doing.lock() = Some(format!("{change:?}, answered with {answer:?}"));
+        match answer {
+            Some(Reply::Changed(changed)) => changed.map(drop).map_err(Some),
+            _ => Err(None),
+        }
+    }
+
+    /// Gives a command until it is accepted.
+    pub(super) async fn insist(&mut self, change: &Change) {
+        while self.command(change).await.is_err() {
+            self.admin.env.sleep(AGAIN_AFTER).await;
+        }
+    }
+
+    /// Gives up the `lost` machines with the command that `change` makes.
+    pub(super) async fn give_up(&mut self, lost: &[Name], change: impl Fn(Removal) -> Change) {
+        let mut removal = Removal::Lost;
+        while let Err(rejection) = self.command(&change(removal)).await {
+            match rejection.map(|rejection| rejection.reason) {
+                Some(Reason::LastReplicas) => removal = Removal::LostWithData,
+                Some(Reason::Undecided) => self.force_if_needed(lost).await,
+                _ => {}
+            }
+            self.admin.env.sleep(AGAIN_AFTER).await;
+        }
+        if removal == Removal::LostWithData {
+            self.recorder.reach("loss of data accepted");
+        }
+    }
+
+    /// Replaces the voters if no majority is left without the `lost` ones.
+    async fn force_if_needed(&mut self, lost: &[Name]) {
+        let Some((Reply::Topology, document)) = self.ask(&Request::EditTopology(Vec::new())).await
+        else {
+            return;
+        };
+        if Topology::from_document(&document).is_ok_and(|topology| !has_majority(&topology, lost))
+            && let Some((Reply::Topology, _)) =
+                self.ask(&Request::ReplaceVoters { lost: lost.to_vec() }).await
+        {
+            self.recorder.reach("voters replaced by force");
+        }
+    }
+
+    /// The conditions of all nodes that a healthy cluster does not have.
+    async fn troubles(&mut self) -> Vec<String> {
+        let Some((Reply::Conditions(reports), _)) = self.ask(&Request::Conditions).await else {
+            return Vec::new();
+        };
+        let conditions = reports.into_iter().filter_map(|report| report.told.ok()).flatten();
+        conditions
+            .filter(|of| UNHEALTHY.contains(&of.code.as_str()))
+            .map(|of| format!("{}: {}", of.code, of.detail))
+            .collect()
+    }
+}
+
+/// Whether enough voters are left without those that are `lost`.
+pub(super) fn has_majority(topology: &Topology, lost: &[Name]) -> bool {
+    let voters = topology.voters().iter().filter_map(|voter| topology.node(*voter));
+    voters.filter(|voter| !lost.contains(&voter.name)).count() >= topology.votes_needed()
+}
+
+/// Waits until an operator is done; false, with a finding, if it never is.
+pub(super) fn wait_for(world: &mut World, doing: &Doing) -> bool {
+    let end = world.exec.now().after(PATIENCE);
+    let is_done = world.run_until(end, |_| doing.lock().is_none());
+    if !is_done {
+        world.recorder.find(RECOVERABLE, format!("the operator is stuck at {:?}", doing.lock()));
+    }
+    is_done
+}
+
+/// Waits until no change is in progress at any running member; false, with a finding, if one never ends.
+pub(super) fn wait_until_settled(world: &mut World) -> bool {
+    let in_progress = |topology: &Arc<Topology>| {
+        let shrinking = topology.dc_indices().filter(|dc| topology.is_shrinking(*dc)).count();
+        let counts = [
+            topology.moves().len(),
+            topology.factor_changes().count(),
+            topology.retiring().count(),
+            shrinking,
+        ];
+        (counts != [0; 4]).then(|| format!("epoch {}: moves, factor changes, retiring nodes, shrinking datacenters: {counts:?}", topology.epoch()))
+    };
+    let end = world.exec.now().after(PATIENCE);
+    loop {
+        let newest = world.topologies().into_iter().max_by_key(|topology| topology.epoch());
+        let left = newest.as_ref().and_then(in_progress).or_else(|| {
+            (!world.has_one_topology()).then(|| "the nodes have different topologies".to_owned())
+        });
+        let Some(left) = left else { return true };
+        let now = world.exec.now();
+        if now >= end {
+            world.recorder.find(RECOVERABLE, left);
+            return false;
+        }
+        world.run_until(now.after(AGAIN_AFTER), |_| false);
+    }
+}
+
+/// A running node cannot be declared lost, a recorded loss is reported until it is acknowledged, and then no node reports trouble.
+pub(super) fn check_health(world: &mut World) {
+    let Some(topology) = world.topologies().pop() else { return };
+    let members = world.members();
+    let running =
+        members.last().and_then(|(node, _)| topology.node(*node)).map(|node| node.name.clone());
+    let has_losses = !topology.losses().is_empty();
+    let doing = Operator::start(world, members.len(), async move |mut operator| {
+        if let Some(node) = running
+            && operator
+                .command(&Change::Remove { node: node.clone(), removal: Removal::LostWithData })
+                .await
+                .is_ok()
+        {
+            operator
+                .recorder
+                .find("I33 a node that answers is not lost", format!("{node} was declared lost"));
+        }
+        if has_losses {
+            while operator.troubles().await.is_empty() {
+                *operator.doing.lock() = Some("waiting for a node to report the loss".to_owned());
+                operator.admin.env.sleep(AGAIN_AFTER).await;
+            }
+            operator.insist(&Change::AcknowledgeLoss).await;
+        }
+        while let troubles @ [_, ..] = operator.troubles().await.as_slice() {
+            *operator.doing.lock() = Some(troubles.join("; "));
+            operator.admin.env.sleep(AGAIN_AFTER).await;
+        }
+    });
+    wait_for(world, &doing);
+}

@@ -1,0 +1,83 @@
+//! Records when nodes and links were not in order, for the checker of availability.
+//!
+//! Faults of the plan are recorded as they begin. What follows from them, such as a node that is down or refilling, is sampled.
+
+use std::time::Duration;
+
+use atoll_protocol::directory::Standing;
+
+use super::World;
+use super::member::{Member, Stop};
+use crate::history::{Affected, Outage};
+use crate::plan::{Fault, FaultKind};
+
+/// How long frames may still wait in the queue of a link whose bandwidth was limited.
+const BACKLOG: Duration = Duration::from_secs(30);
+
+impl World {
+    /// Records a fault that begins now.
+    pub(super) fn note_fault(&self, Fault { kind, for_ms, .. }: &Fault) {
+        let index = |node: &u16| self.nodes.get(usize::from(*node)).map(|member| member.own.0);
+        let (affected, afterwards): (Vec<Affected>, Duration) = match kind {
+            FaultKind::Cut { from, to } | FaultKind::Degrade { from, to, .. } => {
+                let links = from.iter().flat_map(|a| {
+                    to.iter().filter_map(move |b| Some(Affected::Link(index(a)?, index(b)?)))
+                });
+                let late = match kind {
+                    FaultKind::Degrade { bytes_per_second: 1.., .. } => BACKLOG,
+                    FaultKind::Degrade { jitter_ms, .. } => Duration::from_millis(*jitter_ms),
+                    _ => Duration::ZERO,
+                };
+                (links.collect(), late)
+            }
+            FaultKind::DiskStall { node, stall_ms } => (
+                index(node).map(Affected::Node).into_iter().collect(),
+                Duration::from_millis(*stall_ms),
+            ),
+            FaultKind::Kill { .. }
+            | FaultKind::KillAtDiskCall { .. }
+            | FaultKind::ClockJump { .. } => return,
+            _ => (
+                kind.nodes().iter().filter_map(index).map(Affected::Node).collect(),
+                Duration::ZERO,
+            ),
+        };
+        affected
+            .into_iter()
+            .for_each(|of| self.note_outage(of, Duration::from_millis(*for_ms) + afterwards));
+    }
+
+    /// Records the nodes that do not serve now, and may not until `next`.
+    pub(super) fn sample_outages(&self, next: Duration) {
+        let is_serving = |member: &Member| {
+            let serves = member.life.as_ref().is_some_and(|(_, node)| {
+                node.replica().standing() == Standing::Serving
+                    && !node.replica().is_refusing()
+                    && !node.is_removed()
+            });
+            serves && member.stop == Stop::No && !member.is_damaged()
+        };
+        for member in self.nodes.iter().filter(|member| !is_serving(member)) {
+            let is_dead = !member.is_up() && member.stop != Stop::UnderWay;
+            self.note_outage(
+                if is_dead { Affected::Dead(member.own.0) } else { Affected::Node(member.own.0) },
+                next,
+            );
+        }
+    }
+
+    /// Records an outage from now on, or extends the one that has not ended.
+    pub(super) fn note_outage(&self, of: Affected, lasting: Duration) {
+        let (from, outages) = (self.exec.now(), &mut self.recorder.state().history.outages);
+        let to = from.after(lasting);
+        match outages
+            .iter_mut()
+            .rev()
+            .find(|outage| outage.of == of)
+            .filter(|outage| outage.to >= from)
+        {
+            Some(outage) => outage.to = outage.to.max(to),
+            None => outages.push(Outage { of, from, to }),
+        }
+    }
+}
