@@ -89,6 +89,21 @@ tests:
               summary: eu-1 reports disk-full
               runbook_url: https://github.com/atolldb/atoll/blob/main/docs/monitoring.md#atollnodedegraded
       - { alertname: AtollNodeDegraded, eval_time: 80m }
+  - name: AtollDataAtRisk
+    interval: 1m
+    input_series:
+      - { series: 'atoll_node_condition{node="eu-1",code="replicas-differ",severity="degraded"}', values: '_x30 1x29 _x30' }
+      - { series: 'atoll_node_condition{node="eu-1",code="disk-full",severity="degraded"}', values: '1x89' }
+    alert_rule_test:
+      - { alertname: AtollDataAtRisk, eval_time: 29m }
+      - alertname: AtollDataAtRisk
+        eval_time: 55m
+        exp_alerts:
+          - exp_labels: { severity: critical, code: replicas-differ }
+            exp_annotations:
+              summary: nodes report replicas-differ
+              runbook_url: https://github.com/atolldb/atoll/blob/main/docs/monitoring.md#atolldataatrisk
+      - { alertname: AtollDataAtRisk, eval_time: 80m }
   - name: AtollCertificateExpires
     interval: 1m
     input_series:

@@ -122,6 +122,19 @@ const NODES: &[Figure] = &[
         }),
     },
     Figure {
+        title: "Lost or diverged data",
+        query: r#"sum by (code) (atoll_node_condition{code=~"replicas-differ|data-lost"}) or vector(0)"#,
+        legend: "{{code}}",
+        unit: Unit::Count,
+        alert: Some(Alert {
+            name: "AtollDataAtRisk",
+            limit: Above(0.0),
+            lasts: MINUTE,
+            severity: Critical,
+            summary: "nodes report {{ $labels.code }}",
+        }),
+    },
+    Figure {
         title: "Time until certificates expire",
         query: "min by (node) (atoll_tls_certificate_remaining_seconds)",
         legend: "{{node}}",
