@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::record::Record;
-use atoll_storage::{Batch, Error};
+use atoll_storage::{Batch, Error, Purpose};
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
@@ -272,6 +272,10 @@ impl Handoff {
             if let Some(after) = &planned.after {
                 store::put(&mut batch, *target, key, after);
             }
+        }
+        // Delivered hints must be removable on a full disk: they block every purge.
+        if changed.clone().all(|(_, planned)| planned.after.is_none()) {
+            batch.set_purpose(Purpose::Dequeue);
         }
         let written = self.inner.store.write(batch);
         let (mut overflowed, mut waiters) = (draft.overflowed, draft.waiters);

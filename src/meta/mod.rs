@@ -123,7 +123,7 @@ struct CleanMarker {
 /// Opens the database; called again after a full disk.
 type Open = Box<dyn Fn() -> Result<Database, MetaError> + Send + Sync>;
 
-/// Called after an I/O error that does not pass.
+/// Called after an I/O error.
 type OnFailure = Box<dyn Fn(&MetaError) + Send + Sync>;
 
 /// The metadata of one node.
@@ -134,6 +134,7 @@ pub struct Meta {
     /// Syncs of the file that succeeded.
     syncs: Arc<AtomicU64>,
     on_failure: OnceLock<OnFailure>,
+    on_full: OnceLock<OnFailure>,
 }
 
 impl Meta {
@@ -166,6 +167,11 @@ impl Meta {
     /// neither vote nor follow the topology. Only the first call counts.
     pub fn on_failure(&self, stop: impl Fn(&MetaError) + Send + Sync + 'static) {
         self.on_failure.get_or_init(|| Box::new(stop));
+    }
+
+    /// Has `make_room` called when an operation fails on a full disk, so that a retry can succeed. Only the first call counts.
+    pub fn on_full(&self, make_room: impl Fn(&MetaError) + Send + Sync + 'static) {
+        self.on_full.get_or_init(|| Box::new(make_room));
     }
 
     /// Checks that the directory belongs to `owner`. The first claim sets the owner.
@@ -289,7 +295,13 @@ impl Meta {
             }
         });
         let database = open_with_table(&open)?;
-        Ok(Self { open, database: Mutex::new(Some(database)), syncs, on_failure: OnceLock::new() })
+        Ok(Self {
+            open,
+            database: Mutex::new(Some(database)),
+            syncs,
+            on_failure: OnceLock::new(),
+            on_full: OnceLock::new(),
+        })
     }
 
     /// Runs `work` on the database. redb refuses everything after an I/O error; a full disk passes, so the database is
@@ -308,6 +320,11 @@ impl Meta {
             *slot = Some(database);
         }
         drop(slot);
+        if let (Err(error), Some(make_room)) = (&result, self.on_full.get())
+            && error.is_full()
+        {
+            make_room(error);
+        }
         if let (Err(error), Some(stop)) = (&result, self.on_failure.get())
             && error.is_fatal()
         {

@@ -83,6 +83,9 @@ impl Data {
         let unusable = |detail| StartError::DataDirectory { path: path.clone(), detail };
         create_meta(&*places.root, &meta, unusable)?;
         let meta = Arc::new(meta(META)?);
+        // Erasing and purging change the metadata before they free anything.
+        let reserve = Arc::downgrade(&engine);
+        meta.on_full(move |_| _ = reserve.upgrade().map(|engine| engine.release_reserve()));
         meta.claim(&claim.owner)?;
         let topology = match meta.topology()? {
             Some(stored) => Arc::new(stored),

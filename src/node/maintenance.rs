@@ -3,7 +3,8 @@
 //! 1. Two workers of one kind: while one compacts, the other flushes what is sealed.
 //! 2. An idle worker waits until much was written, or for a moment ([`IDLE_PAUSE`]).
 //! 3. After a unit, `pace.rs` says how long compaction and relocation pause; after a failure only flushes are tried for a while.
-//! 4. Under `periodic` durability a third worker syncs the log on its interval.
+//! 4. Every [`RECLAIM_EVERY`] a worker asks the engine whether deleted data is worth reclaiming; the first two do the work.
+//! 5. Under `periodic` durability another worker syncs the log on its interval.
 //!
 //! Invariants
 //! - While compaction pauses, at most one worker is in the engine, and only to flush: two would share one memtable, and
@@ -35,6 +36,10 @@ const IDLE_PAUSE: Duration = Duration::from_millis(100);
 
 /// Pause after an error: long enough not to fill the log with it.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// Interval of the check for deleted data. The engine starts a pass at most every third interval, which leaves most of a
+/// minute for the pass itself.
+const RECLAIM_EVERY: Duration = Duration::from_secs(5);
 
 /// Background work of one engine. Cheap to clone.
 #[derive(Clone)]
@@ -70,6 +75,7 @@ impl Maintenance {
             let compactor = Compactor { maintenance: self.clone(), shared: shared.clone() };
             workers.start(tasks, "compaction", compactor);
         }
+        workers.start(tasks, "reclaim", Reclaimer { maintenance: self.clone() });
         if let Durability::Periodic(interval) = durability {
             let Self { env, engine, .. } = self;
             workers.start(tasks, "log-sync", LogSync { env, engine, interval });
@@ -93,6 +99,29 @@ impl Worker for Compactor {
     async fn woken(&mut self) -> Duration {
         self.maintenance.writes.wait().await;
         Duration::ZERO
+    }
+}
+
+/// Starts a reclamation pass when one is due.
+struct Reclaimer {
+    maintenance: Maintenance,
+}
+
+impl Worker for Reclaimer {
+    const ENDING: Ending = Ending::AfterStep;
+
+    fn first(&self) -> Next {
+        Next::Rest(RECLAIM_EVERY)
+    }
+
+    async fn step(&mut self, report: &Report) -> Next {
+        if let Err(error) = self.maintenance.reclaim().await {
+            if error.may_have_applied() {
+                self.maintenance.env.exit(&format!("storage maintenance failed: {error}"));
+            }
+            report.error(format!("cannot start reclaiming disk space: {error}"));
+        }
+        Next::Rest(RECLAIM_EVERY)
     }
 }
 
@@ -154,6 +183,19 @@ impl Maintenance {
                 Next::Rest(RETRY_PAUSE)
             }
         }
+    }
+
+    async fn reclaim(&self) -> Result<(), Error> {
+        let engine = self.engine.clone();
+        let Some(what) = self.env.background(move || engine.plan_reclaim()).await else {
+            return Ok(());
+        };
+        // Not at low priority: it takes the lock that writers wait for.
+        let engine = self.engine.clone();
+        self.env.blocking(move || engine.begin_reclaim(what)).await?;
+        tracing::debug!(?what, "reclaiming the disk space of deleted data");
+        self.writes.wake();
+        Ok(())
     }
 
     /// What this worker does next. [`Turn::Flush`] is given to one worker at a time.

@@ -2,7 +2,9 @@
 //!
 //! 1. The first write that is refused for such a reason is noted. Further ones cost nothing, and log nothing.
 //! 2. `atoll status` shows it, and this node hands puts to other replicas (`src/service`).
-//! 3. Once a second a write is tried. As soon as one succeeds, records that were minted and refused are written, too.
+//! 3. Deletions are still accepted (`stripe/space.rs`). Records that were minted and refused are retried once a second in the
+//!    space that is kept for them.
+//! 4. Once a second an ordinary write is tried. The condition ends when one succeeds.
 //!
 //! A write can also fail for another reason, for example with a compaction that it had to wait for. Its minted records are tried
 //! again once a second, too: until they are written, their stripe hands over no partition and purges nothing.
@@ -84,11 +86,15 @@ impl Replica {
     async fn wait_for_room(&self, env: &Env, conditions: &Conditions) {
         let refusal = &self.inner.refusal;
         let detail = format!(
-            "the data directory takes no writes: {}. Puts go to other replicas; this node goes on by itself once it can write",
+            "the data directory takes no writes but deletes: {}, or run `atoll delete --prefix PREFIX --yes`, or \
+             `atoll keyspace drop NAME` and `atoll keyspace erase NAME`",
             refusal.reason.lock()
         );
         conditions.raise(Trouble::DiskFull, "", detail);
         loop {
+            if self.has_unwritten() {
+                self.write_refused().await;
+            }
             env.sleep(TRY_EVERY).await;
             let engine = self.inner.engine.clone();
             if env.blocking(move || try_to_write(&engine)).await.is_ok() {
@@ -100,7 +106,7 @@ impl Replica {
     }
 
     /// Has every stripe write the records that were minted and refused.
-    async fn write_refused(&self) {
+    pub(super) async fn write_refused(&self) {
         let left = || self.inner.unwritten.load(Ordering::Relaxed);
         for stripe in self.stripes.iter() {
             loop {

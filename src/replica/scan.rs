@@ -5,7 +5,7 @@ use std::ops::Range;
 use atoll_protocol::merkle::Holding;
 use atoll_protocol::record::Record;
 use atoll_protocol::token::{Partition, Token};
-use atoll_storage::{Batch, ScanLimit};
+use atoll_storage::{Batch, Purpose, ScanLimit};
 use bytes::Bytes;
 
 use super::{Replica, ReplicaError, StoredKey};
@@ -44,7 +44,11 @@ impl Replica {
     /// [`ReplicaError::Storage`].
     pub fn drop_keys(&self, keys: &[StoredKey]) -> Result<(), ReplicaError> {
         let mut batch = Batch::new();
-        keys.iter().for_each(|key| batch.delete(key.as_bytes()));
+        batch.set_purpose(Purpose::Delete);
+        for key in keys {
+            batch.delete(key.as_bytes());
+            batch.note_deleted(key.bytes().clone());
+        }
         let written = self.inner.engine.write(batch);
         written.map_err(|error| ReplicaError::Storage(error.to_string()))?;
         keys.iter().for_each(|key| self.marks().mark(key.token()));

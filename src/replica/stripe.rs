@@ -23,6 +23,7 @@ mod hot;
 mod image;
 mod overlap;
 mod purge;
+mod space;
 mod write;
 
 use std::collections::BTreeMap;
@@ -32,8 +33,10 @@ use std::time::Duration;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
 use atoll_protocol::record::Record;
+use atoll_protocol::time::WallTime;
+use atoll_protocol::token::Partition;
 use bytes::Bytes;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 use super::commit::Committer;
 use super::mint::{self, CounterHistory, MintTime};
@@ -73,6 +76,7 @@ pub(super) async fn run(worker: Worker, jobs: mpsc::Receiver<Job>, tasks: Tasks)
         next: Draft::default(),
         hot_keys: HotKeys::new(),
         unwritten: BTreeMap::new(),
+        cuts: BTreeMap::new(),
         fetched: Fetched::new(),
         pause: Duration::ZERO,
     };
@@ -118,6 +122,8 @@ struct Stripe {
     hot_keys: HotKeys,
     /// Records that were minted and shipped, and that the engine refused.
     unwritten: BTreeMap<StoredKey, Record>,
+    /// When each partition was last cut for a purge round.
+    cuts: BTreeMap<Partition, WallTime>,
     /// What the disk holds of the keys that this batch needs and that are not in memory.
     fetched: Fetched,
     /// How long the engine has asked this stripe to wait, since it last did.
@@ -157,6 +163,7 @@ impl Stripe {
                     Err(NotMinted::Cold) => return Some(Job::Mint { key, request, minter, since }),
                     Err(NotMinted::Refused(error)) => minter.minted(Err(error)),
                     Ok(minted) => {
+                        draft.note(&key, space::purpose_of_put(&request.body));
                         draft.waiters.push(Waiter::Mint(minter.clone(), since));
                         minter.minted(Ok(minted));
                     }
@@ -178,7 +185,7 @@ impl Stripe {
                     Err(error) => then(Err(error)),
                 }
             }
-            Job::Cut { partition, cut } => Self::cut(draft, partition, cut),
+            Job::Cut { partition, cut } => self.cut(draft, partition, cut),
             Job::Retry { done } => self.write_again(draft, done),
             Job::Purge { key, frontier, what, purged } => {
                 match self.purge(draft, key.clone(), &frontier, &what) {
@@ -203,6 +210,9 @@ impl Stripe {
         let expired = self.inner.env.mono() >= request.deadline;
         if expired && !seeded_bug(Mutant::ExpiredPutApplied) {
             return Err(MintError::Expired.into());
+        }
+        if !self.admits(space::purpose_of_put(&request.body)) {
+            return Err(MintError::Storage { detail: space::DISK_FULL.to_owned() }.into());
         }
         if self.unwritten.len() >= UNWRITTEN_KEYS_MAX && !self.unwritten.contains_key(&key) {
             let detail = "the disk refuses writes".to_owned();
@@ -287,6 +297,11 @@ impl Stripe {
         if applied != Applied::Joined && incoming.cells().next().is_none() {
             return Ok(applied);
         }
+        let purpose = self.purpose_of(&key, &incoming);
+        if !self.admits(purpose) {
+            return Err(ReplicaError::Storage(space::DISK_FULL.to_owned()));
+        }
+        draft.note(&key, purpose);
         if incoming.conflict() == Conflict::Lww || self.hot_keys.count(&key) {
             match self.current(draft, &key, incoming.conflict()) {
                 Ok(mut record) => {
@@ -324,18 +339,6 @@ impl Stripe {
             Some(_) => draft.join(key, incoming.into_record()),
         }
         Ok(applied)
-    }
-
-    /// Writes the records that the engine has refused.
-    fn write_again(&self, draft: &mut Draft, done: oneshot::Sender<()>) {
-        for (key, refused) in &self.unwritten {
-            if draft.bytes > BATCH_BYTES_MAX {
-                break; // The rest is asked for again.
-            }
-            draft.join(key.clone(), refused.clone());
-            draft.minted.insert(key.clone());
-        }
-        draft.waiters.push(Waiter::Retry(done));
     }
 
     /// What is stored joined with what this batch adds.

@@ -38,8 +38,12 @@ impl Bench {
 
     /// A replica of what `folder` holds, with nothing of it in the cache.
     pub(super) fn on(folder: TempDir) -> Self {
+        Self::with(folder, Options::default())
+    }
+
+    fn with(folder: TempDir, options: Options) -> Self {
         let disk = Arc::new(RealDisk::new(folder.path()));
-        let engine = Engine::open(disk, Options::default(), Arc::new(JoinRecords)).unwrap();
+        let engine = Engine::open(disk, options, Arc::new(JoinRecords)).unwrap();
         let env = RealEnv::create();
         let life = ReplicaStart {
             incarnation: Incarnation(7),
@@ -527,4 +531,48 @@ async fn a_later_expiry_is_refused_once_the_value_has_expired_here() {
     assert_eq!(bench.replica.read(&key, Reach::Disk).unwrap(), None);
     extend(u64::MAX).await.unwrap();
     assert_eq!(bench.replica.read(&key, Reach::Disk).unwrap(), Some(record));
+}
+
+/// A replica whose disk has 7/8 of the free space that ordinary writes need.
+fn nearly_full() -> Bench {
+    let folder = TempDir::new().unwrap();
+    let free = crate::disk::Room::of(folder.path()).unwrap().free;
+    Bench::with(folder, Options { free_bytes_min: free / 7 * 8, ..Options::default() })
+}
+
+fn try_put(bench: &Bench, key: &StoredKey) -> mpsc::Receiver<Told> {
+    let (conflict, body) = (Conflict::Siblings, CellBody::Value(Bytes::from_static(b"v")));
+    let request = MintRequest { conflict, body, context: blind(key), expiry: None, deadline: FAR };
+    let (minter, told) = told();
+    bench.replica.mint(key.clone(), request, minter).unwrap();
+    told
+}
+
+#[tokio::test]
+async fn a_full_disk_accepts_deletes_and_refuses_values() {
+    let bench = nearly_full();
+    let value = foreign_record(Conflict::Siblings, 1, 1);
+    assert!(bench.replica.apply(key("a"), value.encode()).await.is_err());
+    assert!(bench.replica.is_refusing());
+    let answer = try_put(&bench, &key("a")).recv().await;
+    assert!(matches!(answer, Some(Told::Minted(Err(MintError::Storage { .. })))), "{answer:?}");
+    let deleted = bench.write(&key("a"), CellBody::Tombstone, blind(&key("a"))).await;
+    let (refused, applied) = tokio::join!(
+        bench.replica.apply(key("b"), value.encode()),
+        bench.replica.apply(key("c"), deleted.bytes),
+    );
+    assert!(refused.is_err() && applied.is_ok(), "{refused:?}, {applied:?}");
+    bench.replica.drop_keys(&[key("a")]).unwrap();
+}
+
+#[tokio::test]
+async fn a_refused_put_does_not_block_cuts_on_a_full_disk() {
+    let bench = nearly_full();
+    let mut told = try_put(&bench, &key("a"));
+    assert!(matches!(told.recv().await, Some(Told::Minted(Ok(_)))));
+    assert!(matches!(told.recv().await, Some(Told::Settled(WriteOutcome::Refused))));
+    let partition = key("a").partition(bench.replica.partitions());
+    assert!(bench.replica.minted_durably(partition).await.is_err());
+    bench.replica.write_refused().await;
+    assert_eq!(bench.replica.minted_durably(partition).await.unwrap(), 1);
 }

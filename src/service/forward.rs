@@ -44,7 +44,7 @@ impl Service {
             Err(failure) => return answer(Err(failure)),
         };
         let level = put.level;
-        let mut is_any_full = false;
+        let (mut is_any_full, mut refused) = (false, None);
         let Deps { tracer, cluster, .. } = &self.parts.deps;
         let span = arrival.trace.map(|trace| tracer.open(trace, arrival.at));
         let request = match span.filter(|_| cluster.all_know(Feature::Traces)) {
@@ -68,6 +68,11 @@ impl Service {
                 {
                     continue;
                 }
+                // Nothing was written there, for example because its disk is full.
+                Ok((PeerReply::Failed(failure @ Failure::Storage { .. }), _)) => {
+                    refused = Some(failure);
+                    continue;
+                }
                 Ok((PeerReply::Failed(failure), _)) => Err(failure),
                 Err(CallError::NotSent) => continue,
                 Err(CallError::Lost) if seeded_bug(Mutant::ForwardRetried) => continue,
@@ -83,6 +88,9 @@ impl Service {
                 tracer.close(&span, describe);
             }
             return answer(result);
+        }
+        if let Some(failure) = refused {
+            return answer(Err(failure));
         }
         if is_any_full {
             return answer(Err(overloaded(Limit::OutboxFrames)));

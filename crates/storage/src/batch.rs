@@ -31,6 +31,26 @@ pub struct Batch {
     digests: Vec<u64>,
     key_bytes_longest: usize,
     value_bytes_longest: usize,
+    purpose: Purpose,
+    /// Keys whose older values the operations make obsolete.
+    deleted: Vec<Bytes>,
+}
+
+/// Why a batch is written, in ascending order of priority: it decides how little free disk space the batch is still accepted
+/// with. All but `Store` may also use the reserve.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Purpose {
+    /// New data. Refused below [`free_bytes_min`](crate::Options::free_bytes_min).
+    #[default]
+    Store,
+    /// Data that has to be stored before other data may be deleted. Refused below `free_bytes_min`.
+    CatchUp,
+    /// Small values that replace deleted ones. Refused below 6/8 of `free_bytes_min`.
+    Tombstone,
+    /// Removal of keys. Refused below 5/8 of `free_bytes_min`; the rest is left to flush and compaction.
+    Delete,
+    /// Removal of finished entries from a queue, which bounds their number. Refused below 1/8 of `free_bytes_min`.
+    Dequeue,
 }
 
 impl Batch {
@@ -54,7 +74,19 @@ impl Batch {
         self.push(OperationKind::Delete, key, &[]);
     }
 
-    /// One batch of the operations of all, in order: they become durable and visible together.
+    /// Sets why it is written; [`Purpose::Store`] by default.
+    pub fn set_purpose(&mut self, purpose: Purpose) {
+        self.purpose = purpose;
+    }
+
+    /// Notes that an operation of this batch deletes `key`, so that the space of its older values is
+    /// [reclaimed](crate::Engine::plan_reclaim) without waiting for more writes. Changes nothing that is stored.
+    pub fn note_deleted(&mut self, key: Bytes) {
+        self.deleted.push(key);
+    }
+
+    /// One batch of the operations of all, in order: they become durable and visible together. It has the lowest of their
+    /// purposes.
     ///
     /// Cost: one copy, unless there is one batch only.
     pub fn concat(batches: Vec<Batch>) -> Batch {
@@ -66,7 +98,10 @@ impl Batch {
         all.record.reserve_exact(HEADROOM_BYTES + bytes);
         all.record.resize(HEADROOM_BYTES, 0);
         all.digests.reserve_exact(batches.iter().map(Batch::len).sum());
-        for batch in batches {
+        let purposes = batches.iter().filter(|batch| !batch.is_empty()).map(Batch::purpose);
+        all.purpose = purposes.min().unwrap_or_default();
+        for mut batch in batches {
+            all.deleted.append(&mut batch.deleted);
             all.record.extend_from_slice(batch.record.get(HEADROOM_BYTES..).unwrap_or_default());
             all.digests.extend_from_slice(&batch.digests);
             all.key_bytes_longest = all.key_bytes_longest.max(batch.key_bytes_longest);
@@ -98,6 +133,14 @@ impl Batch {
     /// Bytes this batch takes in the log.
     pub fn encoded_len(&self) -> usize {
         self.record.len().saturating_sub(HEADROOM_BYTES)
+    }
+
+    pub(crate) fn purpose(&self) -> Purpose {
+        self.purpose
+    }
+
+    pub(crate) fn take_deleted(&mut self) -> Vec<Bytes> {
+        std::mem::take(&mut self.deleted)
     }
 
     pub(crate) fn key_bytes_longest(&self) -> usize {

@@ -132,6 +132,11 @@ impl Stack {
         })
     }
 
+    /// The payload bytes of each entry, newest first; 0 for a delete.
+    pub(crate) fn payload_sizes(&self) -> impl Iterator<Item = u64> {
+        self.entries.iter().map(|entry| entry.value.payload_bytes())
+    }
+
     /// The value a read sees, given that nothing older matters.
     pub(crate) fn resolve(
         &self,

@@ -70,9 +70,10 @@ pub struct Options {
     pub batch_bytes_max: usize,
     /// Writers that may write or wait for a group commit at once; one more is refused. Each is a blocked thread of the caller.
     pub writers_queued_max: usize,
-    /// Writes are refused while the file system has fewer free bytes, so that flush and compaction keep room.
+    /// Ordinary writes are refused while the file system has fewer free bytes, so that deletions ([`Purpose`](crate::Purpose)),
+    /// flush and compaction keep room.
     pub free_bytes_min: u64,
-    /// Disk space that is set aside while there is plenty, and given up where opening, flush or compaction find none:
+    /// Disk space that is set aside while there is plenty, and given up where opening, deletions, flush or compaction find none:
     /// together with `free_bytes_min` about the log's tail of a full set of memtables. 0 sets nothing aside.
     pub reserve_bytes: u64,
     /// When a write is acknowledged.

@@ -143,6 +143,11 @@ impl Version {
         self.levels.get(level).map_or(&[], Vec::as_slice)
     }
 
+    /// The deepest level that has tables; at least 1.
+    pub(crate) fn level_deepest(&self) -> usize {
+        self.levels.iter().rposition(|tables| !tables.is_empty()).unwrap_or(0).max(1)
+    }
+
     /// All tables, with their levels.
     pub(crate) fn tables(&self) -> impl Iterator<Item = (usize, &LiveTable)> {
         self.levels

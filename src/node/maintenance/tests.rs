@@ -139,3 +139,22 @@ async fn a_unit_is_charged_once_and_behind_the_one_before() {
     let (_, stale) = account(120_000_000);
     assert_eq!(stale, second, "another worker has read the counters later");
 }
+
+#[tokio::test]
+async fn deleted_data_is_flushed_without_further_writes() {
+    let bench = Bench::new(0);
+    let engine = &bench.maintenance.engine;
+    let mut batch = Batch::new();
+    batch.put(b"key", &[7; 10_000]);
+    engine.write(batch).unwrap();
+    bench.maintenance.reclaim().await.unwrap();
+    assert_eq!(engine.statistics().memtables_sealed, 0, "nothing was deleted");
+    let mut batch = Batch::new();
+    batch.delete(b"key");
+    batch.note_deleted(bytes::Bytes::from_static(b"key"));
+    engine.write(batch).unwrap();
+    bench.maintenance.reclaim().await.unwrap();
+    while engine.maintain(Budget::default()).unwrap() != Progress::Idle {}
+    let after = engine.statistics();
+    assert_eq!((after.memtable_bytes, after.table_bytes, after.value_file_bytes), (0, 0, 0));
+}

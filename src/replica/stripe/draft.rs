@@ -8,6 +8,7 @@ use atoll_protocol::record::Record;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::{Partition, Partitions, Token};
 use atoll_protocol::version::Dot;
+use atoll_storage::Purpose;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
@@ -93,6 +94,10 @@ pub(super) struct Draft {
     pub(super) minted: BTreeSet<StoredKey>,
     /// Bytes of all records added so far; the batch has at most as many.
     pub(super) bytes: usize,
+    /// The lowest purpose of its jobs.
+    pub(super) purpose: Option<Purpose>,
+    /// Keys that are deleted or purged.
+    pub(super) deleted: Vec<StoredKey>,
 }
 
 pub(super) enum Write {
@@ -123,6 +128,19 @@ impl Write {
 }
 
 impl Draft {
+    /// Notes that a job writes `key` for `purpose`.
+    pub(super) fn note(&mut self, key: &StoredKey, purpose: Purpose) {
+        self.limit_purpose(purpose);
+        if purpose >= Purpose::Tombstone {
+            self.deleted.push(key.clone());
+        }
+    }
+
+    /// Lowers the purpose of the batch to `purpose`.
+    pub(super) fn limit_purpose(&mut self, purpose: Purpose) {
+        self.purpose = Some(self.purpose.map_or(purpose, |lowest| lowest.min(purpose)));
+    }
+
     /// Replaces what the batch writes of a key.
     pub(super) fn insert(&mut self, key: StoredKey, write: Write) {
         self.bytes += write.encoded_len();

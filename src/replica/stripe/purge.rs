@@ -6,6 +6,7 @@ use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
 use atoll_protocol::purge::{PurgeFrontier, Trimmed};
 use atoll_protocol::record::Record;
 use atoll_protocol::token::Partition;
+use atoll_storage::Purpose;
 use tokio::sync::oneshot;
 
 use super::super::{ReplicaError, StoredKey};
@@ -13,7 +14,13 @@ use super::{Applied, Draft, Forget, Image, Stripe, Waiter, Write};
 
 impl Stripe {
     /// Has the cut answered once this batch is written.
-    pub(super) fn cut(draft: &mut Draft, partition: Partition, cut: oneshot::Sender<u64>) {
+    pub(super) fn cut(
+        &mut self,
+        draft: &mut Draft,
+        partition: Partition,
+        cut: oneshot::Sender<u64>,
+    ) {
+        self.cuts.insert(partition, self.inner.env.wall());
         draft.waiters.push(Waiter::Cut(partition, cut));
     }
 
@@ -52,6 +59,9 @@ impl Stripe {
                 Forget::DeadOf(dots) => frontier.trim(&mut record, Some(dots)),
                 Forget::Refused(dots) => frontier.discard(&mut record, dots),
             };
+            if trimmed != Trimmed::Nothing {
+                draft.note(&key, Purpose::Delete);
+            }
             match trimmed {
                 Trimmed::Nothing => {}
                 Trimmed::Some => draft.insert(key, Write::Whole(Image::of(record))),

@@ -27,7 +27,9 @@ impl Stripe {
         }
         let mut tokens: Vec<Token> = draft.writes.keys().map(StoredKey::token).collect();
         let dead_from = draft.dead_from();
-        let (batch, minted) = self.encode(draft.writes, &draft.minted);
+        let (mut batch, minted) = self.encode(draft.writes, &draft.minted);
+        batch.set_purpose(draft.purpose.unwrap_or_default());
+        draft.deleted.iter().for_each(|key| batch.note_deleted(key.bytes().clone()));
         let bytes = batch.encoded_len() as u64;
         let committer = self.committer.clone();
         let result = match self.inner.engine.try_write(batch) {

@@ -32,5 +32,5 @@ pub(crate) use execute::{
     Job, Outcome, Piece, PieceOutput, TableAt, combine, merge_piece, relocate, split,
 };
 pub(crate) use outputs::{Counts, FileIds, OutputContext, OutputRules, Outputs, Values};
-pub(crate) use relocation::{Demand, FileShape, choose_files};
+pub(crate) use relocation::{Demand, FileShape, Urgency, choose_files, limit_files};
 pub(crate) use salvage::{live_lost, salvage};

@@ -97,6 +97,28 @@ pub(crate) fn choose(levels: &[Vec<Shape>], allowance: Allowance) -> Choice {
     Choice::Merge(inputs(levels, number, uppers))
 }
 
+/// The inputs that move table `at` of level `number` down; from level 0, the older tables go with it.
+pub(crate) fn move_down(levels: &[Vec<Shape>], number: usize, at: usize) -> Inputs {
+    let level = levels.get(number).map_or(&[][..], Vec::as_slice);
+    let uppers = if number == 0 { level.get(at..) } else { level.get(at..=at) };
+    inputs(levels, number, uppers.unwrap_or_default())
+}
+
+/// Limits a merge of level 0 to its oldest tables of at most `bytes_max` in all, or to one. The inputs of such a merge stay on
+/// the disk until it has passed their last key, so it needs as much free space as they take.
+pub(crate) fn limit_level_0(levels: &[Vec<Shape>], chosen: Inputs, bytes_max: u64) -> Inputs {
+    let Some(level) = levels.first().filter(|_| chosen.level == 0) else {
+        return chosen;
+    };
+    let mut bytes = 0;
+    let fitting = level.iter().rev().take_while(|table| {
+        bytes += table.bytes;
+        bytes <= bytes_max
+    });
+    let count = fitting.count().max(1);
+    if count < chosen.uppers.len() { move_down(levels, 0, level.len() - count) } else { chosen }
+}
+
 fn score(number: usize, level: &[Shape], allowance: Allowance) -> u64 {
     if number == 0 {
         let score = level.len() as u64 * FULL / (allowance.tables_l0 as u64).max(1);

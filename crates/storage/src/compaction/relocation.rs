@@ -8,8 +8,10 @@
 //!    file that waits gathers more garbage, so that less has to be copied.
 //! 3. Emptying means to rewrite every table below level 0 that points into them; values are copied in key order. Level 0
 //!    is left alone: it is merged down soon enough.
+//! 4. A file is freed only after all those tables, so no more files are emptied together than the disk has room for.
 //!
-//! Invariant: a file is chosen only if emptying it gains at least [`GARBAGE_PERCENT_OF_FILE`] of its bytes.
+//! Invariant: unless the disk is full, a file is chosen only if emptying it gains at least [`GARBAGE_PERCENT_OF_FILE`] of its
+//! bytes.
 //!
 //! Source: the cost-benefit cleaning of Rosenblum and Ousterhout, "The Design and Implementation of a Log-Structured File
 //! System", 1992, reduced to the benefit: all files are about equally old in a store of hashed keys.
@@ -25,6 +27,12 @@ const GARBAGE_PERCENT_BUSY: u64 = 30;
 
 /// Least share of garbage of a file that is worth copying the rest: at 10 % ten bytes are copied to gain one.
 const GARBAGE_PERCENT_OF_FILE: u64 = 10;
+
+/// Garbage at which emptying begins after many deletions.
+const GARBAGE_PERCENT_RECLAIM: u64 = 2;
+
+/// Least share of garbage of a file on a full disk. A file of relocated values has far less, so it is not chosen again.
+const GARBAGE_PERCENT_OF_FILE_FULL: u64 = 2;
 
 /// Bytes of a file that no copy could save: its header, and that of a record.
 const FILE_OVERHEAD_BYTES: u64 = 64;
@@ -53,15 +61,28 @@ pub(crate) enum Demand {
     Calm,
 }
 
-/// The files to empty; none if there is little garbage.
-pub(crate) fn choose_files(files: &BTreeMap<u64, FileShape>, demand: Demand) -> BTreeSet<u64> {
-    let percent_start = match demand {
-        Demand::Busy => GARBAGE_PERCENT_BUSY,
-        Demand::Calm => GARBAGE_PERCENT_CALM,
+/// How much copying is justified to free space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Urgency {
+    /// Ordinary maintenance.
+    Routine(Demand),
+    /// Much was deleted.
+    Reclaim,
+    /// The disk is full, or nearly so.
+    Full,
+}
+
+/// The files to empty, those with the greatest share of garbage first; none if there is little garbage.
+pub(crate) fn choose_files(files: &BTreeMap<u64, FileShape>, urgency: Urgency) -> Vec<u64> {
+    let (percent_start, percent_of_file) = match urgency {
+        Urgency::Routine(Demand::Busy) => (GARBAGE_PERCENT_BUSY, GARBAGE_PERCENT_OF_FILE),
+        Urgency::Routine(Demand::Calm) => (GARBAGE_PERCENT_CALM, GARBAGE_PERCENT_OF_FILE),
+        Urgency::Reclaim => (GARBAGE_PERCENT_RECLAIM, GARBAGE_PERCENT_OF_FILE),
+        Urgency::Full => (0, GARBAGE_PERCENT_OF_FILE_FULL),
     };
     let all: u64 = files.values().map(|file| file.bytes).sum();
     let mut garbage: u64 = files.values().map(|file| file.garbage()).sum();
-    let mut chosen = BTreeSet::new();
+    let mut chosen = Vec::new();
     if garbage * 100 <= all * percent_start {
         return chosen;
     }
@@ -70,27 +91,43 @@ pub(crate) fn choose_files(files: &BTreeMap<u64, FileShape>, demand: Demand) -> 
         (std::cmp::Reverse(u128::from(file.garbage()) * 1_000 / u128::from(file.bytes)), **id)
     });
     for (file_id, file) in by_share {
-        let worth_it = file.garbage() * 100 >= file.bytes * GARBAGE_PERCENT_OF_FILE;
+        let worth_it = file.garbage() * 100 >= file.bytes * percent_of_file;
         if garbage * 200 <= all * percent_start || !worth_it {
             break;
         }
         garbage -= file.garbage();
-        chosen.insert(*file_id);
+        chosen.push(*file_id);
     }
     debug_assert!(chosen.len() <= files.len());
     chosen
 }
 
+/// The first files of `chosen` whose live values take at most `bytes_max` in all; at least one.
+pub(crate) fn limit_files(
+    files: &BTreeMap<u64, FileShape>,
+    chosen: &[u64],
+    bytes_max: u64,
+) -> BTreeSet<u64> {
+    let mut bytes = 0;
+    let fitting = chosen.iter().take_while(|file_id| {
+        bytes += files.get(file_id).map_or(0, |file| file.live_bytes);
+        bytes <= bytes_max
+    });
+    fitting.chain(chosen.first()).copied().collect()
+}
+
 #[cfg(test)]
 mod tests {
-    use super::{Demand, FileShape, choose_files};
+    use super::{Demand, FileShape, Urgency, choose_files};
 
     /// (bytes, live bytes) in KiB, by id from 1.
     fn choose(files: &[(u64, u64)], demand: Demand) -> Vec<u64> {
         let shapes = files
             .iter()
             .map(|(bytes, live)| FileShape { bytes: *bytes * 1_024, live_bytes: *live * 1_024 });
-        choose_files(&(1..).zip(shapes).collect(), demand).into_iter().collect()
+        let mut chosen = choose_files(&(1..).zip(shapes).collect(), Urgency::Routine(demand));
+        chosen.sort_unstable();
+        chosen
     }
 
     /// A name, files, and the ids of those that are chosen.

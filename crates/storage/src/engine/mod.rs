@@ -16,13 +16,16 @@
 //! 1. Writes go to the [`Writer`]; reads (`read.rs`) take a view of one moment from the [`Store`], without locks.
 //! 2. [`maintain`](Engine::maintain) does one bounded unit of background work per call.
 //! 3. `scrub.rs` finds damaged files, `survey.rs` says which keys cannot be read because of them, and the [`Compactor`] replaces them.
-//! 4. `recovery.rs` opens a store.
+//! 4. `reclaim/` decides when deleted data is worth a flush and a compaction of its own.
+//! 5. `recovery.rs` opens a store.
 //!
 //! Invariants
 //! - A thread that holds a lock of one part takes only locks of parts below it: no part has a reference to one above.
 //! - No thread, clock or timer is used; every bound is in [`Options`].
 
 mod recovery;
+
+mod reclaim;
 
 mod read;
 
@@ -43,6 +46,8 @@ mod survey;
 mod warm;
 
 mod store;
+
+mod sample;
 
 mod snapshot;
 
@@ -78,6 +83,7 @@ pub use compactor::Salvaged;
 pub use debt::Debt;
 pub use health::Status;
 pub use progress::{Budget, Pending, Progress, Work};
+pub use reclaim::Reclaim;
 pub(crate) use recovery::{live_segments, refuse_headless_store};
 pub use scan::{DigestPage, ScanLimit, ScanPage};
 pub use scrub::{ScrubPosition, ScrubStep};
@@ -89,6 +95,7 @@ use compactor::Compactor;
 use demand::DemandMeter;
 use flusher::Flusher;
 use log_sync::LogSync;
+use reclaim::Reclaimer;
 use recovery::Opened;
 use reserve::Reserve;
 use store::Store;
@@ -103,7 +110,7 @@ pub struct Engine {
     store: Arc<Store>,
     warmer: Warmer,
     demand: DemandMeter,
-    reserve: Reserve,
+    reclaimer: Reclaimer,
     /// Released last.
     _lock: Box<dyn Lock>,
 }
@@ -134,7 +141,7 @@ impl Engine {
             opened => opened,
         };
         let engine = Engine::assemble(opened?);
-        engine.reserve.ensure(&*engine.store.disk, &engine.store.options);
+        engine.store.reserve.ensure(&*engine.store.disk, &engine.store.options);
         Ok(engine)
     }
 
@@ -161,10 +168,10 @@ impl Engine {
             writer,
             flusher,
             compactor,
+            reclaimer: Reclaimer::new(&store.tree.version()),
             store,
             warmer: Warmer::default(),
             demand: DemandMeter::default(),
-            reserve: Reserve::default(),
             _lock: lock,
         }
     }
@@ -218,7 +225,9 @@ impl Engine {
     /// # Errors
     /// As [`drop_range`](Engine::drop_range).
     pub fn drop_ranges(&self, ranges: &[Range<&[u8]>]) -> Result<(), Error> {
-        self.writer.drop_ranges(ranges)
+        self.with_reserve(|| self.writer.drop_ranges(ranges))?;
+        self.reclaimer.note_drop();
+        Ok(())
     }
 
     /// Does one bounded unit of flush, compaction or relocation; the caller repeats it from a thread while there is work.
@@ -231,16 +240,11 @@ impl Engine {
     /// [`Error::Disk`], [`Error::Overloaded`] and [`Error::Corrupt`]: nothing changed, try again later.
     /// [`Error::Closed`], [`Error::Poisoned`]: stop.
     pub fn maintain(&self, budget: Budget) -> Result<Progress, Error> {
-        match self.maintain_once(budget) {
-            Err(error) if self.reserve.give_up(&*self.store.disk, &error) => {
-                self.maintain_once(budget)
-            }
-            Ok(Progress::Idle) => {
-                self.reserve.ensure(&*self.store.disk, &self.store.options);
-                Ok(Progress::Idle)
-            }
-            progress => progress,
+        let progress = self.with_reserve(|| self.maintain_once(budget))?;
+        if progress == Progress::Idle {
+            self.store.reserve.ensure(&*self.store.disk, &self.store.options);
         }
+        Ok(progress)
     }
 
     /// Makes every write that has returned durable; for [`Durability::Periodic`](crate::Durability::Periodic), called

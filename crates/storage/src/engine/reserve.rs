@@ -1,48 +1,88 @@
-//! The reserve: disk space that is set aside, so that a full disk never prevents a start.
+//! The reserve, and the admission of writes when disk space is short.
 //!
-//! A file of `reserve_bytes` that holds nothing.
+//! The reserve is a file of `reserve_bytes` that holds nothing.
 //!
-//! 1. It is made when the store is opened, or later, while the disk has room.
-//! 2. Opening needs room for a copy of the log's tail; flush and compaction need room before they free any. Where the disk
-//!    is full, the reserve is given up and the work is tried once more.
-//! 3. Writes are refused all the while, because they are before the reserve is touched (`free_bytes_min`).
+//! 1. It is created when the store is opened, or later, while the disk has room.
+//! 2. Ordinary writes are refused below `free_bytes_min`. Writes that lead to free space have lower limits ([`Purpose`]), and
+//!    release the reserve when they reach them.
+//! 3. Opening needs room for a copy of the log's tail; flush and compaction need room before they free any. Where the disk
+//!    is full, the reserve is released and the work is tried once more.
 //!
-//! Invariant: nothing depends on the reserve; a disk that cannot set space aside works without.
+//! Invariants
+//! - Nothing depends on the reserve; a disk that cannot set space aside works without.
+//! - While the engine is open, ordinary writes do not use the space of a released reserve.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use parking_lot::Mutex;
 
+use crate::batch::Purpose;
 use crate::disk::Disk;
 use crate::error::{Error, Limit};
 use crate::files::{RESERVE, ROOT};
 use crate::options::Options;
 
-/// What is known of the reserve.
+/// The state of the reserve file.
 #[derive(Default)]
 pub(super) struct Reserve {
-    held: AtomicBool,
+    state: Mutex<State>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum State {
+    /// Not created yet, or not looked for.
+    #[default]
+    Absent,
+    Held,
+    /// Removed since the store was opened.
+    Released,
 }
 
 impl Reserve {
     /// Sets space aside if there is plenty.
     pub(super) fn ensure(&self, disk: &dyn Disk, options: &Options) {
-        if options.reserve_bytes == 0 || self.held.load(Ordering::Relaxed) {
+        if options.reserve_bytes == 0 || self.is_held() {
             return;
         }
         let exists = || disk.list(ROOT).is_ok_and(|names| names.iter().any(|name| name == RESERVE));
-        let wanted = options.free_bytes_min.saturating_add(2 * options.reserve_bytes);
+        // A released reserve comes back as soon as ordinary writes do.
+        let margin = if *self.state.lock() == State::Released { 0 } else { options.reserve_bytes };
+        let wanted = options.free_bytes_min.saturating_add(options.reserve_bytes + margin);
         let has_room = || disk.free_bytes().is_ok_and(|free| free >= wanted);
         // Without it the store works as well; the next call tries again.
-        let held = exists() || has_room() && disk.allocate(RESERVE, options.reserve_bytes).is_ok();
-        self.held.store(held, Ordering::Relaxed);
+        if exists() || has_room() && disk.allocate(RESERVE, options.reserve_bytes).is_ok() {
+            *self.state.lock() = State::Held;
+        }
     }
 
-    /// Whether `error` says that the disk is full and there was a reserve, which is given up.
+    /// Whether `error` says that the disk is full and there was a reserve, which is released.
     pub(super) fn give_up(&self, disk: &dyn Disk, error: &Error) -> bool {
-        let full = matches!(error, Error::Overloaded { what: Limit::DiskFreeBytes, .. });
-        let given_up = full && disk.remove(RESERVE).is_ok();
-        if given_up {
-            self.held.store(false, Ordering::Relaxed);
+        matches!(error, Error::Overloaded { what: Limit::DiskFreeBytes, .. }) && self.release(disk)
+    }
+
+    /// Removes the reserve; whether there was one.
+    pub(super) fn release(&self, disk: &dyn Disk) -> bool {
+        let is_removed = disk.remove(RESERVE).is_ok();
+        if is_removed {
+            *self.state.lock() = State::Released;
         }
-        given_up
+        is_removed
+    }
+
+    /// Whether the reserve file exists.
+    pub(super) fn is_held(&self) -> bool {
+        *self.state.lock() == State::Held
+    }
+
+    /// Free bytes below which a write of `purpose` is refused.
+    pub(super) fn limit(&self, options: &Options, purpose: Purpose) -> u64 {
+        let eighth = options.free_bytes_min / 8;
+        match purpose {
+            Purpose::Store if *self.state.lock() == State::Released => {
+                options.free_bytes_min.saturating_add(options.reserve_bytes)
+            }
+            Purpose::Store | Purpose::CatchUp => options.free_bytes_min,
+            Purpose::Tombstone => 6 * eighth,
+            Purpose::Delete => 5 * eighth,
+            Purpose::Dequeue => eighth,
+        }
     }
 }

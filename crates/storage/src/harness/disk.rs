@@ -15,6 +15,8 @@ type Content = Arc<Mutex<Vec<u8>>>;
 pub(crate) struct FlatDisk {
     files: Arc<Mutex<BTreeMap<String, Content>>>,
     file_bytes_max: Option<usize>,
+    /// Bytes of all files together, at most.
+    capacity: Option<u64>,
 }
 
 impl FlatDisk {
@@ -22,6 +24,19 @@ impl FlatDisk {
     #[cfg(test)]
     pub(crate) fn full_at(file_bytes_max: usize) -> Self {
         Self { file_bytes_max: Some(file_bytes_max), ..Self::default() }
+    }
+
+    /// A disk that takes `capacity` bytes in all.
+    #[cfg(test)]
+    pub(crate) fn with_capacity(capacity: u64) -> Self {
+        Self { capacity: Some(capacity), ..Self::default() }
+    }
+
+    /// Bytes of all files but manifests, whose size does not scale down with the options of a test.
+    pub(crate) fn used(&self) -> u64 {
+        let files = self.files.lock();
+        let counted = files.iter().filter(|(name, _)| !name.contains(".manifest"));
+        counted.map(|(_, content)| content.lock().len() as u64).sum()
     }
 
     /// Makes or replaces a file.
@@ -47,7 +62,7 @@ impl Disk for FlatDisk {
             return Err(io::ErrorKind::NotFound.into());
         }
         let content = Arc::clone(files.entry(path.to_owned()).or_default());
-        Ok(Box::new(FlatFile { content, bytes_max: self.file_bytes_max.unwrap_or(usize::MAX) }))
+        Ok(Box::new(FlatFile { content, disk: self.clone() }))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -58,8 +73,7 @@ impl Disk for FlatDisk {
     }
 
     fn remove(&self, path: &str) -> io::Result<()> {
-        self.files.lock().remove(path);
-        Ok(())
+        self.files.lock().remove(path).map(drop).ok_or(io::ErrorKind::NotFound.into())
     }
 
     fn list(&self, _dir: &str) -> io::Result<Vec<String>> {
@@ -75,11 +89,13 @@ impl Disk for FlatDisk {
     }
 
     fn free_bytes(&self) -> io::Result<u64> {
-        Ok(u64::MAX)
+        Ok(self.capacity.map_or(u64::MAX, |capacity| capacity.saturating_sub(self.used())))
     }
 
-    fn allocate(&self, _path: &str, _bytes: u64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+    fn allocate(&self, path: &str, bytes: u64) -> io::Result<()> {
+        self.capacity.ok_or(io::ErrorKind::Unsupported)?;
+        self.put(path, vec![0; usize::try_from(bytes).map_err(io::Error::other)?]);
+        Ok(())
     }
 
     fn lock_exclusive(&self, _path: &str) -> Result<Box<dyn Lock>, LockError> {
@@ -93,7 +109,7 @@ impl Lock for FlatLock {}
 
 struct FlatFile {
     content: Content,
-    bytes_max: usize,
+    disk: FlatDisk,
 }
 
 impl DiskFile for FlatFile {
@@ -107,9 +123,11 @@ impl DiskFile for FlatFile {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<usize> {
+        let free = usize::try_from(self.disk.free_bytes()?).unwrap_or(usize::MAX);
         let mut content = self.content.lock();
+        let bytes_max = self.disk.file_bytes_max.unwrap_or(content.len().saturating_add(free));
         let from = usize::try_from(offset).map_err(io::Error::other)?;
-        let room = self.bytes_max.saturating_sub(from);
+        let room = bytes_max.saturating_sub(from);
         if room == 0 {
             return Err(io::ErrorKind::StorageFull.into());
         }

@@ -34,6 +34,16 @@ pub(super) struct Link {
 }
 
 impl Chain {
+    /// The payload bytes of each entry, newest first.
+    pub(super) fn payload_sizes(&self) -> Vec<u64> {
+        match self {
+            Chain::One(entry) => vec![entry.value.payload_bytes()],
+            Chain::Many(links) => {
+                links.iter().rev().map(|link| link.entry.value.payload_bytes()).collect()
+            }
+        }
+    }
+
     fn make_many(&mut self) -> &mut Vec<Link> {
         if let Chain::One(entry) = self {
             let mut links = Vec::with_capacity(LINKS_FIRST);

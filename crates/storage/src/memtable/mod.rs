@@ -106,6 +106,12 @@ impl Memtable {
         }
     }
 
+    /// The payload bytes of every entry of `key`, newest first, including those that newer entries hide.
+    pub(crate) fn payload_sizes(&self, key: &[u8]) -> Vec<u64> {
+        let chains = self.shard(key).read();
+        chains.get(Probe::new(key).view()).map(Chain::payload_sizes).unwrap_or_default()
+    }
+
     /// Hands every key, in order, to `each`, with its entries on the stack, newest first, without what was `dropped`.
     ///
     /// Holds the lock of a shard meanwhile: for a sealed memtable, which takes no writes.

@@ -3,15 +3,21 @@
 //! 1. The merge that [`pick`](crate::compaction::pick) chooses. While nothing is written, level 0 is merged early, so that
 //!    what it hides is known to be garbage.
 //! 2. If no merge is due, a table that holds a part of a dropped range.
-//! 3. Last, value files with much garbage are emptied: they are chosen once, then the tables that point into them are
+//! 3. During a reclamation pass, the shallowest table with entries from before the pass is merged down, until all of them are
+//!    in the deepest level.
+//! 4. Last, value files with much garbage are emptied: they are chosen once, then the tables that point into them are
 //!    rewritten, one bounded unit after the other, until none does.
 //!
-//! Invariant: the set of files to empty is fixed for a pass, so that a pass ends.
+//! Invariants
+//! - The set of files to empty is fixed for a pass, so that a pass ends.
+//! - Merges of level 0 and sets of files to empty are limited to half of the free disk space, but are never empty.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::compaction::pick::{Allowance, Choice, Inputs, Shape, TableProgress, choose};
-use crate::compaction::{Demand, FileShape, TableAt, choose_files};
+use crate::compaction::pick::{
+    Allowance, Choice, Inputs, Shape, TableProgress, choose, limit_level_0, move_down,
+};
+use crate::compaction::{Demand, FileShape, TableAt, Urgency, choose_files, limit_files};
 use crate::options::Options;
 use crate::version::{LEVELS, LiveTable, Version};
 
@@ -36,6 +42,23 @@ impl Emptying {
     }
 }
 
+/// What the choice depends on, besides the tables.
+#[derive(Clone, Copy)]
+pub(super) struct Situation {
+    pub(super) demand: Demand,
+    /// Free bytes of the disk.
+    pub(super) free_bytes: u64,
+    /// Free bytes below which ordinary writes are refused.
+    pub(super) free_bytes_min: u64,
+}
+
+impl Situation {
+    /// Whether the free space is less than twice the limit of ordinary writes.
+    fn is_short(self) -> bool {
+        self.free_bytes / 2 < self.free_bytes_min
+    }
+}
+
 /// A unit to do.
 pub(super) enum Unit {
     /// Merge tables of one level into the next.
@@ -45,18 +68,63 @@ pub(super) enum Unit {
 }
 
 /// The next unit of `version`, if one is due; begins a pass of relocation if nothing else is.
+///
+/// `reclaiming` is the sequence number up to which a reclamation pass merges tables down. It is cleared when that pass has
+/// chosen its last files to empty.
 pub(super) fn choose_unit(
     options: &Options,
     emptying: &mut Emptying,
+    reclaiming: &mut Option<u64>,
     version: &Version,
-    demand: Demand,
+    situation: Situation,
 ) -> Option<Unit> {
-    if let Choice::Merge(inputs) = choose_merge(options, version, demand) {
-        return Some(Unit::Merge(inputs));
+    let unit = choose_next(options, emptying, reclaiming, version, situation);
+    if !situation.is_short() {
+        return unit;
     }
-    let table = next_rewrite(version).or_else(|| next_relocation(version, &emptying.leaving));
-    if table.is_some() {
-        return table.map(Unit::Relocate);
+    // A merge that ends inside a table leaves it trimmed, with dead bytes. These must not add up when space is short.
+    let is_continued = |file_id: u64| match &unit {
+        Some(Unit::Merge(inputs)) => {
+            inputs.uppers.contains(&file_id) || inputs.lowers.contains(&file_id)
+        }
+        Some(Unit::Relocate(table)) => table.file_id == file_id,
+        None => false,
+    };
+    let is_left = |live: &LiveTable| live.trimmed_to.is_some() && !is_continued(live.file_id());
+    find_below_level_0(version, is_left).map(Unit::Relocate).or(unit)
+}
+
+fn choose_next(
+    options: &Options,
+    emptying: &mut Emptying,
+    reclaiming: &mut Option<u64>,
+    version: &Version,
+    situation: Situation,
+) -> Option<Unit> {
+    let room = situation.free_bytes / 2;
+    let levels: Vec<Vec<_>> =
+        (0..LEVELS).map(|level| version.level(level).iter().map(shape).collect()).collect();
+    let merge = |inputs| Unit::Merge(limit_level_0(&levels, inputs, room));
+    if let Choice::Merge(inputs) = choose(&levels, allowance(options, version, situation.demand)) {
+        return Some(merge(inputs));
+    }
+    if let Some(table) = next_rewrite(version) {
+        return Some(Unit::Relocate(table));
+    }
+    if let Some(sequence) = *reclaiming {
+        let is_old = |live: &LiveTable| live.table.meta().sequence_min <= sequence;
+        let find = |level| Some((level, version.level(level).iter().position(is_old)?));
+        if let Some((level, at)) = (0..version.level_deepest()).find_map(find) {
+            return Some(merge(move_down(&levels, level, at)));
+        }
+        // A trimmed table still holds the entries below its bound, and their values count as live.
+        let is_trimmed = |live: &LiveTable| live.trimmed_to.is_some() && is_old(live);
+        if let Some(table) = find_below_level_0(version, is_trimmed) {
+            return Some(Unit::Relocate(table));
+        }
+    }
+    if let Some(table) = next_relocation(version, &emptying.leaving) {
+        return Some(Unit::Relocate(table));
     }
     let files: BTreeMap<u64, FileShape> = version
         .values()
@@ -67,20 +135,33 @@ pub(super) fn choose_unit(
             (*file_id, shape)
         })
         .collect();
-    emptying.leaving = choose_files(&files, demand);
-    next_relocation(version, &emptying.leaving).map(Unit::Relocate)
+    let chosen = choose_files(&files, urgency(situation, *reclaiming));
+    emptying.leaving = limit_files(&files, &chosen, room);
+    let table = next_relocation(version, &emptying.leaving);
+    if table.is_none() || emptying.leaving.len() == chosen.len() {
+        *reclaiming = None;
+    }
+    table.map(Unit::Relocate)
 }
 
-fn choose_merge(options: &Options, version: &Version, demand: Demand) -> Choice {
-    let levels: Vec<Vec<_>> =
-        (0..LEVELS).map(|level| version.level(level).iter().map(shape).collect()).collect();
+/// A reclamation pass stays urgent up to twice the limit of writes, so that they are not refused again at once.
+fn urgency(situation: Situation, reclaiming: Option<u64>) -> Urgency {
+    let Situation { demand, free_bytes, free_bytes_min } = situation;
+    match reclaiming {
+        Some(_) if situation.is_short() => Urgency::Full,
+        Some(_) => Urgency::Reclaim,
+        None if free_bytes < free_bytes_min => Urgency::Full,
+        None => Urgency::Routine(demand),
+    }
+}
+
+fn allowance(options: &Options, version: &Version, demand: Demand) -> Allowance {
     let eager = demand == Demand::Calm && hides_garbage(version)
         || version.level(0).iter().any(|live| holds_dropped(version, live));
-    let allowance = Allowance {
+    Allowance {
         tables_l0: if eager { 1 } else { options.tables_l0_trigger },
         level_bytes_base: options.level_bytes_base,
-    };
-    choose(&levels, allowance)
+    }
 }
 
 /// Whether level 0 may hide enough of what lies below to be merged before it is full.

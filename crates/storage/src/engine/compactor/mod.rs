@@ -26,6 +26,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use crate::batch::Purpose;
 use crate::compaction::pick::Inputs;
 use crate::compaction::{Demand, Job, Outcome, combine, relocate, split};
 use crate::dropped::DroppedRange;
@@ -41,13 +42,18 @@ use super::view::Reading;
 
 pub use salvage::Salvaged;
 
-use choose::{Emptying, Unit, choose_unit};
+use choose::{Emptying, Situation, Unit, choose_unit};
 use share::SharedUnit;
+
+/// A unit writes at most about this fraction of the free disk space, because its inputs are freed only after it.
+const UNIT_FRACTION_OF_FREE: u64 = 8;
 
 /// Merges tables downwards and empties value files.
 pub(super) struct Compactor {
     /// Held while a unit runs.
     running: Mutex<Emptying>,
+    /// The sequence number up to which a reclamation pass merges tables down, while one runs.
+    reclaiming: Mutex<Option<u64>>,
     /// A unit with pieces that other threads may take.
     offered: Mutex<Option<Arc<SharedUnit>>>,
     /// Calls of maintenance that found a unit running, since the last one began.
@@ -65,10 +71,22 @@ impl Compactor {
     pub(super) fn new(store: Arc<Store>) -> Compactor {
         Compactor {
             running: Mutex::default(),
+            reclaiming: Mutex::default(),
             offered: Mutex::default(),
             helpers_seen: AtomicUsize::new(0),
             store,
         }
+    }
+
+    /// Starts a reclamation pass over the entries up to `sequence`, all of which are in tables or sealed memtables.
+    pub(super) fn begin_reclaim(&self, sequence: u64) {
+        let mut reclaiming = self.reclaiming.lock();
+        *reclaiming = Some(sequence).max(*reclaiming);
+    }
+
+    /// Whether a reclamation pass is running.
+    pub(super) fn is_reclaiming(&self) -> bool {
+        self.reclaiming.lock().is_some()
     }
 
     /// Does one unit, if one is due; waits for a running one first.
@@ -94,15 +112,9 @@ impl Compactor {
             Some(_) => flushed,
             None => self.run_unit(&mut emptying, budget, demand)?,
         };
-        let version = self.store.tree.version();
-        let pending = match did {
-            Some(_)
-                if choose_unit(&self.store.options, &mut emptying, &version, demand).is_some() =>
-            {
-                Pending::More
-            }
-            _ => Pending::Nothing,
-        };
+        let has_more =
+            did.is_some() && self.choose(&mut emptying, demand, self.store.free_bytes()).is_some();
+        let pending = if has_more { Pending::More } else { Pending::Nothing };
         Ok(Step { did, pending })
     }
 
@@ -139,6 +151,40 @@ impl Compactor {
         Ok(())
     }
 
+    /// The next unit, and the version that it was chosen from.
+    fn choose(
+        &self,
+        emptying: &mut Emptying,
+        demand: Demand,
+        free_bytes: u64,
+    ) -> Option<(Unit, Arc<Version>)> {
+        let Store { options, reserve, tree, .. } = &*self.store;
+        let free_bytes_min = reserve.limit(options, Purpose::Store);
+        let situation = Situation { demand, free_bytes, free_bytes_min };
+        let mut reclaiming = self.reclaiming.lock();
+        let tree = tree.load_full();
+        // A pass waits for the flush of the memtables that it covers.
+        let oldest = tree.sealed.last().map(|memtable| memtable.sequence_last());
+        let waits = oldest.is_some() && oldest <= *reclaiming;
+        let pass = if waits { &mut None } else { &mut *reclaiming };
+        let unit = choose_unit(options, emptying, pass, &tree.version, situation)?;
+        Some((unit, Arc::clone(&tree.version)))
+    }
+
+    /// Gives up the plans that would make the next unit fail with `error` again.
+    fn replan(&self, emptying: &mut Emptying, error: &Error) {
+        match error {
+            // The files were chosen when the disk had more room.
+            Error::Overloaded { .. } => emptying.leaving.clear(),
+            // A pass cannot merge a damaged table; it goes on with the value files.
+            Error::Corrupt { .. } => {
+                let mut reclaiming = self.reclaiming.lock();
+                *reclaiming = reclaiming.map(|_| 0);
+            }
+            _ => {}
+        }
+    }
+
     fn run_unit(
         &self,
         emptying: &mut Emptying,
@@ -147,10 +193,13 @@ impl Compactor {
     ) -> Result<Option<Work>, Error> {
         let store = &*self.store;
         store.health.check_readable()?;
-        let version = store.tree.version();
-        let Some(unit) = choose_unit(&store.options, emptying, &version, demand) else {
+        let free_bytes = store.free_bytes();
+        let Some((unit, version)) = self.choose(emptying, demand, free_bytes) else {
             return Ok(None);
         };
+        let room = (free_bytes / UNIT_FRACTION_OF_FREE).max(store.options.table_bytes / 16);
+        // Less than a table would leave many small tables behind.
+        let budget = Budget { bytes: budget.bytes.max(store.options.table_bytes).min(room) };
         let (work, outcome) = match &unit {
             Unit::Merge(inputs) => {
                 (Work::Compaction, self.merge_shared(&emptying.leaving, &version, inputs, budget))
@@ -161,7 +210,8 @@ impl Compactor {
                 (Work::Relocation, relocate(&job, &version, *table))
             }
         };
-        let outcome = store.health.settle(outcome)?;
+        let outcome =
+            store.health.settle(outcome).inspect_err(|error| self.replan(emptying, error))?;
         drop(version);
         self.count_unit(work, &outcome);
         emptying.note_damaged(&outcome.damaged);
@@ -186,7 +236,7 @@ impl Compactor {
     ) -> Result<Outcome, Error> {
         let helpers = self.helpers_seen.swap(0, Ordering::Relaxed);
         let pieces_max = (1 + helpers).min(self.store.options.subcompactions_max);
-        let pieces = split(version, inputs, pieces_max, self.unit_bytes(budget));
+        let pieces = split(version, inputs, pieces_max, budget.bytes);
         let unit = Arc::new(SharedUnit::new(version, inputs, pieces, leaving, budget));
         if unit.is_divided() {
             *self.offered.lock() = Some(Arc::clone(&unit));
@@ -239,15 +289,10 @@ impl Compactor {
         Job {
             context: self.store.output_context(reading),
             merge: &*self.store.merge,
-            budget_bytes: self.unit_bytes(budget),
+            budget_bytes: budget.bytes,
             leaving,
             dropped: reading.version.dropped(),
         }
-    }
-
-    /// Bytes of a unit: less than a table would leave many small tables behind.
-    fn unit_bytes(&self, budget: Budget) -> u64 {
-        budget.bytes.max(self.store.options.table_bytes)
     }
 
     fn count_unit(&self, work: Work, outcome: &Outcome) {

@@ -29,6 +29,8 @@ use crate::value_log::ValueFiles;
 use crate::version::Version;
 
 use super::health::Health;
+use super::reserve::Reserve;
+use super::sample::Deletions;
 use super::statistics::Counters;
 use super::tree::{CurrentTree, Tree};
 use super::view::{Reading, View};
@@ -47,6 +49,8 @@ pub(super) struct Store {
     pub(super) file_ids: FileIds,
     pub(super) tree: CurrentTree,
     pub(super) removals: Removals,
+    pub(super) reserve: Reserve,
+    pub(super) deletions: Deletions,
     value_files: ValueFiles,
     manifest: Mutex<Manifest>,
 }
@@ -78,6 +82,8 @@ impl Store {
             file_ids,
             tree: CurrentTree::new(tree),
             removals: Removals::default(),
+            reserve: Reserve::default(),
+            deletions: Deletions::default(),
             value_files,
             manifest: Mutex::new(manifest),
         }
@@ -108,6 +114,11 @@ impl Store {
             file_ids: &self.file_ids,
             values: reading,
         }
+    }
+
+    /// Free bytes of the disk. If they cannot be measured there is no limit: the next write reports the error.
+    pub(super) fn free_bytes(&self) -> u64 {
+        self.disk.free_bytes().unwrap_or(u64::MAX)
     }
 
     /// Unlinks files that have left the store and that no reader holds any more.

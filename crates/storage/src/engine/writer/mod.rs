@@ -1,7 +1,8 @@
 //! [`Writer`]: the write path, from a batch to the log and the memtable.
 //!
-//! 1. With `Durability::Fsync`, queue: one writer leads a group and does the rest for it (`queue.rs`).
-//! 2. Take the log lock; refuse if closed, poisoned, or short of disk space.
+//! 1. Refuse a batch if the disk has too little free space for its purpose (`reserve.rs`).
+//! 2. With `Durability::Fsync`, queue: one writer leads a group and does the rest for it (`queue.rs`). Take the log lock;
+//!    refuse if closed or poisoned.
 //! 3. Make room: seal a full memtable (`segments.rs`); if too many are sealed or level 0 is full, flush or compact first.
 //! 4. Append the group as one record; fsync (with `Durability::Fsync`).
 //! 5. Let others append; insert it in the memtable; publish its sequence number: now it is visible.
@@ -23,7 +24,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
 
-use crate::batch::{Batch, EncodedBatch, operations};
+use crate::batch::{Batch, EncodedBatch, Purpose, operations};
 use crate::codec::length_u32;
 use crate::compaction::Demand;
 use crate::error::{Error, Limit};
@@ -62,6 +63,8 @@ pub(super) struct Writer {
     spare: parking_lot::Mutex<Option<Segment>>,
     /// Bytes of the active segment.
     log_bytes: AtomicU64,
+    /// Bytes that may be appended before the free space is looked at again.
+    unchecked_bytes_left: AtomicU64,
     flusher: Arc<Flusher>,
     compactor: Arc<Compactor>,
     log_sync: Arc<LogSync>,
@@ -71,8 +74,6 @@ pub(super) struct Writer {
 /// What the log lock guards.
 struct OpenLog {
     log: Log,
-    /// Bytes that may be appended before the free space is looked at again.
-    unchecked_bytes_left: u64,
     /// Tables in level 0 when a damaged table last kept them from being compacted; 0 if none does.
     blocked_tables: usize,
 }
@@ -92,7 +93,8 @@ impl Writer {
         Writer {
             queue: CommitQueue::new(store.options.writers_queued_max, Arc::clone(&store.health)),
             log_bytes: log.active().bytes().into(),
-            log: ShortLock::new(OpenLog { log, unchecked_bytes_left: 0, blocked_tables: 0 }),
+            log: ShortLock::new(OpenLog { log, blocked_tables: 0 }),
+            unchecked_bytes_left: AtomicU64::new(0),
             inserting: ShortLock::new(()),
             spare: parking_lot::Mutex::new(None),
             flusher,
@@ -103,12 +105,18 @@ impl Writer {
     }
 
     /// See [`Engine::write`](super::Engine::write).
-    pub(super) fn write(&self, batch: Batch) -> Result<(), Error> {
+    pub(super) fn write(&self, mut batch: Batch) -> Result<(), Error> {
         self.store.health.check_writable()?;
         check_sizes(&self.store.options, &batch)?;
         if batch.is_empty() {
             return Ok(());
         }
+        self.check_free_space(&batch)?;
+        let deleted = batch.take_deleted();
+        self.enqueue(batch).inspect(|()| self.store.deletions.note(&deleted))
+    }
+
+    fn enqueue(&self, batch: Batch) -> Result<(), Error> {
         let _entered = self.queue.enter()?;
         if self.store.options.durability == Durability::Periodic {
             return self.commit_alone(self.log.lock_soon(), batch);
@@ -123,7 +131,7 @@ impl Writer {
     }
 
     /// See [`Engine::try_write`](super::Engine::try_write).
-    pub(super) fn try_write(&self, batch: Batch) -> Result<Result<(), Batch>, Error> {
+    pub(super) fn try_write(&self, mut batch: Batch) -> Result<Result<(), Batch>, Error> {
         self.store.health.check_writable()?;
         check_sizes(&self.store.options, &batch)?;
         if batch.is_empty() {
@@ -135,8 +143,12 @@ impl Writer {
         let Some(log) = self.log.try_lock().filter(|open| self.has_room(&open.log)) else {
             return Ok(Err(batch));
         };
+        self.check_free_space(&batch)?;
         let _entered = self.queue.enter()?;
-        self.commit_alone(log, batch).map(Ok)
+        let deleted = batch.take_deleted();
+        self.commit_alone(log, batch)?;
+        self.store.deletions.note(&deleted);
+        Ok(Ok(()))
     }
 
     /// Makes every write that has returned durable. Other writers go on meanwhile.
@@ -172,6 +184,14 @@ impl Writer {
         // After a crash no new write may get a sequence number that counts as dropped.
         self.log_sync.run(&plan)?;
         self.flusher.drop_ranges(ranges, sequence)
+    }
+
+    /// Seals the active memtable, so that maintenance flushes it; returns the last sequence number written.
+    pub(super) fn seal_active(&self) -> Result<u64, Error> {
+        let mut open = self.log.lock();
+        self.store.health.check_writable()?;
+        self.seal(&mut open.log)?;
+        Ok(open.log.active().sequence_last())
     }
 
     /// Refuses further writes, and flushes every memtable.
@@ -237,7 +257,10 @@ impl Writer {
         let _log_guard = PoisonOnPanic(&store.health);
         let log = &mut open.log;
         let count = length_u32(batches.iter().map(|batch| batch.digests.len()).sum());
-        let appended = store.health.settle(log.append(batches, count))?;
+        let appended = store
+            .health
+            .settle(log.append(batches, count))
+            .inspect_err(|_| self.unchecked_bytes_left.store(0, Ordering::Relaxed))?;
         if store.options.durability == Durability::Fsync && !seeded_bug(Mutant::AckBeforeFsync) {
             self.log_sync.run(&log.plan_sync())?;
         }
@@ -245,7 +268,6 @@ impl Writer {
         self.log_bytes.store(log.active().bytes(), Ordering::Relaxed);
         let tree = store.tree.load();
         assert!(tree.active.segment_id() == log.active().file_id(), "one memtable per segment");
-        open.unchecked_bytes_left = open.unchecked_bytes_left.saturating_sub(bytes);
         let _inserting = self.lock_inserting()?;
         drop(open);
         // Dropped before the lock: the next insert is told.
@@ -267,7 +289,6 @@ impl Writer {
 
     fn prepare_commit(&self, open: &mut OpenLog) -> Result<(), Error> {
         self.store.health.check_writable()?;
-        self.check_free_space(open)?;
         self.make_room(open)
     }
 
@@ -295,18 +316,24 @@ impl Writer {
         Ok(())
     }
 
-    fn check_free_space(&self, open: &mut OpenLog) -> Result<(), Error> {
-        if open.unchecked_bytes_left > 0 {
+    /// Refuses `batch` if the disk has too little free space for its purpose, after releasing the reserve if it may use that.
+    fn check_free_space(&self, batch: &Batch) -> Result<(), Error> {
+        let Store { disk, options, reserve, .. } = &*self.store;
+        let (unchecked, bytes) = (&self.unchecked_bytes_left, batch.encoded_len() as u64);
+        let spend = |left: u64| left.checked_sub(bytes);
+        if unchecked.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok() {
             return Ok(());
         }
-        let limit = self.store.options.free_bytes_min;
-        let free = self.store.disk.free_bytes();
+        let free = disk.free_bytes();
         let free = free.map_err(|error| Error::disk("measure the space of", "/", error))?;
-        if free < limit {
-            return Err(Error::Overloaded { what: Limit::DiskFreeBytes, limit });
+        let spare = free.saturating_sub(reserve.limit(options, Purpose::Store));
+        unchecked.store(spare.min(FREE_SPACE_EVERY_BYTES).saturating_sub(bytes), Ordering::Relaxed);
+        let limit = reserve.limit(options, batch.purpose());
+        let may_release = batch.purpose() != Purpose::Store && reserve.is_held();
+        if free >= limit || may_release && reserve.release(&**disk) {
+            return Ok(());
         }
-        open.unchecked_bytes_left = FREE_SPACE_EVERY_BYTES;
-        Ok(())
+        Err(Error::Overloaded { what: Limit::DiskFreeBytes, limit })
     }
 }
 

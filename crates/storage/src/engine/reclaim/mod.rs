@@ -1,0 +1,202 @@
+//! Reclamation: returns the disk space of deleted data without waiting for more writes.
+//!
+//! Flush and compaction are driven by sizes, and a deletion is small whatever it hides. So the caller asks at regular intervals:
+//!
+//! 1. [`Engine::plan_reclaim`] estimates the bytes that deletions hide from a sample of their keys (`engine/sample.rs`), and decides
+//!    whether freeing them is worth a pass (`policy.rs`).
+//! 2. [`Engine::begin_reclaim`] seals the memtable and starts the pass.
+//! 3. [`Engine::maintain`] does the pass in ordinary units: it merges everything written so far into the deepest level, then
+//!    empties the value files that hold garbage (`compactor/choose.rs`).
+//!
+//! Invariants
+//! - Nothing of this is stored: after a restart the sample is rebuilt from the memtable and the upper levels.
+//! - The estimate decides only when compaction runs, never what it keeps.
+
+mod policy;
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+
+use crate::batch::Purpose;
+use crate::error::Error;
+use crate::version::Version;
+
+use super::Engine;
+use super::sample::Estimate;
+use super::store::Store;
+
+use policy::Evidence;
+
+/// Intervals from the start of one pass to that of the next, at least, unless the disk is full.
+const INTERVALS_BETWEEN_PASSES: u64 = 3;
+
+/// Each interval, this fraction of the recently deleted bytes stops counting as recent.
+const RECENT_DECAY: u64 = 16;
+
+/// A pass that is due.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reclaim {
+    /// Flush, merge all levels, then empty value files.
+    Everything,
+    /// Only empty value files: compaction has already removed the deleted keys from the tables.
+    ValueFiles,
+}
+
+/// What is remembered from one interval to the next.
+pub(super) struct Reclaimer {
+    state: Mutex<State>,
+    /// Whether all new garbage in value files counts as deleted data: after a range drop, and in the first interval.
+    counts_all: AtomicBool,
+}
+
+#[derive(Default)]
+struct State {
+    /// `None` until the tree has been sampled once.
+    estimate: Option<Estimate>,
+    /// Bytes hidden by the deletions of the last intervals.
+    recent_bytes: u64,
+    /// Recently deleted bytes that compaction has already turned into garbage in value files.
+    exposed_bytes: u64,
+    /// Garbage in value files at the last call.
+    value_garbage_bytes: u64,
+    /// The counter of written bytes at the last call.
+    written_bytes: u64,
+    /// Intervals before another pass may start.
+    intervals_left: u64,
+}
+
+impl Engine {
+    /// Whether deleted data takes enough disk space to reclaim it now. To be called every few seconds: the bytes written
+    /// between two calls are the measure of load.
+    ///
+    /// Cost: a few hundred lookups that read no values, if keys were deleted. The first call reads the tables above the deepest
+    /// level, up to 256 MiB of them.
+    pub fn plan_reclaim(&self) -> Option<Reclaim> {
+        let store = &*self.store;
+        let mut state = self.reclaimer.state.lock();
+        let tree = store.tree.load_full();
+        let estimate = state.estimate.get_or_insert_with(|| {
+            store.deletions.rebuild(&tree);
+            Estimate::default()
+        });
+        let (keys, hidden) = estimate.add(&store.deletions, &tree);
+        let garbage_bytes = estimate.bytes();
+        state.recent_bytes = decayed(state.recent_bytes).saturating_add(hidden);
+        let is_dropping = !tree.version.dropped().is_empty();
+        let counts_all = self.reclaimer.counts_all.swap(is_dropping, Ordering::Relaxed);
+        state.note_exposed(&tree.version, (!counts_all).then_some(keys));
+        state.intervals_left = state.intervals_left.saturating_sub(1);
+        let written = store.counters.written_bytes.value();
+        let (table_bytes, value_bytes) = stored_bytes(&tree.version);
+        let memtable_bytes: u64 = tree.memtables().map(|memtable| memtable.bytes()).sum();
+        let evidence = Evidence {
+            garbage_bytes,
+            recent_bytes: state.recent_bytes,
+            written_bytes: written - std::mem::replace(&mut state.written_bytes, written),
+            table_bytes,
+            data_bytes: table_bytes + value_bytes + memtable_bytes,
+            garbage_bytes_min: store.options.memtable_bytes_max / policy::MEMTABLE_FRACTION,
+            is_full: !self.has_space_for(Purpose::Store),
+        };
+        if self.compactor.is_reclaiming() || state.intervals_left > 0 && !evidence.is_full {
+            return None;
+        }
+        // Ordinary compaction may have removed the garbage since it was sampled.
+        let estimate = state.estimate.as_mut().filter(|_| evidence.is_due());
+        let garbage_bytes = estimate.map_or(0, |estimate| estimate.refresh(&tree));
+        if (Evidence { garbage_bytes, ..evidence }).is_due() {
+            return Some(Reclaim::Everything);
+        }
+        let exposed = state.exposed_bytes;
+        let evidence = Evidence { garbage_bytes: exposed, recent_bytes: exposed, ..evidence };
+        evidence.is_due().then_some(Reclaim::ValueFiles)
+    }
+
+    /// Starts a pass; [`maintain`](Engine::maintain) does the work.
+    ///
+    /// Cost: seals the memtable, which writers wait for.
+    ///
+    /// # Errors
+    /// No pass was started: [`Error::Closed`], [`Error::Overloaded`], [`Error::Disk`]. Unknown: [`Error::Poisoned`].
+    pub fn begin_reclaim(&self, what: Reclaim) -> Result<(), Error> {
+        let mut state = self.reclaimer.state.lock();
+        let mut sequence = 0;
+        if what == Reclaim::Everything {
+            sequence = self.with_reserve(|| self.writer.seal_active())?;
+            state.estimate = state.estimate.as_ref().map(|_| Estimate::default());
+        }
+        state.exposed_bytes = 0;
+        state.intervals_left = INTERVALS_BETWEEN_PASSES;
+        self.compactor.begin_reclaim(sequence);
+        Ok(())
+    }
+
+    /// Whether the disk has enough free space for a write of `purpose`; true if it cannot be measured.
+    ///
+    /// Cost: one `statvfs`.
+    pub fn has_space_for(&self, purpose: Purpose) -> bool {
+        let Store { reserve, options, .. } = &*self.store;
+        self.store.free_bytes() >= reserve.limit(options, purpose)
+            || purpose != Purpose::Store && reserve.is_held()
+    }
+
+    /// Releases the reserve for other files on a full disk that are needed to delete data; whether there was one.
+    pub fn release_reserve(&self) -> bool {
+        self.store.reserve.is_held() && self.store.reserve.release(&*self.store.disk)
+    }
+
+    /// Runs `work`, and once more if it failed for lack of space and the reserve could be released.
+    pub(super) fn with_reserve<T>(&self, work: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
+        match work() {
+            Err(error) if self.store.reserve.give_up(&*self.store.disk, &error) => work(),
+            result => result,
+        }
+    }
+}
+
+impl Reclaimer {
+    /// For a store that was opened with `version`.
+    pub(super) fn new(version: &Version) -> Reclaimer {
+        let state = State { value_garbage_bytes: value_garbage(version), ..State::default() };
+        Reclaimer { state: Mutex::new(state), counts_all: AtomicBool::new(true) }
+    }
+
+    /// Notes that ranges were dropped.
+    pub(super) fn note_drop(&self) {
+        self.counts_all.store(true, Ordering::Relaxed);
+    }
+}
+
+impl State {
+    /// Counts the new garbage in value files, as far as recent deletions and `deleted_keys` more explain it; `None` counts
+    /// all of it. The rest comes from overwrites, which ordinary relocation handles.
+    fn note_exposed(&mut self, version: &Version, deleted_keys: Option<u64>) {
+        let garbage = value_garbage(version);
+        let growth = garbage.saturating_sub(self.value_garbage_bytes);
+        let entries: u64 = version.tables().map(|(_, live)| live.table.meta().entries).sum();
+        let mean = stored_bytes(version).1 / entries.max(1);
+        let explained = deleted_keys
+            .map_or(growth, |keys| keys.saturating_mul(mean).saturating_add(self.recent_bytes));
+        self.exposed_bytes = (decayed(self.exposed_bytes) + growth.min(explained)).min(garbage);
+        self.value_garbage_bytes = garbage;
+    }
+}
+
+fn decayed(bytes: u64) -> u64 {
+    bytes - bytes.div_ceil(RECENT_DECAY)
+}
+
+/// Bytes of all tables, and of all value files.
+fn stored_bytes(version: &Version) -> (u64, u64) {
+    let tables = version.tables().map(|(_, live)| live.table.meta().bytes).sum();
+    (tables, version.values().values().map(|live| live.file.bytes()).sum())
+}
+
+/// Bytes of value files that no table points to.
+fn value_garbage(version: &Version) -> u64 {
+    version.values().values().map(|live| live.file.bytes().saturating_sub(live.live_bytes)).sum()
+}

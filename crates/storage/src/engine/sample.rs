@@ -1,0 +1,164 @@
+//! Estimates the bytes that deletions hide, from a sample of the deleted keys.
+//!
+//! 1. Writers report deleted keys to [`Deletions`], which keeps every n-th one. When it is full, n doubles.
+//! 2. [`Estimate`] takes them over once per interval, and looks up the sizes of the older entries of each.
+//!
+//! Invariants
+//! - Memory and lookups are bounded by [`SAMPLES_MAX`], however many keys are deleted.
+//! - A table that cannot be read counts as holding no garbage: reads and the scrub report the damage.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::cache::CacheUse;
+use crate::fold::Stack;
+use crate::run::{MergedRuns, Run};
+use crate::sstable::KeyHash;
+
+use super::tree::Tree;
+
+/// Keys in a sample. At least half as many are kept, which puts the error near 10 % for values of varying size.
+const SAMPLES_MAX: usize = 256;
+
+/// Bytes of tables that are searched for deletions after a restart: a second or two of reading.
+const REBUILD_BYTES_MAX: u64 = 256 * 1_024 * 1_024;
+
+/// After a restart, a value up to this size may be a tombstone of the caller's; the engine cannot tell.
+const TOMBSTONE_BYTES_MAX: u64 = 256;
+
+/// A sample of the keys that were deleted since it was last taken.
+#[derive(Default)]
+pub(super) struct Deletions {
+    window: Mutex<Window>,
+}
+
+#[derive(Default)]
+struct Window {
+    /// Every 2^`halvings`-th of the keys seen.
+    keys: Vec<Bytes>,
+    halvings: u32,
+    seen: u64,
+}
+
+/// The deletions since the last pass that still hide something.
+#[derive(Default)]
+pub(super) struct Estimate {
+    samples: Vec<Sample>,
+}
+
+struct Sample {
+    key: Bytes,
+    /// Deleted keys that it stands for.
+    weight: u64,
+    /// Garbage of this key at the last lookup; never 0.
+    bytes: u64,
+}
+
+impl Deletions {
+    /// Notes that `keys` were deleted.
+    pub(super) fn note(&self, keys: &[Bytes]) {
+        if !keys.is_empty() {
+            let mut window = self.window.lock();
+            keys.iter().for_each(|key| window.push(key));
+        }
+    }
+
+    /// Notes the entries of the memtables and upper levels that may be deletions from before the store was opened.
+    pub(super) fn rebuild(&self, tree: &Tree) {
+        let version = &tree.version;
+        let (deepest, mut bytes) = (version.level_deepest(), 0);
+        let upper = version.tables().take_while(|(level, live)| {
+            bytes += live.table.meta().bytes;
+            *level < deepest && bytes <= REBUILD_BYTES_MAX
+        });
+        let tables = upper.filter_map(|(_, live)| live.part().cursor(&[], None).ok());
+        let memtables = tree.memtables().map(|memtable| memtable.cursor(&[], None, u64::MAX));
+        let mut stack = Stack::default();
+        for run in memtables.map(Run::Memtable).chain(tables.map(Run::Table)) {
+            let mut keys = MergedRuns::new(vec![run], Arc::clone(version.dropped()));
+            while let Ok(Some(_)) = keys.next_key(&mut stack) {
+                if stack.payload_sizes().next().is_some_and(|bytes| bytes <= TOMBSTONE_BYTES_MAX) {
+                    self.window.lock().push(keys.key());
+                }
+            }
+        }
+    }
+}
+
+impl Window {
+    fn push(&mut self, key: &[u8]) {
+        self.seen += 1;
+        if self.seen.trailing_zeros() < self.halvings {
+            return;
+        }
+        self.keys.push(Bytes::copy_from_slice(key));
+        if self.keys.len() == SAMPLES_MAX {
+            self.keys = self.keys.drain(..).skip(1).step_by(2).collect();
+            self.halvings += 1;
+        }
+        debug_assert!(self.keys.len() as u64 == self.seen >> self.halvings);
+    }
+}
+
+impl Estimate {
+    /// Estimated bytes of garbage, as of the last lookups.
+    pub(super) fn bytes(&self) -> u64 {
+        self.samples.iter().map(Sample::total).fold(0, u64::saturating_add)
+    }
+
+    /// Takes over the keys of `deletions`; returns how many were deleted, and the bytes that they hide.
+    pub(super) fn add(&mut self, deletions: &Deletions, tree: &Tree) -> (u64, u64) {
+        let Window { keys, halvings, seen } = std::mem::take(&mut *deletions.window.lock());
+        let samples = keys.into_iter().map(|key| Sample { key, weight: 1 << halvings, bytes: 0 });
+        let mut added = Estimate { samples: samples.collect() };
+        let bytes = added.refresh(tree);
+        self.samples.append(&mut added.samples);
+        if self.samples.len() > SAMPLES_MAX {
+            self.halve();
+        }
+        assert!(self.samples.len() <= SAMPLES_MAX);
+        (seen, bytes)
+    }
+
+    /// Looks every key up again; returns the new estimate.
+    pub(super) fn refresh(&mut self, tree: &Tree) -> u64 {
+        self.samples.retain_mut(|sample| {
+            sample.bytes = garbage_of(tree, &sample.key);
+            sample.bytes > 0
+        });
+        self.bytes()
+    }
+
+    /// Replaces each pair of samples by one that stands for the garbage of both.
+    fn halve(&mut self) {
+        self.samples.sort_by_key(Sample::total);
+        let mut samples = std::mem::take(&mut self.samples).into_iter();
+        while let Some(mut kept) = samples.next_back() {
+            let other = samples.next_back().map_or(0, |other| other.total());
+            kept.weight = kept.weight.saturating_add(other / kept.bytes.max(1));
+            self.samples.push(kept);
+        }
+    }
+}
+
+impl Sample {
+    fn total(&self) -> u64 {
+        self.weight.saturating_mul(self.bytes)
+    }
+}
+
+/// Bytes of all entries of `key` but the newest.
+fn garbage_of(tree: &Tree, key: &[u8]) -> u64 {
+    let mut sizes: Vec<u64> =
+        tree.memtables().flat_map(|memtable| memtable.payload_sizes(key)).collect();
+    let (hash, mut stack) = (KeyHash::of(key), Stack::default());
+    for table in tree.version.tables_of(key) {
+        stack.clear();
+        if table.gather(key, hash, &mut stack, CacheUse::Bypass).is_ok() {
+            sizes.extend(stack.payload_sizes());
+        }
+    }
+    sizes.iter().skip(1).map(|bytes| key.len() as u64 + bytes).sum()
+}

@@ -1,0 +1,62 @@
+//! Which writes a stripe still takes on a full disk: those that lead to free space.
+//!
+//! 1. Every job has a [`Purpose`], and a batch has the lowest of its jobs'.
+//! 2. While the disk refuses writes, a job that it has no space for is refused before it joins a batch. Deletions then do not
+//!    fail with the puts beside them, and no further records are minted that cannot be written.
+//!
+//! Invariant: a purpose decides only whether a write is attempted, never what is written.
+
+use atoll_protocol::record::{CellBody, Record};
+use atoll_protocol::version::Timestamp;
+use atoll_storage::Purpose;
+use tokio::sync::oneshot;
+
+use super::super::StoredKey;
+use super::{BATCH_BYTES_MAX, Draft, Stripe, Waiter};
+
+/// The error for a job that the disk has no space for.
+pub(super) const DISK_FULL: &str = "the disk is full: only deletes are accepted";
+
+impl Stripe {
+    /// Whether a job of `purpose` may join a batch.
+    pub(super) fn admits(&self, purpose: Purpose) -> bool {
+        !self.inner.refusal.is_refusing() || self.inner.engine.has_space_for(purpose)
+    }
+
+    /// Writes the records that the engine has refused. They block cuts, and so every purge: they may use the space that is
+    /// kept for deletions.
+    pub(super) fn write_again(&self, draft: &mut Draft, done: oneshot::Sender<()>) {
+        for (key, refused) in &self.unwritten {
+            if draft.bytes > BATCH_BYTES_MAX {
+                break; // The rest is asked for again.
+            }
+            draft.join(key.clone(), refused.clone());
+            draft.minted.insert(key.clone());
+            draft.limit_purpose(Purpose::Tombstone);
+        }
+        draft.waiters.push(Waiter::Retry(done));
+    }
+
+    /// The purpose of storing `record`, which came from another node.
+    pub(super) fn purpose_of(&self, key: &StoredKey, record: &Record) -> Purpose {
+        let newest = record.cells().map(|(_, cell)| cell).max_by_key(|cell| cell.timestamp);
+        let Some(newest) = newest else { return Purpose::Store };
+        if newest.body == CellBody::Tombstone {
+            return Purpose::Tombstone;
+        }
+        // A purge round ends only when this replica has every write from before its cut.
+        let cut = self.cuts.get(&key.partition(self.inner.partitions));
+        match cut {
+            Some(cut) if newest.timestamp <= Timestamp(cut.as_micros()) => Purpose::CatchUp,
+            _ => Purpose::Store,
+        }
+    }
+}
+
+/// The purpose of a put with `body`.
+pub(super) fn purpose_of_put(body: &CellBody) -> Purpose {
+    match body {
+        CellBody::Tombstone => Purpose::Tombstone,
+        CellBody::Value(_) => Purpose::Store,
+    }
+}
