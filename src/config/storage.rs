@@ -10,7 +10,8 @@
 //! compaction_bytes_per_second_max = "256MiB"     # leaves the rest of the disk to requests; 0 is no limit
 //! ```
 //!
-//! Every value has a default; those of the engine are the engine's own. Sizes are bytes, or texts with a unit.
+//! Every value has a default; those of the engine are the engine's own, but memtables and cache shrink to fit a memory limit
+//! below 1 GiB. Sizes are bytes, or texts with a unit.
 //!
 //! Invariant: a checked section makes valid options of the engine.
 
@@ -21,6 +22,8 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::units::{deserialize_size, is_word, parse_positive_span};
 use atoll_storage::{Durability as StorageDurability, Options};
 use serde::{Deserialize, Serialize};
+
+use crate::env::Memory;
 
 const KIB: u64 = 1_024;
 const MIB: u64 = 1_024 * KIB;
@@ -53,6 +56,13 @@ const SCRUB_BYTES_PER_SECOND: RangeInclusive<u64> = 64 * KIB..=1_024 * GIB;
 
 /// Limit of the scrub unless the file says otherwise: a percent of what a disk reads; 1 TB takes a day and a half.
 const SCRUB_BYTES_PER_SECOND_DEFAULT: u64 = 8 * MIB;
+
+/// The default cache takes at most this fraction of the memory limit.
+const CACHE_FRACTION: u64 = 4;
+
+/// A default memtable takes at most this fraction of the memory limit. Five of them and the cache make 41 %; the rest is for
+/// requests, filters, compaction and the page cache.
+const MEMTABLE_FRACTION: u64 = 32;
 
 /// Interval between syncs under `periodic` durability unless the file says otherwise.
 const SYNC_INTERVAL_DEFAULT: Duration = Duration::from_millis(100);
@@ -112,6 +122,17 @@ pub struct RawStorage {
 }
 
 impl StorageConfig {
+    /// The defaults for a process that may use `memory_limit` bytes.
+    pub fn default_within(memory_limit: Option<u64>) -> Self {
+        let (default, limit) = (Self::default(), memory_limit.unwrap_or(u64::MAX));
+        let whole_mib = |fraction: u64| (limit / fraction / MIB).max(1) * MIB;
+        Self {
+            memtable_bytes_max: default.memtable_bytes_max.min(whole_mib(MEMTABLE_FRACTION)),
+            cache_bytes: default.cache_bytes.min(whole_mib(CACHE_FRACTION)),
+            ..default
+        }
+    }
+
     /// The engine's options.
     pub fn options(&self) -> Options {
         Options {
@@ -177,7 +198,16 @@ impl Default for StorageConfig {
 impl RawStorage {
     /// Checks every value; a wrong one is reported, and its default returned in its place.
     pub(super) fn check(&self, problems: &mut Vec<String>) -> StorageConfig {
-        let default = StorageConfig::default();
+        self.check_within(Memory::of_process().limit, problems)
+    }
+
+    /// The same for a process that may use `memory_limit` bytes.
+    pub(super) fn check_within(
+        &self,
+        memory_limit: Option<u64>,
+        problems: &mut Vec<String>,
+    ) -> StorageConfig {
+        let default = StorageConfig::default_within(memory_limit);
         let durability = self.durability(problems);
         let mut within = |key, found: Option<u64>, default, range: &RangeInclusive<u64>| {
             let found = found.unwrap_or(default);

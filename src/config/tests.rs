@@ -39,8 +39,20 @@ fn parse(section: &str) -> RawStorage {
 }
 
 #[test]
+fn defaults_shrink_to_the_memory_limit_and_explicit_settings_do_not() {
+    let mebibytes = |section: &str, limit: u64| {
+        let config = parse(section).check_within(Some(limit << 20), &mut Vec::new());
+        (config.memtable_bytes_max >> 20, config.cache_bytes >> 20)
+    };
+    let sizes = [65_536, 1_024, 512, 200, 16, 0].map(|limit| mebibytes("", limit));
+    assert_eq!(sizes, [(32, 256), (32, 256), (16, 128), (6, 50), (1, 4), (1, 1)]);
+    assert_eq!(mebibytes("cache_bytes = \"1GiB\"", 256), (8, 1_024));
+    assert_eq!(mebibytes("memtable_bytes_max = \"32MiB\"", 256), (32, 64));
+}
+
+#[test]
 fn an_empty_section_takes_the_defaults_of_the_engine() {
-    let config = check(RawStorage::default()).unwrap();
+    let config = RawStorage::default().check_within(None, &mut Vec::new());
     assert_eq!(config, StorageConfig::default());
     assert_eq!(config.options(), Options::default());
     assert_eq!(config.compaction_bytes_per_second_max, 256 << 20);

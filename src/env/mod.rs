@@ -9,6 +9,7 @@
 //! - [`Env::mono`] never decreases.
 
 mod real;
+mod memory;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -20,6 +21,7 @@ use atoll_protocol::clocks;
 use atoll_protocol::time::{MonoTime, WallTime};
 use tokio::sync::oneshot;
 
+pub use memory::Memory;
 pub use real::{RealEnv, spare_processors, stop_at_panics};
 
 /// A boxed future, as the seams pass them.
@@ -54,6 +56,10 @@ pub trait EnvBackend: Send + Sync + 'static {
     /// Processors of the machine.
     fn processors(&self) -> usize {
         1
+    }
+    /// Memory of the process. Nothing is known of a simulated one.
+    fn memory(&self) -> Memory {
+        Memory::default()
     }
 }
 
@@ -196,6 +202,11 @@ impl Env {
     /// Processors of the machine; at least one.
     pub fn processors(&self) -> usize {
         self.backend.processors()
+    }
+
+    /// Memory of the process, and its limit.
+    pub fn memory(&self) -> Memory {
+        self.backend.memory()
     }
 }
 

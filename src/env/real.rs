@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use atoll_protocol::time::{MonoTime, WallTime};
 
-use super::{BoxFuture, Env, EnvBackend};
+use super::{BoxFuture, Env, EnvBackend, Memory};
 use crate::logging;
 
 /// Exit code of a process that stopped itself; the same as for any internal error.
@@ -135,6 +135,10 @@ impl EnvBackend for RealEnv {
     fn processor_time(&self) -> Duration {
         let taken = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
         taken.try_into().unwrap_or_default()
+    }
+
+    fn memory(&self) -> Memory {
+        Memory::of_process()
     }
 
     fn processors(&self) -> usize {

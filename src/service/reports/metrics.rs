@@ -31,10 +31,10 @@ use crate::telemetry::{Family, Metric, Snapshot};
 use catalogue::{
     BUILD, CLIENTS, CLOCK_DIFFERENCE, COMPACTED_BYTES, CONDITION, DATA_BYTES, DISK_FREE, DISK_SIZE,
     EXPIRY, FLUSHED_BYTES, GARBAGE_BYTES, HINTS_OLDEST, HINTS_USED, HINTS_WAITING, LAG, LEVEL_ZERO,
-    LOG_LOST, NODES, OPERATIONS, PARTITIONS, PATH_LOST, PATH_RECEIVED, PATH_SENT,
-    PATH_SENT_PACKETS, PURGE_BLOCKED, PURGE_WAITING, READY, REPAIR_AGE, REPAIR_CYCLE,
-    REPAIR_PENDING, REQUESTS, ROUND_TRIP, SCRUB_DAMAGED, SEALED, STALLS, SYNC_P99, UPTIME,
-    WORKER_ERRORS, WRITTEN_BYTES,
+    LOG_LOST, MEMORY_LIMIT, MEMORY_RESIDENT, NODES, OPERATIONS, PARTITIONS, PATH_LOST,
+    PATH_RECEIVED, PATH_SENT, PATH_SENT_PACKETS, PURGE_BLOCKED, PURGE_WAITING, READY, REPAIR_AGE,
+    REPAIR_CYCLE, REPAIR_PENDING, REQUESTS, ROUND_TRIP, SCRUB_DAMAGED, SEALED, STALLS, SYNC_P99,
+    UPTIME, WORKER_ERRORS, WRITTEN_BYTES,
 };
 
 /// Names and values of labels.
@@ -109,6 +109,9 @@ impl Service {
             OPERATIONS.is(self.parts.coordinator.operations().running() as f64),
         ];
         families.extend(self.parts.certificates.iter().map(|own| EXPIRY.is(left(own.not_after()))));
+        let memory = deps.env.memory();
+        families.extend(memory.resident.map(|bytes| MEMORY_RESIDENT.is(bytes as f64)));
+        families.extend(memory.limit.map(|bytes| MEMORY_LIMIT.is(bytes as f64)));
         if let Some(Room { size, free }) = facts.data_dir.as_deref().and_then(Room::of) {
             families.push(DISK_FREE.is(free as f64));
             families.push(DISK_SIZE.is(size as f64));

@@ -19,6 +19,8 @@ metrics! {
     BUILD = gauge "atoll.build.info" "{build}", "Always 1; the version of the node is a label.";
     READY = gauge "atoll.node.ready" "{node}", "1 if the node serves, as `/readyz` says; 0 if requests should go elsewhere.";
     UPTIME = gauge "atoll.node.uptime" "s", "Time since the node started.";
+    MEMORY_RESIDENT = gauge "atoll.memory.resident" "By", "Resident memory of the process.";
+    MEMORY_LIMIT = gauge "atoll.memory.limit" "By", "Memory that the process may use: the limit of its control group, or the physical memory if that is less.";
     CONDITION = gauge "atoll.node.condition" "{condition}", "1 for each thing that is wrong with the node, as `atoll status` shows it.";
     LOG_LOST = counter "atoll.log.lost" "{line}", "Lines that the log has lost: it was not read, or its disk was full.";
     CLIENTS = gauge "atoll.node.clients" "{connection}", "Connections of clients.";
