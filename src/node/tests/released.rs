@@ -3,6 +3,16 @@
 //! `3dc9da8.tar.zst` has the data directories of three nodes, written by the binary of that commit: values, siblings, registers
 //! (`lww`), deletions, a session, and hints for `eu-3`, which was stopped before the last puts. `eu-1` was stopped, too, `eu-2`
 //! killed. `want.json` is what `atoll get -o json` said at QUORUM.
+//!
+//! `4bece52.tar.zst` has the data directory of one node (without `RESERVE`), written by the binary of that commit in three runs:
+//!
+//! 1. With `purge_after = "1s"`: keyspaces `registers` (`--conflict lww`), `sessions` (`--ttl 30d`), `mail` (`--group-by /`),
+//!    `private` and `old` were created and given values; `default` got small and separated values and siblings. `purged-0` to
+//!    `purged-5` were deleted and purged. A clean stop flushed them.
+//! 2. With `purge_after = "24h"`: `small-0` was deleted and some keys were overwritten. Another clean stop.
+//! 3. `logged-*` and a third sibling were put, `large-0` was deleted, and `want.json` was recorded with `atoll get -o json`. Then
+//!    `keyspace grant private reader read`, `keyspace alter sessions --ttl 60d` and `keyspace drop old --keep 3650d` made the
+//!    topology a document of version 4. The node was killed, so the writes of this run are only in the log.
 
 use std::collections::BTreeMap;
 
@@ -19,9 +29,11 @@ use super::*;
 use crate::meta::{Meta, Owner};
 use crate::replica::StoredKey;
 
-const FIXTURE: &[u8] = include_bytes!("3dc9da8.tar.zst");
+const FIXTURE_3DC9DA8: &[u8] = include_bytes!("3dc9da8.tar.zst");
 
-/// The fixture, unpacked.
+const FIXTURE_4BECE52: &[u8] = include_bytes!("4bece52.tar.zst");
+
+/// A fixture, unpacked.
 struct Released {
     folder: TempDir,
     topology: Arc<Topology>,
@@ -30,9 +42,9 @@ struct Released {
 }
 
 impl Released {
-    fn unpack() -> Self {
+    fn unpack(fixture: &[u8]) -> Self {
         let folder = TempDir::new().unwrap();
-        let archive = zstd::decode_all(FIXTURE).unwrap();
+        let archive = zstd::decode_all(fixture).unwrap();
         tar::Archive::new(archive.as_slice()).unpack(folder.path()).unwrap();
         let text = |name: &str| std::fs::read_to_string(folder.path().join(name)).unwrap();
         let file = TopologyFile::parse(&text("topology.toml")).unwrap();
@@ -102,7 +114,7 @@ fn values(record: &Record) -> Vec<String> {
 
 #[tokio::test]
 async fn data_of_3dc9da8_opens_whole() {
-    let released = Released::unpack();
+    let released = Released::unpack(FIXTURE_3DC9DA8);
     assert_eq!(released.want.len(), 69);
     let mut incarnations = Vec::new();
     for node in ["eu-1", "eu-2", "eu-3"] {
@@ -134,4 +146,37 @@ async fn data_of_3dc9da8_opens_whole() {
     }
     incarnations.dedup();
     assert_eq!(incarnations.len(), 3);
+}
+
+#[tokio::test]
+async fn data_of_4bece52_opens_whole() {
+    let released = Released::unpack(FIXTURE_4BECE52);
+    assert_eq!(released.want.len(), 36);
+    let (data, beginning) = released.open("eu-1");
+    let stored = data.engine.statistics();
+    assert!(stored.tables > 1 && stored.value_files > 1 && stored.memtable_bytes > 0, "{stored:?}");
+    // A deleted key still has a record, with a tombstone and no values.
+    for ((keyspace, key), want) in &released.want {
+        let found = record(&data, (keyspace, key)).unwrap_or_else(|| panic!("{key} is lost"));
+        assert_eq!(values(&found), *want, "{keyspace}/{key}");
+    }
+    let id = |keyspace: &str| data.keyspaces.by_name(&name(keyspace)).unwrap().id;
+    for key in (0..6).map(|number| format!("purged-{number}")) {
+        assert_eq!(record(&data, (&name("default"), &key)), None, "{key}");
+        let partition =
+            StoredKey::new(id("default"), key.as_bytes()).partition(data.topology.partitions());
+        let mut frontiers = beginning.life.frontiers.iter();
+        assert!(frontiers.any(|(of, _)| *of == (id("default"), partition)), "{key}");
+    }
+    let topology = &data.topology;
+    assert_eq!(topology.epoch().0, 5);
+    let dropped: Vec<_> = topology.dropped_keyspaces().map(|(keyspace, _)| keyspace).collect();
+    assert_eq!(dropped, [id("old")]);
+    let grants = topology.grants_of(id("private")).unwrap();
+    assert_eq!(grants.get(&name("reader")).map(|right| right.as_str()), Some("read"));
+    let ttl = topology.ttl_of(id("sessions"), None);
+    assert_eq!(ttl.map(|ttl| ttl.as_secs()), Some(60 * 86_400));
+    let session = record(&data, (&name("sessions"), "s0")).unwrap();
+    assert!(session.cells().all(|(_, cell)| cell.expires_at.is_some()));
+    data.engine.close().unwrap();
 }
