@@ -53,6 +53,14 @@ groups:
         annotations:
           summary: '{{ $labels.node }} reports {{ $labels.code }}'
           runbook_url: https://github.com/atolldb/atoll/blob/main/docs/monitoring.md#atollnodedegraded
+      - alert: AtollDataAtRisk
+        expr: '(sum by (code) (atoll_node_condition{code=~"replicas-differ|data-lost"}) or vector(0)) > 0'
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'nodes report {{ $labels.code }}'
+          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/monitoring.md#atolldataatrisk
       - alert: AtollCertificateExpires
         expr: '(min by (node) (atoll_tls_certificate_remaining_seconds)) < 1209600'
         for: 1m

@@ -371,7 +371,7 @@ atoll_seeded_bug::mutants! {
 
     /// Other nodes are not asked what an unmet node understands (`src/directory/features`).
     /// Circumstance: a node is added or emptied while a founder is down.
-    UnmetNodeCountsAsOld = "unmet-node-counts-as-old", "Atoll 2026-12", "P11", Cluster,
+    UnmetNodeCountsAsOld = "unmet-node-counts-as-old", "Atoll 2026-12", "P11", Tests("scenarios", "incidents::a_node_that_joins"),
         "a node refuses scans and touches because it has never met a founder";
 
     /// A node is declared lost without a probe (`src/changes/probe`).

@@ -16,6 +16,7 @@ use crate::handoff::due_before_leaving;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::workers::{Next, Report, Worker};
 
+/// How often due steps are looked for: little beside the seconds that a move takes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Longest wait for the voters.

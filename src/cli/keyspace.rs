@@ -3,7 +3,6 @@
 //! Creating needs the admin certificate of the profile; the node checks the definition against the topology and reports
 //! every problem. If a name was defined twice, `list` shows the other definition under its own name and says of which keyspace it is.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use atoll_client::{
@@ -14,22 +13,24 @@ use atoll_protocol::ids::Name;
 use atoll_protocol::token::{GROUP_BYTES_MAX, Grouping};
 use atoll_protocol::units::{parse_positive_span, parse_size};
 use clap::{Args, Subcommand};
-use serde::Serialize;
 
 use super::common::{ConnectArgs, ReportArg};
 use super::context::{connect, connect_as_admin_if_possible};
 use super::exit::Error;
-use super::output::{Align, Columns, Console, NOTHING, ReportFormat, wall_moment};
-use super::topology::{PendingFactors, pending_factors};
+use super::output::Console;
+use super::topology::pending_factors;
 
 mod change;
 mod drop;
+mod output;
 mod usage;
 #[cfg(test)]
 mod tests;
 
 use change::{AlterArgs, GrantArgs, OpenArgs, RevokeArgs};
 use drop::{DropArgs, EraseArgs, RestoreArgs};
+pub(super) use output::print;
+use output::{list, print_report, report_json};
 use usage::UsageArgs;
 
 /// Create, show, change and drop keyspaces, and say who may use them
@@ -134,48 +135,6 @@ struct ShowArgs {
     connect: ConnectArgs,
 }
 
-/// A definition as JSON.
-#[derive(Serialize)]
-struct KeyspaceJson<'a> {
-    name: &'a Name,
-    id: String,
-    replication_factor: &'a BTreeMap<Name, u8>,
-    conflict: &'static str,
-    ttl_seconds: Option<u64>,
-    record_bytes_max: u32,
-    /// Keys that share what stands before it lie together.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    group_by: Option<char>,
-    /// Keys that share so many first bytes lie together.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    group_bytes: Option<u8>,
-}
-
-/// A keyspace as JSON, with what only nodes tell that know it.
-#[derive(Serialize)]
-struct ReportJson<'a> {
-    #[serde(flatten)]
-    keyspace: KeyspaceJson<'a>,
-    /// What each client may do; all may read and write if it is missing.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    clients: Option<BTreeMap<&'a Name, &'static str>>,
-    /// How long it can be restored.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    dropped_until: Option<String>,
-}
-
-/// A row of the list as JSON.
-#[derive(Serialize)]
-struct ListedJson<'a> {
-    #[serde(flatten)]
-    keyspace: KeyspaceJson<'a>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    other_definition_of: Option<&'a Name>,
-    /// The replicas that it has once a change in progress is complete.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    next_replication_factor: Option<&'a BTreeMap<Name, u8>>,
-}
-
 /// `atoll keyspace …`.
 pub(super) async fn keyspace(args: KeyspaceArgs, console: &mut Console) -> Result<(), Error> {
     match args.command {
@@ -203,54 +162,6 @@ pub(super) async fn keyspace(args: KeyspaceArgs, console: &mut Console) -> Resul
         KeyspaceCommand::Erase(args) => drop::erase(args, console).await,
         KeyspaceCommand::Restore(args) => drop::restore(args, console).await,
     }
-}
-
-fn list<'a>(
-    all: &[&'a KeyspaceDefinition],
-    pending: &[PendingFactors],
-    format: ReportFormat,
-    console: &mut Console,
-) -> Result<(), Error> {
-    let listed: Vec<&KeyspaceDefinition> =
-        all.iter().copied().filter(|keyspace| !is_second_name(keyspace, all)).collect();
-    let others = listed.iter().map(|keyspace| other_definition_of(keyspace, all));
-    if format == ReportFormat::Json {
-        let row = |(keyspace, other_definition_of): (&'a KeyspaceDefinition, _)| ListedJson {
-            keyspace: json(keyspace),
-            other_definition_of,
-            next_replication_factor: pending
-                .iter()
-                .find(|of| of.keyspace == keyspace.name.as_str())
-                .map(|of| &of.replication_factor),
-        };
-        return console.json(&listed.iter().copied().zip(others).map(row).collect::<Vec<_>>());
-    }
-    for (keyspace, name) in listed.iter().zip(others) {
-        if let Some(name) = name {
-            let own = &keyspace.name;
-            console.talk(format!(
-                "`{own}` is another definition of `{name}`, with what was written under it; read it with --keyspace {own}"
-            ));
-        }
-    }
-    pending.iter().for_each(|pending| console.talk(pending.line()));
-    console.data(table(&listed).render(0))
-}
-
-/// Whether a keyspace is listed under the name that this one was made of.
-fn is_second_name(keyspace: &KeyspaceDefinition, all: &[&KeyspaceDefinition]) -> bool {
-    all.iter().any(|other| other.id == keyspace.id && other.own_name() == keyspace.name)
-}
-
-/// The name that another definition has.
-fn other_definition_of<'a>(
-    keyspace: &KeyspaceDefinition,
-    all: &[&'a KeyspaceDefinition],
-) -> Option<&'a Name> {
-    let is_of = |name: &Name| {
-        KeyspaceDefinition { name: name.clone(), ..keyspace.clone() }.own_name() == keyspace.name
-    };
-    all.iter().map(|other| &other.name).find(|name| is_of(name))
 }
 
 async fn create(args: CreateArgs, console: &mut Console) -> Result<(), Error> {
@@ -314,94 +225,6 @@ async fn find(client: &Client, name: &Name) -> Result<KeyspaceReport, Error> {
         let invalid = Invalid::UnknownKeyspace { name: name.clone() };
         Error::read(ClientError::Invalid(invalid))
     })
-}
-
-/// Prints a keyspace and who may use it.
-fn print_report(
-    report: &KeyspaceReport,
-    format: ReportFormat,
-    console: &mut Console,
-) -> Result<(), Error> {
-    if format == ReportFormat::Json {
-        return console.json(&report_json(report));
-    }
-    console.data(table(&[&report.definition]).render(0))?;
-    let Some(grants) = &report.grants else { return Ok(()) };
-    let mut clients = Columns::new(&[("CLIENT", Align::Left), ("MAY", Align::Left)]);
-    for (client, right) in grants {
-        clients.row([client.as_str(), right.as_str()]);
-    }
-    if grants.is_empty() {
-        console.talk("no client may use it; `atoll keyspace grant` lets one in");
-    }
-    console.data("")?;
-    console.data(clients.render(0))
-}
-
-fn report_json(report: &KeyspaceReport) -> ReportJson<'_> {
-    let clients = report
-        .grants
-        .as_ref()
-        .map(|grants| grants.iter().map(|(client, right)| (client, right.as_str())).collect());
-    let until = report.dropped_until.map(wall_moment);
-    ReportJson { keyspace: json(&report.definition), clients, dropped_until: until }
-}
-
-/// Prints one definition.
-pub(super) fn print(
-    keyspace: &KeyspaceDefinition,
-    format: ReportFormat,
-    console: &mut Console,
-) -> Result<(), Error> {
-    match format {
-        ReportFormat::Table => console.data(table(&[keyspace]).render(0)),
-        ReportFormat::Json => console.json(&json(keyspace)),
-    }
-}
-
-fn table(keyspaces: &[&KeyspaceDefinition]) -> Columns {
-    let mut table = Columns::new(&[
-        ("NAME", Align::Left),
-        ("CONFLICT", Align::Left),
-        ("RF", Align::Left),
-        ("TTL", Align::Left),
-        ("RECORD MAX", Align::Right),
-        ("GROUPS", Align::Left),
-        ("ID", Align::Left),
-    ]);
-    for keyspace in keyspaces {
-        let replicas = keyspace.replication_factor.iter();
-        let replicas: Vec<String> = replicas.map(|(dc, count)| format!("{dc}={count}")).collect();
-        let ttl = keyspace.ttl.map(|ttl| humantime::format_duration(ttl).to_string());
-        table.row([
-            keyspace.name.to_string(),
-            keyspace.conflict.to_string(),
-            replicas.join(","),
-            ttl.unwrap_or_else(|| NOTHING.to_owned()),
-            format!("{} B", keyspace.record_bytes_max),
-            keyspace.id.grouping().map_or_else(|_| "?".to_owned(), |by| by.to_string()),
-            format!("{:016x}", keyspace.id.0),
-        ]);
-    }
-    table
-}
-
-fn json(keyspace: &KeyspaceDefinition) -> KeyspaceJson<'_> {
-    let (group_by, group_bytes) = match keyspace.id.grouping() {
-        Ok(Grouping::Before(separator)) => (Some(char::from(separator)), None),
-        Ok(Grouping::First(count)) => (None, Some(count)),
-        Ok(Grouping::WholeKey) | Err(_) => (None, None),
-    };
-    KeyspaceJson {
-        name: &keyspace.name,
-        id: format!("{:016x}", keyspace.id.0),
-        replication_factor: &keyspace.replication_factor,
-        conflict: keyspace.conflict.as_str(),
-        ttl_seconds: keyspace.ttl.map(|ttl| ttl.as_secs()),
-        record_bytes_max: keyspace.record_bytes_max,
-        group_by,
-        group_bytes,
-    }
 }
 
 /// Reads a separator: one ASCII character.

@@ -19,6 +19,7 @@
 mod features;
 mod fill;
 mod founding;
+mod introduce;
 mod memory;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -27,14 +28,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::directory::{
-    Opinion, Origin, Presented, Progress, Standing, Verdict, standing,
-};
+use atoll_protocol::directory::{Opinion, Origin, Standing, Verdict, standing};
 use atoll_protocol::ids::{Incarnation, Name, NodeIndex};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partition;
-use atoll_protocol::wire::{Failure, Features, Introduction, PeerReply, PeerRequest};
-use bytes::Bytes;
+use atoll_protocol::wire::Introduction;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -42,7 +40,7 @@ use crate::clocks::Clocks;
 use crate::conditions::Trouble;
 use crate::deps::Deps;
 use crate::meta::{KnownNode, OwnDirectory};
-use crate::net::{CallError, PeerLink};
+use crate::net::PeerLink;
 use crate::repair::Repair;
 use crate::workers::{Next, Report, Worker};
 
@@ -191,23 +189,6 @@ impl Directory {
         workers.start(tasks, "data-directory", watcher);
     }
 
-    /// Presents this node on a new connection, and takes the verdict.
-    pub async fn introduce(&self, to: &PeerLink) {
-        while !to.link.is_closed() {
-            let request = PeerRequest::Introduce(self.introduction());
-            let asked = self.inner.deps.env.mono();
-            let deadline = asked.after(ANSWER_MAX);
-            match self.inner.deps.peers.ask_on(to, &request, deadline).await {
-                Ok(answered) => {
-                    self.take_reply(to.peer, asked, answered.reply).await;
-                    return self.ask_for_features(to.peer).await;
-                }
-                Err(CallError::Deadline) => {}
-                Err(CallError::NotSent | CallError::Lost | CallError::Malformed) => return,
-            }
-        }
-    }
-
     /// What this node makes of another one's data directory, once that is stored. The other process is the only one that is
     /// connected as that node.
     pub async fn judge(&self, from: &PeerLink, theirs: Introduction) -> Verdict {
@@ -227,23 +208,6 @@ impl Directory {
     /// How far this machine's clock is from that of most nodes, in seconds; `None` while that cannot be told.
     pub fn clock_difference(&self) -> Option<f64> {
         self.inner.clocks.difference(&self.inner.deps.env)
-    }
-
-    /// What this node says of itself.
-    pub fn introduction(&self) -> Introduction {
-        let deps = &self.inner.deps;
-        let Own { directory, origin, .. } = *self.inner.own.lock();
-        let progress = Progress {
-            directory: directory.id,
-            starts: directory.starts,
-            boot: self.inner.boot,
-            sequence: deps.replica.sequence(),
-        };
-        let generation = directory.generation;
-        let standing = deps.replica.standing().told();
-        let presented = Presented { generation, progress, standing, origin };
-        let wall = deps.env.machine_wall();
-        Introduction { features: Features::OWN, directory: presented, wall }
     }
 
     /// Notes that another process is connected as this node.
@@ -349,50 +313,6 @@ impl Directory {
             // The new one does as well.
             Err(error) => tracing::warn!(%error, "the last incarnation does not go on"),
         }
-    }
-
-    async fn take_reply(&self, from: NodeIndex, asked: MonoTime, reply: PeerReply) {
-        match reply {
-            PeerReply::Introduced { introduction, verdict } => {
-                let standing = introduction.directory.standing;
-                self.inner.others.take_opinion(from, Opinion::Said(verdict), standing);
-                if self.inner.deps.env.mono().since(asked) < CLOCK_DELAY_MAX {
-                    self.note_clock(from, introduction.wall);
-                }
-                if verdict == Verdict::Rival {
-                    let detail = "another process is connected to the other nodes as this one; this one is turned away. \
-                                  Stop one of them, or give it a name, a certificate and an empty data directory of its own";
-                    self.inner.own.lock().claimed = Some(self.inner.deps.env.mono());
-                    self.inner.deps.conditions.raise(Trouble::ClaimedTwice, "", detail);
-                }
-            }
-            // A node of a version without introductions: it remembers no directories.
-            reply => {
-                if matches!(reply, PeerReply::Failed(Failure::Invalid(_))) {
-                    self.inner.others.forget_features(from);
-                }
-                self.inner.others.take_opinion(from, Opinion::None, Standing::Serving);
-            }
-        }
-        self.note_features();
-        self.inner.changed.notify_one();
-    }
-
-    /// Presents this node to all others again.
-    async fn introduce_again(&self) {
-        let deps = &self.inner.deps;
-        let view = deps.cluster.view();
-        let others = view.topology.node_indices().filter(|node| *node != deps.cluster.own());
-        let asked = others.map(async |node| {
-            let request = PeerRequest::Introduce(self.introduction());
-            let asked = deps.env.mono();
-            let deadline = asked.after(ANSWER_MAX);
-            // Who is away is told on the next connection.
-            if let Ok((reply, _)) = deps.peers.call(node, &request, Bytes::new(), deadline).await {
-                self.take_reply(node, asked, reply).await;
-            }
-        });
-        futures_util::future::join_all(asked).await;
     }
 
     fn note_clock(&self, of: NodeIndex, wall: WallTime) {

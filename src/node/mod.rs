@@ -217,8 +217,7 @@ impl Node {
             facts,
             syncs: parts.syncs,
         });
-        let links = LinkServer::new(tasks.clone(), peers.clone(), Arc::new(service.clone()));
-        tasks.spawn("accept", serve_links(links.clone(), transport.clone()));
+        let links = accept_links(&deps, &service, transport.clone());
         repair.start(&deps);
         directory.start();
         let (writes, pacing) = (replica.writes().clone(), parts.pacing);
@@ -348,4 +347,11 @@ impl Node {
             env.sleep(DRAIN_POLL).await;
         }
     }
+}
+
+/// Has `service` answer on the links that come in.
+fn accept_links(deps: &Deps, service: &Service, transport: Arc<dyn Transport>) -> LinkServer {
+    let links = LinkServer::new(deps.tasks.clone(), deps.peers.clone(), Arc::new(service.clone()));
+    deps.tasks.spawn("accept", serve_links(links.clone(), transport));
+    links
 }

@@ -36,7 +36,7 @@ impl Responder {
         request: RepairRequest,
         payload: Bytes,
     ) -> Result<(RepairReply, Bytes), Failure> {
-        if self.lacks_group_of(&request) {
+        if self.lacks_group_of(&request) || self.is_busy_for(from, &request)? {
             return Ok((RepairReply::Busy, Bytes::new()));
         }
         let reply = match request {
@@ -44,28 +44,17 @@ impl Responder {
                 self.answer_roots(from, sets, partitions).await?
             }
             RepairRequest::Leaves { sets, partition } => {
-                if self.schedule.is_deferred(from) || !self.is_free_for(from, partition) {
-                    return Ok((RepairReply::Busy, Bytes::new()));
-                }
                 let incarnation = self.local.stamp();
                 let tree = self.local.tree(sets, partition).await.map_err(failure)?;
                 RepairReply::Leaves { leaves: tree.leaves().to_vec(), incarnation }
             }
             RepairRequest::Holdings { sets, partition, leaves, after } => {
-                check_leaves(&leaves)?;
-                if !self.is_free_for(from, partition) {
-                    return Ok((RepairReply::Busy, Bytes::new()));
-                }
                 let page =
                     self.local.holdings((sets, partition), leaves, after, HOLDINGS_BYTES_MAX).await;
                 let (holdings, more) = page.map_err(failure)?;
                 RepairReply::Holdings { holdings, more }
             }
             RepairRequest::Everything { sets, partition, leaves, after } => {
-                check_leaves(&leaves)?;
-                if !self.is_free_for(from, partition) {
-                    return Ok((RepairReply::Busy, Bytes::new()));
-                }
                 let began = self.local.env.mono();
                 let answer = self.everything((sets, partition), leaves, after).await;
                 self.rest_for_requests(began).await;
@@ -101,14 +90,38 @@ impl Responder {
                 RepairReply::Confirmed(partitions)
             }
             RepairRequest::Restore { keys, lengths } => {
-                check_count(keys.len())?;
-                let records =
-                    split(&keys, &lengths, payload).ok_or_else(|| failure(malformed()))?;
-                self.local.restore(records).await.map_err(failure)?;
-                RepairReply::Done
+                self.restore(&keys, &lengths, payload).await?
             }
         };
         Ok((reply, Bytes::new()))
+    }
+
+    /// Whether `request` is about a partition that cannot be repaired with `from` now. Otherwise it is claimed for that.
+    fn is_busy_for(&self, from: NodeIndex, request: &RepairRequest) -> Result<bool, Failure> {
+        Ok(match request {
+            RepairRequest::Leaves { partition, .. } => {
+                self.schedule.is_deferred(from) || !self.is_free_for(from, *partition)
+            }
+            RepairRequest::Holdings { partition, leaves, .. }
+            | RepairRequest::Everything { partition, leaves, .. } => {
+                check_leaves(leaves)?;
+                !self.is_free_for(from, *partition)
+            }
+            _ => false,
+        })
+    }
+
+    /// Stores records although the purge frontier covers them.
+    async fn restore(
+        &self,
+        keys: &[Bytes],
+        lengths: &[u32],
+        payload: Bytes,
+    ) -> Result<RepairReply, Failure> {
+        check_count(keys.len())?;
+        let records = split(keys, lengths, payload).ok_or_else(|| failure(malformed()))?;
+        self.local.restore(records).await.map_err(failure)?;
+        Ok(RepairReply::Done)
     }
 
     /// Whether `request` is about a placement group without a keyspace here. Its trees would look empty.

@@ -21,6 +21,7 @@ mod draft;
 mod fetch;
 mod hot;
 mod image;
+mod not_minted;
 mod overlap;
 mod purge;
 mod space;
@@ -49,6 +50,7 @@ use draft::{Draft, Waiter, Write};
 use fetch::Fetched;
 use hot::HotKeys;
 use image::Image;
+use not_minted::NotMinted;
 use overlap::Overlap;
 
 pub use draft::Applied;
@@ -371,28 +373,6 @@ impl Stripe {
         let is_other = stored != incoming && !stored.is_empty();
         if is_lww && is_other && incoming.timestamp_max() <= stored.timestamp_max() {
             self.inner.counters.increment(Counter::LwwWritesDropped);
-        }
-    }
-}
-
-/// Why nothing was minted.
-enum NotMinted {
-    /// The record has to be fetched from the disk first.
-    Cold,
-    Refused(MintError),
-}
-
-impl From<MintError> for NotMinted {
-    fn from(error: MintError) -> Self {
-        Self::Refused(error)
-    }
-}
-
-impl From<ReplicaError> for NotMinted {
-    fn from(error: ReplicaError) -> Self {
-        match error {
-            ReplicaError::NotInMemory => Self::Cold,
-            error => Self::Refused(MintError::Storage { detail: error.to_string() }),
         }
     }
 }

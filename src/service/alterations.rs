@@ -39,8 +39,7 @@ impl Service {
         &self,
         client: &Identity,
         name: &Name,
-        edits: &[KeyspaceEdit],
-        factors: &[(Name, u8)],
+        (edits, factors): (&[KeyspaceEdit], &[(Name, u8)]),
         deadline: MonoTime,
     ) -> Result<(ChangeReport, Arc<Topology>), ChangeError> {
         let changed = Mutex::new(None);

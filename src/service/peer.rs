@@ -175,75 +175,70 @@ impl Service {
         (request, payload): (PeerRequest, Bytes),
         (deadline, planned): (MonoTime, Epoch),
     ) -> (PeerReply, Bytes) {
-        let (nothing, by) = (Bytes::new(), (from, planned));
-        match request {
+        let by = (from, planned);
+        let reply = match request {
             PeerRequest::Read { keyspace, key, known } => {
-                answer_read(self.read((keyspace, &key), planned, deadline).await, known.as_ref())
+                let read = self.read((keyspace, &key), planned, deadline);
+                return answer_read(read.await, known.as_ref());
             }
             PeerRequest::TracedRead { trace, keyspace, key, known } => {
                 let read = self.read((keyspace, &key), planned, deadline);
-                answer_read(self.traced(trace, read).await, known.as_ref())
+                return answer_read(self.traced(trace, read).await, known.as_ref());
             }
             PeerRequest::Repair { keyspace, key } => {
-                repaired(self.apply((keyspace, &key), payload, planned).await)
+                return repaired(self.apply((keyspace, &key), payload, planned).await);
             }
             PeerRequest::Extend { keyspace, key, before } => {
-                repaired(self.extend((keyspace, &key), payload, (before, planned)).await)
+                return repaired(self.extend((keyspace, &key), payload, (before, planned)).await);
             }
+            PeerRequest::Tree(request) => {
+                return self.answer_on_trees(from, request, payload).await;
+            }
+            PeerRequest::Ballot(ballot) => return self.answer_on_epochs(Some(ballot)).await,
+            PeerRequest::Topology => return self.answer_on_epochs(None).await,
+            PeerRequest::Range(request) => return self.list(request, (deadline, planned)).await,
             PeerRequest::FetchTopology => {
                 self.catch_up_with(from, planned, deadline).await;
-                (PeerReply::Noted, nothing)
+                PeerReply::Noted
             }
             PeerRequest::Forward { request, local } => {
-                (self.put_for_peer((request, payload), (local, deadline), None, by).await, nothing)
+                self.put_for_peer((request, payload), (local, deadline), None, by).await
             }
             PeerRequest::TracedForward { trace, request, local } => {
-                let (put, trace) = ((request, payload), Some(trace));
-                (self.put_for_peer(put, (local, deadline), trace, by).await, nothing)
+                self.put_for_peer((request, payload), (local, deadline), Some(trace), by).await
             }
-            PeerRequest::Tree(request) => self.answer_on_trees(from, request, payload).await,
-            PeerRequest::Repairs(command) => {
-                (PeerReply::Repairs(self.parts.repair.command(command)), nothing)
-            }
+            PeerRequest::Repairs(command) => PeerReply::Repairs(self.parts.repair.command(command)),
             PeerRequest::Handoff(request) => {
                 let answer = self.parts.handoff.answer(from.peer, request, payload).await;
-                (answer.map_or_else(PeerReply::Failed, PeerReply::Handoff), nothing)
+                answer.map_or_else(PeerReply::Failed, PeerReply::Handoff)
             }
             PeerRequest::Hints(command) => {
-                (PeerReply::Hints(self.parts.handoff.command(command).await), nothing)
+                PeerReply::Hints(self.parts.handoff.command(command).await)
             }
             PeerRequest::Purge(request) => {
-                (PeerReply::Purge(self.parts.purge.answer(request, planned).await), nothing)
+                PeerReply::Purge(self.parts.purge.answer(request, planned).await)
             }
-            PeerRequest::Introduce(theirs) => {
-                (self.answer_introduction(from, theirs).await, nothing)
-            }
-            PeerRequest::ClaimedTwice { address } => (self.hear_of_rival(&address), nothing),
+            PeerRequest::Introduce(theirs) => self.answer_introduction(from, theirs).await,
+            PeerRequest::ClaimedTwice { address } => self.hear_of_rival(&address),
             PeerRequest::Conditions => {
-                (PeerReply::Conditions(self.reports.own_conditions(deadline).await), nothing)
+                PeerReply::Conditions(self.reports.own_conditions(deadline).await)
             }
-            PeerRequest::Revocations { lists } => (self.reports.revoke(&lists).await, nothing),
-            PeerRequest::Ballot(ballot) => self.answer_on_epochs(Some(ballot)).await,
-            PeerRequest::Topology => self.answer_on_epochs(None).await,
-            PeerRequest::Moves(request) => (self.answer_on_moves(request).await, nothing),
-            PeerRequest::Scale(request) => (self.answer_on_scaling(request).await, nothing),
-            PeerRequest::Range(request) => self.list(request, (deadline, planned)).await,
-            PeerRequest::Listeners => (PeerReply::Listeners(self.reports.own_listeners()), nothing),
-            PeerRequest::Probe => (PeerReply::Noted, nothing),
-            PeerRequest::Reach(node) => {
-                (PeerReply::Reached(self.parts.changes.reaches(node).await), nothing)
-            }
-            PeerRequest::Features => {
-                (PeerReply::Features(self.parts.directory.known_features()), nothing)
-            }
-            PeerRequest::Activity => (PeerReply::Activity(self.reports.own_activity()), nothing),
-            PeerRequest::Tombstones => (PeerReply::Tombstones(self.parts.purge.status()), nothing),
-            PeerRequest::Status => (PeerReply::Status(self.reports.own_status()), nothing),
-            PeerRequest::Storage => (PeerReply::Storage(self.reports.own_storage().await), nothing),
+            PeerRequest::Revocations { lists } => self.reports.revoke(&lists).await,
+            PeerRequest::Moves(request) => self.answer_on_moves(request).await,
+            PeerRequest::Scale(request) => self.answer_on_scaling(request).await,
+            PeerRequest::Listeners => PeerReply::Listeners(self.reports.own_listeners()),
+            PeerRequest::Probe => PeerReply::Noted,
+            PeerRequest::Reach(node) => PeerReply::Reached(self.parts.changes.reaches(node).await),
+            PeerRequest::Features => PeerReply::Features(self.parts.directory.known_features()),
+            PeerRequest::Activity => PeerReply::Activity(self.reports.own_activity()),
+            PeerRequest::Tombstones => PeerReply::Tombstones(self.parts.purge.status()),
+            PeerRequest::Status => PeerReply::Status(self.reports.own_status()),
+            PeerRequest::Storage => PeerReply::Storage(self.reports.own_storage().await),
             PeerRequest::Keyspaces(theirs) => {
-                (PeerReply::Keyspaces(self.merge_keyspaces(theirs).await), nothing)
+                PeerReply::Keyspaces(self.merge_keyspaces(theirs).await)
             }
-        }
+        };
+        (reply, Bytes::new())
     }
 
     async fn answer_on_trees(

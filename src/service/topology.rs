@@ -66,11 +66,11 @@ impl Service {
         reply_to.in_turn(move |reply_to| async move {
             let changed = match &change {
                 Change::Keyspace { keyspace, edits, factors } => {
-                    service.change_keyspace(&client, keyspace, edits, factors, deadline).await
+                    service.change_keyspace(&client, keyspace, (edits, factors), deadline).await
                 }
                 Change::DropKeyspace { keyspace, keep } => {
                     let drop = KeyspaceEdit::Drop(service.parts.deps.env.wall().after(*keep));
-                    service.change_keyspace(&client, keyspace, &[drop], &[], deadline).await
+                    service.change_keyspace(&client, keyspace, (&[drop], &[]), deadline).await
                 }
                 change => service.parts.changes.carry_out(change, deadline).await,
             };

@@ -1,3 +1,4 @@
+use super::output::{is_second_name, json, other_definition_of, table};
 use super::*;
 
 #[test]

@@ -51,6 +51,13 @@ struct Listers {
 }
 
 impl Listers {
+    /// The failure of a scan whose deadline has passed.
+    fn too_late(&self, scan: &Scan) -> Failure {
+        let short = self.choose(|node| self.lists.contains_key(&node)).err();
+        let (needed, answered) = short.map_or((1, 0), |short| (short.needed, short.have));
+        Failure::Deadline { level: scan.level, dc: None, needed, answered }
+    }
+
     /// Enough replicas for the level among those that `counts` accepts. Those that were asked come first.
     fn choose(&self, counts: impl Fn(NodeIndex) -> bool) -> Result<Vec<NodeIndex>, Shortfall> {
         let mut replicas = self.replicas.clone();
@@ -173,7 +180,7 @@ impl Coordinator {
                     listers.lists.insert(node, list);
                 }
                 Some(Some((node, None))) if env.mono() < scan.deadline => {
-                    drop(listers.failed.insert(node))
+                    listers.failed.insert(node);
                 }
                 None if timer < scan.deadline => {
                     if !seeded_bug(Mutant::ScanWaitsForSilent) {
@@ -185,17 +192,7 @@ impl Coordinator {
                         scan.deadline
                     };
                 }
-                _ => {
-                    let short = listers.choose(|node| listers.lists.contains_key(&node)).err();
-                    let (needed, answered) =
-                        short.map_or((1, 0), |short| (short.needed, short.have));
-                    return Err(Failure::Deadline {
-                        level: scan.level,
-                        dc: None,
-                        needed,
-                        answered,
-                    });
-                }
+                _ => return Err(listers.too_late(scan)),
             }
             if let Some(lists) = listers.complete() {
                 return Ok(lists);

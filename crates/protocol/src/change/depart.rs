@@ -86,6 +86,7 @@ pub(super) fn replace(
         plan.edits.push(Edit::Weigh { node, capacity });
     }
     depart(removal, topology, keyspaces, &mut plan)?;
+    assert!(plan.departing.len() <= 1, "one node is replaced");
     Ok(plan)
 }
 
@@ -115,6 +116,10 @@ pub(super) fn remove_dc(
         return Err(Rejection::new(Reason::LastReplicas, detail));
     }
     let mut plan = Plan { departing: topology.nodes_in(dc).collect(), ..Plan::default() };
+    debug_assert!(
+        plan.departing.iter().all(|node| topology.has(*node)),
+        "removed nodes do not leave again"
+    );
     if topology.scaling().of(name).is_some() {
         plan.edits.push(Edit::Internal(InternalEdit::EndScaling(name.clone())));
         plan.actions.push(Action::new(
@@ -228,6 +233,11 @@ fn depart(
             plan.edits.push(Edit::Internal(InternalEdit::Retire(index)));
         }
     }
+    assert!(is_lost || plan.lost.is_empty(), "a node that hands its data over is not lost");
+    debug_assert!(
+        plan.lost.iter().all(|node| departing.contains(node)),
+        "only named nodes are lost"
+    );
     let is_shrunk = |edit: &Edit| matches!(edit, Edit::Internal(InternalEdit::BeginShrinking(_)));
     if is_lost || plan.edits.iter().any(is_shrunk) {
         fit_all(&edited(topology, &plan.edits)?, keyspaces, plan);
@@ -260,6 +270,7 @@ fn declare_lost(
     }
     let names = plan.lost.iter().filter_map(|node| Some(topology.node(*node)?.name.clone()));
     let loss = Loss { nodes: names.collect(), keyspaces: without_replica };
+    assert!(!loss.nodes.is_empty(), "a loss names its nodes");
     let described = describe_loss(&loss, topology, keyspaces);
     if removal != Removal::LostWithData {
         let detail = format!(

@@ -85,6 +85,7 @@ fn replicate(keyspace: &Keyspace, wanted: &Factors, topology: &Topology, plan: &
             .collect::<Vec<_>>()
             .join(",")
     };
+    debug_assert!(wanted.keys().all(|dc| topology.dc(*dc).is_some()), "the datacenters exist");
     let name = name_of(keyspace, topology);
     let detail = format!(
         "keyspace `{name}` changes its replicas from {} to {}",

@@ -173,6 +173,9 @@ pub fn plan(
         }
     };
     factors::check_enough_nodes(topology, &edited(topology, &plan.edits)?, keyspaces)?;
+    let records_loss =
+        plan.edits.iter().any(|edit| matches!(edit, Edit::Internal(InternalEdit::RecordLoss(_))));
+    assert!(!records_loss || !plan.lost.is_empty(), "only a lost node takes data with it");
     debug_assert!(plan.lost.iter().chain(&plan.departing).all(|node| topology.has(*node)));
     Ok(plan)
 }
@@ -208,6 +211,7 @@ pub fn plan_keyspace(
     factors::change(definition, factors, topology, &mut plan)?;
     edited(topology, &plan.edits)?;
     assert!(plan.departing.is_empty(), "a change of a keyspace removes no node");
+    assert!(plan.edits.len() >= edits.len(), "no part of the change is left out");
     Ok(plan)
 }
 
@@ -232,6 +236,7 @@ fn revert(to: Option<Epoch>, topology: &Topology) -> Result<Plan, Rejection> {
         plan.actions.push(Action::new("already-reverted", detail));
         return Ok(plan);
     }
+    debug_assert!(to.is_some() || epoch < topology.epoch(), "earlier shares are of earlier epochs");
     plan.edits.push(Edit::Revert { to: epoch });
     plan.edits.extend(to.is_none().then_some(Edit::Internal(InternalEdit::MarkRevert)));
     plan.actions

@@ -55,6 +55,10 @@ impl GetMachine {
         now: MonoTime,
         out: &mut Vec<GetEffect>,
     ) {
+        debug_assert!(
+            self.read_all_at <= self.plan.deadline.max(now),
+            "no timer is later than the deadline"
+        );
         let at = now.after(wait).min(self.read_all_at);
         self.hedge.next = (now < at).then_some((at, retry));
         out.extend(self.hedge.next.map(|_| GetEffect::WakeAt(at)));
@@ -122,8 +126,9 @@ impl GetMachine {
         // The coordinator's own datacenter has evidently not failed, so only the rack counts there.
         let own = self.position(self.plan.coordinator).and_then(|at| self.plan.replicas.get(at));
         let own_dc = own.map_or(self.plan.spec.local(), |own| own.dc);
+        let avoided = if seeded_bug(Mutant::GetSpeculatesOnce) { &[][..] } else { &overdue };
         candidates.sort_by_key(|(_, replica)| {
-            let nearness = nearness_to_overdue(replica, &overdue);
+            let nearness = nearness_to_overdue(replica, avoided);
             (replica.partner.is_some(), if replica.dc == own_dc { nearness / 2 } else { nearness })
         });
         let mut backups = Vec::new();
@@ -137,6 +142,10 @@ impl GetMachine {
                 backups.extend(unread);
             }
         }
+        debug_assert!(
+            backups.iter().all(|at| self.states.get(*at) == Some(&ReplicaState::Idle)),
+            "no replica is read twice"
+        );
         backups
     }
 

@@ -130,7 +130,10 @@ impl Topology {
                 intents.losses.drain(..intents.losses.len().saturating_sub(LOSSES_MAX));
             }
             InternalEdit::AcknowledgeLosses => intents.losses.clear(),
-            InternalEdit::MarkRevert => intents.reverted = Some(Epoch(self.epoch.0 - 1)),
+            InternalEdit::MarkRevert => {
+                assert!(self.epoch.0 > 0, "edits are made in the next epoch");
+                intents.reverted = Some(Epoch(self.epoch.0 - 1));
+            }
         }
         assert!(intents.losses.len() <= LOSSES_MAX, "the list of losses is bounded");
         self.intents = Arc::new(intents);

@@ -63,6 +63,7 @@ pub const KNOWN: &[&str] = &[
     "node marked down",
     "node stopped itself",
     "node that joined answered",
+    "node that joined answered a scan",
     "older record not sent",
     "power loss of all nodes at the end",
     "put forwarded to a replica",

@@ -29,8 +29,8 @@ const ROUND_TRIPS: u32 = 6;
 /// What a deadline must allow besides: the least wait for a silent replica, and disks.
 const LOCAL_WORK: Duration = Duration::from_millis(300);
 
-/// A node that was heard this recently is sent a put without a probe.
-const JUST_HEARD: Duration = Duration::from_millis(500);
+/// A node that was just heard is sent a put without a probe. Its last frames arrive up to half a round trip after its death.
+const JUST_HEARD: Duration = Duration::from_millis(200);
 
 /// What the checker must know of a run.
 #[derive(Clone, Debug)]

@@ -11,8 +11,9 @@ use std::time::Duration;
 use atoll_protocol::ids::{Epoch, Name};
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_NAME;
 use atoll_protocol::quorum::Level;
+use atoll_protocol::scan::{KeyFilter, Segment};
 use atoll_protocol::topology::{Edit, Topology};
-use atoll_protocol::wire::{Failure, GetRequest, Reply, Request};
+use atoll_protocol::wire::{Failure, GetRequest, Pace, Reply, Request, ScanRequest, Wanted};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
@@ -122,6 +123,9 @@ fn bring_newcomers(world: &World, control: &Control, changes: &Changes) {
             100
         };
     let delay = delay_of_changes(world.plan());
+    if !delay.is_zero() {
+        newcomers.iter().for_each(|newcomer| world.put_behind_slow_link(newcomer));
+    }
     let work = async move {
         admin.env.sleep(delay).await;
         let add = |newcomer: &Newcomer| {
@@ -142,25 +146,49 @@ fn bring_newcomers(world: &World, control: &Control, changes: &Changes) {
         }
         tell(Fate::There);
         joins.iter().for_each(|join| join());
-        let get = Request::Get(GetRequest {
-            keyspace: Name::new(DEFAULT_KEYSPACE_NAME).expect("it is a name"),
-            key: Bytes::from_static(b"default-0"),
-            level: Level::One,
-            at_least: None,
-        });
-        let mut silent = newcomers;
-        while let Some(Newcomer { process, .. }) = silent.last()
-            && !control.is_over()
-        {
-            if let Some((Reply::Get { .. }, _)) = admin.ask(process.0, &get, Bytes::new()).await {
-                recorder.reach("node that joined answered");
-                silent.pop();
-            } else {
-                admin.env.sleep(AGAIN_AFTER).await;
-            }
-        }
+        ask_newcomers(admin, newcomers, &control, &recorder).await;
     };
     world.exec.spawn(owner, "admin", Box::pin(work));
+}
+
+/// Asks each of `newcomers` for a key until it answers, and then for a page of a scan.
+async fn ask_newcomers(
+    mut admin: Admin,
+    newcomers: Vec<Newcomer>,
+    control: &Control,
+    recorder: &Recorder,
+) {
+    let get = Request::Get(GetRequest {
+        keyspace: Name::new(DEFAULT_KEYSPACE_NAME).expect("it is a name"),
+        key: Bytes::from_static(b"default-0"),
+        level: Level::One,
+        at_least: None,
+    });
+    let scan = Request::Scan(ScanRequest {
+        keyspace: Name::new(DEFAULT_KEYSPACE_NAME).expect("it is a name"),
+        keys: KeyFilter::default(),
+        segment: Segment::default(),
+        pace: Pace::Resting,
+        level: Level::One,
+        cursor: None,
+        items_max: 1,
+        wanted: Wanted::Keys,
+    });
+    let mut silent = newcomers;
+    while let Some(Newcomer { process, .. }) = silent.last()
+        && !control.is_over()
+    {
+        if let Some((Reply::Get { .. }, _)) = admin.ask(process.0, &get, Bytes::new()).await {
+            recorder.reach("node that joined answered");
+            admin.env.sleep(AGAIN_AFTER).await;
+            if let Some((Reply::Page { .. }, _)) = admin.ask(process.0, &scan, Bytes::new()).await {
+                recorder.reach("node that joined answered a scan");
+            }
+            silent.pop();
+        } else {
+            admin.env.sleep(AGAIN_AFTER).await;
+        }
+    }
 }
 
 /// Whether a change that was not acknowledged may have been made.

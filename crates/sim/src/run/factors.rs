@@ -37,6 +37,8 @@ pub(super) fn change_factors(world: &World, control: &Control, count: u32) {
     let (control, recorder) = (control.clone(), world.recorder.clone());
     let topology = world.topology.clone();
     let seats = world.members().len() as u64;
+    let founding: Vec<(Name, u8)> =
+        topology.dcs().iter().map(|dc| (dc.name.clone(), dc.replication_factor)).collect();
     let delay = delay_of_changes(world.plan());
     // Late changes follow each other closely, so that they meet the move.
     let pause_ms_max = if delay.is_zero() { PAUSE_MS_MAX } else { PAUSE_MS_MAX / 3 };
@@ -57,7 +59,11 @@ pub(super) fn change_factors(world: &World, control: &Control, count: u32) {
             let emptied = changed.iter().find(|(_, factors)| has_empty(factors)).map(|(id, _)| *id);
             let keyspace = emptied.or_else(|| keyspace.map(|keyspace| keyspace.id));
             let Some(keyspace) = keyspace else { continue };
-            let factors = other_factors(&topology, &mut admin.prng);
+            let mut factors = other_factors(&topology, &mut admin.prng);
+            // A change that is taken back returns the keyspace to its placement group.
+            if !delay.is_zero() && changed.get(&keyspace).is_some_and(|last| *last != founding) {
+                factors.clone_from(&founding);
+            }
             let edit = Edit::Replicate { keyspace, factors: factors.clone() };
             if admin.change(seat, vec![edit], &recorder).await.is_ok() {
                 recorder.reach("replication factors changed");

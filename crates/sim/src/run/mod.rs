@@ -32,7 +32,7 @@ use atoll_protocol::ids::{DcIndex, NodeIndex};
 use crate::check;
 use crate::check::available::Terms;
 use crate::history::{History, Violation};
-use crate::plan::{Knobs, Plan};
+use crate::plan::{Incident, Knobs, Plan};
 use crate::world::World;
 
 pub use crate::exec::Trace;
@@ -70,8 +70,11 @@ pub fn run(plan: &Plan, trace: Trace) -> Report {
         (state.history.clone(), state.situations.clone(), state.tally())
     };
     let mut violations = check::check(&history);
-    // A disk that a run can fill refuses writes between two samples.
-    if plan.knobs.disk_bytes >= Knobs::plain(0).disk_bytes {
+    // Outages that are not recorded: a disk that a run can fill refuses writes between two samples, and the link of a node that joins
+    // late is slow.
+    if plan.knobs.disk_bytes >= Knobs::plain(0).disk_bytes
+        && plan.workload.incident != Some(Incident::Regrouping)
+    {
         violations.extend(check::available::unavailable(&history, &terms(plan, founders)));
     }
     let report = Report {

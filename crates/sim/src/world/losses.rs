@@ -1,6 +1,7 @@
 //! Machines that are lost for good, those that come back all the same, and new ones at their addresses.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use atoll_protocol::topology::Topology;
 
@@ -8,6 +9,9 @@ use super::member::Stop;
 use super::{Command, World};
 use crate::disk::Loss;
 use crate::history::{Forgetting, LossKind};
+
+/// Nodes try to reach a missing peer at least this often.
+const FIRST_CALL_AFTER: Duration = Duration::from_millis(1_500);
 
 impl World {
     /// Has the machine of a founder lose power and stay away. `how` says whether it may come back.
@@ -45,12 +49,18 @@ impl World {
         })
     }
 
-    /// Gives a node an empty disk, and starts it again.
+    /// Gives a node an empty disk, and starts it again. The others call it only after a moment, as real nodes do between two attempts.
     pub fn empty_disk(&mut self, number: usize) {
         self.count("wipe");
         self.kill(number, Loss::PowerLost);
         self.replace_disk(number);
-        self.boot_after(number, super::RESTART_AFTER);
+        self.boot(number);
+        let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != number);
+        for process in others.map(|(_, member)| member.process) {
+            self.exec.pause(process);
+            let exec = self.exec.clone();
+            self.exec.after(FIRST_CALL_AFTER, None, move || exec.resume(process));
+        }
     }
 
     /// Starts a node on an empty disk in the place of a lost one. `topology` has added it under the same name.

@@ -14,10 +14,13 @@ use super::member::Member;
 use super::{Command, World};
 use crate::disk::{Loss, SimDisk};
 use crate::exec::{ClockSetting, ProcessId};
-use crate::net::Net;
+use crate::net::{Effect, FaultId, Net, Trouble};
 
 /// Pause before a node that cannot start yet is started again.
 const AGAIN_AFTER: Duration = Duration::from_millis(500);
+
+/// Longest delay of a slow link: less than the second from which a node counts as silent.
+const SLOW_LINK: Duration = Duration::from_millis(600);
 
 /// A machine for a node that is not in the topology.
 #[derive(Clone)]
@@ -55,6 +58,20 @@ impl World {
     pub fn join(&self, newcomer: &Newcomer) -> impl Fn() + Send + Sync + use<> {
         let (commands, process) = (self.commands.clone(), newcomer.process);
         move || commands.lock().push_back(Command::Join(process))
+    }
+
+    /// Delays everything between `newcomer` and the founders until the healing, so that its copying spans changes of the topology.
+    pub fn put_behind_slow_link(&self, newcomer: &Newcomer) {
+        let founders: Vec<ProcessId> = self.nodes.iter().map(|member| member.process).collect();
+        let effect = Effect::Degrade {
+            loss_per_mille: 0,
+            duplicate_per_mille: 0,
+            jitter: SLOW_LINK,
+            bytes_per_second: 0,
+        };
+        let trouble =
+            Trouble { from: founders.into_iter().collect(), to: [newcomer.process].into(), effect };
+        self.net.set(FaultId(u64::MAX - newcomer.process.0 as u64), trouble);
     }
 
     /// Starts the node of `process`, once a running node knows it.

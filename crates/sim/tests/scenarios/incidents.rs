@@ -50,3 +50,14 @@ fn an_emptied_founder_rejoins() {
         .all_had(&["emptied founder rejoined"])
         .nothing_was_lost();
 }
+
+/// It has never met that founder, and must learn from the others what it understands.
+#[test]
+fn a_node_that_joins_while_a_founder_is_down_answers_scans() {
+    Scenario::nodes(3)
+        .nodes_join()
+        .during(0..8_000, kill(2))
+        .seeds(4..=4)
+        .run()
+        .all_had(&["node that joined answered a scan"]);
+}

@@ -28,10 +28,10 @@ impl Worker for Armed {
     fn renew(&mut self) {}
 }
 
-fn hunted(name: &str, bad: u64, workers: usize) -> Row {
+fn hunted(name: &'static str, bad: u64, workers: usize) -> Row {
     let hunt = Hunt { seeds: 40, time: None, tier: Tier::Messages };
     let candidate = Candidate {
-        name: name,
+        name,
         description: "",
         source: "peer#1",
         breaks: "P1",

@@ -27,7 +27,7 @@ const INCIDENTS: [(&str, Incident, u32); 4] = [
 ];
 
 /// Time for deletions, a purge, and then a move.
-const REGROUPING_MS_MIN: u64 = 14_000;
+const REGROUPING_MS_MIN: u64 = 20_000;
 
 impl Plan {
     pub(super) fn draw_incident(&mut self, share: &impl Fn(&str) -> Share) {
@@ -63,9 +63,10 @@ impl Plan {
         let all: u8 = replicas.iter().sum();
         let fewest = match incident {
             Incident::Regrouping => {
-                (workload.topology_changes, workload.factor_changes) = (1, small(prng, 4, 8));
+                (workload.topology_changes, workload.factor_changes) = (1, small(prng, 6, 12));
                 workload.mix.delete = workload.mix.delete.max(5);
-                plan.knobs.purge_after_ms = Some(1_000);
+                // Few partitions, so that purged and live keys share them.
+                (plan.knobs.purge_after_ms, plan.shape.partitions) = (Some(1_000), 8);
                 plan.safety_ms = plan.safety_ms.max(REGROUPING_MS_MIN);
                 all
             }

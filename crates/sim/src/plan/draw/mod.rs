@@ -26,7 +26,7 @@ mod workload;
 
 use atoll_prng::Prng;
 
-use super::{Fault, FaultKind, Healers, Knobs, Mix, Plan, Tier};
+use super::{DcShape, Fault, FaultKind, Healers, Knobs, Mix, Plan, Tier};
 
 pub use data::{ALTERATIONS, COLD_KEYS, SCANS, TOUCHES};
 pub use incidents::{EMPTIED_FOUNDER, LOST_DC, LOST_NODE, REGROUPING};
@@ -77,6 +77,12 @@ pub const MOVES: &str = "moves";
 
 /// Machines are lost for good, and replaced.
 pub const LOST_MACHINES: &str = "lost_machines";
+
+/// Three datacenters of three nodes: a quorum needs another datacenter, and survives the loss of one.
+pub const THREE_REGIONS: &str = "three_regions";
+
+/// Five nodes with three replicas of each key: many puts are forwarded.
+pub const FIVE_NODES: &str = "five_nodes";
 
 /// Deletions are purged.
 pub const PURGES: &str = "purges";
@@ -129,6 +135,8 @@ impl Plan {
                 TOUCHES,
                 ALTERATIONS,
                 COLD_KEYS,
+                FIVE_NODES,
+                THREE_REGIONS,
                 LOST_NODE,
                 LOST_DC,
                 REGROUPING,
@@ -139,7 +147,12 @@ impl Plan {
 
     /// The plan of `seed`; `share` says how many plans have each kind of trouble.
     fn draw_by(seed: u64, tier: Tier, share: impl Fn(&str) -> Share) -> Self {
-        let shape = shape::draw(&mut Prng::stream(seed, "plan/shape"), tier);
+        let mut shape = shape::draw(&mut Prng::stream(seed, "plan/shape"), tier);
+        if share(THREE_REGIONS) == Share::All {
+            shape.dcs = vec![DcShape { nodes: 3, racks: 3, replication_factor: 3 }; 3];
+        } else if share(FIVE_NODES) == Share::All {
+            shape.dcs = vec![DcShape { nodes: 5, racks: 5, replication_factor: 3 }];
+        }
         let knobs = knobs::draw(&mut Prng::stream(seed, "plan/knobs"), shape.nodes());
         let safety_ms = Prng::stream(seed, "plan/safety").between(4_000, 20_000);
         let mut workload =

@@ -1,0 +1,91 @@
+//! Presents this node's data directory to the others, and takes their verdicts.
+
+use atoll_protocol::directory::{Opinion, Presented, Progress, Standing, Verdict};
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::{Failure, Features, Introduction, PeerReply, PeerRequest};
+use bytes::Bytes;
+
+use super::{ANSWER_MAX, CLOCK_DELAY_MAX, Directory, Own};
+use crate::conditions::Trouble;
+use crate::net::{CallError, PeerLink};
+
+impl Directory {
+    /// Presents this node on a new connection, and takes the verdict.
+    pub async fn introduce(&self, to: &PeerLink) {
+        while !to.link.is_closed() {
+            let request = PeerRequest::Introduce(self.introduction());
+            let asked = self.inner.deps.env.mono();
+            let deadline = asked.after(ANSWER_MAX);
+            match self.inner.deps.peers.ask_on(to, &request, deadline).await {
+                Ok(answered) => {
+                    self.take_reply(to.peer, asked, answered.reply).await;
+                    return self.ask_for_features(to.peer).await;
+                }
+                Err(CallError::Deadline) => {}
+                Err(CallError::NotSent | CallError::Lost | CallError::Malformed) => return,
+            }
+        }
+    }
+
+    /// What this node says of itself.
+    pub fn introduction(&self) -> Introduction {
+        let deps = &self.inner.deps;
+        let Own { directory, origin, .. } = *self.inner.own.lock();
+        let progress = Progress {
+            directory: directory.id,
+            starts: directory.starts,
+            boot: self.inner.boot,
+            sequence: deps.replica.sequence(),
+        };
+        let generation = directory.generation;
+        let standing = deps.replica.standing().told();
+        let presented = Presented { generation, progress, standing, origin };
+        let wall = deps.env.machine_wall();
+        Introduction { features: Features::OWN, directory: presented, wall }
+    }
+
+    async fn take_reply(&self, from: NodeIndex, asked: MonoTime, reply: PeerReply) {
+        match reply {
+            PeerReply::Introduced { introduction, verdict } => {
+                let standing = introduction.directory.standing;
+                self.inner.others.take_opinion(from, Opinion::Said(verdict), standing);
+                if self.inner.deps.env.mono().since(asked) < CLOCK_DELAY_MAX {
+                    self.note_clock(from, introduction.wall);
+                }
+                if verdict == Verdict::Rival {
+                    let detail = "another process is connected to the other nodes as this one; this one is turned away. \
+                                  Stop one of them, or give it a name, a certificate and an empty data directory of its own";
+                    self.inner.own.lock().claimed = Some(self.inner.deps.env.mono());
+                    self.inner.deps.conditions.raise(Trouble::ClaimedTwice, "", detail);
+                }
+            }
+            // A node of a version without introductions: it remembers no directories.
+            reply => {
+                if matches!(reply, PeerReply::Failed(Failure::Invalid(_))) {
+                    self.inner.others.forget_features(from);
+                }
+                self.inner.others.take_opinion(from, Opinion::None, Standing::Serving);
+            }
+        }
+        self.note_features();
+        self.inner.changed.notify_one();
+    }
+
+    /// Presents this node to all others again.
+    pub(super) async fn introduce_again(&self) {
+        let deps = &self.inner.deps;
+        let view = deps.cluster.view();
+        let others = view.topology.node_indices().filter(|node| *node != deps.cluster.own());
+        let asked = others.map(async |node| {
+            let request = PeerRequest::Introduce(self.introduction());
+            let asked = deps.env.mono();
+            let deadline = asked.after(ANSWER_MAX);
+            // Who is away is told on the next connection.
+            if let Ok((reply, _)) = deps.peers.call(node, &request, Bytes::new(), deadline).await {
+                self.take_reply(node, asked, reply).await;
+            }
+        });
+        futures_util::future::join_all(asked).await;
+    }
+}
