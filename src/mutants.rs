@@ -5,7 +5,7 @@ pub(crate) use atoll_seeded_bug::seeded_bug;
 atoll_seeded_bug::mutants! {
     /// A new owner compares itself a last time before the old one refuses older requests (`src/moves/take_over`).
     /// Circumstance: a put by a coordinator that has not heard of the move, acknowledged after that comparison.
-    CopiedBeforeSeal = "copied-before-seal", "moves scylladb#6126", "P1", Tests("atolldb", "moves::"),
+    CopiedBeforeSeal = "copied-before-seal", "moves scylladb#6126", "P1", Cluster,
         "the last comparison of a move does not wait for the old owner to be sealed";
 
     /// A new owner counts although its last comparison failed (`src/moves/take_over`).
@@ -55,7 +55,7 @@ atoll_seeded_bug::mutants! {
 
     /// A node that owns a partition again goes on under the counters of its earlier copy (`src/moves/take_over`).
     /// Circumstance: a partition that leaves a node and returns within one life of it.
-    RegainedUnderOldIncarnation = "regained-under-old-incarnation", "A1 riak_kv#679", "P1", Tests("atolldb", "a_node_that_owns_a_partition_again"),
+    RegainedUnderOldIncarnation = "regained-under-old-incarnation", "A1 riak_kv#679", "P1", Tests("cluster", "a_node_that_owns_a_partition_again"),
         "a node that regains a partition mints under the incarnation that it had";
 
     /// What was held for a node that has left the owners of its key is forgotten (`src/handoff/pass_on`).
@@ -356,7 +356,7 @@ atoll_seeded_bug::mutants! {
 
     /// A scan asks no other replica while one is silent (`src/coordinator/scan`).
     /// Circumstance: a replica dies, and is not marked down yet.
-    ScanWaitsForSilent = "scan-waits-for-silent", "Atoll 2026-12", "P11", Cluster,
+    ScanWaitsForSilent = "scan-waits-for-silent", "Atoll 2026-12", "P11", Tests("scenarios", "incidents::no_quorum_request"),
         "a scan reaches its deadline although enough replicas would answer";
 
     /// A caller that the own topology does not have is refused unheard (`src/epochs/strangers`).
@@ -391,6 +391,6 @@ atoll_seeded_bug::mutants! {
 
     /// A put is forwarded without a sign of life from the replica (`src/service/forward`).
     /// Circumstance: a replica dies, and is not marked down yet.
-    ForwardedToSilent = "forwarded-to-silent", "Atoll 2026-12", "P11", Cluster,
+    ForwardedToSilent = "forwarded-to-silent", "Atoll 2026-12", "P11", Tests("scenarios", "incidents::forwarded_puts"),
         "a forwarded put waits for a dead replica although another one could coordinate it";
 }

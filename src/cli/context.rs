@@ -2,9 +2,10 @@
 //!
 //! 1. Find the profile: `--profile`, `ATOLL_PROFILE`, `./.atoll/client.toml`, the user's configuration folder (SDK).
 //! 2. Put what the command line says on top of it.
-//! 3. Connect as the client, or as the admin where a command changes the cluster.
+//! 3. Connect as the client; or as the admin where a command changes the cluster, or needs a keyspace that is closed to the client.
 
 use atoll_client::{Client, ErrorKind, ProfileError, ProfileFile, Role, find_profile};
+use atoll_protocol::ids::Name;
 
 use super::common::ConnectArgs;
 use super::exit::Error;
@@ -22,6 +23,40 @@ pub(super) async fn connect_as_admin_if_possible(args: &ConnectArgs) -> Result<C
         }
         client => client,
     }
+}
+
+/// Connects as the client. If that does not see `keyspace`, connects as the profile's admin instead: grants must not lock the operator out.
+///
+/// # Errors
+/// As [`connect`].
+pub(super) async fn connect_for(args: &ConnectArgs, keyspace: &Name) -> Result<Client, Error> {
+    let client = connect(args, Role::Client).await?;
+    let has_admin = || {
+        Ok::<_, ProfileError>(
+            ProfileFile::load(&find_profile(args.profile.as_deref())?)?.admin.is_some(),
+        )
+    };
+    let is_hidden = has_admin()?
+        && client
+            .keyspaces()
+            .await
+            .is_ok_and(|visible| visible.iter().all(|of| of.name != *keyspace));
+    Ok(if is_hidden { elevated(client, args).await } else { client })
+}
+
+/// Connects as the client, whose certificate must be valid, and then as the profile's admin if possible: for reports on all keyspaces.
+///
+/// # Errors
+/// As [`connect`].
+pub(super) async fn connect_for_reports(args: &ConnectArgs) -> Result<Client, Error> {
+    Ok(elevated(connect(args, Role::Client).await?, args).await)
+}
+
+/// The admin's connection in place of `client`, if there can be one.
+async fn elevated(client: Client, args: &ConnectArgs) -> Client {
+    let Ok(admin) = connect(args, Role::Admin).await else { return client };
+    client.close().await;
+    admin
 }
 
 /// Connects to the cluster that `args` and the profile name.

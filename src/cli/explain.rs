@@ -18,7 +18,7 @@ use atoll_protocol::wire::{ReplicaReport, ReplicaState, VersionSummary};
 use clap::Args;
 
 use super::common::{ConnectArgs, KeyspaceArg, ReportArg, key_bytes};
-use super::context::connect_as_admin_if_possible;
+use super::context::connect_for;
 use super::exit::Error;
 use super::output::{Align, Columns, Console, NOTHING, ReportFormat, brief, moment, round_trip};
 
@@ -65,7 +65,7 @@ pub(super) async fn explain(args: ExplainArgs, console: &mut Console) -> Result<
     let ExplainArgs { key, keyspace, output, connect: connection } = args;
     let key = key_bytes(key);
     super::ring::check_key(&key)?;
-    let client = connect_as_admin_if_possible(&connection).await?;
+    let client = connect_for(&connection, &keyspace.keyspace).await?;
     let explained = client.explain(keyspace.keyspace.as_str(), &key).await.map_err(Error::read)?;
     client.close().await;
     let findings = Findings::of(&explained);

@@ -19,7 +19,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::common::{ConnectArgs, KeyspaceArg, ReportArg, key_bytes};
-use super::context::connect_as_admin_if_possible;
+use super::context::connect_for;
 use super::exit::Error;
 use super::output::{Align, Columns, Console, NOTHING, ReportFormat, brief};
 
@@ -88,7 +88,7 @@ pub(super) async fn ring(args: RingArgs, console: &mut Console) -> Result<(), Er
     let RingArgs { key, keyspace, output, connect: connection } = args;
     let key = key.map(key_bytes);
     key.as_deref().map_or(Ok(()), check_key)?;
-    let client = connect_as_admin_if_possible(&connection).await?;
+    let client = connect_for(&connection, &keyspace.keyspace).await?;
     let view = client.cluster().await.map_err(Error::read)?;
     client.close().await;
     let Some(definition) = view.keyspaces.by_name(&keyspace.keyspace) else {

@@ -9,7 +9,7 @@ use atoll_protocol::topology::CAPACITY_MAX;
 use clap::{ArgAction, Args, Subcommand};
 
 use super::common::ReachArgs;
-use super::context::{connect, connect_as_admin_if_possible};
+use super::context::{connect, connect_for_reports};
 use super::exit::Error;
 use super::flags::flag;
 use super::meter::Meter;
@@ -312,7 +312,7 @@ pub(super) async fn topology(args: TopologyArgs, console: &mut Console) -> Resul
 
 /// `atoll topology show`.
 async fn show(ShowArgs { wait, reach }: &ShowArgs, console: &mut Console) -> Result<(), Error> {
-    let client = connect_as_admin_if_possible(&reach.connect).await?;
+    let client = connect_for_reports(&reach.connect).await?;
     let topology = match wait {
         Moment::Now => client.topology().await,
         Moment::Settled => {

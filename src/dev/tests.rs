@@ -278,7 +278,8 @@ fn ready_means_that_all_expected_nodes_see_each_other() {
     let down = [report("a", Some(&["b"])), report("b", Some(&["a"])), report("c", None)];
     assert_eq!(lacking(&down, &all), [(name("c"), "refused".to_owned())]);
     assert_eq!(lacking(&down, &names(&["a", "b"])), []);
-    assert_eq!(lacking(&full[..2], &all).len(), 1);
+    // A node that the cluster has removed, or has not added, is not waited for.
+    assert_eq!(lacking(&full[..2], &all), []);
 }
 
 #[test]

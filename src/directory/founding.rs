@@ -14,9 +14,9 @@ use super::Directory;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// How long a lone founder with a new data directory waits for calls. Nodes try to reach a missing peer at least every 1.5 s, and an
-/// attempt that is in flight repeats its first packet within a second.
-pub const FOUNDING_WAIT: Duration = Duration::from_secs(3);
+/// How long a lone founder with a new data directory waits for calls. If it comes back at once, its peers first have to give up their old
+/// connections, which takes up to 4 s. After that they try to reach it at least every 1.5 s, the first time after 0.1 s.
+pub const FOUNDING_WAIT: Duration = Duration::from_secs(5);
 
 /// Why the verdicts of other nodes are not acted on for now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

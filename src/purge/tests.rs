@@ -11,9 +11,9 @@ use crate::repair::RepairPacing;
 
 const HOUR: Duration = Duration::from_hours(1);
 
-/// That leader may take nodes for owners that have handed their partitions over.
+/// The two may disagree on who owns the partitions, and on which keyspaces are compared together.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_with_an_older_topology_gets_no_cut() {
+async fn a_leader_with_another_topology_gets_no_cut() {
     let folder = tempfile::tempdir().unwrap();
     let deps = first_of_three(&folder);
     let repair = Repair::new(&deps, RepairPacing { cycle: HOUR });
@@ -24,7 +24,7 @@ async fn a_leader_with_an_older_topology_gets_no_cut() {
     let second = deps.cluster.view().topology.after(&[Edit::Pause]).unwrap();
     deps.cluster.change_topology(second).unwrap();
     for partitions in [vec![Partition(0)], Vec::new()] {
-        for (epoch, is_answered) in [(1, false), (2, true), (3, true)] {
+        for (epoch, is_answered) in [(1, false), (2, true), (3, false)] {
             let request = PurgeRequest::Cut { partitions: partitions.clone() };
             let reply = purge.answer(request, Epoch(epoch)).await;
             assert_eq!(matches!(reply, PurgeReply::Cut(_)), is_answered, "{epoch}: {reply:?}");

@@ -9,7 +9,8 @@ use atoll_protocol::record::{PIECE_BYTES_MAX, Record};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::wire::{
-    self, Envelope, Failure, Invalid, Kind, Known, PeerNotice, PeerReply, PeerRequest, PutRequest,
+    self, Envelope, Failure, HandoffRequest, Invalid, Kind, Known, PeerNotice, PeerReply,
+    PeerRequest, PutRequest,
 };
 use bytes::Bytes;
 use tokio::sync::oneshot;
@@ -182,8 +183,8 @@ impl Service {
                 return answer_read(read.await, known.as_ref());
             }
             PeerRequest::TracedRead { trace, keyspace, key, known } => {
-                let read = self.read((keyspace, &key), planned, deadline);
-                return answer_read(self.traced(trace, read).await, known.as_ref());
+                let read = self.traced(trace, self.read((keyspace, &key), planned, deadline));
+                return answer_read(read.await, known.as_ref());
             }
             PeerRequest::Repair { keyspace, key } => {
                 return repaired(self.apply((keyspace, &key), payload, planned).await);
@@ -208,10 +209,7 @@ impl Service {
                 self.put_for_peer((request, payload), (local, deadline), Some(trace), by).await
             }
             PeerRequest::Repairs(command) => PeerReply::Repairs(self.parts.repair.command(command)),
-            PeerRequest::Handoff(request) => {
-                let answer = self.parts.handoff.answer(from.peer, request, payload).await;
-                answer.map_or_else(PeerReply::Failed, PeerReply::Handoff)
-            }
+            PeerRequest::Handoff(request) => self.answer_on_hints(from, request, payload).await,
             PeerRequest::Hints(command) => {
                 PeerReply::Hints(self.parts.handoff.command(command).await)
             }
@@ -239,6 +237,16 @@ impl Service {
             }
         };
         (reply, Bytes::new())
+    }
+
+    async fn answer_on_hints(
+        &self,
+        from: &PeerLink,
+        request: HandoffRequest,
+        payload: Bytes,
+    ) -> PeerReply {
+        let answer = self.parts.handoff.answer(from.peer, request, payload).await;
+        answer.map_or_else(PeerReply::Failed, PeerReply::Handoff)
     }
 
     async fn answer_on_trees(

@@ -16,7 +16,7 @@ async fn a_keyspace_is_created_once_and_known_everywhere() {
     assert_eq!(created.json()["replication_factor"]["eu"], 2, "{created}");
 
     let again = at(2).run(&create).await.expect_code(2);
-    again.expect_words(&["orders", "nothing was written"]);
+    again.expect_words(&["orders", "nothing was changed"]);
 
     for index in 0..3 {
         let shown = at(index).ok(&["keyspace", "show", "orders", "-o", "json"]).await.json();

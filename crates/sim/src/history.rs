@@ -248,7 +248,9 @@ pub struct History {
     pub scans: Vec<Scan>,
     /// Pages of scans that have failed, each as a get of some key of the keyspace.
     pub failed_pages: Vec<Op>,
-    /// When nodes and links were not in order.
+    /// When each node first started.
+    pub started: BTreeMap<NodeIndex, MonoTime>,
+    /// When nodes and links were not in order, after the warm-up.
     pub outages: Vec<Outage>,
     /// The gets that stand for items of scans.
     pub items: BTreeSet<OpId>,

@@ -71,7 +71,7 @@ atoll_seeded_bug::mutants! {
 
     /// The checksum of a block is not compared (`storage/sstable/frame`).
     /// Circumstance: bit rot in a table, then a read of that block.
-    BlockChecksumSkipped = "block-checksum-skipped", "H2 FAST'17 CORDS", "P8", Tests("atoll_storage", "sstable::"),
+    BlockChecksumSkipped = "block-checksum-skipped", "H2 FAST'17 CORDS", "P8", Tests("atoll_storage", "sstable::frame::"),
         "a damaged block is read as if it were sound";
 
     /// Checksums do not cover the place where bytes belong (`storage/checksum`).
@@ -124,18 +124,18 @@ atoll_seeded_bug::mutants! {
     /// A relocation takes its table for the bottom (`storage/compaction/execute`).
     /// Circumstance: an operand or a delete in a table that is relocated, with older entries of the key a level deeper.
     /// Clusters relocate everywhere but in such a table.
-    RelocationTakesBottom = "relocation-takes-bottom", "B1 CASSANDRA-18507", "P2", Tests("atoll_storage", "engine::"),
+    RelocationTakesBottom = "relocation-takes-bottom", "B1 CASSANDRA-18507", "P2", Tests("engine", "values_kept::"),
         "a relocation drops deletes and floors although deeper levels hold the key";
 
     /// A value that cannot be read is relocated as something else, under the digest of that (`storage/compaction/outputs`).
     /// Circumstance: bit rot in a value, its relocation, then a read.
-    RelocationBlessesDamage = "relocation-blesses-damage", "H2 lsm-tree#300", "P8", Tests("atoll_storage", "engine::"),
+    RelocationBlessesDamage = "relocation-blesses-damage", "H2 lsm-tree#300", "P8", Tests("engine", "values_kept::"),
         "a relocation writes a damaged value anew as if it were sound";
 
     /// A flush that a full disk kept out of the manifest removes the segment of its memtable (`storage/engine/install`).
     /// Circumstance: the disk fills up between a table and its edit, then a crash before the next flush. Faults of a
     /// cluster begin between jobs, never within one.
-    AbandonedFlushUnlinksSegment = "abandoned-flush-unlinks-segment", "H13 CASSANDRA-18336", "P1", Tests("atoll_storage", "engine::"),
+    AbandonedFlushUnlinksSegment = "abandoned-flush-unlinks-segment", "H13 CASSANDRA-18336", "P1", Tests("engine", "values_kept::"),
         "a flush that a full disk stopped removes the log segment that it points into";
 
     /// Values are looked for at the beginning of their record (`storage/wal/segment`).

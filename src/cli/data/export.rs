@@ -9,7 +9,7 @@ use clap::{Args, ValueEnum};
 
 use super::scan::WhichArgs;
 use crate::cli::common::ConnectArgs;
-use crate::cli::context::connect_as_admin_if_possible;
+use crate::cli::context::connect_for;
 use crate::cli::exit::Error;
 use crate::cli::exported::ExportedRow;
 use crate::cli::output::counted;
@@ -43,7 +43,7 @@ enum ExportFormat {
 /// `atoll export`.
 pub(in crate::cli) async fn export(args: ExportArgs, console: &mut Console) -> Result<(), Error> {
     let ExportArgs { which, format, after, connect: how } = args;
-    let client = connect_as_admin_if_possible(&how).await?;
+    let client = connect_for(&how, &which.keyspace.keyspace).await?;
     let name = which.keyspace.keyspace.clone();
     let mut scan = which.into_scan(&client.keyspace(name.as_str()));
     if format == ExportFormat::Csv && after.is_none() {

@@ -15,7 +15,7 @@ use super::print::{item_json, items_table};
 use super::scan::Shown;
 use super::{RequestArgs, SloppyArg};
 use crate::cli::common::key_bytes;
-use crate::cli::context::connect_as_admin_if_possible;
+use crate::cli::context::connect_for;
 use crate::cli::exit::Error;
 use crate::cli::output::counted;
 use crate::cli::output::{Console, Format, brief};
@@ -50,7 +50,7 @@ async fn connected(how: &RequestArgs) -> Result<(Client, Keyspace), Error> {
         let what = "--session, --trace, -o raw and -o context are for one key";
         return Err(Error::usage(what, "leave them out, or name one key"));
     }
-    let client = connect_as_admin_if_possible(&how.connect).await?;
+    let client = connect_for(&how.connect, &how.keyspace.keyspace).await?;
     let keyspace = client.keyspace(how.keyspace.keyspace.as_str());
     Ok((client, keyspace))
 }

@@ -29,7 +29,7 @@ use atoll_protocol::units::parse_positive_span;
 use clap::{ArgAction, Args};
 
 use super::common::{ConnectArgs, KeyspaceArg, key_bytes};
-use super::context::connect_as_admin_if_possible;
+use super::context::connect_for;
 use super::exit::Error;
 use super::output::{Console, Format};
 
@@ -174,7 +174,7 @@ pub(super) async fn set(args: SetArgs, console: &mut Console) -> Result<(), Erro
     let value = take_value(value.as_deref(), file, console)?;
     let KeyArgs { key, how: at } = at;
     let session = at.session.map(SessionFile::open).transpose()?;
-    let client = connect_as_admin_if_possible(&at.connect).await?;
+    let client = connect_for(&at.connect, &at.keyspace.keyspace).await?;
     let target = RequestTarget::new(&client, &at.keyspace.keyspace, session);
     let mut set = target.keyspace.set(key_bytes(key), value);
     if let Some(ttl) = ttl {
@@ -202,7 +202,7 @@ pub(super) async fn put(args: PutArgs, console: &mut Console) -> Result<(), Erro
     let value = take_value(value.as_deref(), file, console)?;
     let KeyArgs { key, how: at } = at;
     let session = at.session.map(SessionFile::open).transpose()?;
-    let client = connect_as_admin_if_possible(&at.connect).await?;
+    let client = connect_for(&at.connect, &at.keyspace.keyspace).await?;
     let target = RequestTarget::new(&client, &at.keyspace.keyspace, session);
     let mut put = target.keyspace.put(key_bytes(key), value);
     if let Some(context) = &context {
@@ -236,7 +236,7 @@ pub(super) async fn get(args: GetArgs, console: &mut Console) -> Result<(), Erro
     let key = keys.pop().unwrap_or_default();
     let RequestArgs { keyspace, level, output, session, trace: traced, connect: connection } = how;
     let session = session.map(SessionFile::open).transpose()?;
-    let client = connect_as_admin_if_possible(&connection).await?;
+    let client = connect_for(&connection, &keyspace.keyspace).await?;
     let (keyspace, key) = (keyspace.keyspace, key_bytes(key));
     let target = RequestTarget::new(&client, &keyspace, session);
     let mut get = target.keyspace.get(&key);
@@ -263,7 +263,7 @@ pub(super) async fn delete(args: DeleteArgs, console: &mut Console) -> Result<()
     }
     let key = keys.pop().unwrap_or_default();
     let session = at.session.map(SessionFile::open).transpose()?;
-    let client = connect_as_admin_if_possible(&at.connect).await?;
+    let client = connect_for(&at.connect, &at.keyspace.keyspace).await?;
     let target = RequestTarget::new(&client, &at.keyspace.keyspace, session);
     let mut delete = target.keyspace.delete(key_bytes(key));
     if let Some(context) = &context {
@@ -291,7 +291,7 @@ pub(super) async fn delete(args: DeleteArgs, console: &mut Console) -> Result<()
 pub(super) async fn touch(args: TouchArgs, console: &mut Console) -> Result<(), Error> {
     let TouchArgs { at: KeyArgs { key, how: at }, ttl } = args;
     let session = at.session.map(SessionFile::open).transpose()?;
-    let client = connect_as_admin_if_possible(&at.connect).await?;
+    let client = connect_for(&at.connect, &at.keyspace.keyspace).await?;
     let target = RequestTarget::new(&client, &at.keyspace.keyspace, session);
     let key = key_bytes(key);
     let mut touch = target.keyspace.touch(&key, ttl);

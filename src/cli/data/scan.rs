@@ -12,7 +12,7 @@ use clap::Args;
 
 use super::print::{item_json, items_table};
 use crate::cli::common::{ConnectArgs, KeyspaceArg, ReportArg, key_bytes};
-use crate::cli::context::connect_as_admin_if_possible;
+use crate::cli::context::connect_for;
 use crate::cli::exit::Error;
 use crate::cli::output::counted;
 use crate::cli::output::{Console, ReportFormat};
@@ -105,7 +105,7 @@ pub(in crate::cli) async fn scan(args: ScanArgs, console: &mut Console) -> Resul
         (false, true) => Shown::Keys,
         (false, false) => Shown::Values,
     };
-    let client = connect_as_admin_if_possible(&how).await?;
+    let client = connect_for(&how, &which.keyspace.keyspace).await?;
     let name = which.keyspace.keyspace.clone();
     let prefix = which.prefix.clone().unwrap_or_default().to_string_lossy().into_owned();
     let mut scan = which.into_scan(&client.keyspace(name.as_str()));

@@ -44,7 +44,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use tokio::task::block_in_place;
 
 use super::common::{ConnectArgs, KeyspaceArg};
-use super::context::connect_as_admin_if_possible;
+use super::context::connect_for;
 use super::exit::Error;
 use super::output::counted;
 use super::output::{Console, span};
@@ -115,7 +115,7 @@ struct ReadingArgs {
 pub(super) async fn load(args: LoadArgs, console: &mut Console) -> Result<(), Error> {
     let LoadArgs { file, reading, keyspace, level, concurrency, progress, connect: mut how } = args;
     how.deadline.get_or_insert(DEADLINE_DEFAULT);
-    let client = connect_as_admin_if_possible(&how).await?;
+    let client = connect_for(&how, &keyspace.keyspace).await?;
     let (cluster, definition) = find_keyspace(&client, &keyspace.keyspace).await?;
     let reading = reading.into_reading(file.clone());
     let record_bytes_max = definition.record_bytes_max;

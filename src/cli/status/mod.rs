@@ -27,7 +27,7 @@ use clap::{ArgAction, Args};
 use futures_util::future::join;
 
 use super::common::{ConnectArgs, ReportArg};
-use super::context::connect_as_admin_if_possible;
+use super::context::connect_for_reports;
 use super::exit::Error;
 use super::flags::flag;
 use super::output::counted;
@@ -112,7 +112,7 @@ impl Changes {
 
 /// `atoll status`.
 pub(super) async fn status(args: StatusArgs, console: &mut Console) -> Result<(), Error> {
-    let client = connect_as_admin_if_possible(&args.connect).await?;
+    let client = connect_for_reports(&args.connect).await?;
     if args.subject == Subject::Storage {
         let reports = client.storage().await.map_err(Error::read)?;
         client.close().await;

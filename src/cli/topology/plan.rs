@@ -19,7 +19,7 @@ use clap::{ArgAction, Args};
 
 use super::{Place, factor, parse_capacity, parse_place};
 use crate::cli::common::ReachArgs;
-use crate::cli::context::{connect, connect_as_admin_if_possible};
+use crate::cli::context::{connect, connect_for_reports};
 use crate::cli::exit::Error;
 use crate::cli::flags::flag;
 use crate::cli::keyspace::parse_replicas;
@@ -86,7 +86,7 @@ pub(super) async fn plan(
 ) -> Result<(), Error> {
     let client = match purpose {
         Purpose::Apply => connect(&args.reach.connect, Role::Admin).await?,
-        Purpose::Show => connect_as_admin_if_possible(&args.reach.connect).await?,
+        Purpose::Show => connect_for_reports(&args.reach.connect).await?,
     };
     let edits = edits(&client, &args).await?;
     if edits.is_empty() {

@@ -1,6 +1,7 @@
 //! Round trips, truncations and extensions of every variant of every message.
 
 mod activity;
+mod changes;
 mod epochs;
 mod introduction;
 mod keyspaces;
@@ -44,7 +45,7 @@ use crate::quorum::Level;
 use crate::record::{Cell, CellBody, Record};
 use crate::time::WallTime;
 use crate::token::Partition;
-use crate::topology::{Addresses, Edit, Topology, TopologyFile};
+use crate::topology::{Addresses, Edit, InternalEdit, Topology, TopologyFile};
 use crate::version::{Context, Dot, Timestamp};
 
 const ENVELOPE: Envelope =
@@ -122,6 +123,7 @@ fn requests() -> Vec<Request> {
     all.extend(traces::requests());
     all.extend(scan::requests());
     all.extend(keyspaces::requests());
+    all.extend(changes::requests());
     all
 }
 
@@ -368,6 +370,7 @@ fn replies() -> Vec<Reply> {
         Reply::Faults(vec!["a".to_owned(), String::new()]),
     ];
     all.extend(failures().into_iter().map(Reply::Failed));
+    all.extend(changes::replies());
     all
 }
 
@@ -415,6 +418,9 @@ fn repair_requests() -> Vec<RepairRequest> {
         RepairRequest::Forget { purged: vec![purge::purged()] },
         RepairRequest::Done { partition },
     ]
+    .into_iter()
+    .chain(changes::repair_requests())
+    .collect()
 }
 
 fn repair_replies() -> Vec<RepairReply> {
@@ -430,6 +436,9 @@ fn repair_replies() -> Vec<RepairReply> {
         RepairReply::Done,
         RepairReply::Busy,
     ]
+    .into_iter()
+    .chain(changes::repair_replies())
+    .collect()
 }
 
 fn handoff_requests() -> Vec<HandoffRequest> {
@@ -491,6 +500,7 @@ fn peer_requests() -> Vec<PeerRequest> {
         .chain(traces::peer_requests())
         .chain(scan::peer_requests())
         .chain([keyspaces::peer_request(), PeerRequest::FetchTopology])
+        .chain([PeerRequest::Reach(NodeIndex(1)), PeerRequest::Features])
         .collect()
 }
 
@@ -527,6 +537,7 @@ fn peer_replies() -> Vec<PeerReply> {
     all.extend(epochs::ballot_replies().into_iter().map(PeerReply::Ballot));
     all.extend(moves::replies().into_iter().map(PeerReply::Moves));
     all.extend(scaling::replies().into_iter().map(PeerReply::Scale));
+    all.extend(changes::peer_replies());
     all
 }
 
@@ -626,9 +637,15 @@ fn messages_within_messages_are_complete() {
     check_variants(&moves::requests());
     check_variants(&moves::replies());
     check_variants(
-        &[&epochs::edits()[..], &keyspaces::topology_edits(), &[Edit::Scatter]].concat(),
+        &[
+            &epochs::edits()[..],
+            &keyspaces::topology_edits(),
+            &[Edit::Scatter, Edit::Internal(InternalEdit::MarkRevert)],
+        ]
+        .concat(),
     );
     check_variants(&keyspaces::edits());
+    check_variants(&changes::changes());
     check_variants(&scaling::scale_edits());
     check_variants(&scaling::requests());
     check_variants(&scaling::replies());
@@ -767,7 +784,7 @@ fn failures_say_what_may_have_happened() {
 fn failures_read_well() {
     let level = Level::LocalQuorum;
     let unavailable = Failure::Unavailable { level, dc: Some(name("eu")), needed: 2, alive: 1 };
-    let expected = "not enough live replicas in dc \"eu\" for LOCAL_QUORUM: 2 needed, 1 alive; nothing was written";
+    let expected = "not enough live replicas in dc \"eu\" for LOCAL_QUORUM: 2 needed, 1 alive";
     assert_eq!(unavailable.to_string(), expected);
     let unknown = Failure::Unknown { level: Level::All, dc: None, needed: 9, acked: 4 };
     let expected =

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use crate::enumerate;
 use crate::plan::{
-    ALTERATIONS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, FIVE_NODES, HINTS_ALONE, LOST_NODE, MOVES,
-    PURGES, REGROUPING, SCANS, THREE_REGIONS, TOUCHES, Tier,
+    ALTERATIONS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, HINTS_ALONE, LOST_NODE, MOVES, PURGES,
+    REGROUPING, SCANS, THREE_REGIONS, TOUCHES, Tier,
 };
 
 use super::candidates::{Candidate, reached};
@@ -35,14 +35,13 @@ pub struct Hunt {
 const NEEDS: &[(&str, &[&str])] = &[
     ("absent-is-equal", &[COLD_KEYS, "wipe"]),
     ("changed-scope-counts", &[REGROUPING]),
-    ("forwarded-to-silent", &[FIVE_NODES, "kill"]),
     ("founder-serves-at-once", &[EMPTIED_FOUNDER]),
     ("get-speculates-once", &[THREE_REGIONS, "dc_loss"]),
     ("loss-needs-spare", &[LOST_NODE]),
     ("removal-needs-operator", &[LOST_NODE]),
-    ("scan-waits-for-silent", &[SCANS, THREE_REGIONS, "dc_loss"]),
     ("stranger-never-heard", &[EMPTIED_FOUNDER]),
     ("unheard-keyspace-denied", &[COLD_KEYS, "wipe"]),
+    ("copied-before-seal", &[MOVES]),
     ("corrupt-reads-as-absent", &["bit_rot"]),
     ("drop-before-settled", &[MOVES]),
     ("emptied-file-unlinked-early", &["kill_at_disk_call"]),

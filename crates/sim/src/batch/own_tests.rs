@@ -37,13 +37,13 @@ struct Profile {
 }
 
 impl TestPrograms {
-    /// Builds the unit tests of all libraries, and the simulator's scenarios.
+    /// Builds all tests of the workspace.
     ///
     /// # Errors
     /// Cargo cannot be started, or the build fails.
     pub fn build() -> Result<Self, String> {
         let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-        cargo.args(["test", "--workspace", "--lib", "--test", "scenarios", "--no-run", "--quiet"]);
+        cargo.args(["test", "--workspace", "--no-run", "--quiet"]);
         let built = cargo.arg("--message-format=json").stderr(Stdio::inherit()).output();
         let built = built.map_err(|error| format!("cannot start cargo: {error}"))?;
         if !built.status.success() {

@@ -107,12 +107,7 @@ fn could_succeed(history: &History, op: &Op, key: &Key, replicas: &[(NodeIndex, 
         recent()
             .any(|outage| outage.of == Affected::Link(a, b) || outage.of == Affected::Link(b, a))
     };
-    let has_started = |node| {
-        history
-            .outages
-            .iter()
-            .any(|outage| outage.of == Affected::Node(node) && outage.from <= op.start)
-    };
+    let has_started = |node| history.started.get(&node).is_some_and(|at| *at <= op.start);
     let serves = |node| {
         has_started(node)
             && !is_cut(op.node, node)

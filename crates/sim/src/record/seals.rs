@@ -76,7 +76,8 @@ impl Recorder {
         }
     }
 
-    /// A new owner has what its sources had acknowledged at their seals. One that was never sealed counts with all that it has.
+    /// A new owner has what its sources had acknowledged at their seals. One that was never sealed counts with all that it has;
+    /// the old owner of a partition must have been asked for its seal.
     fn check_complete(&self, (node, since, key): Joint, change: Change) {
         let Some(Ok(record)) = self.read(node, key) else { return };
         let (state, now) = (self.state(), self.exec.now());
@@ -93,7 +94,18 @@ impl Recorder {
             let held = held.unwrap_or_else(|| state.acknowledged(source, key));
             held.into_iter().find(is_missing).map(|dot| (source, dot))
         });
+        let is_unsealed =
+            |source: &&NodeIndex| !state.seals.held.contains_key(&(**source, since, key));
+        let unsealed =
+            sources.iter().find(is_unsealed).filter(|_| matches!(change, Change::Partition(_)));
         drop(state);
+        if let Some(source) = unsealed {
+            let detail = format!(
+                "n{} is complete since epoch {since}, and n{} was never asked for a seal",
+                node.0, source.0
+            );
+            self.find_for(key, "I14/P1 a complete owner has what sealed ones had", detail);
+        }
         if !sources.is_empty() {
             self.reach("new owner compared with a sealed one");
         }

@@ -17,7 +17,7 @@ use atoll_protocol::wire::{Failure, GetRequest, Pace, Reply, Request, ScanReques
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::admin::Admin;
+use super::admin::{ATTEMPTS, Admin};
 use super::incidents::delay_of_changes;
 use super::visitor::PATIENCE;
 use crate::clients::Control;
@@ -180,9 +180,14 @@ async fn ask_newcomers(
     {
         if let Some((Reply::Get { .. }, _)) = admin.ask(process.0, &get, Bytes::new()).await {
             recorder.reach("node that joined answered");
-            admin.env.sleep(AGAIN_AFTER).await;
-            if let Some((Reply::Page { .. }, _)) = admin.ask(process.0, &scan, Bytes::new()).await {
-                recorder.reach("node that joined answered a scan");
+            for _ in 0..ATTEMPTS {
+                admin.env.sleep(AGAIN_AFTER).await;
+                if let Some((Reply::Page { .. }, _)) =
+                    admin.ask(process.0, &scan, Bytes::new()).await
+                {
+                    recorder.reach("node that joined answered a scan");
+                    break;
+                }
             }
             silent.pop();
         } else {

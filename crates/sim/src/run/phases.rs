@@ -60,6 +60,7 @@ pub(super) fn carry_out(world: &mut World) {
         return world.recorder.find("liveness", "the cluster did not come up".to_owned());
     };
     world.recorder.state().situations.clear();
+    world.recorder.state().history.outages.clear();
     let resting = world.tasks();
     let done = &safety(world, &keys);
     if !end_incident(world, &done.incident) {

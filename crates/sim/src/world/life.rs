@@ -47,6 +47,7 @@ impl World {
         }
         let (owner, env) = self.exec.start_process(member.process);
         let index = member.own.0;
+        self.recorder.state().history.started.entry(index).or_insert(self.exec.now());
         self.note_outage(Affected::Node(index), LOOK);
         self.exec.notes().note("boot", [number as u64, owner.life, 0, 0], String::new);
         let started = self.exec.run_as(owner, || self.start_node(number, owner, &env));

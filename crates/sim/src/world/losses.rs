@@ -1,7 +1,6 @@
 //! Machines that are lost for good, those that come back all the same, and new ones at their addresses.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use atoll_protocol::topology::Topology;
 
@@ -9,9 +8,6 @@ use super::member::Stop;
 use super::{Command, World};
 use crate::disk::Loss;
 use crate::history::{Forgetting, LossKind};
-
-/// Nodes try to reach a missing peer at least this often.
-const FIRST_CALL_AFTER: Duration = Duration::from_millis(1_500);
 
 impl World {
     /// Has the machine of a founder lose power and stay away. `how` says whether it may come back.
@@ -49,18 +45,12 @@ impl World {
         })
     }
 
-    /// Gives a node an empty disk, and starts it again. The others call it only after a moment, as real nodes do between two attempts.
+    /// Gives a node an empty disk, and starts it again. That is before the others have noticed its end.
     pub fn empty_disk(&mut self, number: usize) {
         self.count("wipe");
         self.kill(number, Loss::PowerLost);
         self.replace_disk(number);
         self.boot(number);
-        let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != number);
-        for process in others.map(|(_, member)| member.process) {
-            self.exec.pause(process);
-            let exec = self.exec.clone();
-            self.exec.after(FIRST_CALL_AFTER, None, move || exec.resume(process));
-        }
     }
 
     /// Starts a node on an empty disk in the place of a lost one. `topology` has added it under the same name.

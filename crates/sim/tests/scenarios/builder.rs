@@ -168,6 +168,24 @@ impl Scenario {
         self
     }
 
+    /// A node joins after 15 of 30 seconds, when the voters have long taken their first decision.
+    pub(crate) fn a_node_joins_late(mut self) -> Self {
+        (self.plan.workload.topology_changes, self.plan.workload.think_ms) = (1, 1_400);
+        self.with(Incident::Regrouping).lasting(30_000)
+    }
+
+    /// Each key has so many replicas in each datacenter.
+    pub(crate) fn replicas(mut self, factor: u8) -> Self {
+        self.plan.shape.dcs.iter_mut().for_each(|dc| dc.replication_factor = factor);
+        self
+    }
+
+    /// One more client scans all the time.
+    pub(crate) fn with_scans(mut self) -> Self {
+        self.plan.workload.data.scans = 40;
+        self
+    }
+
     /// An operator has to deal with `incident`.
     pub(crate) fn with(mut self, incident: Incident) -> Self {
         self.plan.workload.incident = Some(incident);

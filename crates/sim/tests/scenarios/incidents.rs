@@ -5,12 +5,25 @@ use atoll_sim::plan::{DirectoryPart, FaultKind, Incident};
 use crate::builder::Scenario;
 use crate::trouble::kill;
 
+/// Each datacenter once: a quorum begins with the nearest other one. The checker of availability judges the pages of scans.
 #[test]
 fn no_quorum_request_to_the_others_fails_when_a_datacenter_dies() {
-    let dying = (6..9).fold(Scenario::dcs(&[3, 3, 3]), |scenario, node| {
-        scenario.during(2_000..7_000, kill(node))
-    });
-    dying.seeds(1..=3).run().everything_succeeded_where(|op| op.node.0 < 6);
+    for dead in [0..3, 3..6, 6..9] {
+        let cluster = Scenario::dcs(&[3, 3, 3]).with_scans();
+        let dying =
+            dead.clone().fold(cluster, |scenario, node| scenario.during(1_000..8_000, kill(node)));
+        dying.seeds(1..=1).run().everything_succeeded_where(|op| !dead.contains(&op.node.0));
+    }
+}
+
+#[test]
+fn forwarded_puts_go_around_a_replica_that_has_just_died() {
+    Scenario::nodes(5)
+        .replicas(3)
+        .during(1_000..8_000, kill(0))
+        .run()
+        .all_had(&["put forwarded to a replica"])
+        .nothing_was_lost();
 }
 
 /// It took their directories, which were still in their first start, for emptied ones.
@@ -55,9 +68,9 @@ fn an_emptied_founder_rejoins() {
 #[test]
 fn a_node_that_joins_while_a_founder_is_down_answers_scans() {
     Scenario::nodes(3)
-        .nodes_join()
-        .during(0..8_000, kill(2))
-        .seeds(4..=4)
+        .a_node_joins_late()
+        .during(12_000..30_000, kill(2))
+        .seeds(1..=2)
         .run()
         .all_had(&["node that joined answered a scan"]);
 }

@@ -93,7 +93,7 @@ fn a_voter_leaves_only_when_others_can_vote() {
     topology = topology.after(&[Edit::Settle(settled)]).unwrap();
     let remove = Edit::Remove { node: leaving };
     let refused = topology.after(std::slice::from_ref(&remove)).unwrap_err();
-    assert!(refused.found.contains("decides on changes"), "{refused}");
+    assert!(refused.found.contains("is a voter"), "{refused}");
     let known = |node| (node, DirectoryVersion { id: DirectoryId(7), generation: 0 });
     let directories = Edit::Directories(topology.node_indices().map(known).collect());
     let left = topology.after(&[directories, remove]).unwrap();

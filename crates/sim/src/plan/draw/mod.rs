@@ -81,9 +81,6 @@ pub const LOST_MACHINES: &str = "lost_machines";
 /// Three datacenters of three nodes: a quorum needs another datacenter, and survives the loss of one.
 pub const THREE_REGIONS: &str = "three_regions";
 
-/// Five nodes with three replicas of each key: many puts are forwarded.
-pub const FIVE_NODES: &str = "five_nodes";
-
 /// Deletions are purged.
 pub const PURGES: &str = "purges";
 
@@ -135,7 +132,6 @@ impl Plan {
                 TOUCHES,
                 ALTERATIONS,
                 COLD_KEYS,
-                FIVE_NODES,
                 THREE_REGIONS,
                 LOST_NODE,
                 LOST_DC,
@@ -150,8 +146,6 @@ impl Plan {
         let mut shape = shape::draw(&mut Prng::stream(seed, "plan/shape"), tier);
         if share(THREE_REGIONS) == Share::All {
             shape.dcs = vec![DcShape { nodes: 3, racks: 3, replication_factor: 3 }; 3];
-        } else if share(FIVE_NODES) == Share::All {
-            shape.dcs = vec![DcShape { nodes: 5, racks: 5, replication_factor: 3 }];
         }
         let knobs = knobs::draw(&mut Prng::stream(seed, "plan/knobs"), shape.nodes());
         let safety_ms = Prng::stream(seed, "plan/safety").between(4_000, 20_000);
