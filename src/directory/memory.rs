@@ -56,6 +56,17 @@ impl Directory {
         DirectoryVersion { id, generation }
     }
 
+    /// Whether `node`, which may be this one, answers reads, as far as it has said.
+    pub fn serves(&self, node: NodeIndex) -> bool {
+        let deps = &self.inner.deps;
+        let standing = if node == deps.cluster.own() {
+            deps.replica.standing()
+        } else {
+            self.inner.others.standing(node)
+        };
+        standing == Standing::Serving
+    }
+
     /// Whether another node has ever said who it is.
     pub fn has_met(&self, node: NodeIndex) -> bool {
         self.inner.others.nodes[node].lock().known.directory.is_some()

@@ -287,9 +287,22 @@ impl Epochs {
         edits
     }
 
-    /// The nodes of `topology` that this one can ask, itself included.
+    /// The nodes of `topology` that could vote now. After voters were replaced by force, a node must have been heard since: the lost
+    /// ones may not be marked down yet.
     pub(super) fn alive(&self, topology: &Topology) -> Vec<NodeIndex> {
-        topology.node_indices().filter(|node| self.inner.deps.lives(*node)).collect()
+        let super::Inner { deps, directory, era, .. } = &*self.inner;
+        let since = {
+            let mut era = era.lock();
+            if era.0 != topology.epoch().era() {
+                *era = (topology.epoch().era(), deps.env.mono());
+            }
+            era.1
+        };
+        let is_heard = |node| node == deps.cluster.own() || deps.peers.last_heard(node) > since;
+        topology
+            .node_indices()
+            .filter(|node| deps.lives(*node) && is_heard(*node) && directory.serves(*node))
+            .collect()
     }
 
     fn knows_scatter(&self, node: NodeIndex) -> Option<bool> {

@@ -25,6 +25,7 @@ mod vote;
 use std::sync::Arc;
 
 use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::Topology;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -57,6 +58,8 @@ struct Inner {
     /// A node that had a later epoch than this one, and that epoch.
     ahead: Mutex<Option<(NodeIndex, Epoch)>>,
     heard: Notify,
+    /// The era of the topology, and when this node first saw it.
+    era: Mutex<(u64, MonoTime)>,
 }
 
 impl Epochs {
@@ -68,6 +71,7 @@ impl Epochs {
             voting: tokio::sync::Mutex::default(),
             ahead: Mutex::default(),
             heard: Notify::new(),
+            era: Mutex::new((deps.cluster.view().topology.epoch().era(), deps.env.mono())),
         };
         let this = Self { inner: Arc::new(inner) };
         deps.workers.start(&deps.tasks, "topology", Follower::new(this.clone()));

@@ -40,7 +40,9 @@ impl Newcomer {
             raw.listen.quic = address.to_string();
             (raw.tls.certificate, raw.tls.key) = (issued.certificate, issued.key);
         });
-        Self { address, config, log: cluster.log(node) }
+        let own = cluster.path(&format!("{node}.toml"));
+        fs::rename(config, &own).unwrap();
+        Self { address, config: own, log: cluster.log(node) }
     }
 
     pub(crate) fn start(&self) -> Process {
