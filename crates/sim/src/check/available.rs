@@ -7,6 +7,7 @@
 //! - Requests of a session, which may need one particular replica.
 //! - A put at a node that has no replica of its key, unless all replicas serve or have been dead for a moment. It is forwarded to one
 //!   of them, and cannot be sent twice.
+//! - `Unavailable` for a read of a key that clients touch. A replica refuses to extend a value that has expired by its own clock.
 //! - Runs whose deadline is shorter than [`ROUND_TRIPS`], and refusals for a reason of their own, such as a limit.
 
 use std::time::Duration;
@@ -58,8 +59,11 @@ pub fn unavailable(history: &History, terms: &Terms) -> Vec<Violation> {
                 .chain(terms.founders.iter().copied().filter(|_| id.is_none()))
                 .collect();
             let has_time = terms.deadline >= terms.round_trip * ROUND_TRIPS + LOCAL_WORK;
-            (has_time && has_failed(op) && could_succeed(history, op, key, &replicas))
-                .then_some(promise::UNAVAILABLE)?
+            (has_time
+                && has_failed(op)
+                && !may_be_late_touch(history, op)
+                && could_succeed(history, op, key, &replicas))
+            .then_some(promise::UNAVAILABLE)?
         };
         let (what, node) = (id.map_or("a page of a scan", |_| "a request"), op.node.0);
         let detail = format!(
@@ -81,6 +85,11 @@ fn has_failed(op: &Op) -> bool {
         Outcome::NoAnswer => !op.in_session && matches!(op.kind, OpKind::Get),
         _ => false,
     }
+}
+
+fn may_be_late_touch(history: &History, op: &Op) -> bool {
+    matches!((&op.kind, &op.outcome), (OpKind::Get, Outcome::Failed(Failure::Unavailable { .. })))
+        && history.touched.contains(&op.key)
 }
 
 /// Clients do not retry "unknown keyspace". A node may say so only if other nodes have lost the definition, too.
