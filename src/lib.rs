@@ -45,5 +45,6 @@ pub mod tasks;
 pub mod disk;
 pub mod env;
 pub mod logging;
+mod text;
 #[doc(hidden)]
 pub mod mutants;

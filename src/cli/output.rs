@@ -22,6 +22,7 @@ use serde::Serialize;
 
 use super::exit::Error;
 use crate::logging;
+pub(super) use crate::text::escape;
 
 #[cfg(test)]
 mod tests;
@@ -211,20 +212,7 @@ fn cells(alignments: &[Align], texts: impl Iterator<Item = String>) -> Vec<Cell>
     alignments.iter().zip(texts).map(cell).collect()
 }
 
-/// A text without control characters; each is written as Rust would.
-pub(super) fn escape(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for letter in text.chars() {
-        if letter.is_control() {
-            out.extend(letter.escape_default());
-        } else {
-            out.push(letter);
-        }
-    }
-    out
-}
-
-/// The same, but line breaks stay.
+/// Like [`escape`], but keeps line breaks.
 fn escape_lines(text: &str) -> String {
     text.split('\n').map(escape).collect::<Vec<_>>().join("\n")
 }

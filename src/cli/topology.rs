@@ -305,9 +305,7 @@ pub(super) async fn topology(args: TopologyArgs, console: &mut Console) -> Resul
         meter.say(&format!("add its nodes with `atoll topology add {dc}/RACK/NODE HOST:PORT`"));
     }
     drop(meter);
-    let factors = pending_factors(&client, &topology).await;
-    client.close().await;
-    Shown { topology, factors, actions }.print(reach.output.output, console)
+    Shown::load(client, topology, actions).await.print(reach.output.output, console)
 }
 
 /// `atoll topology show`.
@@ -320,18 +318,14 @@ async fn show(ShowArgs { wait, reach }: &ShowArgs, console: &mut Console) -> Res
         }
     };
     let topology = topology.map_err(Error::read)?;
-    let factors = pending_factors(&client, &topology).await;
-    client.close().await;
-    Shown { topology, factors, actions: Vec::new() }.print(reach.output.output, console)
+    Shown::load(client, topology, Vec::new()).await.print(reach.output.output, console)
 }
 
 /// `atoll topology force`.
 async fn force(ForceArgs { lost, reach }: ForceArgs, console: &mut Console) -> Result<(), Error> {
     let client = connect(&reach.connect, Role::Admin).await?;
     let topology = client.replace_voters(lost).await.map_err(Error::change)?;
-    let factors = pending_factors(&client, &topology).await;
-    client.close().await;
-    Shown { topology, factors, actions: Vec::new() }.print(reach.output.output, console)
+    Shown::load(client, topology, Vec::new()).await.print(reach.output.output, console)
 }
 
 /// Refuses a change of shares that would fill the disk of a node.

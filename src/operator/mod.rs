@@ -74,12 +74,11 @@ pub(crate) async fn complete(
             send(client, change).await.map_err(Incomplete::Unfinished)?;
         if !departing.is_empty() {
             let hints = waiting::undelivered(client, &topology, &departing).await;
-            hints
-                .clone()
-                .filter(|_| hints != told)
-                .map(Progress::Warning)
-                .into_iter()
-                .for_each(&mut *tell);
+            if hints != told
+                && let Some(warning) = &hints
+            {
+                tell(Progress::Warning(warning.clone()));
+            }
             told = hints;
             tokio::time::sleep(POLL_INTERVAL).await;
         }

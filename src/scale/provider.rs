@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
 use crate::env::BoxFuture;
+use crate::text::escape;
 
 /// The version of what is written to the command.
 pub const PROVIDER_VERSION: u32 = 1;
@@ -181,7 +182,7 @@ impl Command {
             let last = complaint.lines().rev().find(|line| !line.trim().is_empty());
             return Err(format!(
                 "failed ({status}): {}",
-                printable(last.unwrap_or("it said nothing"))
+                escape(last.unwrap_or("it said nothing"))
             ));
         }
         serde_json::from_str(&answer)
@@ -195,19 +196,6 @@ async fn read(from: Option<impl AsyncRead + Unpin>, bytes: &mut Vec<u8>) {
         // What came until an error is judged as it is.
         let _ = from.take(ANSWER_BYTES_MAX).read_to_end(bytes).await;
     }
-}
-
-/// `text` with control characters escaped: it reaches terminals through status and logs.
-fn printable(text: &str) -> String {
-    text.chars()
-        .map(|letter| {
-            if letter.is_control() {
-                letter.escape_default().to_string()
-            } else {
-                letter.to_string()
-            }
-        })
-        .collect()
 }
 
 #[cfg(test)]

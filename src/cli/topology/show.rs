@@ -2,11 +2,11 @@
 //!
 //! Invariant: member names of the document are stable: scripts depend on them.
 
-use atoll_client::{Action, Topology};
+use atoll_client::{Action, Client, Topology};
 use atoll_protocol::ids::Name;
 use serde::Serialize;
 
-use super::PendingFactors;
+use super::{PendingFactors, pending_factors};
 use crate::cli::exit::Error;
 use crate::cli::output::{Align, Columns, Console, NOTHING, ReportFormat};
 
@@ -56,9 +56,9 @@ enum Data {
 
 /// A topology, what is in progress in it, and what the command has done.
 pub(super) struct Shown {
-    pub(super) topology: Topology,
-    pub(super) factors: Vec<PendingFactors>,
-    pub(super) actions: Vec<Action>,
+    topology: Topology,
+    factors: Vec<PendingFactors>,
+    actions: Vec<Action>,
 }
 
 /// The document of a command.
@@ -73,6 +73,13 @@ struct ShownJson<'a> {
 }
 
 impl Shown {
+    /// Fetches the pending changes of replication factors, and closes `client`.
+    pub(super) async fn load(client: Client, topology: Topology, actions: Vec<Action>) -> Self {
+        let factors = pending_factors(&client, &topology).await;
+        client.close().await;
+        Self { topology, factors, actions }
+    }
+
     pub(super) fn print(&self, output: ReportFormat, console: &mut Console) -> Result<(), Error> {
         let Self { topology, factors, actions } = self;
         let document = TopologyJson::of(topology);

@@ -62,10 +62,9 @@ impl World {
     pub(super) fn kill(&mut self, number: usize, loss: Loss) {
         self.judge_speculation_of(number);
         self.note_incarnation(number);
-        self.nodes
-            .get(number)
-            .into_iter()
-            .for_each(|member| self.note_outage(Affected::Dead(member.own.0), LOOK));
+        if let Some(member) = self.nodes.get(number) {
+            self.note_outage(Affected::Dead(member.own.0), LOOK);
+        }
         let Some(member) = self.nodes.get_mut(number) else { return };
         if member.is_up() {
             let (node, at) = (member.own.0, self.exec.now());
