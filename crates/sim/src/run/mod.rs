@@ -32,7 +32,7 @@ use atoll_protocol::ids::{DcIndex, NodeIndex};
 use crate::check;
 use crate::check::available::Terms;
 use crate::history::{History, Violation};
-use crate::plan::{Knobs, Plan};
+use crate::plan::{Incident, Knobs, Plan};
 use crate::world::World;
 
 pub use crate::exec::Trace;
@@ -70,11 +70,11 @@ pub fn run(plan: &Plan, trace: Trace) -> Report {
         (state.history.clone(), state.situations.clone(), state.tally())
     };
     let mut violations = check::check(&history);
-    // A disk that a run can fill refuses writes between two samples. Requests during changes of the topology are not judged.
-    let workload = &plan.workload;
-    let changes = workload.topology_changes + workload.elastic + workload.lost_machines;
-    let is_static = changes == 0 && workload.incident.is_none();
-    if plan.knobs.disk_bytes >= Knobs::plain(0).disk_bytes && is_static {
+    // Outages that are not recorded: a disk that a run can fill refuses writes between two samples, and the link of a node that joins
+    // late is slow.
+    if plan.knobs.disk_bytes >= Knobs::plain(0).disk_bytes
+        && plan.workload.incident != Some(Incident::Regrouping)
+    {
         violations.extend(check::available::unavailable(&history, &terms(plan, founders)));
     }
     let report = Report {
