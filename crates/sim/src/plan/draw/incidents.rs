@@ -2,8 +2,8 @@
 
 use atoll_prng::Prng;
 
-use super::Share;
 use super::workload::small;
+use super::{ALTERATIONS, ELASTIC, HINTS_ALONE, LOST_MACHINES, MOVES, PURGES, Share};
 use crate::plan::{FaultKind, Healers, Incident, Plan};
 
 /// A machine is lost, and there is no spare.
@@ -26,14 +26,30 @@ const INCIDENTS: [(&str, Incident, u32); 4] = [
     (EMPTIED_FOUNDER, Incident::EmptiedFounder, 300),
 ];
 
+/// The faults and workloads that an incident removes from a plan.
+const DISPLACED: [&str; 11] = [
+    "wipe",
+    "lose_part",
+    "restore",
+    "bit_rot",
+    "misdirect",
+    ALTERATIONS,
+    ELASTIC,
+    HINTS_ALONE,
+    LOST_MACHINES,
+    MOVES,
+    PURGES,
+];
+
 /// Time for deletions, a purge, and then a move.
 const REGROUPING_MS_MIN: u64 = 20_000;
 
 impl Plan {
     pub(super) fn draw_incident(&mut self, share: &impl Fn(&str) -> Share) {
         let mut prng = Prng::stream(self.seed, "plan/incident");
-        // A plan that is drawn for another kind of trouble must keep it.
-        let is_usual = Self::kinds().into_iter().all(|kind| share(kind) == Share::Usual);
+        // A plan must keep the kinds of trouble that it is drawn for.
+        let mut exclusive = DISPLACED.into_iter().chain(INCIDENTS.map(|(name, ..)| name));
+        let is_usual = exclusive.all(|kind| share(kind) == Share::Usual);
         for (name, incident, per_mille) in INCIDENTS {
             let is_drawn = share(name).draws(&mut prng, if is_usual { per_mille } else { 0 });
             let with = self.with_incident(incident, &mut prng);

@@ -146,6 +146,8 @@ impl Plan {
         let mut shape = shape::draw(&mut Prng::stream(seed, "plan/shape"), tier);
         if share(THREE_REGIONS) == Share::All {
             shape.dcs = vec![DcShape { nodes: 3, racks: 3, replication_factor: 3 }; 3];
+        } else if share(EMPTIED_FOUNDER) == Share::All {
+            shape.dcs = vec![DcShape { nodes: 1, racks: 1, replication_factor: 1 }];
         }
         let knobs = knobs::draw(&mut Prng::stream(seed, "plan/knobs"), shape.nodes());
         let safety_ms = Prng::stream(seed, "plan/safety").between(4_000, 20_000);
