@@ -38,7 +38,7 @@ atoll_seeded_bug::mutants! {
     LeaverKeepsData = "leaver-keeps-data", "moves scylladb#12220", "P9", Cluster,
         "a node keeps partitions that others own";
 
-    /// A partition stays joint although one of its owners is away (`src/moves/mover`).
+    /// A partition stays joint although one of its owners is down (`src/moves/mover`).
     /// Circumstance: a new owner dies while its partitions are joint.
     JointNeverTakenBack = "joint-never-taken-back", "moves scylladb#4488", "P1 for changes of the topology", Tests("atolldb", "moves::"),
         "requests go on needing a new owner that is dead";

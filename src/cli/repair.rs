@@ -34,7 +34,7 @@ enum What {
     Pause(ReachArgs),
     /// Have replicas accept the values that they refuse (condition `replicas-differ`); needs the profile's admin certificate
     ///
-    /// Check the keys that the condition names first: a value that was deleted and purged, and that a replica still has, comes back.
+    /// First check the keys in the log of the node that reports it: a value that was deleted and purged, and that a replica still has, comes back.
     Restore(ReachArgs),
 }
 

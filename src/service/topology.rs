@@ -74,7 +74,7 @@ impl Service {
                 }
                 change => service.parts.changes.carry_out(change, deadline).await,
             };
-            // A removal is repeated while its data moves; that is no news.
+            // The CLI repeats a removal until the node has left; the repeats are not logged.
             let is_repeated =
                 |report: &ChangeReport| report.actions.is_empty() && !report.departing.is_empty();
             match &changed {

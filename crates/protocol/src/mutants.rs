@@ -29,7 +29,7 @@ atoll_seeded_bug::mutants! {
         "a scan finds only what all replicas that it asks have";
 
     /// A replica that refused, or whose link broke, is put among those that acknowledged (`protocol/put`).
-    /// Circumstance: a link lost, or a send refused, while a put is under way.
+    /// Circumstance: a link lost, or a send refused, while a put is in flight.
     LostReplicaCountsAsAck = "lost-replica-counts-as-ack", "D1 scylla#5252", "P1", Cluster,
         "a replica whose link broke during a put counts as an acknowledgement";
 
@@ -39,7 +39,7 @@ atoll_seeded_bug::mutants! {
     AckCountedTwice = "ack-counted-twice", "D11 Aerospike retransmission", "P1", Cluster,
         "a replica that acknowledges twice counts as two replicas";
 
-    /// The clause of a local level for its own datacenter is not looked at; only the total is (`protocol/quorum`).
+    /// The clause of a local level for its own datacenter is not checked; only the total is (`protocol/quorum`).
     /// Circumstance: a majority of the local replicas down or slow, another datacenter up.
     LocalClauseAnyDc = "local-clause-any-dc", "D12 riak_kv PR#587", "P1", Cluster,
         "acknowledgements of another datacenter satisfy LOCAL_QUORUM and LOCAL_ONE";
@@ -60,7 +60,7 @@ atoll_seeded_bug::mutants! {
     OverdueReadCounts = "overdue-read-counts", "D5 CASSANDRA-16807", "P3", Cluster,
         "after the speculative read, replicas that were asked count as answered";
 
-    /// A proposer does not look at what voters have accepted before (`protocol/ballot`).
+    /// A proposer ignores what voters have accepted before (`protocol/ballot`).
     /// Circumstance: two nodes change the topology at once, and the first is lost between its two requests.
     AcceptedEditsIgnored = "accepted-edits-ignored", "Garage, layout documentation", "P1", Cluster,
         "two different topologies are decided for one epoch";
@@ -116,12 +116,12 @@ atoll_seeded_bug::mutants! {
         "two nodes that scale a datacenter at once bring twice as many servers";
 
     /// A replica with a purge frontier joins whatever arrives (`protocol/purge`).
-    /// Circumstance: a copy of a deleted value that is still under way, or held for another node, when its deletion is purged.
+    /// Circumstance: a copy of a deleted value that is still in flight, or held for another node, when its deletion is purged.
     FrontierIgnored = "frontier-ignored", "B3 scylla#3560", "P6", Tests("atoll_protocol", "purge::"),
         "what was purged comes back with a late message";
 
     /// A record is purged although the owners have not agreed on all of it (`protocol/purge`).
-    /// Circumstance: a deletion that came after the cut, while an owner is away or a copy is under way.
+    /// Circumstance: a deletion that came after the cut, while an owner is down or a copy is in flight.
     PurgeUnseen = "purge-unseen", "D9 CASSANDRA-6117", "P6", Cluster,
         "a deletion is purged although it is later than what all owners have seen";
 

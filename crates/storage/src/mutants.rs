@@ -18,7 +18,7 @@ atoll_seeded_bug::mutants! {
     WalRemovedBeforeManifest = "wal-removed-before-manifest", "H8 CASSANDRA-11828", "P1", Cluster,
         "a log segment is removed before the manifest says that its memtable was flushed";
 
-    /// A get looks at the active memtable and the tables, not at sealed memtables (`storage/engine/view`).
+    /// A get reads the active memtable and the tables, but not sealed memtables (`storage/engine/view`).
     /// Circumstance: a get or a put of a key between the sealing of its memtable and the end of the flush.
     SealedMemtableUnread = "sealed-memtable-unread", "B10 scylla test_data_resurrection_in_memtable", "P3", Cluster,
         "what is being flushed is invisible to gets until the flush is installed";
@@ -84,12 +84,12 @@ atoll_seeded_bug::mutants! {
     OperandsBecomePut = "operands-become-put", "B14 CASSANDRA-14513", "P2", Cluster,
         "folding merge operands hides the older entries of the key below them";
 
-    /// A compaction that moves down does not look below its outputs (`storage/compaction/pick`).
+    /// A compaction that moves down does not check the levels below its outputs (`storage/compaction/pick`).
     /// Circumstance: tables of three levels that overlap in a key, with operands above and a base at the bottom.
     DeeperLevelIgnored = "deeper-level-ignored", "B1 CASSANDRA-18507", "P2", Tests("atoll_storage", "compaction::"),
         "a compaction takes its outputs for the bottom although deeper levels hold the key";
 
-    /// An input whose last key is the one that a unit stopped at leaves for good (`storage/compaction/execute`).
+    /// An input whose last key is the one that a unit stopped at is dropped permanently (`storage/compaction/execute`).
     /// Circumstance: a unit whose budget ends right before the last key of an input. A node's budget of 32 MiB makes
     /// that unreachable for small clusters.
     CompactionForgetsLastKey = "compaction-forgets-last-key", "B1 CASSANDRA-18507", "P1", Enumerator,

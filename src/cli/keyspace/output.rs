@@ -22,10 +22,10 @@ pub(super) struct KeyspaceJson<'a> {
     conflict: &'static str,
     ttl_seconds: Option<u64>,
     record_bytes_max: u32,
-    /// Keys that share what stands before it lie together.
+    /// Keys with the same prefix up to this character are stored together.
     #[serde(skip_serializing_if = "Option::is_none")]
     group_by: Option<char>,
-    /// Keys that share so many first bytes lie together.
+    /// Keys with the same prefix of this many bytes are stored together.
     #[serde(skip_serializing_if = "Option::is_none")]
     group_bytes: Option<u8>,
 }

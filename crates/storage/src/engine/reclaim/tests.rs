@@ -87,7 +87,7 @@ impl Rig {
         self.engine.maintain(Budget { bytes: 64 * KIB }).map(drop)
     }
 
-    /// Deletes every `step`-th key of `numbers`, with a tombstone value or for good. A refused delete is retried after
+    /// Deletes every `step`-th key of `numbers`, with a tombstone value or permanently. A refused delete is retried after
     /// one interval.
     fn delete(&mut self, numbers: Range<u64>, step: usize, purpose: Purpose) {
         for key in numbers.step_by(step).map(key) {

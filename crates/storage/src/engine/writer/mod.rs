@@ -63,7 +63,7 @@ pub(super) struct Writer {
     spare: parking_lot::Mutex<Option<Segment>>,
     /// Bytes of the active segment.
     log_bytes: AtomicU64,
-    /// Bytes that may be appended before the free space is looked at again.
+    /// Bytes that may be appended before the free space is checked again.
     unchecked_bytes_left: AtomicU64,
     flusher: Arc<Flusher>,
     compactor: Arc<Compactor>,
