@@ -2,6 +2,7 @@
 
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::quorum::Membership;
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Handover;
 use smallvec::SmallVec;
@@ -47,18 +48,27 @@ impl Replicas {
         })
     }
 
+    /// The replica sets that `node` belongs to during a factor change.
+    pub fn membership(&self, node: NodeIndex) -> Membership {
+        match &self.next {
+            Some(next) if next.coming.contains(&node) => Membership::Joining,
+            Some(next) if next.leaving.contains(&node) => Membership::Leaving,
+            _ => Membership::Staying,
+        }
+    }
+
     /// Whether `node` is a replica with all records: one that follows another may lack some.
     pub fn is_complete(&self, node: NodeIndex) -> bool {
         self.nodes.iter().any(|(of, _)| *of == node)
             && self.handovers.iter().all(|handover| handover.to != node)
-            && self.next.as_ref().is_none_or(|next| !next.coming.contains(&node))
+            && self.membership(node) != Membership::Joining
     }
 
     /// Whether `node` is a replica that counts alone: it stays one, and follows no other.
     pub fn is_settled(&self, node: NodeIndex) -> bool {
         self.partner(node).is_none()
             && self.is_complete(node)
-            && self.next.as_ref().is_none_or(|next| !next.leaving.contains(&node))
+            && self.membership(node) != Membership::Leaving
     }
 
     /// Those that are complete.

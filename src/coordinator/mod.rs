@@ -49,7 +49,7 @@ use std::time::Duration;
 
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::put::{Liveness, Replica as ReplicaSlot};
-use atoll_protocol::quorum::{Level, QuorumSpec};
+use atoll_protocol::quorum::{Level, Membership, QuorumSpec};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Failure, Feature, Invalid};
 use xxhash_rust::xxh3::xxh3_64;
@@ -209,13 +209,15 @@ impl Coordinator {
         } else {
             self.inner.peers.liveness(node)
         };
-        ReplicaSlot { node, dc, rack: 0, liveness, partner: None }
+        ReplicaSlot { node, dc, rack: 0, liveness, partner: None, membership: Membership::Staying }
     }
 
     fn replica_slot(&self, target: &Target, (node, dc): (NodeIndex, DcIndex)) -> ReplicaSlot {
         let rack =
             target.view.topology.node(node).map_or(0, |of| xxh3_64(of.rack.as_str().as_bytes()));
-        ReplicaSlot { rack, partner: target.replicas.partner(node), ..self.slot(node, dc) }
+        let (partner, membership) =
+            (target.replicas.partner(node), target.replicas.membership(node));
+        ReplicaSlot { rack, partner, membership, ..self.slot(node, dc) }
     }
 
     /// How long to wait for the slowest of `slots` before doubting it, slow replicas aside; at most half of what is left, so

@@ -3,7 +3,7 @@
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::limits::Limit;
 use atoll_protocol::put::Liveness;
-use atoll_protocol::quorum::{Level, Tally};
+use atoll_protocol::quorum::{Level, Responder, Tally};
 use atoll_protocol::wire::Failure;
 
 use super::failure::overloaded;
@@ -42,11 +42,12 @@ impl Coordinator {
         let spec = quorum_spec(target, level, local)?;
         let (mut alive, mut reachable) = (Tally::new(&spec), Tally::new(&spec));
         for &(node, dc) in &nodes {
+            let replica = Responder { dc, membership: target.replicas.membership(node) };
             if is_down(node) {
-                alive.fail(dc);
-                reachable.fail(dc);
+                alive.fail(replica);
+                reachable.fail(replica);
             } else if is_full(node) && !has_relay(dc) {
-                reachable.fail(dc);
+                reachable.fail(replica);
             }
         }
         // If too few are alive, the client is told that instead.

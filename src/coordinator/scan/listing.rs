@@ -86,7 +86,7 @@ impl Listers {
     fn helpful(&self) -> Vec<NodeIndex> {
         let none = Tally::new(&self.spec);
         let counts =
-            |of: &&ReplicaSlot| of.liveness == Liveness::Alive && self.spec.wants(&none, of.dc);
+            |of: &&ReplicaSlot| of.liveness == Liveness::Alive && self.spec.wants(&none, *of);
         self.replicas.iter().filter(counts).map(|replica| replica.node).collect()
     }
 

@@ -27,7 +27,7 @@ impl GetMachine {
         let mut tally = Tally::new(&self.plan.spec);
         for (replica, state) in self.plan.replicas.iter().zip(&self.states) {
             if counts(state) && self.completes_pair(replica, &counts) {
-                tally.ack(replica.dc);
+                tally.ack(replica);
             }
         }
         tally

@@ -47,9 +47,9 @@ pub fn first_asked(spec: &QuorumSpec, replicas: &[Replica]) -> impl Iterator<Ite
     let mut asked = Tally::new(spec);
     let alone = replicas.iter().filter(|of| of.liveness == Liveness::Alive && of.partner.is_none());
     alone.filter_map(move |replica| {
-        let is_needed = spec.shortfall(&asked).is_some() && spec.wants(&asked, replica.dc);
+        let is_needed = spec.shortfall(&asked).is_some() && spec.wants(&asked, replica);
         is_needed.then(|| {
-            asked.ack(replica.dc);
+            asked.ack(replica);
             replica.node
         })
     })
@@ -67,9 +67,9 @@ pub fn enough(spec: &QuorumSpec, replicas: &[Replica]) -> Result<Vec<NodeIndex>,
     for replica in replicas {
         let partner = replica.partner;
         let is_possible = is_alive(replica.node) && partner.is_none_or(is_alive);
-        let is_needed = spec.shortfall(&asked).is_some() && spec.wants(&asked, replica.dc);
+        let is_needed = spec.shortfall(&asked).is_some() && spec.wants(&asked, replica);
         if is_possible && is_needed && !nodes.contains(&replica.node) {
-            asked.ack(replica.dc);
+            asked.ack(replica);
             nodes.extend([replica.node].into_iter().chain(partner));
         }
     }

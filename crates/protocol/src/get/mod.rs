@@ -124,7 +124,7 @@ impl GetMachine {
         debug_assert!(plan.is_consistent(), "the spec counts these replicas");
         assert!(plan.empty.is_empty(), "`empty` is the record of a key that was never written");
         let mut alive = Tally::new(&plan.spec);
-        down(&plan.replicas).for_each(|(_, replica)| alive.fail(replica.dc));
+        down(&plan.replicas).for_each(|(_, replica)| alive.fail(replica));
         if let Some(shortfall) = plan.spec.impossibility(&alive) {
             return Err(GetError::Unavailable(shortfall));
         }
@@ -331,7 +331,7 @@ impl GetMachine {
         };
         let slots = self.plan.replicas.iter().zip(&self.states).enumerate();
         let helpful = slots.filter(|(_, (replica, state))| {
-            **state == ReplicaState::Idle && self.plan.spec.wants(hopeful, replica.dc)
+            **state == ReplicaState::Idle && self.plan.spec.wants(hopeful, *replica)
         });
         let next = helpful.min_by_key(|(_, (replica, _))| !replica.partner.is_some_and(is_asked));
         next.map(|(index, _)| index)

@@ -103,7 +103,7 @@ impl GetMachine {
         }
         let slots = self.plan.replicas.iter().zip(&self.states).enumerate();
         let helpful = slots.filter(|(_, (replica, state))| {
-            **state == ReplicaState::Idle && self.plan.spec.wants(standing, replica.dc)
+            **state == ReplicaState::Idle && self.plan.spec.wants(standing, *replica)
         });
         for index in helpful.map(|(index, _)| index).collect::<Vec<_>>() {
             self.read(index, ReadReason::Late, out);
@@ -137,8 +137,8 @@ impl GetMachine {
                 break;
             }
             let unread = self.unread(index, replica);
-            if !unread.is_empty() && self.plan.spec.wants(&without_overdue, replica.dc) {
-                without_overdue.ack(replica.dc);
+            if !unread.is_empty() && self.plan.spec.wants(&without_overdue, replica) {
+                without_overdue.ack(replica);
                 backups.extend(unread);
             }
         }

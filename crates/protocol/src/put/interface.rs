@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::ids::{DcIndex, NodeIndex};
-use crate::quorum::{QuorumSpec, Shortfall};
+use crate::quorum::{Membership, QuorumSpec, Responder, Shortfall};
 use crate::time::MonoTime;
 
 /// A replica of the key, as the coordinator sees it when the operation begins.
@@ -22,6 +22,14 @@ pub struct Replica {
     /// replica, and only once both of them have done what is asked: so a level is met among the old owners and among the new
     /// ones.
     pub partner: Option<NodeIndex>,
+    /// The replica sets that it belongs to during a factor change.
+    pub membership: Membership,
+}
+
+impl From<&Replica> for Responder {
+    fn from(replica: &Replica) -> Self {
+        Self { dc: replica.dc, membership: replica.membership }
+    }
 }
 
 /// Whether a replica is believed to be reachable.

@@ -96,7 +96,7 @@ impl PutMachine {
         let mut stand_ins = StandIns::new(&plan);
         for (slot, replica) in down(&plan.replicas) {
             if stand_ins.assign(slot).is_none() {
-                alive.fail(replica.dc);
+                alive.fail(replica);
             }
         }
         if let Some(shortfall) = plan.spec.impossibility(&alive) {
@@ -238,8 +238,9 @@ impl PutMachine {
 
     fn on_acked(&mut self, from: NodeIndex) {
         let Some(index) = self.position(from) else {
-            if let Some(dc) = self.stand_ins.ack(from, &self.states) {
-                self.tally.ack(dc);
+            let slot = self.stand_ins.ack(from, &self.states);
+            if let Some(replica) = slot.and_then(|slot| self.plan.replicas.get(slot)) {
+                self.tally.ack(replica);
             }
             return;
         };
@@ -254,7 +255,7 @@ impl PutMachine {
             // One copy counts for a replica: its own, or the one that is kept for it.
             let counts = !self.stand_ins.has_acked(index) && self.completes_pair(index);
             if let Some(replica) = replica.filter(|_| counts) {
-                self.tally.ack(replica.dc);
+                self.tally.ack(replica);
             }
         }
     }
@@ -293,8 +294,8 @@ impl PutMachine {
             let partner = self.state_of_partner(index);
             if let Some(replica) = self.plan.replicas.get(index) {
                 match partner {
-                    None | Some(ReplicaState::Acked) => self.tally.lose(replica.dc),
-                    Some(ReplicaState::Waiting) => self.tally.fail(replica.dc),
+                    None | Some(ReplicaState::Acked) => self.tally.lose(replica),
+                    Some(ReplicaState::Waiting) => self.tally.fail(replica),
                     Some(ReplicaState::Failed) => {}
                 }
             }

@@ -65,8 +65,8 @@ impl StandIns {
         self.slots.iter().position(|stand_in| stand_in.is_some_and(|of| of.node == node))
     }
 
-    /// `from` keeps the record; the datacenter in which that counts, unless its replica has acknowledged as well.
-    pub(super) fn ack(&mut self, from: NodeIndex, replicas: &[ReplicaState]) -> Option<DcIndex> {
+    /// `from` keeps the record; the slot for which that counts, unless its replica has acknowledged as well.
+    pub(super) fn ack(&mut self, from: NodeIndex, replicas: &[ReplicaState]) -> Option<usize> {
         let slot = self.slot_of(from)?;
         let stand_in = self.slots.get_mut(slot)?.as_mut()?;
         if stand_in.state != StandInState::Waiting {
@@ -79,7 +79,7 @@ impl StandIns {
         }
         stand_in.state = StandInState::Acked;
         debug_assert!(self.has_acked(slot), "it counts once, here");
-        self.dcs.get(slot).copied()
+        Some(slot)
     }
 
     fn state(&self, slot: usize) -> Option<StandInState> {
@@ -115,7 +115,7 @@ impl PutMachine {
         // Of two partners the first that fails counts.
         let is_counted = self.state_of_partner(slot) == Some(ReplicaState::Failed);
         if let Some(replica) = self.plan.replicas.get(slot).filter(|_| !is_counted) {
-            self.tally.fail(replica.dc);
+            self.tally.fail(replica);
         }
     }
 

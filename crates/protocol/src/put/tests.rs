@@ -58,6 +58,7 @@ impl Cluster {
             rack: node.0.into(),
             liveness: Liveness::Alive,
             partner: None,
+            membership: Default::default(),
         });
         self.names.push(name.to_owned());
     }
@@ -72,6 +73,7 @@ impl Cluster {
             rack: index.0.into(),
             liveness,
             partner: None,
+            membership: Default::default(),
         });
         self.names.push(name.to_owned());
     }

@@ -14,6 +14,7 @@
 //!
 //! Source: DeCandia et al., "Dynamo", SOSP 2007, §4.5; levels as in Cassandra, plus `LOCAL_QUORUM+k`.
 
+mod joint;
 mod level;
 
 #[cfg(test)]
@@ -25,6 +26,7 @@ use crate::ids::DcIndex;
 use crate::limits::DCS_MAX;
 use crate::mutants::{Mutant, seeded_bug};
 
+pub use joint::{Membership, Responder};
 pub use level::{Level, LevelParseError};
 
 /// A number for each datacenter, by `DcIndex`. A request makes a dozen of them, and most topologies have few datacenters.
@@ -43,6 +45,8 @@ pub struct QuorumSpec {
     total: u16,
     /// Datacenters other than the local one that must give at least one ack.
     other_dcs: u8,
+    /// The old and the new replica set of a joint quorum, whose clauses replace those above. Otherwise empty.
+    sets: Vec<Self>,
 }
 
 /// The topology can never satisfy the level, even with all replicas alive. Nothing was written.
@@ -97,6 +101,7 @@ impl QuorumSpec {
             per_dc: PerDc::from_elem(0, replicas.len()),
             total: 0,
             other_dcs: 0,
+            sets: Vec::new(),
         };
         match level {
             Level::One => spec.total = 1,
@@ -126,51 +131,6 @@ impl QuorumSpec {
         Ok(spec)
     }
 
-    /// What `level` demands while the replicas of a key change in number: it is met among those before and among those after.
-    /// `all` counts everyone who is one of them.
-    ///
-    /// One tally counts both sets, so that so many must answer that the others cannot make the difference. That is more than needed,
-    /// for the seconds that this takes.
-    ///
-    /// # Errors
-    /// [`Unsatisfiable`] when one of the two sets cannot satisfy the level.
-    pub fn joint(
-        level: Level,
-        (before, after): (&[u8], &[u8]),
-        all: &[u8],
-        local: DcIndex,
-    ) -> Result<Self, Unsatisfiable> {
-        assert!(before.len() == all.len() && after.len() == all.len(), "one count per datacenter");
-        let sets = [Self::new(level, before, local)?, Self::new(level, after, local)?];
-        if seeded_bug(Mutant::NextReplicasCountAlike) {
-            return Self::new(level, all, local);
-        }
-        let others = |spec: &Self, dc: DcIndex| {
-            all.get(usize::from(dc.0)).copied().unwrap_or(0).saturating_sub(spec.replicas_in(dc))
-        };
-        let needed = |dc: DcIndex| {
-            let counted = sets.iter().filter(|spec| spec.replicas_in(dc) > 0);
-            let needed = counted.map(|spec| match spec.needed_in(dc) {
-                0 if spec.other_dcs == 0 || dc == local => 0,
-                needed => needed.max(1) + others(spec, dc),
-            });
-            needed.max().unwrap_or(0)
-        };
-        let dcs = (0..u8::try_from(all.len()).unwrap_or(u8::MAX)).map(DcIndex);
-        let total = sets.iter().map(|spec| match spec.per_dc.iter().all(|need| *need == 0) {
-            true => spec.total + dcs.clone().map(|dc| u16::from(others(spec, dc))).sum::<u16>(),
-            false => spec.total,
-        });
-        let total = total.max().unwrap_or(0);
-        let [spec, _] = &sets;
-        let (replicas, per_dc) = (PerDc::from_slice(all), dcs.map(needed).collect());
-        let joint = Self { replicas, per_dc, total, ..spec.clone() };
-        let none = Tally::new(&joint);
-        assert!(joint.impossibility(&none).is_none(), "all replicas together satisfy both sets");
-        assert!(joint.total >= sets.iter().map(|spec| spec.total).max().unwrap_or(0));
-        Ok(joint)
-    }
-
     /// The level that this spec was made from.
     pub fn level(&self) -> Level {
         self.level
@@ -191,8 +151,12 @@ impl QuorumSpec {
         (0u8..).zip(&self.replicas).filter(|(_, count)| **count > 0).map(|(dc, _)| DcIndex(dc))
     }
 
-    /// True if one more ack from `dc` brings `tally` nearer to its goal.
-    pub fn wants(&self, tally: &Tally, dc: DcIndex) -> bool {
+    /// True if one more ack from `replica` brings `tally` nearer to its goal.
+    pub fn wants(&self, tally: &Tally, replica: impl Into<Responder>) -> bool {
+        let Responder { dc, membership } = replica.into();
+        if !self.sets.is_empty() {
+            return membership.select(self.each_set(tally)).any(|(set, tally)| set.wants(tally, dc));
+        }
         let acked = tally.acked_in(dc);
         let for_dc = acked < u16::from(self.needed_in(dc));
         let for_total = tally.acked_total() < self.total && self.total > 0;
@@ -210,20 +174,34 @@ impl QuorumSpec {
 
     /// The clause that keeps `tally` from being met, counting what it has.
     pub fn shortfall(&self, tally: &Tally) -> Option<Shortfall> {
-        self.first_unmet(|dc| tally.acked_in(dc), |dc| tally.acked_in(dc))
+        self.first_unmet_of_any_set(tally, Self::acked_in, Self::acked_in)
     }
 
     /// The clause that can no longer be met, counting everyone who has not failed.
     pub fn impossibility(&self, tally: &Tally) -> Option<Shortfall> {
-        let possible = |dc| self.possible_in(tally, dc);
-        self.first_unmet(possible, possible)
+        self.first_unmet_of_any_set(tally, Self::possible_in, Self::possible_in)
     }
 
     /// The clause that failed a request: the one that can no longer be met if there is such, else the first that is
     /// not met; with the acks that it has.
     pub fn failed_clause(&self, tally: &Tally) -> Option<Shortfall> {
-        let acked = |dc| tally.acked_in(dc);
-        self.first_unmet(|dc| self.possible_in(tally, dc), acked).or_else(|| self.shortfall(tally))
+        self.first_unmet_of_any_set(tally, Self::possible_in, Self::acked_in)
+            .or_else(|| self.shortfall(tally))
+    }
+
+    fn first_unmet_of_any_set(
+        &self,
+        tally: &Tally,
+        count_in: impl Fn(&Self, &Tally, DcIndex) -> u16,
+        have_in: impl Fn(&Self, &Tally, DcIndex) -> u16,
+    ) -> Option<Shortfall> {
+        self.each_set(tally).find_map(|(set, tally)| {
+            set.first_unmet(|dc| count_in(set, tally, dc), |dc| have_in(set, tally, dc))
+        })
+    }
+
+    fn acked_in(&self, tally: &Tally, dc: DcIndex) -> u16 {
+        tally.acked_in(dc)
     }
 
     fn possible_in(&self, tally: &Tally, dc: DcIndex) -> u16 {
@@ -308,37 +286,54 @@ pub struct Tally {
     failed: [u16; DCS_MAX],
     /// Datacenters of the topology.
     dcs: usize,
+    /// The tallies of the old and the new replica set of a joint quorum. Otherwise empty.
+    sets: Vec<Self>,
 }
 
 impl Tally {
     /// No replica has answered yet.
     pub fn new(spec: &QuorumSpec) -> Self {
-        Self { acked: [0; DCS_MAX], failed: [0; DCS_MAX], dcs: spec.replicas.len() }
+        let sets = spec.sets.iter().map(Self::new).collect();
+        Self { acked: [0; DCS_MAX], failed: [0; DCS_MAX], dcs: spec.replicas.len(), sets }
     }
 
-    /// Counts an acknowledgement from `dc`. The caller counts each replica once.
-    pub fn ack(&mut self, dc: DcIndex) {
+    /// Counts an acknowledgement from `replica`. The caller counts each replica once.
+    pub fn ack(&mut self, replica: impl Into<Responder>) {
+        let Responder { dc, membership } = replica.into();
+        for set in membership.select(self.sets.iter_mut()) {
+            set.ack(dc);
+        }
         debug_assert!(usize::from(dc.0) < self.dcs, "acks come from known datacenters");
         if let Some(count) = self.acked.get_mut(usize::from(dc.0)) {
             *count += 1;
         }
     }
 
-    /// Counts a replica of `dc` that will not acknowledge. The caller counts each replica once.
-    pub fn fail(&mut self, dc: DcIndex) {
+    /// Counts a replica that will not acknowledge. The caller counts each replica once.
+    pub fn fail(&mut self, replica: impl Into<Responder>) {
+        let Responder { dc, membership } = replica.into();
+        for set in membership.select(self.sets.iter_mut()) {
+            set.fail(dc);
+        }
         debug_assert!(usize::from(dc.0) < self.dcs, "failures happen in known datacenters");
         if let Some(count) = self.failed.get_mut(usize::from(dc.0)) {
             *count += 1;
         }
     }
 
-    /// Takes back an acknowledgement from `dc`: what it was for is gone.
-    pub fn lose(&mut self, dc: DcIndex) {
+    /// Takes back an acknowledgement from `replica`: what it was for is gone.
+    pub fn lose(&mut self, replica: impl Into<Responder>) {
+        let Responder { dc, membership } = replica.into();
+        for set in membership.select(self.sets.iter_mut()) {
+            set.lose(dc);
+        }
         debug_assert!(self.acked_in(dc) > 0, "only what was counted is taken back");
         if let Some(count) = self.acked.get_mut(usize::from(dc.0)) {
             *count = count.saturating_sub(1);
         }
-        self.fail(dc);
+        if let Some(count) = self.failed.get_mut(usize::from(dc.0)) {
+            *count += 1;
+        }
     }
 
     /// Acknowledgements from `dc`.

@@ -1,6 +1,6 @@
 //! Levels as text, and every tally of small clusters against the definition of its level.
 
-use super::{Level, QuorumSpec, Tally, Verdict};
+use super::{Level, Membership, QuorumSpec, Responder, Tally, Verdict};
 use crate::ids::DcIndex;
 
 const LEVELS: [Level; 11] = [
@@ -303,7 +303,7 @@ fn level_names() {
 /// Replicas of one datacenter: those that stay, those that leave and those that come.
 type Change = [u8; 3];
 
-/// A joint level is met only if it is met among the replicas before and among those after, for all acknowledgements.
+/// A joint level is met if and only if it is met among the replicas before and among those after, for all acknowledgements.
 #[test]
 fn a_joint_level_is_met_in_both_sets() {
     let counts =
@@ -329,13 +329,30 @@ fn a_joint_level_is_met_in_both_sets() {
                 let acks = |parts: [usize; 2]| {
                     acked.map(|of| parts.iter().map(|part| u16::from(of[*part])).sum::<u16>())
                 };
-                let all = acked.map(|of| of.iter().map(|count| u16::from(*count)).sum::<u16>());
-                if tally_of(&spec, &all, &[0, 0]).verdict(&spec) == Verdict::Met {
-                    met += 1;
-                    let told = format!("{level} in {local}, {shape:?}: {acked:?}");
-                    assert!(is_met(level, &before, local, &acks([0, 1])), "{told}: not before");
-                    assert!(is_met(level, &after, local, &acks([0, 2])), "{told}: not after");
+                let (mut tally, mut others_failed) = (Tally::new(&spec), Tally::new(&spec));
+                let memberships = [Membership::Staying, Membership::Leaving, Membership::Joining];
+                let mut is_any_wanted = false;
+                let groups = || (0..2).flat_map(|index| (0..3).map(move |part| (index, part)));
+                let responder =
+                    |index, part: usize| Responder { dc: dc(index), membership: memberships[part] };
+                for (index, part) in groups() {
+                    (0..acked[index][part]).for_each(|_| tally.ack(responder(index, part)));
                 }
+                for (index, part) in groups() {
+                    for _ in acked[index][part]..shape[index][part] {
+                        others_failed.fail(responder(index, part));
+                        is_any_wanted |= spec.wants(&tally, responder(index, part));
+                    }
+                }
+                let expected = is_met(level, &before, local, &acks([0, 1]))
+                    && is_met(level, &after, local, &acks([0, 2]));
+                met += u32::from(expected);
+                let is_possible = spec.impossibility(&others_failed).is_none();
+                assert_eq!(
+                    [tally.verdict(&spec) == Verdict::Met, is_possible, !is_any_wanted],
+                    [expected; 3],
+                    "{level} in {local}, {shape:?}: {acked:?}"
+                );
             }
         }
     }

@@ -28,6 +28,7 @@ impl Joint {
             rack: node.into(),
             liveness: Liveness::Alive,
             partner: partner(node),
+            membership: Default::default(),
         };
         (0..self.factor + self.leaving).map(replica).collect()
     }
