@@ -133,7 +133,7 @@ fn share(patterns: &Patterns, level: Level, local: DcIndex) -> Option<f64> {
         let replicas: Vec<u8> = pattern.iter().map(|(all, _)| *all).collect();
         let spec = QuorumSpec::new(level, &replicas, local).ok()?;
         let mut tally = Tally::new(&spec);
-        for (dc, (all, up)) in spec.dcs().zip(pattern) {
+        for (dc, (all, up)) in (0..).map(DcIndex).zip(pattern) {
             (*up..*all).for_each(|_| tally.fail(dc));
         }
         all += count;
@@ -156,5 +156,7 @@ mod tests {
         assert_eq!(shares(1), [1.0, 0.0, 0.5, 0.0, 0.0].map(Some));
         let no_replica_here = Patterns::from([(vec![(3, 3), (0, 0)], 1)]);
         assert_eq!(share(&no_replica_here, Level::LocalQuorum, DcIndex(1)), None);
+        let none_in_first_dc = Patterns::from([(vec![(0, 0), (3, 1)], 1)]);
+        assert_eq!(share(&none_in_first_dc, Level::LocalQuorum, DcIndex(1)), Some(0.0));
     }
 }
