@@ -63,6 +63,7 @@ mod keyspaces_apart;
 mod certificates;
 mod topology;
 mod lost_machines;
+mod divergence;
 mod faults;
 
 mod storage;
