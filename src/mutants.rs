@@ -13,6 +13,11 @@ atoll_seeded_bug::mutants! {
     IncompleteCounts = "incomplete-counts", "moves dalmatinerdb#126", "P1", Cluster,
         "a move is over although the new owner could not fetch everything";
 
+    /// The end of a second link that was never used counts as the loss of its peer.
+    /// Circumstance: a node was added with the address of another one, so all nodes keep dialling that one.
+    UnusedLinkFailsPuts = "unused-link-fails-puts", "Atoll 2026-12", "P9", Tests("atolldb", "net::"),
+        "puts in flight fail although their replicas acknowledge them";
+
     /// A request is sent with the newest epoch, not the one that it was planned in (`src/net`).
     /// Circumstance: a partition becomes joint between the plan of a request and one of its messages.
     FrameSaysNewestEpoch = "frame-says-newest-epoch", "moves riak_kv#1754", "P3", Tests("atolldb", "net::"),

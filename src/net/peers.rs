@@ -31,6 +31,7 @@ use super::latency::ReadLatency;
 use super::rpc::{Calls, LinkId};
 use super::{Link, LinkClose, SendFailure};
 use crate::env::Env;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::per_node::PerNode;
 
 /// Time after which nothing that matters is under way any more on a link that another one has replaced: frames take a round
@@ -126,7 +127,7 @@ pub struct PeerState {
 /// What is left of a peer's links after one was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AfterDrop {
-    /// Another link has been used in its place for so long that nothing was under way on it.
+    /// Nothing was in flight on it: it was never used for sending, or another link replaced it long enough ago.
     Unused,
     /// Another link is open.
     StillConnected,
@@ -274,6 +275,8 @@ impl Peers {
     pub fn drop_link(&self, peer: NodeIndex, id: LinkId, why: &str) -> AfterDrop {
         let slot = &self.slots[peer];
         let mut state = slot.state.lock();
+        // Nothing is sent on a link before its other end has identified itself and won any contest.
+        let is_unused = state.links.iter().any(|open| open.id == id && open.trial != Trial::Over);
         state.links.retain(|open| open.id != id);
         // No other link is left that could contest the newest one.
         if state.links.iter().all(|open| open.trial != Trial::Over)
@@ -285,7 +288,9 @@ impl Peers {
         let after = if state.links.is_empty() {
             state.since = self.env.mono();
             AfterDrop::Disconnected
-        } else if state.has_replaced(id, self.env.mono()) {
+        } else if (is_unused && !seeded_bug(Mutant::UnusedLinkFailsPuts))
+            || state.has_replaced(id, self.env.mono())
+        {
             AfterDrop::Unused
         } else {
             AfterDrop::StillConnected
@@ -374,5 +379,23 @@ impl SlotState {
 impl Slot {
     pub(super) fn notify_changed(&self) {
         self.changed.notify_waiters();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::env::RealEnv;
+    use crate::net::notebook::Notebook;
+
+    #[tokio::test]
+    async fn a_second_link_that_was_never_used_loses_no_request() {
+        let (peers, peer) = (Peers::new(RealEnv::create(), Arc::default(), 2, || 0), NodeIndex(1));
+        let used = peers.adopt(peer, Notebook::create());
+        peers.learn_boot(peer, used, 7);
+        let unused = peers.adopt(peer, Notebook::create());
+        assert_eq!(peers.drop_link(peer, unused, "closed"), AfterDrop::Unused);
+        peers.adopt(peer, Notebook::create());
+        assert_eq!(peers.drop_link(peer, used, "closed"), AfterDrop::StillConnected);
     }
 }

@@ -96,7 +96,7 @@ pub(super) fn change_topology(world: &World, control: &Control, count: u32) -> C
     changes
 }
 
-/// Adds a node of its own name, at an address that no process has.
+/// Adds a node that never starts. Its address may lead to another node, as a mistyped one does.
 fn addition(dc: &Name, seat: usize, number: u32) -> Edit {
     let name = format!("added-{seat}-{number}");
     let node = Name::new(&name).expect("it is a name");
