@@ -22,7 +22,7 @@ PARTS = [
     ("QUIC, TLS", r"quinn|rustls|aws_lc"),
     ("lanes, frames", r"atoll_quic::"),
     ("SDK", r"atoll_client::"),
-    ("service, coordinator", r"atolldb::(service|coordinator|net)"),
+    ("service, coordinator", r"atoll_node::(request|cluster::net)"),
     ("the benchmark", r"rig::|hdrhistogram"),
     ("waking, switching, waiting", r"epoll|futex|schedule|eventfd|__x64_sys_|finish_task_switch"),
     ("runtime", r"tokio::"),

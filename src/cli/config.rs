@@ -15,14 +15,14 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use atoll_node::runtime::env::Env;
+use atoll_node::server::config::{Config, installed};
+use atoll_node::server::node::{self, load_topology};
 use atoll_protocol::ids::Name;
 use clap::{Args, Subcommand};
 
 use super::exit::Error;
 use super::output::Console;
-use crate::config::{Config, installed};
-use crate::env::Env;
-use crate::node::{self, load_topology};
 
 /// Check a node's configuration
 #[derive(Debug, Args)]

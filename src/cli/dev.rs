@@ -7,6 +7,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use atoll_client::{Change, Client, Role, Topology};
+use atoll_node::cluster::net::FaultPolicy;
+use atoll_node::server::node::Wan;
 use atoll_protocol::ids::Name;
 use clap::{ArgAction, Args, Subcommand};
 
@@ -19,8 +21,6 @@ use super::output::{Console, ReportFormat};
 use crate::dev::{
     self, DevError, DevOptions, Layout, Restart, Verb, print_states, reset, run, steer, stop_all,
 };
-use crate::net::FaultPolicy;
-use crate::node::Wan;
 use crate::operator;
 
 /// Where the cluster lives unless the command line says otherwise; `find_profile` looks there.

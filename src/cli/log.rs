@@ -5,14 +5,14 @@
 
 use std::io::{self, IsTerminal};
 
+use atoll_node::runtime::env::Env;
+use atoll_node::runtime::logging::{self, Repeats};
 use clap::ValueEnum;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use super::exit::Error;
-use crate::env::Env;
-use crate::logging::{self, Repeats};
 
 /// The variable that says what to log.
 pub(super) const VARIABLE: &str = "ATOLL_LOG";

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use atoll_node::runtime::env::{Env, RealEnv};
 use atoll_protocol::time::MonoTime;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
 use super::output::{Console, ReportFormat, span};
-use crate::env::{Env, RealEnv};
 use crate::operator::{Left, Progress};
 
 /// What the bar looks like.

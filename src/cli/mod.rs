@@ -27,7 +27,7 @@ mod dev;
 mod exit;
 mod exported;
 mod explain;
-mod familiar;
+mod suggestions;
 mod fault;
 mod flags;
 mod keyspace;
@@ -51,12 +51,12 @@ mod topology;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use atoll_node::runtime::env::RealEnv;
+use atoll_node::runtime::logging;
 use clap::Parser;
 use clap::error::{ContextKind, ErrorKind};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::env::RealEnv;
-use crate::logging;
 use args::{Cli, Command};
 use exit::{Error, exit_code, message};
 use output::Console;
@@ -67,7 +67,7 @@ const WORKERS: usize = 2;
 /// Runs the command that `arguments` name, the program's name first, and returns the process's exit code.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let mut console = Console::of_process();
-    let ended = match Cli::try_parse_from(familiar::arranged(arguments.into_iter().collect())) {
+    let ended = match Cli::try_parse_from(suggestions::arranged(arguments.into_iter().collect())) {
         Ok(cli) => {
             if let Command::Node(_) = cli.command {
                 console = Console::of_node();
@@ -103,7 +103,8 @@ fn refuse(error: &clap::Error, console: &mut Console) -> ExitCode {
         _ => {
             console.talk(text.trim_end());
             let word = error.get(ContextKind::InvalidSubcommand);
-            if let Some(instead) = word.and_then(|word| familiar::instead_of(&word.to_string())) {
+            if let Some(instead) = word.and_then(|word| suggestions::instead_of(&word.to_string()))
+            {
                 console.talk(format!("\n{instead}"));
             }
             ExitCode::from(2)

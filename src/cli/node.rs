@@ -14,6 +14,10 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use atoll_node::cluster::net::FaultPolicy;
+use atoll_node::runtime::env::{RealEnv, spare_processors, stop_at_panics};
+use atoll_node::server::config::{Config, ScaleConfig, check_log_level};
+use atoll_node::server::node::{self, NodeOptions, Wan};
 use atoll_quic::Stamp;
 use clap::{ArgAction, Args};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -22,11 +26,7 @@ use tokio::sync::oneshot;
 use super::exit::Error;
 use super::flags::flag;
 use super::log::{self, Filter, LEVEL_DEFAULT, LogFormat};
-use crate::config::{Config, ScaleConfig, check_log_level};
 use crate::dev::own_binary;
-use crate::env::{RealEnv, spare_processors, stop_at_panics};
-use crate::net::FaultPolicy;
-use crate::node::{self, NodeOptions, Wan};
 
 /// Most threads that serve requests.
 const WORKERS_MAX: i64 = 256;
@@ -102,7 +102,7 @@ pub(super) async fn node(args: NodeArgs) -> Result<(), Error> {
     let options = NodeOptions { faults: args.allow_faults, wan: args.wan };
     let mut stop = Box::pin(stops.next());
     tokio::select! {
-        joined = node::join(&env, &config) => joined?,
+        joined = crate::join::join(&env, &config) => joined?,
         reason = &mut stop => {
             tracing::info!(reason, "asked to stop while waiting to join");
             return Ok(());

@@ -3,6 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use atoll_node::control::autoscale::model::{
+    Faults, Outcome, Policy, Scenario, ServerModel, Traffic, simulate,
+};
 use atoll_protocol::scale::Rules;
 use atoll_protocol::units::{parse_positive_span, parse_size};
 use clap::{Args, Subcommand};
@@ -11,7 +14,6 @@ use serde::Serialize;
 use super::common::ReportArg;
 use super::exit::Error;
 use super::output::{Align, Columns, Console, ReportFormat, millis, span};
-use crate::elastic::{Faults, Outcome, Policy, Scenario, ServerModel, Traffic, simulate};
 
 /// Simulate a cluster, without starting one
 #[derive(Debug, Args)]

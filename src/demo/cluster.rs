@@ -9,16 +9,16 @@ use std::path::Path;
 use std::time::Duration;
 
 use atoll_client::{Client, Keyspace, Level};
+use atoll_node::cluster::net::FaultPolicy;
+use atoll_node::runtime::env::Env;
+use atoll_node::server::node::Wan;
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_NAME;
 
 use super::DemoError;
-use super::stage::Stage;
+use super::reporter::Stage;
 use super::traffic::Traffic;
 use crate::dev::{DevCluster, DevError, DevOptions, Restart, own_binary};
-use crate::env::Env;
-use crate::net::FaultPolicy;
-use crate::node::Wan;
 
 /// The datacenter of the first client.
 const HOME: &str = "eu";

@@ -15,10 +15,10 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::DemoError;
+use super::cluster::Site;
 use super::ledger::{Entry, Ledger};
 use super::records::read_everywhere;
-use super::site::Site;
-use super::stage::Stage;
+use super::reporter::Stage;
 use crate::dev::{self, Verb};
 use crate::operator;
 

@@ -10,12 +10,12 @@
 use std::time::Duration;
 
 use atoll_client::{Error, Keyspace, Level};
+use atoll_node::runtime::env::Env;
 use hdrhistogram::Histogram;
 
 use super::DemoError;
-use super::site::Site;
-use super::stage::Stage;
-use crate::env::Env;
+use super::cluster::Site;
+use super::reporter::Stage;
 
 /// Operations per level and kind.
 const OPERATIONS: usize = 30;

@@ -4,7 +4,7 @@
 //! Nine real processes in three datacenters in a temporary folder, an emulated ocean between them, and a client in each
 //! datacenter. Every step says what it does, does it, and compares the result with what was promised.
 //!
-//! 1. Start the cluster (`site.rs`, by `crate::dev`).
+//! 1. Start the cluster (`cluster.rs`, by `crate::dev`).
 //! 2. Load real data, find all of it in every datacenter (`records.rs`).
 //! 3. Measure what each consistency level costs (`latency.rs`).
 //! 4. Let two writers collide, see both values, merge them (`siblings.rs`).
@@ -18,10 +18,10 @@
 
 use std::io::Write;
 
+use atoll_node::runtime::env::{Env, RealEnv};
 use tempfile::TempDir;
 
 use crate::dev::{DevCluster, Interrupts};
-use crate::env::{Env, RealEnv};
 
 mod error;
 mod growth;
@@ -30,19 +30,19 @@ mod ledger;
 mod outage;
 mod records;
 mod siblings;
-mod site;
-mod stage;
+mod cluster;
+mod reporter;
 mod swing;
 #[cfg(test)]
 mod tests;
 mod traffic;
 
 pub use error::DemoError;
-pub use stage::{Step, Summary};
+pub use reporter::{Step, Summary};
 
+use cluster::Site;
 use ledger::Ledger;
-use site::Site;
-use stage::Stage;
+use reporter::Stage;
 
 /// What is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,12 +64,12 @@ pub async fn run(show: Show, out: &mut dyn Write) -> Result<Summary, DemoError> 
     let folder = folder.map_err(DemoError::Folder)?;
     let mut stage = Stage::new(env.clone(), out);
     let (title, options) = match show {
-        Show::Tour => ("Start three datacenters of three nodes", site::options(folder.path())),
+        Show::Tour => ("Start three datacenters of three nodes", cluster::options(folder.path())),
         Show::Scaling => ("Start three small machines", swing::options(folder.path())?),
     };
     stage.begin(title)?;
     let cluster = tokio::select! {
-        started = site::start(&env, options) => started?,
+        started = cluster::start(&env, options) => started?,
         signal = interrupts.next() => return Err(DemoError::Interrupted { signal }),
     };
     let mut ledger = Ledger::default();

@@ -18,10 +18,10 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::DemoError;
+use super::cluster::{LOST, Site};
 use super::ledger::{Entry, Ledger, discrepancy};
 use super::records::read_everywhere;
-use super::site::{LOST, Site};
-use super::stage::Stage;
+use super::reporter::Stage;
 use super::traffic::{Outcome, Success, Traffic};
 use crate::dev::Verb;
 

@@ -9,9 +9,9 @@
 use atoll_client::Level;
 
 use super::DemoError;
+use super::cluster::Site;
 use super::ledger::{Ledger, time_zones};
-use super::site::Site;
-use super::stage::Stage;
+use super::reporter::Stage;
 
 /// Operations at the same time: at 120 ms each, 500 a second, which leaves two cores some air.
 const CONCURRENCY: usize = 64;

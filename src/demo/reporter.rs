@@ -11,12 +11,12 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
+use atoll_node::runtime::env::Env;
 use atoll_protocol::time::MonoTime;
 use comfy_table::CellAlignment::{self, Left, Right};
 
 use super::DemoError;
 use crate::dev::table;
-use crate::env::Env;
 
 /// One step that was carried out.
 #[derive(Clone, Debug, PartialEq, Eq)]

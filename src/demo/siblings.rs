@@ -12,8 +12,8 @@ use atoll_client::{Error, Level, Value, Versions};
 use bytes::Bytes;
 
 use super::DemoError;
-use super::site::{LOST, Site};
-use super::stage::Stage;
+use super::cluster::{LOST, Site};
+use super::reporter::Stage;
 
 /// The contended key.
 const KEY: &str = "demo/cart";

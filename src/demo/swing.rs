@@ -14,19 +14,19 @@ use std::path::Path;
 use std::time::Duration;
 
 use atoll_client::{Client, Keyspace, Level, ScaleEdit, ScaleRules, Topology, TopologyEdit};
+use atoll_node::runtime::env::Env;
+use atoll_node::server::node::Wan;
 use atoll_protocol::ids::Name;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use hdrhistogram::Histogram;
 
+use super::cluster::{Site, options as tour_options};
 use super::ledger::{Entry, Ledger, discrepancy};
-use super::site::{Site, options as tour_options};
-use super::stage::Stage;
+use super::reporter::Stage;
 use super::{DemoError, latency};
 use crate::dev::{DevCluster, DevOptions};
-use crate::env::Env;
-use crate::node::Wan;
 
 /// Three nodes in three racks.
 const TOPOLOGY: &str = include_str!("../../topology/single-dc.toml");

@@ -8,8 +8,8 @@ use hdrhistogram::Histogram;
 
 use super::latency::{Measured, judge};
 use super::ledger::{Entry, Ledger, time_zones};
+use super::reporter::{Step, summary};
 use super::siblings::union;
-use super::stage::{Step, summary};
 
 fn measured(level: Level, put: u64, get: u64) -> Measured {
     let of = |millis: u64| {

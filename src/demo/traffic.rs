@@ -10,12 +10,12 @@
 use std::time::Duration;
 
 use atoll_client::{Keyspace, Level};
+use atoll_node::runtime::env::Env;
 use atoll_protocol::time::MonoTime;
 use futures_util::StreamExt;
 use futures_util::future::try_join_all;
 
 use super::ledger::{Entry, discrepancy};
-use crate::env::Env;
 
 /// Longest wait for one record: longer than the failure of a datacenter goes unnoticed (4 s), several times over.
 const PATIENCE: Duration = Duration::from_secs(20);

@@ -2,14 +2,14 @@
 //!
 //! Text from facts: examples name what this cluster really has.
 
+use atoll_node::cluster::net::FaultPolicy;
+use atoll_node::server::node::Wan;
 use atoll_protocol::topology::{Dc, Node, Topology};
 use comfy_table::CellAlignment::{self, Left, Right};
 
 use super::cluster::DevCluster;
 use super::life::NodeState;
 use super::table::table;
-use crate::net::FaultPolicy;
-use crate::node::Wan;
 
 /// The banner of `cluster`, several lines.
 pub(super) fn banner(cluster: &DevCluster, wan: Wan, faults: FaultPolicy) -> String {

@@ -17,6 +17,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_client::{Client, ClientBuilder, ProfileFile, Role};
+use atoll_node::cluster::net::FaultPolicy;
+use atoll_node::runtime::env::{Env, spare_processors};
+use atoll_node::runtime::tasks::Tasks;
+use atoll_node::server::node::Wan;
 use atoll_protocol::ids::Name;
 use atoll_protocol::topology::Topology;
 use tokio::sync::{mpsc, watch};
@@ -29,10 +33,6 @@ use super::process::Launch;
 use super::roster::Roster;
 use super::supervisor::{Deps, Event, Message, Supervisor, order};
 use super::{DevError, access, control, ready};
-use crate::env::{Env, spare_processors};
-use crate::net::FaultPolicy;
-use crate::node::Wan;
-use crate::tasks::Tasks;
 
 /// Messages that may wait for the supervisor: an exit and an order per node, many times over.
 const INBOX_MAX: usize = 256;

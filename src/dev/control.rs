@@ -20,6 +20,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_node::runtime::env::Env;
+use atoll_node::runtime::tasks::Tasks;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
@@ -32,8 +34,6 @@ use super::names::expand;
 use super::prepare::{PlannedNode, planned, remembered_topology};
 use super::process::{LEAVE_MAX, Launch};
 use super::supervisor::{Message, order};
-use crate::env::Env;
-use crate::tasks::Tasks;
 
 /// Longest line in bytes: 65 536 bytes describe more nodes than one machine can run.
 const LINE_BYTES_MAX: u64 = 64 * 1_024;

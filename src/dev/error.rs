@@ -11,10 +11,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use atoll_node::control::pki::issue::CertError;
 use atoll_protocol::topology::Problems;
 
 use super::names::UnknownName;
-use crate::cert::CertError;
 
 /// Why a local cluster cannot be run, or steered.
 #[derive(Debug, thiserror::Error)]

@@ -10,6 +10,7 @@ use std::fs::{self, File};
 use std::path::Path;
 
 use atoll_client::TopologyEdit;
+use atoll_node::runtime::env::RealEnv;
 use atoll_protocol::ids::Name;
 use atoll_protocol::topology::{Addresses, DcEntry, NodeEntry, Topology, TopologyFile};
 
@@ -17,7 +18,6 @@ use super::layout::{Layout, write_atomically};
 use super::life::Verb;
 use super::prepare::{FirstStart, complete, remembered, remembered_topology, write_topology};
 use super::{DevError, addresses, control};
-use crate::env::RealEnv;
 
 /// Where a new node stands.
 #[derive(Clone, Debug, PartialEq, Eq)]

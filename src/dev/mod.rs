@@ -42,7 +42,7 @@ mod roster;
 mod run;
 mod supervisor;
 mod table;
-mod whole;
+mod stop;
 #[cfg(test)]
 mod tests;
 
@@ -56,8 +56,8 @@ pub use names::UnknownName;
 pub use provide::provide;
 pub use roster::RosterEntry;
 pub use run::{Interrupts, print_states, run, steer};
+pub use stop::{reset, stop_all};
 pub use supervisor::Event;
-pub use whole::{reset, stop_all};
 
 pub(crate) use run::own_binary;
 pub(crate) use table::table;

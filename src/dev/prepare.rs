@@ -15,6 +15,11 @@ use std::fs::{self, File, TryLockError};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use atoll_node::control::pki::issue::{self, Validity};
+use atoll_node::server::config::{
+    RawConfig, RawHandoff, RawListen, RawNode, RawRepair, RawScale, RawStorage, RawTelemetry,
+    RawTls,
+};
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
@@ -24,11 +29,6 @@ use super::layout::{
     ADMIN, CLIENT, Layout, RESERVED_NAMES, make_private_directory, write_atomically,
 };
 use super::{DevError, addresses};
-use crate::cert::{self, Validity};
-use crate::config::{
-    RawConfig, RawHandoff, RawListen, RawNode, RawRepair, RawScale, RawStorage, RawTelemetry,
-    RawTls,
-};
 
 /// The topology unless the user names one.
 const TOPOLOGY_DEFAULT: &str = include_str!("../../topology/three-dcs.toml");
@@ -241,7 +241,7 @@ fn make_certificates(layout: &Layout, topology: &Topology, now: WallTime) -> Res
     let dir = layout.certificates();
     let cluster = topology.cluster();
     if !layout.ca().exists() {
-        cert::create_ca(&dir, cluster, Validity::of_ca(now))?;
+        issue::create_ca(&dir, cluster, Validity::of_ca(now))?;
     }
     let mut roles = Vec::new();
     for node in topology.nodes() {
@@ -263,7 +263,7 @@ fn make_certificates(layout: &Layout, topology: &Topology, now: WallTime) -> Res
         let (certificate, _) = layout.credentials(&name);
         if !certificate.exists() {
             let cluster = cluster.clone();
-            cert::issue(&dir, &dir, &Identity { cluster, role }, Validity::of_leaf(now))?;
+            issue::issue(&dir, &dir, &Identity { cluster, role }, Validity::of_leaf(now))?;
         }
     }
     Ok(())

@@ -18,12 +18,11 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use atoll_node::runtime::env::Env;
+use atoll_node::runtime::tasks::Tasks;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
-
-use crate::env::Env;
-use crate::tasks::Tasks;
 
 /// Longest wait between SIGTERM and SIGKILL: a node drains for two seconds and flushes.
 pub(super) const LEAVE_MAX: Duration = Duration::from_secs(10);
@@ -102,7 +101,7 @@ where
 async fn keep(env: &Env, mut child: Child, mut orders: mpsc::Receiver<End>) -> ExitStatus {
     // Waiting for the child would close its stdin.
     let stdin = child.stdin.take();
-    let mut patience: Option<crate::env::BoxFuture<'static, ()>> = None;
+    let mut patience: Option<atoll_node::runtime::env::BoxFuture<'static, ()>> = None;
     let mut listening = true;
     let status = loop {
         tokio::select! {
@@ -128,7 +127,7 @@ async fn keep(env: &Env, mut child: Child, mut orders: mpsc::Receiver<End>) -> E
     }
 }
 
-async fn wait(patience: &mut Option<crate::env::BoxFuture<'static, ()>>) {
+async fn wait(patience: &mut Option<atoll_node::runtime::env::BoxFuture<'static, ()>>) {
     match patience {
         Some(patience) => patience.await,
         None => std::future::pending().await,

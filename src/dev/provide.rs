@@ -5,6 +5,8 @@
 
 use std::path::Path;
 
+use atoll_node::control::autoscale::{Machine, Order, Orders, ProviderAnswer, WantedMachine};
+use atoll_node::runtime::env::RealEnv;
 use atoll_protocol::ids::Name;
 use atoll_protocol::topology::NodeEntry;
 
@@ -13,8 +15,6 @@ use super::layout::Layout;
 use super::life::Verb;
 use super::prepare::remembered;
 use super::{DevError, control};
-use crate::env::RealEnv;
-use crate::scale::{Machine, Order, Orders, ProviderAnswer, WantedMachine};
 
 /// Has the nodes of the cluster in `dir` be as `orders` say; the answer is what there is.
 ///

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use atoll_client::{Client, ProfileFile, Role};
+use atoll_node::runtime::env::Env;
 use atoll_protocol::ids::Name;
 use atoll_protocol::wire::{NodeReport, NodeState as ReportedState, NodeStatus};
 
@@ -20,7 +21,6 @@ use super::access::connect;
 use super::error::Missing;
 use super::layout::Layout;
 use super::process::log_tail;
-use crate::env::Env;
 
 /// Longest wait for the nodes: they start within a second, a busy machine takes its time.
 pub(super) const READY_MAX: Duration = Duration::from_secs(60);

@@ -10,6 +10,7 @@
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use atoll_node::runtime::env::RealEnv;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
@@ -22,7 +23,6 @@ use super::prepare::remembered_topology;
 use super::roster::Roster;
 use super::supervisor::Event;
 use super::{DevError, access, control, ready};
-use crate::env::RealEnv;
 
 /// The signals that end it.
 pub struct Interrupts {

@@ -7,13 +7,13 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use atoll_node::runtime::env::RealEnv;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::layout::{Layout, remove_if_present, write_atomically};
 use super::prepare::lock;
 use super::process::LEAVE_MAX;
 use super::{DevError, control};
-use crate::env::RealEnv;
 
 /// Pause between two looks at the lock.
 const LOOK: Duration = Duration::from_millis(20);

@@ -18,6 +18,8 @@
 use std::process::ExitStatus;
 use std::sync::Arc;
 
+use atoll_node::runtime::env::Env;
+use atoll_node::runtime::tasks::Tasks;
 use atoll_protocol::ids::Name;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -25,8 +27,6 @@ use super::life::{Action, Input, NodeLife, NodeState, Restart, RunState, Verb};
 use super::prepare::PlannedNode;
 use super::process::{End, Launch, Running, launch};
 use super::roster::Roster;
-use crate::env::Env;
-use crate::tasks::Tasks;
 
 /// Something to print for people.
 #[derive(Clone, Debug, PartialEq, Eq)]

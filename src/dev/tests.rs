@@ -4,6 +4,7 @@ use std::net::UdpSocket;
 use std::time::Duration;
 
 use atoll_client::{ProfileFile, Role};
+use atoll_node::server::config::Config;
 use atoll_protocol::ids::{Epoch, Incarnation, Name};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::{Addresses, Topology, TopologyFile};
@@ -20,7 +21,6 @@ use super::prepare::{is_same, prepare};
 use super::ready::lacking;
 use super::roster::{RosterEntry, entries, to_json};
 use super::{DevError, access, addresses};
-use crate::config::Config;
 
 const THREE_DCS: &str = include_str!("../../topology/three-dcs.toml");
 const TWO_DCS: &str = include_str!("../../topology/two-dcs.toml");

@@ -1,6 +1,6 @@
 //! The operator's side of a change of the cluster: it sends the command to a node, and waits until a removal is complete.
 //!
-//! The node decides everything (`src/changes`), and finishes a removal even if this program is interrupted. `released.rs` translates
+//! The node decides everything (`crates/node/src/control/changes`), and finishes a removal even if this program is interrupted. `released.rs` translates
 //! commands for a node that does not know them yet; `waiting.rs` tells what is left.
 
 mod released;

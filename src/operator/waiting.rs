@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use atoll_client::{Client, NodeReport, NodeState, Topology};
+use atoll_node::control::rebalance::REPLICAS_COPY;
+use atoll_node::healing::handoff::due_before_leaving;
 use atoll_protocol::ids::{Epoch, Name};
 use atoll_protocol::wire::HintsCommand;
 
 use super::POLL_INTERVAL;
-use crate::handoff::due_before_leaving;
-use crate::moves::REPLICAS_COPY;
 
 /// Longest wait until all nodes know of a change: twice the time that a node has to fetch the topology.
 const KNOWN_MAX: Duration = Duration::from_secs(10);

@@ -1,11 +1,11 @@
 //! A replica whose purge frontier covers records that it never received, which release `4bece52` could produce.
 
 use atoll_client::{Client, Level};
+use atoll_node::store::meta::Meta;
 use atoll_protocol::ids::DEFAULT_KEYSPACE_ID;
 use atoll_protocol::purge::PurgeFrontier;
 use atoll_protocol::token::Token;
 use atoll_protocol::wire::ReplicaState;
-use atolldb::meta::Meta;
 
 use crate::harness::{Cluster, Seats, now, until};
 

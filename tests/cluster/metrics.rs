@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use atolldb::service::metric_definitions;
-use atolldb::telemetry::MetricKind;
+use atoll_node::request::service::metric_definitions;
+use atoll_node::telemetry::MetricKind;
 use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::metrics::v1::metric::Data;

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 
 use atoll_client::Versions;
-use atolldb::config::RawTls;
+use atoll_node::server::config::RawTls;
 use futures_util::StreamExt;
 use tokio::io::AsyncWriteExt;
 

@@ -3,323 +3,323 @@
 pub(crate) use atoll_seeded_bug::seeded_bug;
 
 atoll_seeded_bug::mutants! {
-    /// A new owner compares itself a last time before the old one refuses older requests (`src/moves/take_over`).
+    /// A new owner compares itself a last time before the old one refuses older requests (`control/rebalance/take_over`).
     /// Circumstance: a put by a coordinator that has not heard of the move, acknowledged after that comparison.
     CopiedBeforeSeal = "copied-before-seal", "moves scylladb#6126", "P1", Cluster,
         "the last comparison of a move does not wait for the old owner to be sealed";
 
-    /// A new owner counts although its last comparison failed (`src/moves/take_over`).
+    /// A new owner counts although its last comparison failed (`control/rebalance/take_over`).
     /// Circumstance: the old owner is cut off while a partition is joint.
     IncompleteCounts = "incomplete-counts", "moves dalmatinerdb#126", "P1", Cluster,
         "a move is over although the new owner could not fetch everything";
 
     /// The end of a second link that was never used counts as the loss of its peer.
     /// Circumstance: a node was added with the address of another one, so all nodes keep dialling that one.
-    UnusedLinkFailsPuts = "unused-link-fails-puts", "Atoll 2026-12", "P9", Tests("atolldb", "net::"),
+    UnusedLinkFailsPuts = "unused-link-fails-puts", "Atoll 2026-12", "P9", Tests("atoll_node", "cluster::net::"),
         "puts in flight fail although their replicas acknowledge them";
 
-    /// A request is sent with the newest epoch, not the one that it was planned in (`src/net`).
+    /// A request is sent with the newest epoch, not the one that it was planned in (`cluster/net`).
     /// Circumstance: a partition becomes joint between the plan of a request and one of its messages.
-    FrameSaysNewestEpoch = "frame-says-newest-epoch", "moves riak_kv#1754", "P3", Tests("atolldb", "net::"),
+    FrameSaysNewestEpoch = "frame-says-newest-epoch", "moves riak_kv#1754", "P3", Tests("atoll_node", "cluster::net::"),
         "a sealed owner serves a request that does not ask the new owner";
 
-    /// A request fails when replicas refuse its plan, and is not planned anew (`src/coordinator`).
+    /// A request fails when replicas refuse its plan, and is not planned anew (`request/coordinator`).
     /// Circumstance: one replica is down, and the owners of the key change.
-    OldPlanKept = "old-plan-kept", "moves beside a node that is down", "P9", Tests("atolldb", "coordinator::"),
+    OldPlanKept = "old-plan-kept", "moves beside a node that is down", "P9", Tests("atoll_node", "request::coordinator::"),
         "a request fails although the present owners could meet its level";
 
-    /// An owner that is being filled lets another node take a partition over from it (`src/moves/seal`).
+    /// An owner that is being filled lets another node take a partition over from it (`control/rebalance/seal`).
     /// Circumstance: the disk of an old owner is emptied while its partitions move.
-    EmptySource = "empty-source", "moves ambry#3223", "P1", Tests("atolldb", "moves::"),
+    EmptySource = "empty-source", "moves ambry#3223", "P1", Tests("atoll_node", "control::rebalance::"),
         "a new owner counts with what it has copied from an emptied node";
 
-    /// An old owner drops a partition at its seal (`src/moves/seal`).
+    /// An old owner drops a partition at its seal (`control/rebalance/seal`).
     /// Circumstance: a write that the new owner has not copied yet.
     DropBeforeSettled = "drop-before-settled", "moves scylladb#5045", "P1", Cluster,
         "an old owner drops its data before the new one has all of it";
 
-    /// An old owner drops nothing (`src/moves/release`).
+    /// An old owner drops nothing (`control/rebalance/release`).
     /// Circumstance: a partition with records moves.
     LeaverKeepsData = "leaver-keeps-data", "moves scylladb#12220", "P9", Cluster,
         "a node keeps partitions that others own";
 
-    /// A partition stays joint although one of its owners is down (`src/moves/mover`).
+    /// A partition stays joint although one of its owners is down (`control/rebalance/mover`).
     /// Circumstance: a new owner dies while its partitions are joint.
-    JointNeverTakenBack = "joint-never-taken-back", "moves scylladb#4488", "P1 for changes of the topology", Tests("atolldb", "moves::"),
+    JointNeverTakenBack = "joint-never-taken-back", "moves scylladb#4488", "P1 for changes of the topology", Tests("atoll_node", "control::rebalance::"),
         "requests go on needing a new owner that is dead";
 
-    /// A move waits for an owner at a replication factor that no keyspace has (`src/moves/mover`).
+    /// A move waits for an owner at a replication factor that no keyspace has (`control/rebalance/mover`).
     /// Circumstance: a node is added and never starts, and then another one is added. The simulator found it in Atoll itself.
-    UnusedOwnerAwaited = "unused-owner-awaited", "Atoll 2026-12", "P9", Tests("atolldb", "moves::"),
+    UnusedOwnerAwaited = "unused-owner-awaited", "Atoll 2026-12", "P9", Tests("atoll_node", "control::rebalance::"),
         "a node that never started cannot be removed, and no data moves";
 
-    /// A node that gives data away rests as long as other background work (`src/repair/pace`).
+    /// A node that gives data away rests as long as other background work (`healing/repair/pace`).
     /// Circumstance: nodes join to relieve a node whose requests are slow.
-    ReliefStarves = "relief-starves", "moves without a guaranteed share", "P9", Tests("atolldb", "repair::"),
+    ReliefStarves = "relief-starves", "moves without a guaranteed share", "P9", Tests("atoll_node", "healing::repair::"),
         "a busy node hands over so slowly that help comes after the peak";
 
-    /// A node that owns a partition again goes on under the counters of its earlier copy (`src/moves/take_over`).
+    /// A node that owns a partition again goes on under the counters of its earlier copy (`control/rebalance/take_over`).
     /// Circumstance: a partition that leaves a node and returns within one life of it.
     RegainedUnderOldIncarnation = "regained-under-old-incarnation", "A1 riak_kv#679", "P1", Tests("cluster", "a_node_that_owns_a_partition_again"),
         "a node that regains a partition mints under the incarnation that it had";
 
-    /// What was held for a node that has left the owners of its key is forgotten (`src/handoff/pass_on`).
+    /// What was held for a node that has left the owners of its key is forgotten (`healing/handoff/pass_on`).
     /// Circumstance: a sloppy put that a fallback keeps for an owner which then leaves.
-    HeldForLeaverDropped = "held-for-leaver-dropped", "moves scylladb#20558", "P1", Tests("atolldb", "handoff::"),
+    HeldForLeaverDropped = "held-for-leaver-dropped", "moves scylladb#20558", "P1", Tests("atoll_node", "healing::handoff::"),
         "a record that is kept for a node is forgotten once that node does not own the key any more";
 
-    /// A node is removed whatever hints it keeps (`src/handoff/leaver`).
+    /// A node is removed whatever hints it keeps (`healing/handoff/leaver`).
     /// Circumstance: a fallback leaves before it has delivered the record of a sloppy put.
-    LeaverForgetsHints = "leaver-forgets-hints", "moves CASSANDRA-8132", "P1", Tests("atolldb", "handoff::"),
+    LeaverForgetsHints = "leaver-forgets-hints", "moves CASSANDRA-8132", "P1", Tests("atoll_node", "healing::handoff::"),
         "a node leaves with records that it keeps for others";
 
-    /// Purging goes on in partitions that move (`src/purge`).
+    /// Purging goes on in partitions that move (`healing/purge`).
     /// Circumstance: a value that a new owner has copied, then deleted and purged before the last comparison.
     PurgedWhileMoving = "purged-while-moving", "B1 scylla#8970", "P6", Cluster,
         "what was deleted and purged comes back from a new owner that had copied it before";
 
-    /// Records that others own are dropped, and what says that they were seen stays (`src/moves/strays`).
+    /// Records that others own are dropped, and what says that they were seen stays (`control/rebalance/cleanup`).
     /// Circumstance: a node that owns a partition for some keyspaces only, after a purge, and later for all of them again.
-    StrayFrontierKept = "stray-frontier-kept", "Atoll 2026-12", "P7", Tests("atolldb", "moves::"),
+    StrayFrontierKept = "stray-frontier-kept", "Atoll 2026-12", "P7", Tests("atoll_node", "control::rebalance::"),
         "what a node has dropped passes for purged once it owns it again";
 
-    /// A change is made again after it was decided and taken back (`src/epochs/decide`).
+    /// A change is made again after it was decided and taken back (`control/topology/decide`).
     /// Circumstance: a node that is added by a proposer which does not hear of it, and removed at once.
-    DecidedAgain = "decided-again", "Atoll 2026-12", "P1 for changes of the topology", Tests("atolldb", "epochs::"),
+    DecidedAgain = "decided-again", "Atoll 2026-12", "P1 for changes of the topology", Tests("atoll_node", "control::topology::"),
         "a node that was removed comes back, because its addition is proposed once more";
 
-    /// What was planned for servers by an old topology is made to a later one (`src/epochs/decide`).
+    /// What was planned for servers by an old topology is made to a later one (`control/topology/decide`).
     /// Circumstance: a server that one node has join while another one gives its request up.
     OldPlanCounts = "old-plan-counts", "Atoll 2026-12", "P1", Cluster,
         "a server joins whose request was given up, and its machine ends";
 
-    /// A scan ends with the first page that has no items (`src/coordinator/scan`).
+    /// A scan ends with the first page that has no items (`request/coordinator/scan`).
     /// Circumstance: a partition without a key that is asked for, and another one with some behind it.
     EmptyPageIsTheEnd = "empty-page-is-the-end", "scans riak_cs#781", "P3", Cluster,
         "a scan takes an empty page for its end";
 
-    /// A node acknowledges a change of a keyspace without a vote if its own topology has it (`src/epochs`).
+    /// A node acknowledges a change of a keyspace without a vote if its own topology has it (`control/topology`).
     /// Circumstance: a setting is changed, and changed back at a node that has missed the first change.
-    StaleNodeSkipsChange = "stale-node-skips-change", "Atoll 2026-12", "P10", Tests("atolldb", "epochs::"),
+    StaleNodeSkipsChange = "stale-node-skips-change", "Atoll 2026-12", "P10", Tests("atoll_node", "control::topology::"),
         "a node that was away acknowledges a change of a keyspace, and does not make it";
 
-    /// A replica takes a longer life for a value that has expired by its clock (`src/replica/stripe`).
+    /// A replica takes a longer life for a value that has expired by its clock (`store/replica/stripe`).
     /// Circumstance: an extension that arrives late, while the owners agree that the value is dead.
-    ExtendedTooLate = "extended-too-late", "Atoll 2026-12", "P2", Tests("atolldb", "replica::"),
+    ExtendedTooLate = "extended-too-late", "Atoll 2026-12", "P2", Tests("atoll_node", "store::replica::"),
         "one owner keeps a value that the others have agreed to forget";
 
-    /// A replica lists a partition that it has handed over (`src/service/scan`).
+    /// A replica lists a partition that it has handed over (`request/service/scan`).
     /// Circumstance: a scan at a node that has missed a move, after a write to the new owners.
     GivenAwayIsEmpty = "given-away-is-empty", "Riak riak#305", "P3", Tests("scenarios", "a_scan_at_a_node_that_missed_a_move"),
         "a scan misses keys of a partition that has moved";
 
-    /// A context is bound to the token of its key, which all keys of a group share (`src/replica/keys`).
+    /// A context is bound to the token of its key, which all keys of a group share (`store/replica/keys`).
     /// Circumstance: a put with the context of another key of its group, while the key has siblings that no client has read.
-    ContextBoundToGroup = "context-bound-to-group", "Atoll 2026-12", "P2", Tests("atolldb", "replica::"),
+    ContextBoundToGroup = "context-bound-to-group", "Atoll 2026-12", "P2", Tests("atoll_node", "store::replica::"),
         "a context of one key discards values of another one of its group";
 
-    /// A machine ends as soon as its node begins to leave (`src/scale/supply`).
+    /// A machine ends as soon as its node begins to leave (`control/autoscale/supply`).
     /// Circumstance: a server that came with the traffic leaves, and has data.
     MachineEndsWithData = "machine-ends-with-data", "scaling scylla-operator#3539", "P1", Cluster,
         "a server that is not needed ends before others have its data";
 
-    /// What the session saw is not asked for by a put (`src/coordinator/session`).
+    /// What the session saw is not asked for by a put (`request/coordinator/session`).
     /// Circumstance: a session that read or wrote a key, and then writes it at a replica that missed that.
     SessionPutForgotten = "session-put-forgotten", "U23 session after fail-over", "P4", Cluster,
         "a put of a session is minted by a replica that has seen less than the session";
 
-    /// Speculative reads are sent whether the budget allows them or not (`src/coordinator/budget`).
+    /// Speculative reads are sent whether the budget allows them or not (`request/coordinator/budget`).
     /// Circumstance: more slow reads in one life of a node than its budget begins with.
     HedgeBudgetIgnored = "hedge-budget-ignored", "U14 scylladb#7472", "P9", Cluster,
         "speculative reads go out without a budget";
 
-    /// The counter goes on from the stored record of the key instead of the partition's (`src/replica/stripe`).
+    /// The counter goes on from the stored record of the key instead of the partition's (`store/replica/stripe`).
     /// Circumstance: two keys of one partition, or an `lww` key whose record lost our cell; what is lost shows after
     /// storage was wiped or damaged and the identity kept.
     CounterRestart = "counter-restart", "A1 riak_kv#679", "P2 (a dot is minted once)", Cluster,
         "the counter restarts when the own record of a key is not found";
 
-    /// A record from elsewhere is written over what is stored (`src/replica/stripe`).
+    /// A record from elsewhere is written over what is stored (`store/replica/stripe`).
     /// Circumstance: two coordinators of one key at once, or records of one that overtake each other.
     BlindApplyOverwrites = "blind-apply-overwrites", "B2 CASSANDRA-6503", "P1", Cluster,
         "a replica replaces its record by the one that a coordinator ships, older or not";
 
-    /// A record that holds nothing but tombstones is removed from the engine (`src/replica/stripe`).
+    /// A record that holds nothing but tombstones is removed from the engine (`store/replica/stripe`).
     /// Circumstance: a delete that one replica missed, then a quorum of that one and the delete's coordinator.
     DeleteDropsRecord = "delete-drops-record", "B12 riak_kv#311", "P6", Cluster,
         "a delete removes the record instead of keeping its tombstone";
 
-    /// A put does not read its own record, so that only the new cell is shipped (`src/replica/stripe`).
+    /// A put does not read its own record, so that only the new cell is shipped (`store/replica/stripe`).
     /// Circumstance: two puts without context through one coordinator, the first lost on its way to a replica; then a
     /// get there and a put with that context.
     OnlyNewCellShipped = "only-new-cell-shipped", "A6 riak_kv#746", "P2", Cluster,
         "a record is shipped without its older siblings: contexts cover what no client read";
 
-    /// The limit of siblings is not asked (`src/replica/mint`).
+    /// The limit of siblings is not asked (`store/replica/mint`).
     /// Circumstance: 65 puts without context on one key.
     SiblingsUnbounded = "siblings-unbounded", "A7 riak_kv#1648", "P9", Cluster,
         "puts without a context pile up siblings beyond the limit";
 
-    /// Records are merged as `lww` merges cells: the one with the newest write stays (`src/replica/merge`).
+    /// Records are merged as `lww` merges cells: the one with the newest write stays (`store/replica/merge`).
     /// Circumstance: concurrent puts of one key at two coordinators, joined by a read or a compaction. Replicas still
     /// converge.
     MergeDropsSiblings = "merge-drops-siblings", "A9 Jepsen Riak", "P2", Cluster,
         "the merge operator keeps the record with the newest write and drops the other's siblings";
 
-    /// An engine that reports damage is read as having nothing (`src/replica`).
+    /// An engine that reports damage is read as having nothing (`store/replica`).
     /// Circumstance: bit rot in a table, then a get or a put of a key in the damaged block.
     CorruptReadsAsAbsent = "corrupt-reads-as-absent", "A1 riak_kv#679", "P8", Cluster,
         "a damaged block is answered as not found, and put over";
 
     /// A put is minted although its deadline passed, and its client was told that nothing was written
-    /// (`src/replica/stripe`, `src/coordinator/running_put`).
+    /// (`store/replica/stripe`, `request/coordinator/running_put`).
     /// Circumstance: a stripe that waits for a stalled disk longer than a put's budget.
     ExpiredPutApplied = "expired-put-applied", "D11 Aerospike retransmission", "P11", Cluster,
         "a put that was answered Overloaded at its deadline is applied afterwards";
 
-    /// The coordinator counts itself when it has minted, not when its record is durable (`src/coordinator/running_put`).
+    /// The coordinator counts itself when it has minted, not when its record is durable (`request/coordinator/running_put`).
     /// Circumstance: the coordinator crashes between the answer and its own fsync, and loses what was not synced.
     CoordinatorAcksAtMint = "coordinator-acks-at-mint", "H3 RocksDB PR 10560", "P1", Cluster,
         "the coordinator's own write counts before it is durable";
 
-    /// A replica that says Refused is counted as one that says Durable (`src/coordinator/operations`).
+    /// A replica that says Refused is counted as one that says Durable (`request/coordinator/operations`).
     /// Circumstance: a replica with a full disk, an overflowing queue, or on its way down.
     RefusedCountsAsAck = "refused-counts-as-ack", "B4 scylla#24415", "P1", Cluster,
         "a replica that refuses a record counts as an acknowledgement";
 
-    /// A level that was not reached in time is told as one that could not be tried (`src/coordinator/running_put`).
+    /// A level that was not reached in time is told as one that could not be tried (`request/coordinator/running_put`).
     /// Circumstance: replicas lost between admission and answer, so that a put ends Unknown and stays readable.
     UnknownSaidUnavailable = "unknown-said-unavailable", "D3 Jepsen Scylla 4.2-rc3", "P11", Cluster,
         "an unknown outcome is reported as Unavailable, which means not applied";
 
-    /// A relay acknowledges when it has forwarded, before it has written (`src/service/peer`).
+    /// A relay acknowledges when it has forwarded, before it has written (`request/service/peer`).
     /// Circumstance: several datacenters; a relay that crashes or has a full disk at that moment.
     RelayAcksBeforeWrite = "relay-acks-before-write", "F12 riak_kv PR#223", "P1", Cluster,
         "a relay acknowledges a record before its own copy is durable";
 
-    /// Replicas compare four bits of a record's digest (`src/service/peer`).
+    /// Replicas compare four bits of a record's digest (`request/service/peer`).
     /// Circumstance: two replicas that differ, and whose digests agree by chance: one divergent read in sixteen.
     DigestTruncated = "digest-truncated", "D6 scylla#19101", "P3", Cluster,
         "a replica with another record answers Same when four bits of the digests agree";
 
-    /// A forwarded put whose link broke is forwarded again, to the next replica (`src/service/forward`).
+    /// A forwarded put whose link broke is forwarded again, to the next replica (`request/service/forward`).
     /// Circumstance: a client at a node that does not replicate the key; the link breaks between request and reply.
     ForwardRetried = "forward-retried", "D11 Aerospike retransmission", "P2", Cluster,
         "a forwarded put that may have been applied is sent again and minted twice";
 
-    /// An unclean stop keeps the incarnation, with counters from zero (`src/meta`).
+    /// An unclean stop keeps the incarnation, with counters from zero (`store/meta`).
     /// Circumstance: a crash and a restart on the same disk, then a put.
     IncarnationKept = "incarnation-kept", "A11 syncthing#6335", "P2 (a dot is minted once)", Cluster,
         "after a crash dots are minted again under the old incarnation";
 
-    /// The clean marker stays when a life begins (`src/meta`).
+    /// The clean marker stays when a life begins (`store/meta`).
     /// Circumstance: a clean stop, a start, puts, a crash, a start.
     CleanMarkerKept = "clean-marker-kept", "A5 riak_kv_vnode_status_mgr", "P2 (a dot is minted once)", Cluster,
         "a crash after a clean stop reuses the incarnation with the counters of that stop";
 
-    /// A clean marker is written when stopping begins, not only when it ends (`src/node`).
+    /// A clean marker is written when stopping begins, not only when it ends (`server/node`).
     /// Circumstance: a crash during a graceful stop that drains puts.
     CleanMarkerEarly = "clean-marker-early", "H14 etcd 3.5", "P2 (a dot is minted once)", Cluster,
         "the clean marker is written before the drain: a crash there reuses its counters";
 
-    /// Keyspaces are published and not stored (`src/cluster`).
+    /// Keyspaces are published and not stored (`cluster/state`).
     /// Circumstance: every node restarts after a keyspace was created.
     KeyspaceNotStored = "keyspace-not-stored", "C4 CASSANDRA-16815", "P1", Cluster,
         "a new keyspace lives in memory only: when all nodes restart it is gone, with its data";
 
-    /// A voter answers and stores nothing (`src/epochs`).
+    /// A voter answers and stores nothing (`control/topology`).
     /// Circumstance: a voter restarts between two proposals for one epoch.
     VoteNotStored = "vote-not-stored", "Lamport, Paxos Made Simple", "P1", Cluster,
         "a voter forgets in a restart what it has promised and accepted";
 
-    /// Request ids count to sixteen (`src/net/calls`).
+    /// Request ids count to sixteen (`cluster/net/calls`).
     /// Circumstance: a reply that comes after its caller gave up, while a later call under the same id waits.
     RequestIdReused = "request-id-reused", "H7 commonware#4260", "P3", Cluster,
         "a late reply answers another call: a get returns another key's record";
 
-    /// A coordinator's operation ids begin at the same number in every life (`src/coordinator`).
+    /// A coordinator's operation ids begin at the same number in every life (`request/coordinator`).
     /// Circumstance: an acknowledgement for the last life arrives in this one. The simulator found it in Atoll itself.
     OperationIdsRestart = "operation-ids-restart", "Atoll 2026-11", "P1", Cluster,
         "an acknowledgement that was meant for a coordinator's last life counts for this one's operation";
 
-    /// A record that was shipped and then refused by the engine is forgotten (`src/replica/stripe`).
+    /// A record that was shipped and then refused by the engine is forgotten (`store/replica/stripe`).
     /// Circumstance: a full disk, and another put of the key through the same node. The simulator found it in Atoll itself.
     RefusedMintForgotten = "refused-mint-forgotten", "Atoll 2026-11", "P2", Cluster,
         "a context claims a write that its coordinator shipped and never stored";
 
-    /// A shipped record whose write failed is tried again only after a full disk (`src/replica/refusal.rs`).
+    /// A shipped record whose write failed is tried again only after a full disk (`store/replica/refusal.rs`).
     /// Circumstance: a read fails in a compaction that a write waits for. The simulator found it in Atoll itself.
     FailedMintNotRetried = "failed-mint-not-retried", "Atoll 2026-12", "P9", Tests("scenarios", "regressions::"),
         "a partition is never handed over, and deletions are never purged";
 
-    /// A put is minted while an earlier write of its key is synced, and does not see that one (`src/replica`).
+    /// A put is minted while an earlier write of its key is synced, and does not see that one (`store/replica`).
     /// Circumstance: two puts of one key at one coordinator within a sync.
     MintedBesideOwnWrite = "minted-beside-own-write", "pipelined commits", "P1", Cluster,
         "a put replaces a concurrent one that the same node has acknowledged";
 
-    /// Records of other coordinators do not mark their leaves (`src/replica/stripe`).
+    /// Records of other coordinators do not mark their leaves (`store/replica/stripe`).
     /// Circumstance: a tree that was hashed before the record came.
     LeafMarkLost = "leaf-mark-lost", "E1 riak_kv PR#473", "P7", Cluster,
         "a leaf is not hashed again after a record from a peer: replicas look equal and are not";
 
-    /// Repair fetches what is lacking here and sends nothing (`src/repair/exchange`).
+    /// Repair fetches what is lacking here and sends nothing (`healing/repair/exchange`).
     /// Circumstance: a replica that lacks something, of a partition that its peer asks about.
     RepairNeverSends = "repair-never-sends", "C8 Dynomite#649", "P7", Cluster,
         "a replica that was away is compared with others and not repaired";
 
-    /// The leader of a partition has its owners agree without repairing them (`src/purge`).
+    /// The leader of a partition has its owners agree without repairing them (`healing/purge`).
     /// Circumstance: an owner that missed a deletion, and has not heard of it by the time that the others purge.
     PurgeUnrepaired = "purge-unrepaired", "B1 scylla#8970", "P6", Cluster,
         "deletions are purged before every owner has seen them";
 
-    /// A round goes on without the nodes that are away, or cannot answer (`src/purge`).
+    /// A round goes on without the nodes that are away, or cannot answer (`healing/purge`).
     /// Circumstance: an owner away for longer than `purge_after` while others delete.
     PurgeWhileAway = "purge-while-away", "B4 CASSANDRA-6117", "P6", Cluster,
         "deletions are purged while an owner is away";
 
-    /// A round does not ask whether a node keeps hints (`src/purge`).
+    /// A round does not ask whether a node keeps hints (`healing/purge`).
     /// Circumstance: hints that wait while every node is up.
     HintsForgottenInPurge = "hints-forgotten-in-purge", "B5 CASSANDRA-4905", "P6", Cluster,
         "deletions are purged while a hint for an owner waits";
 
-    /// A hint ends although its target did not answer (`src/handoff/deliver`).
+    /// A hint ends although its target did not answer (`healing/handoff/deliver`).
     /// Circumstance: a put that misses a replica, and a target that is lost, busy or slow as its hints are delivered.
     HintRemovedUnacked = "hint-removed-unacked", "C1 scylla#4122", "P7", Cluster,
         "hints are removed once they were sent, whether or not they are held";
 
-    /// A hint ends because another node was asked to bring its record (`src/handoff/deliver`).
+    /// A hint ends because another node was asked to bring its record (`healing/handoff/deliver`).
     /// Circumstance: two holders of hints for one key, of which the one that was asked is lost before it delivers. Clusters had
     /// a record promised 512 times without that: it came, or anti-entropy brought it.
-    ComingCountsAsHeld = "coming-counts-as-held", "C1 scylla#4122", "P7", Tests("atolldb", "handoff::"),
+    ComingCountsAsHeld = "coming-counts-as-held", "C1 scylla#4122", "P7", Tests("atoll_node", "healing::handoff::"),
         "hints are removed because another holder promised to deliver";
 
-    /// A put that misses the target while its hint is in flight leaves no trace (`src/handoff/writer`).
+    /// A put that misses the target while its hint is in flight leaves no trace (`healing/handoff/writer`).
     /// Circumstance: a put that misses the target between the reading of the record of an earlier hint and the target's
     /// answer. Clusters came there 439 times without what was missed being lost: it had been read, or came another way.
-    TouchedHintForgotten = "touched-hint-forgotten", "C3 garage Merkle todo", "P7", Tests("atolldb", "handoff::"),
+    TouchedHintForgotten = "touched-hint-forgotten", "C3 garage Merkle todo", "P7", Tests("atoll_node", "healing::handoff::"),
         "a hint that was added again while it was delivered is removed all the same";
 
-    /// A fallback acknowledges what it has not kept (`src/handoff`).
+    /// A fallback acknowledges what it has not kept (`healing/handoff`).
     /// Circumstance: a sloppy put, and a fallback that dies, or has no room, before the record is written.
     HeldBeforeWritten = "held-before-written", "D2 riak_kv sloppy", "P1", Cluster,
         "a fallback acknowledges before the record that it keeps is durable";
 
-    /// A suspect is marked down although other nodes hear it (`src/membership/detector`).
+    /// A suspect is marked down although other nodes hear it (`cluster/membership/detector`).
     /// Circumstance: a suspect that others hear: a lossy network, or a cut within a datacenter of two nodes.
     OneObserverMarksDown = "one-observer-marks-down", "U17 scylladb#5677", "P3", Cluster,
         "one node's unanswered probes mark a node down that others hear";
 
-    /// The detector takes its own pause for the silence of others (`src/membership/detector`).
+    /// The detector takes its own pause for the silence of others (`cluster/membership/detector`).
     /// Circumstance: a process that stands still for longer than others may be silent.
     PauseUnguarded = "pause-unguarded", "U17 scylladb#2014", "P3", Cluster,
         "a node that stood still suspects all others when it goes on";
 
-    /// A node that was marked down stays down, whatever it says, and takes no next generation (`src/membership`).
+    /// A node that was marked down stays down, whatever it says, and takes no next generation (`cluster/membership`).
     /// Circumstance: a node that was marked down and comes back.
     DownStays = "down-stays", "U17 scylladb#7815", "P3", Cluster,
         "a node that was marked down once stays down after its return";
 
-    /// A generation that others know of this node is not outgrown (`src/membership/swim`).
+    /// A generation that others know of this node is not outgrown (`cluster/membership/swim`).
     /// Circumstance: a restart after the wall clock was set back.
     GenerationNotOutgrown = "generation-not-outgrown", "F4 CASSANDRA-10969", "P3", Cluster,
         "a node that starts with its clock set back never joins again";
@@ -341,12 +341,12 @@ atoll_seeded_bug::mutants! {
 
     /// A guard against made-up contexts applies to timestamps that the cluster has stored itself (`replica/mint`).
     /// Circumstance: a clock that was days ahead when a key was written, and is right again.
-    StoredTimestampRefused = "stored-timestamp-refused", "G5 cockroach#74909", "P1", Tests("atolldb", "replica::"),
+    StoredTimestampRefused = "stored-timestamp-refused", "G5 cockroach#74909", "P1", Tests("atoll_node", "store::replica::"),
         "a key that was written under a wrong clock can never be changed again";
 
     /// A reply that finds no room on its connection is dropped (`service`).
     /// Circumstance: more requests at once than a connection's outbox holds.
-    ReplyDropped = "reply-dropped", "U14 scylladb#7472", "P11", Tests("atolldb", "net::"),
+    ReplyDropped = "reply-dropped", "U14 scylladb#7472", "P11", Tests("atoll_node", "cluster::net::"),
         "a reply that finds the outbox full is thrown away";
 
     /// A node that has just started takes nodes that it is not connected to for down (`service`).
@@ -354,47 +354,47 @@ atoll_seeded_bug::mutants! {
     UnconnectedCountsAsDown = "unconnected-counts-as-down", "Atoll 2026-12", "P11", Tests("scenarios", "processes::"),
         "a node that has just started says that too few replicas are alive";
 
-    /// A comparison counts although a keyspace changed its placement group during it (`src/repair/scope`).
+    /// A comparison counts although a keyspace changed its placement group during it (`healing/repair/scope`).
     /// Circumstance: a replication factor changes during a move, after a purge.
     ChangedScopeCounts = "changed-scope-counts", "Atoll 2026-12", "P7", Cluster,
         "a replica adopts a purge frontier without the records that it covers";
 
-    /// A scan asks no other replica while one is silent (`src/coordinator/scan`).
+    /// A scan asks no other replica while one is silent (`request/coordinator/scan`).
     /// Circumstance: a replica dies, and is not marked down yet.
     ScanWaitsForSilent = "scan-waits-for-silent", "Atoll 2026-12", "P11", Tests("scenarios", "incidents::no_quorum_request"),
         "a scan reaches its deadline although enough replicas would answer";
 
-    /// A caller that the own topology does not have is refused unheard (`src/epochs/strangers`).
+    /// A caller that the own topology does not have is refused unheard (`control/topology/strangers`).
     /// Circumstance: the disk of a founder is emptied after the cluster has grown.
     StrangerNeverHeard = "stranger-never-heard", "Atoll 2026-12", "P3", Cluster,
         "an emptied founder starts a cluster of its own";
 
-    /// A lone founder with a new data directory does not wait for calls (`src/directory/founding`).
+    /// A lone founder with a new data directory does not wait for calls (`healing/data_dir/founding`).
     /// Circumstance: the disk of the only founder is emptied after the cluster has grown.
     FounderServesAtOnce = "founder-serves-at-once", "Atoll 2026-12", "P3", Cluster,
         "an emptied founder answers for the whole cluster until it is called";
 
-    /// Other nodes are not asked what an unmet node understands (`src/directory/features`).
+    /// Other nodes are not asked what an unmet node understands (`healing/data_dir/features`).
     /// Circumstance: a node is added or emptied while a founder is down.
     UnmetNodeCountsAsOld = "unmet-node-counts-as-old", "Atoll 2026-12", "P11", Tests("scenarios", "incidents::a_node_that_joins"),
         "a node refuses scans and touches because it has never met a founder";
 
-    /// A node is declared lost without a probe (`src/changes/probe`).
+    /// A node is declared lost without a probe (`control/changes/probe`).
     /// Circumstance: an operator mistypes the name of the lost node.
     RunningNodeLost = "running-node-lost", "scylladb#15833 removenode", "P1", Cluster,
         "a node that answers is declared lost";
 
-    /// No node takes the later steps of a removal (`src/changes/finish`).
+    /// No node takes the later steps of a removal (`control/changes/finish`).
     /// Circumstance: the operator's command is interrupted.
     RemovalNeedsOperator = "removal-needs-operator", "Atoll 2026-12", "P9", Cluster,
         "an interrupted removal stays half done";
 
-    /// A node that has heard from no other one says which keyspaces exist (`src/service/removed`).
+    /// A node that has heard from no other one says which keyspaces exist (`request/service/removed`).
     /// Circumstance: a request to an emptied node that reaches no other one.
     UnheardKeyspaceDenied = "unheard-keyspace-denied", "Atoll 2026-12", "P11", Cluster,
         "an emptied node answers that a keyspace does not exist, which no client retries";
 
-    /// A put is forwarded without a sign of life from the replica (`src/service/forward`).
+    /// A put is forwarded without a sign of life from the replica (`request/service/forward`).
     /// Circumstance: a replica dies, and is not marked down yet.
     ForwardedToSilent = "forwarded-to-silent", "Atoll 2026-12", "P11", Tests("scenarios", "incidents::forwarded_puts"),
         "a forwarded put waits for a dead replica although another one could coordinate it";

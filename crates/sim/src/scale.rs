@@ -5,9 +5,11 @@ use std::fmt::{self, Display, Formatter};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use atoll_node::control::autoscale::model::{
+    Faults, Outcome, Policy, Scenario, ServerModel, Traffic, simulate,
+};
 use atoll_prng::Prng;
 use atoll_protocol::scale::Rules;
-use atolldb::elastic::{Faults, Outcome, Policy, Scenario, ServerModel, Traffic, simulate};
 use parking_lot::Mutex;
 
 /// What every seed does.

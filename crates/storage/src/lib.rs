@@ -1,7 +1,7 @@
 //! Atoll's storage engine: a log-structured merge tree over [`Disk`] that knows only bytes.
 //!
 //! The node opens one [`Engine`] and shares it between threads; the simulator opens the same engine over its own
-//! [`Disk`]. `src/replica` is the only module that turns records into the keys and values stored here.
+//! [`Disk`]. `crates/node/src/store/replica` is the only module that turns records into the keys and values stored here.
 //!
 //! 1. [`Engine::write`] appends a [`Batch`] to the write-ahead log and inserts it in the memtable; concurrent writers share
 //!    records and fsyncs (group commit).

@@ -1,6 +1,6 @@
 //! The merge operator: how the engine joins values it does not understand.
 //!
-//! Implemented by the node (`src/replica` joins record versions) and called by reads, flush and compaction.
+//! Implemented by the node (`crates/node/src/store/replica` joins record versions) and called by reads, flush and compaction.
 //!
 //! 1. A `merge` entry of a batch is stored as an operand, without reading what is there (a blind write).
 //! 2. A read gathers the operands of a key down to the newest put or delete and joins them.

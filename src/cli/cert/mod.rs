@@ -1,6 +1,6 @@
 //! `atoll cert all|ca|node|client|admin|show|revoke|revoked`.
 //!
-//! The work is done by [`crate::cert`]; here are its defaults: a CA lives for ten years in `certs/`, a leaf for one year
+//! The work is done by [`atoll_node::control::pki::issue`]; here are its defaults: a CA lives for ten years in `certs/`, a leaf for one year
 //! beside it. Private keys are written with mode 0600 and nothing is ever overwritten.
 
 mod revoke;
@@ -8,6 +8,11 @@ mod revoke;
 use std::path::{Path, PathBuf};
 
 use atoll_client::{ProfileFile, find_profile};
+use atoll_node::control::pki::issue::{
+    self, CA_DAYS, CertificateSummary, IssuedPaths, LEAF_DAYS, Present, Validity,
+};
+use atoll_node::runtime::env::Env;
+use atoll_node::server::node::load_topology;
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::Name;
 use atoll_protocol::topology::Node;
@@ -16,9 +21,6 @@ use clap::{Args, Subcommand};
 use super::common::ReportArg;
 use super::exit::Error;
 use super::output::{Console, NOTHING, ReportFormat, escape};
-use crate::cert::{self, CA_DAYS, CertificateSummary, IssuedPaths, LEAF_DAYS, Present, Validity};
-use crate::env::Env;
-use crate::node::load_topology;
 
 /// Where certificates lie unless the command line says otherwise.
 const DIRECTORY: &str = "certs";
@@ -143,7 +145,7 @@ pub(super) async fn cert(args: CertArgs, env: &Env, console: &mut Console) -> Re
     let issued = match args.command {
         CertCommand::All(args) => return all(args, env, console),
         CertCommand::Ca(CaArgs { cluster, dir, days }) => {
-            cert::create_ca(&dir, &cluster, Validity::days(env.wall(), days))?
+            issue::create_ca(&dir, &cluster, Validity::days(env.wall(), days))?
         }
         CertCommand::Node(NodeArgs { node, dc, rack, leaf }) => {
             issue(leaf, Role::Node { dc, rack, node }, env)?
@@ -153,7 +155,7 @@ pub(super) async fn cert(args: CertArgs, env: &Env, console: &mut Console) -> Re
         CertCommand::Revoke(args) => return revoke::revoke(args, env, console).await,
         CertCommand::Revoked(args) => return revoke::revoked(args, console).await,
         CertCommand::Show(ShowArgs { file, output }) => {
-            let summary = cert::show(&file)?;
+            let summary = issue::show(&file)?;
             return match output.output {
                 ReportFormat::Json => console.json(&summary),
                 ReportFormat::Table => print(&summary, console),
@@ -175,11 +177,11 @@ fn all(args: AllArgs, env: &Env, console: &mut Console) -> Result<(), Error> {
     roles.extend([Role::Client { name: client }, Role::Admin { name: admin }]);
     let now = env.wall();
     let times = (now, Validity::days(now, days));
-    for present in cert::issue_missing(&dir, topology.cluster(), roles, times)? {
+    for present in issue::issue_missing(&dir, topology.cluster(), roles, times)? {
         match present {
             Present::Made(paths) => print_paths(&paths, console)?,
             Present::Kept(paths, not_after) => {
-                let (file, until) = (paths.certificate.display(), cert::rfc3339(not_after));
+                let (file, until) = (paths.certificate.display(), issue::rfc3339(not_after));
                 console.talk(format!("{file} is there, and valid until {until}"));
             }
         }
@@ -212,7 +214,7 @@ fn issue(leaf: LeafArgs, role: Role, env: &Env) -> Result<IssuedPaths, Error> {
     let ca_dir = ca_dir.or_else(beside_profile).unwrap_or_else(|| DIRECTORY.into());
     let out = out.as_ref().unwrap_or(&ca_dir);
     let identity = Identity { cluster, role };
-    Ok(cert::issue(&ca_dir, out, &identity, Validity::days(env.wall(), days))?)
+    Ok(issue::issue(&ca_dir, out, &identity, Validity::days(env.wall(), days))?)
 }
 
 fn print(summary: &CertificateSummary, console: &mut Console) -> Result<(), Error> {
@@ -224,7 +226,7 @@ fn print(summary: &CertificateSummary, console: &mut Console) -> Result<(), Erro
         ("issuer", summary.issuer.clone()),
         ("not before", summary.not_before_text()),
         ("not after", summary.not_after_text()),
-        ("revoked", summary.revoked.map_or_else(|| NOTHING.to_owned(), cert::rfc3339)),
+        ("revoked", summary.revoked.map_or_else(|| NOTHING.to_owned(), issue::rfc3339)),
         ("serial", summary.serial.clone()),
         ("fingerprint", summary.fingerprint.clone()),
     ];

@@ -10,19 +10,19 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use atoll_client::{Client, Role};
+use atoll_node::control::pki::issue::{self, Revocation, hex, rfc3339};
+use atoll_node::runtime::env::Env;
 use atoll_protocol::time::WallTime;
 use atoll_quic::Revoked;
 use clap::{ArgAction, Args};
 use serde::Serialize;
 
 use super::DIRECTORY;
-use crate::cert::{self, Revocation, hex, rfc3339};
 use crate::cli::common::{ConnectArgs, ReachArgs, all_told};
 use crate::cli::context::connect;
 use crate::cli::exit::Error;
 use crate::cli::flags::flag;
 use crate::cli::output::{Align, Columns, Console, NOTHING, ReportFormat};
-use crate::env::Env;
 
 /// Have all nodes refuse certificates
 #[derive(Debug, Args)]
@@ -81,9 +81,9 @@ pub(super) async fn revoke(
     let RevokeArgs { certificates, serial, ca_dir, offline, connect: reach } = args;
     let serials = serial.into_iter().map(|Serial(serial)| serial).collect();
     let wanted = Revocation { certificates, serials };
-    let in_file = cert::read_revoked(&ca_dir)?;
+    let in_file = issue::read_revoked(&ca_dir)?;
     // What is wrong with the certificates shows before anyone is asked.
-    let signed = cert::revoke(&ca_dir, &wanted, &in_file, env.wall())?;
+    let signed = issue::revoke(&ca_dir, &wanted, &in_file, env.wall())?;
     if offline == Tell::NoOne {
         return write(&ca_dir, &signed, console);
     }
@@ -98,7 +98,7 @@ pub(super) async fn revoke(
             return Err(error);
         }
     };
-    let signed = cert::revoke(&ca_dir, &wanted, &join(&in_file, &known)?, env.wall())?;
+    let signed = issue::revoke(&ca_dir, &wanted, &join(&in_file, &known)?, env.wall())?;
     write(&ca_dir, &signed, console)?;
     let (_, nodes) = ask(&client, signed.to_pem()).await?;
     client.close().await;
@@ -167,7 +167,7 @@ fn unusable(problem: &atoll_quic::RevocationError) -> Error {
 }
 
 fn write(dir: &Path, revoked: &Revoked, console: &mut Console) -> Result<(), Error> {
-    let path = cert::write_revoked(dir, revoked)?;
+    let path = issue::write_revoked(dir, revoked)?;
     console.data(path.display().to_string())
 }
 
@@ -175,7 +175,7 @@ fn write(dir: &Path, revoked: &Revoked, console: &mut Console) -> Result<(), Err
 fn names(dir: &Path) -> BTreeMap<String, String> {
     let files = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|file| file.path());
     let certificates = files.filter(|path| path.extension().is_some_and(|ending| ending == "crt"));
-    let summaries = certificates.filter_map(|path| cert::show(&path).ok());
+    let summaries = certificates.filter_map(|path| issue::show(&path).ok());
     let named =
         summaries.map(|it| (it.serial, it.identity.map_or(it.subject, |id| id.to_string())));
     named.collect()

@@ -10,10 +10,10 @@ use atoll_client::{
     Error as ClientError, ErrorKind, Failure, Level, ProfileError, Rejection, RejectionReason,
     Tried,
 };
+use atoll_node::server::config::ConfigError;
+use atoll_node::server::node::StartError;
 
 use super::{Error, Intent};
-use crate::config::ConfigError;
-use crate::node::StartError;
 
 /// The text for stderr, several lines, without a newline at the end.
 pub(crate) fn message(error: &Error) -> String {

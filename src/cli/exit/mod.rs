@@ -23,13 +23,13 @@ use std::io;
 use std::path::PathBuf;
 
 use atoll_client::{Error as ClientError, ErrorKind, ProfileError};
+use atoll_node::control::pki::issue::CertError;
+use atoll_node::server::config::ConfigError;
+use atoll_node::server::node::StartError;
+use atoll_node::store::meta::MetaError;
 
-use crate::cert::CertError;
-use crate::config::ConfigError;
 use crate::demo::DemoError;
 use crate::dev::{DevError, FaultError};
-use crate::meta::MetaError;
-use crate::node::StartError;
 use crate::operator::Incomplete;
 
 mod message;

@@ -15,14 +15,14 @@ use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use atoll_node::runtime::logging;
 use atoll_protocol::time::WallTime;
 use clap::ValueEnum;
 use comfy_table::{Cell, CellAlignment, Table, presets};
 use serde::Serialize;
 
 use super::exit::Error;
-use crate::logging;
-pub(super) use crate::text::escape;
+pub(super) use atoll_node::runtime::text::escape;
 
 #[cfg(test)]
 mod tests;

@@ -1,13 +1,14 @@
 //! `atoll scale …`: how datacenters get more and fewer servers with their traffic.
 //!
 //! Rules and announcements are a part of the topology, so that all but showing them needs the profile's admin certificate. Nodes
-//! decide by themselves (`src/scale`).
+//! decide by themselves (`crates/node/src/control/autoscale`).
 
 use std::time::Duration;
 
 use atoll_client::{
     Change, Client, Peak, Role, ScaleEdit, ScaleRules, Scaling, ScalingStatus, TopologyEdit,
 };
+use atoll_node::runtime::env::RealEnv;
 use atoll_protocol::ids::Name;
 use atoll_protocol::units::parse_positive_span;
 use clap::{Args, Subcommand};
@@ -16,7 +17,6 @@ use super::common::ReachArgs;
 use super::context::connect;
 use super::exit::Error;
 use super::output::Console;
-use crate::env::RealEnv;
 use crate::operator;
 
 mod outlook;

@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 
 use atoll_client::{ClusterView, NodeReport};
+use atoll_node::cluster::state::count_lacking;
 use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_NAME;
 use atoll_protocol::topology::Placement;
@@ -16,7 +17,6 @@ use atoll_protocol::wire::NodeState;
 
 use super::links;
 use crate::cli::output::span;
-use crate::cluster::count_lacking;
 
 /// The cluster's health.
 #[derive(Clone, Debug, PartialEq, Eq)]

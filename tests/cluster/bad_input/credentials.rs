@@ -5,10 +5,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use atoll_client::CredentialPaths;
+use atoll_node::control::pki::issue::{self, IssuedPaths, Validity};
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::time::WallTime;
 use atoll_quic::{Alpn, ConnectError};
-use atolldb::cert::{self, IssuedPaths, Validity};
 use quinn::ConnectionError;
 
 use crate::harness::raw::{self, Shows};
@@ -35,15 +35,15 @@ fn issue_expired(folder: &Folder, role: Role) -> IssuedPaths {
     let in_2021 = WallTime::from_micros(1_620_000_000 * 1_000_000);
     let identity = Identity { cluster: name(CLUSTER), role };
     let (certs, out) = (folder.certificates(), folder.path("expired"));
-    cert::issue(&certs, &out, &identity, Validity::days(in_2021, 1)).unwrap()
+    issue::issue(&certs, &out, &identity, Validity::days(in_2021, 1)).unwrap()
 }
 
 /// Another CA for a cluster of the same name, and a client certificate that it issued.
 fn another_authority(folder: &Folder) -> (PathBuf, IssuedPaths) {
     let dir = folder.path("other-ca");
     let identity = Identity { cluster: name(CLUSTER), role: client("client") };
-    let ca = cert::create_ca(&dir, &name(CLUSTER), Validity::of_ca(now())).unwrap();
-    (ca.certificate, cert::issue(&dir, &dir, &identity, Validity::of_leaf(now())).unwrap())
+    let ca = issue::create_ca(&dir, &name(CLUSTER), Validity::of_ca(now())).unwrap();
+    (ca.certificate, issue::issue(&dir, &dir, &identity, Validity::of_leaf(now())).unwrap())
 }
 
 fn client_paths(folder: &Folder) -> CredentialPaths {
@@ -138,8 +138,8 @@ async fn a_certificate_of_another_cluster_is_refused_with_both_names() {
     let cluster = Cluster::single().await;
     let dir = cluster.path("lagoon");
     let identity = Identity { cluster: name("lagoon"), role: client("client") };
-    cert::create_ca(&dir, &name("lagoon"), Validity::of_ca(now())).unwrap();
-    let issued = cert::issue(&dir, &dir, &identity, Validity::of_leaf(now())).unwrap();
+    issue::create_ca(&dir, &name("lagoon"), Validity::of_ca(now())).unwrap();
+    let issued = issue::issue(&dir, &dir, &identity, Validity::of_leaf(now())).unwrap();
     let stranger = cluster.cli_with(|profile| {
         profile.ca = dir.join("ca.crt");
         profile.certificate = issued.certificate;
@@ -163,7 +163,7 @@ async fn a_node_refuses_a_certificate_that_is_not_its_own() {
     for (position, (role, theirs)) in others.into_iter().enumerate() {
         let identity = Identity { cluster: name(CLUSTER), role };
         let out = folder.path(&format!("others-{position}"));
-        let issued = cert::issue(&certs, &out, &identity, Validity::of_leaf(now())).unwrap();
+        let issued = issue::issue(&certs, &out, &identity, Validity::of_leaf(now())).unwrap();
         let config = folder.vary_config("eu-0", |raw| {
             raw.tls.certificate = issued.certificate;
             raw.tls.key = issued.key;

@@ -4,8 +4,8 @@ use std::ops::Deref;
 use std::process::ExitStatus;
 
 use atoll_client::{Client, NodeReport, ProfileFile, Role};
+use atoll_node::server::config::RawConfig;
 use atoll_protocol::wire::{NodeState, ReplicaState};
-use atolldb::config::RawConfig;
 
 use super::{Folder, Process, Seats, Start, name, spawn_node, started, until};
 

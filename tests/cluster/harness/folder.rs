@@ -13,12 +13,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use atoll_client::{AdminFiles, ProfileFile};
-use atoll_protocol::identity::{Identity, Role};
-use atolldb::cert::{self, IssuedPaths, Validity};
-use atolldb::config::{
+use atoll_node::control::pki::issue::{self, IssuedPaths, Validity};
+use atoll_node::server::config::{
     RawConfig, RawHandoff, RawListen, RawNode, RawRepair, RawScale, RawStorage, RawTelemetry,
     RawTls,
 };
+use atoll_protocol::identity::{Identity, Role};
 use tempfile::TempDir;
 
 use super::ports::free_address;
@@ -66,7 +66,7 @@ impl Folder {
         }
         let folder = Self { root, members };
         fs::write(folder.topology(), folder.topology_text()).unwrap();
-        cert::create_ca(&folder.certificates(), &name(CLUSTER), Validity::of_ca(now())).unwrap();
+        issue::create_ca(&folder.certificates(), &name(CLUSTER), Validity::of_ca(now())).unwrap();
         for member in &folder.members {
             let (dc, rack, node) = (name(&member.dc), name(&member.rack), name(&member.id));
             folder.issue(Role::Node { dc, rack, node });
@@ -123,7 +123,7 @@ impl Folder {
     pub(crate) fn issue(&self, role: Role) -> IssuedPaths {
         let identity = Identity { cluster: name(CLUSTER), role };
         let certs = self.certificates();
-        cert::issue(&certs, &certs, &identity, Validity::of_leaf(now())).unwrap()
+        issue::issue(&certs, &certs, &identity, Validity::of_leaf(now())).unwrap()
     }
 
     /// Replaces a certificate and its key by new ones.

@@ -11,8 +11,8 @@ use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::WallTime;
 use parking_lot::Mutex;
 
-use crate::conditions::{Conditions, Trouble};
-use crate::env::Env;
+use crate::runtime::env::Env;
+use crate::telemetry::conditions::{Conditions, Trouble};
 
 /// The clocks of the other nodes, as bases of this process.
 #[derive(Debug, Default)]
@@ -82,7 +82,7 @@ fn distance(clock: i64, right: i64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::RealEnv;
+    use crate::runtime::env::RealEnv;
 
     #[tokio::test]
     async fn one_wrong_clock_is_told_by_all_and_believed_by_none() {

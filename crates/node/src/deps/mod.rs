@@ -10,17 +10,17 @@ use atoll_protocol::ids::{Incarnation, NodeIndex};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::topology::Topology;
 
-use crate::cluster::Cluster;
-use crate::conditions::Conditions;
-use crate::counters::Counters;
-use crate::env::Env;
-use crate::frontiers::FrontierStore;
-use crate::meta::Meta;
-use crate::net::Peers;
-use crate::replica::Replica;
-use crate::tasks::Tasks;
+use crate::cluster::net::Peers;
+use crate::cluster::state::Cluster;
+use crate::runtime::env::Env;
+use crate::runtime::tasks::Tasks;
+use crate::runtime::workers::{Worker, Workers};
+use crate::store::frontiers::FrontierStore;
+use crate::store::meta::Meta;
+use crate::store::replica::Replica;
 use crate::telemetry::Tracer;
-use crate::workers::{Worker, Workers};
+use crate::telemetry::conditions::Conditions;
+use crate::telemetry::counters::Counters;
 
 /// The dependencies of a node's parts. Cheap to clone.
 #[derive(Clone)]

@@ -10,13 +10,13 @@ use atoll_storage::{Disk, Engine, Options, RealDisk};
 use tempfile::TempDir;
 
 use super::*;
-use crate::env::RealEnv;
-use crate::replica::{JoinRecords, ReplicaStart};
+use crate::runtime::env::RealEnv;
+use crate::store::replica::{JoinRecords, ReplicaStart};
 use crate::telemetry::TraceSettings;
 
 /// Node 0 of three in one datacenter, without connections. Its data is in `folder`.
 pub(crate) fn first_of_three(folder: &TempDir) -> Deps {
-    let text = include_str!("../../topology/single-dc.toml");
+    let text = include_str!("../../../../topology/single-dc.toml");
     let topology = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
     let topology = Arc::new(topology);
     let (env, keyspaces) = (RealEnv::create(), KeyspaceMap::new(&topology));

@@ -15,7 +15,7 @@ use futures_util::FutureExt;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tokio_util::task::TaskTracker;
 
-use crate::env::Env;
+use crate::runtime::env::Env;
 
 /// Spawner of one node. Cheap to clone; all clones share the same tasks.
 #[derive(Clone, Debug)]

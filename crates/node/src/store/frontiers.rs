@@ -13,9 +13,9 @@ use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::token::Partition;
 use parking_lot::Mutex;
 
-use crate::env::Env;
-use crate::meta::{Meta, StoredFrontier};
-use crate::replica::Replica;
+use crate::runtime::env::Env;
+use crate::store::meta::{Meta, StoredFrontier};
+use crate::store::replica::Replica;
 
 /// The frontiers of one node, in its replica and on its disk. Cheap to clone.
 #[derive(Clone)]

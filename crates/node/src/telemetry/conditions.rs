@@ -12,7 +12,7 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{CONDITIONS_MAX, Condition, Severity, cut_reason};
 use parking_lot::Mutex;
 
-use crate::env::Env;
+use crate::runtime::env::Env;
 
 /// What can be wrong. Its name in JSON is its name here, in lower case with dashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -165,7 +165,7 @@ impl Conditions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::RealEnv;
+    use crate::runtime::env::RealEnv;
 
     #[tokio::test]
     async fn a_condition_stands_from_the_first_word_to_the_last() {

@@ -10,6 +10,9 @@
 //!
 //! Invariant: no label has a key, a value or a client's address. Each costs memory in every monitoring system for ever.
 
+pub mod conditions;
+pub mod request_latency;
+pub mod counters;
 mod traces;
 mod otlp;
 mod prometheus;

@@ -192,7 +192,7 @@ mod tests {
     fn totals_tell_what_was_served_lately_and_how_fast() {
         let durations = RequestDurations::default();
         let millis = Duration::from_millis;
-        let refused = crate::coordinator::overloaded(Limit::OperationsInflight);
+        let refused = crate::request::coordinator::overloaded(Limit::OperationsInflight);
         durations.record(Asked::Get(Level::One), millis(700), None);
         let before = durations.totals(Scope::OwnDatacenter);
         for _ in 0..99 {

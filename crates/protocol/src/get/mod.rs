@@ -1,6 +1,6 @@
 //! Coordinates one client get: ask as many replicas as the level needs, join, repair what is stale, answer.
 //!
-//! Driven by `src/coordinator`, in the node and in the simulator alike; performs no I/O.
+//! Driven by `crates/node/src/request/coordinator`, in the node and in the simulator alike; performs no I/O.
 //!
 //! 1. Ask the nearest replicas that satisfy the level. If the coordinator is one of them it is read first, so that the
 //!    others can be asked "your record, unless what I know covers it": equal and older replicas answer with no value.

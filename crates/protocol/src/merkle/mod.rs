@@ -1,6 +1,6 @@
 //! Hash trees over a partition: how two replicas find out cheaply what they hold differently.
 //!
-//! Kept up to date and exchanged by `src/repair`; this module only says what a tree is.
+//! Kept up to date and exchanged by `crates/node/src/healing/repair`; this module only says what a tree is.
 //!
 //! ```text
 //! root ── 256 leaves ── the keys of a 256th of the partition's tokens, in key order, with their records' digests

@@ -1,6 +1,6 @@
 //! Coordinates one client put (or delete): from preference list to quorum.
 //!
-//! Driven by `src/coordinator`, in the node and in the simulator alike; performs no I/O and holds no record: the
+//! Driven by `crates/node/src/request/coordinator`, in the node and in the simulator alike; performs no I/O and holds no record: the
 //! driver keeps the bytes, this machine says which nodes get them.
 //!
 //! 1. Admission ([`PutMachine::admit`]): if the live replicas cannot satisfy the level, fail before anything is
@@ -12,7 +12,7 @@
 //! 4. A remote datacenter that has not fully acknowledged after `rerelay_after` gets the record once more through
 //!    another of its replicas.
 //! 5. In a sloppy quorum a fallback of the same datacenter stands in for a replica that is down, fails or does not
-//!    answer (`stand_ins.rs`): it keeps the record for it, and its acknowledgement counts.
+//!    answer (`fallbacks.rs`): it keeps the record for it, and its acknowledgement counts.
 //! 6. After the answer the machine keeps counting: a replica without an acknowledgement by the deadline is `Missed`.
 //! 7. Two partners of which one takes the other's place count as one replica ([`Replica::partner`]), without stand-ins.
 //!
@@ -27,7 +27,7 @@
 //! Source: DeCandia et al., "Dynamo", SOSP 2007, §4.5–4.6; one copy per remote datacenter with direct acks follows
 //! Cassandra; the split of core and process follows Riak.
 
-mod stand_ins;
+mod fallbacks;
 mod interface;
 
 #[cfg(test)]
@@ -40,7 +40,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::quorum::{Tally, Verdict};
 use crate::time::MonoTime;
 
-use stand_ins::StandIns;
+use fallbacks::StandIns;
 
 pub use interface::{Liveness, Miss, PutEffect, PutError, PutInput, PutOutcome, PutPlan, Replica};
 pub(crate) use interface::{count_replicas, down};

@@ -155,7 +155,9 @@ impl QuorumSpec {
     pub fn wants(&self, tally: &Tally, replica: impl Into<Responder>) -> bool {
         let Responder { dc, membership } = replica.into();
         if !self.sets.is_empty() {
-            return membership.select(self.each_set(tally)).any(|(set, tally)| set.wants(tally, dc));
+            return membership
+                .select(self.each_set(tally))
+                .any(|(set, tally)| set.wants(tally, dc));
         }
         let acked = tally.acked_in(dc);
         let for_dc = acked < u16::from(self.needed_in(dc));

@@ -33,7 +33,7 @@ use crate::placement::{self, Candidate};
 use crate::scale::Scaling;
 use crate::token::{Partition, Partitions};
 
-mod aims;
+mod weight_history;
 mod check;
 mod document;
 mod edit;
@@ -55,12 +55,12 @@ mod tests;
 mod values;
 mod voters;
 
-use aims::Aims;
 use factors::FactorChanges;
 use intents::Intents;
 use keyspaces::KeyspaceChanges;
 use member::Membership;
 use owners::Owners;
+use weight_history::Aims;
 
 pub use check::Addresses;
 pub use document::DocumentError;

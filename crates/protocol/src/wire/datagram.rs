@@ -5,7 +5,7 @@
 //!      0    1 version      DATAGRAM_VERSION
 //!      1    1 pool         0 LAN, 1 WAN
 //!      2    8 known        little endian: the generation under which the sender knows the receiver
-//!     10    … packet       of SWIM; what is in it only `src/membership` knows
+//!     10    … packet       of SWIM; what is in it only `crates/node/src/cluster/membership` knows
 //! ```
 //!
 //! Who sent it is not in it: that is the certificate of the connection.

@@ -6,7 +6,8 @@ pub(super) use atoll_seeded_bug::reached;
 
 /// The mutants of the protocol, the node and the storage engine.
 fn all() -> Vec<Candidate> {
-    [atoll_protocol::mutants::ROWS, atolldb::mutants::ROWS, atoll_storage::mutants::ROWS].concat()
+    [atoll_protocol::mutants::ROWS, atoll_node::mutants::ROWS, atoll_storage::mutants::ROWS]
+        .concat()
 }
 
 /// Every mutant that is compiled in.

@@ -30,10 +30,10 @@ mod account;
 pub mod available;
 mod converged;
 mod durable;
-mod lasting;
+mod scans_and_expiry;
 mod fresh;
-mod genuine;
-mod honest;
+mod phantom_values;
+mod reply_claims;
 pub mod keyspaces;
 mod session;
 mod superseded;
@@ -66,13 +66,13 @@ const CHECKERS: [Checker; 15] = [
     superseded::not_concurrent,
     superseded::dishonest_contexts,
     fresh::stale_reads,
-    lasting::missed_by_scans,
-    lasting::expired_early,
-    genuine::wrong_answers,
-    genuine::unwritten_cells,
-    genuine::reused_dots,
-    honest::dishonest_counts,
-    honest::dishonest_failures,
+    scans_and_expiry::missed_by_scans,
+    scans_and_expiry::expired_early,
+    phantom_values::wrong_answers,
+    phantom_values::unwritten_cells,
+    phantom_values::reused_dots,
+    reply_claims::dishonest_counts,
+    reply_claims::dishonest_failures,
     converged::diverged,
     session::backward_sessions,
 ];

@@ -4,7 +4,7 @@
 //!    many owners were seen to hold the write durably, and they satisfy the level.
 //! 2. An answered get counts at least what its level needs and at most the owners.
 //! 3. A put that timed out is `Unknown`, never "deadline"; a get is never `Unknown`; the numbers in a failure are a
-//!    shortfall; an internal error is always a defect. (That a refused write is not applied is in `genuine.rs`.)
+//!    shortfall; an internal error is always a defect. (That a refused write is not applied is in `phantom_values.rs`.)
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::keyspace::Conflict;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_node::cluster::net::Link;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::wire::{self, Envelope, Reply, Request};
-use atolldb::net::Link;
 use bytes::Bytes;
 
 use super::Client;

@@ -19,6 +19,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
+use atoll_node::cluster::net::Link;
+use atoll_node::runtime::env::Env;
 use atoll_prng::Prng;
 use atoll_protocol::clocks::{agree, base};
 use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
@@ -30,8 +32,6 @@ use atoll_protocol::version::Context;
 use atoll_protocol::wire::{
     ClusterView, Failure, GetRequest, Invalid, KeyspaceRequest, Reply, Request,
 };
-use atolldb::env::Env;
-use atolldb::net::Link;
 use bytes::Bytes;
 
 use crate::check::promise;

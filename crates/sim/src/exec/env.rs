@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use atoll_node::runtime::env::{BoxFuture, EnvBackend};
 use atoll_protocol::time::{MonoTime, WallTime};
-use atolldb::env::{BoxFuture, EnvBackend};
 
 use super::process::Owner;
 use super::sleep::Sleep;

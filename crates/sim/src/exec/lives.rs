@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_node::runtime::env::Env;
 use atoll_prng::Prng;
 use atoll_protocol::time::WallTime;
-use atolldb::env::Env;
 
 use super::clock::{Clock, ClockSetting};
 use super::env::SimEnv;

@@ -28,9 +28,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
+use atoll_node::runtime::env::BoxFuture;
 use atoll_prng::Prng;
 use atoll_protocol::time::MonoTime;
-use atolldb::env::BoxFuture;
 use parking_lot::Mutex;
 
 pub use clock::ClockSetting;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_node::runtime::env::Env;
 use atoll_prng::Prng;
-use atolldb::env::Env;
 use parking_lot::Mutex;
 
 use super::{ClockSetting, Exec, ProcessId, Trace};

@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::Poll;
 
+use atoll_node::cluster::net::{ConnectFailure, Link, PeerAddress, Protocol, Transport};
+use atoll_node::runtime::env::BoxFuture;
 use atoll_protocol::identity::Identity;
-use atolldb::env::BoxFuture;
-use atolldb::net::{ConnectFailure, Link, PeerAddress, Protocol, Transport};
 use tokio::sync::oneshot;
 
 use super::link::SimLink;

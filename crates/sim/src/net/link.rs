@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use atoll_node::cluster::net::{Link, LinkClose, Protocol, Room, SendFailure, takes};
+use atoll_node::runtime::env::BoxFuture;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::wire::{self, Kind, PeerRequest};
 use atoll_quic::PathStatistics;
-use atolldb::env::BoxFuture;
-use atolldb::net::{Link, LinkClose, Protocol, Room, SendFailure, takes};
 use bytes::Bytes;
 
 use super::Net;

@@ -23,9 +23,9 @@ use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
+use atoll_node::cluster::net::Link;
+use atoll_node::runtime::env::BoxFuture;
 use atoll_protocol::identity::Identity;
-use atolldb::env::BoxFuture;
-use atolldb::net::Link;
 use parking_lot::Mutex;
 
 use crate::exec::{Exec, Owner, ProcessId};

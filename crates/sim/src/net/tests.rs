@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_node::cluster::net::{Link, PeerAddress, Transport};
+use atoll_node::runtime::env::Env;
 use atoll_prng::Prng;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::{Epoch, Name};
 use atoll_protocol::wire::{self, Envelope, Gossip, PeerNotice};
-use atolldb::env::Env;
-use atolldb::net::{Link, PeerAddress, Transport};
 use bytes::Bytes;
 use parking_lot::Mutex;
 

@@ -33,10 +33,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use atoll_node::cluster::net::{QuicTransport, Transport};
+use atoll_node::runtime::env::Env;
 use atoll_prng::Prng;
 use atoll_quic::{BindError, Credentials, Endpoint, EndpointConfig, Environment, Profile, Spawner};
-use atolldb::env::Env;
-use atolldb::net::{QuicTransport, Transport};
 
 use runtime::EnvRuntime;
 

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use atoll_node::runtime::env::{BoxFuture, Env};
 use atoll_protocol::time::MonoTime;
-use atolldb::env::{BoxFuture, Env};
 use quinn::{AsyncTimer, AsyncUdpSocket, Runtime};
 
 /// An environment as quinn sees it.

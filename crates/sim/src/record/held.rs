@@ -1,8 +1,8 @@
 //! What fallbacks say that they keep for others, and whether they do.
 
+use atoll_node::healing::handoff::HintStore;
+use atoll_node::store::replica::StoredKey;
 use atoll_protocol::ids::{KeyspaceId, NodeIndex, OperationId};
-use atolldb::handoff::HintStore;
-use atolldb::replica::StoredKey;
 use bytes::Bytes;
 
 use super::Recorder;

@@ -19,6 +19,9 @@ mod values;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use atoll_node::runtime::env::Env;
+use atoll_node::server::node::Beginning;
+use atoll_node::store::replica::StoredKey;
 use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::record::Record;
 use atoll_protocol::time::{MonoTime, WallTime};
@@ -26,9 +29,6 @@ use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::version::Dot;
 use atoll_storage::Engine;
-use atolldb::env::Env;
-use atolldb::node::Beginning;
-use atolldb::replica::StoredKey;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 

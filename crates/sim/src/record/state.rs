@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use atoll_node::healing::handoff::HintStore;
+use atoll_node::runtime::env::Env;
+use atoll_node::store::replica::StoredKey;
 use atoll_protocol::ids::{Epoch, Incarnation, KeyspaceId, Name, NodeIndex, OperationId};
 use atoll_protocol::keyspace::{Conflict, Keyspace};
 use atoll_protocol::record::{Cell, CellBody, Record};
@@ -10,9 +13,6 @@ use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::Topology;
 use atoll_protocol::version::Dot;
 use atoll_storage::{Engine, Statistics};
-use atolldb::env::Env;
-use atolldb::handoff::HintStore;
-use atolldb::replica::StoredKey;
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 

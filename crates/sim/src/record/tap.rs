@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_node::cluster::net::{
+    ConnectFailure, Link, LinkClose, PeerAddress, Protocol, SendFailure, Transport,
+};
+use atoll_node::runtime::env::BoxFuture;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::NodeIndex;
@@ -12,10 +16,6 @@ use atoll_protocol::wire::{
     self, ApplyOutcome, Kind, PeerNotice, PeerReply, PeerRequest, Reply, Request,
 };
 use atoll_quic::PathStatistics;
-use atolldb::env::BoxFuture;
-use atolldb::net::{
-    ConnectFailure, Link, LinkClose, PeerAddress, Protocol, SendFailure, Transport,
-};
 use bytes::Bytes;
 use parking_lot::Mutex;
 

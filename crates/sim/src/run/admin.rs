@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use atoll_node::cluster::net::Link;
+use atoll_node::runtime::env::Env;
 use atoll_prng::Prng;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::wire::{ClusterView, Envelope, Reply, Request};
 use atoll_quic::CONNECT_DEADLINE;
-use atolldb::env::Env;
-use atolldb::net::Link;
 use bytes::Bytes;
 
 use super::visitor::READ_DEADLINE;

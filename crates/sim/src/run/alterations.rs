@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_node::store::replica::StoredKey;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::keyspace::{Conflict, Keyspace};
 use atoll_protocol::topology::KeyspaceEdit;
 use atoll_protocol::wire::{Reply, Request};
-use atolldb::replica::StoredKey;
 use bytes::Bytes;
 use parking_lot::Mutex;
 

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_node::healing::data_dir::FOUNDING_WAIT;
+use atoll_node::store::replica::StoredKey;
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::{Conflict, Keyspace};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::token::{Grouping, Token};
 use atoll_protocol::topology::Placement;
 use atoll_protocol::wire::ClusterView;
-use atolldb::directory::FOUNDING_WAIT;
-use atolldb::replica::StoredKey;
 use bytes::Bytes;
 use parking_lot::Mutex;
 

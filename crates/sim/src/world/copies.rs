@@ -5,9 +5,9 @@
 //! 3. A cloned node is a second process on a copy, at another address, with the same certificate. No client knows its address.
 //!    It ends with the node that it was copied from: beside a dead one it would be its replacement.
 
+use atoll_node::runtime::env::Env;
+use atoll_node::server::node::{Node, StartError};
 use atoll_prng::Prng;
-use atolldb::env::Env;
-use atolldb::node::{Node, StartError};
 
 use super::member::{ClonedNode, DiskAge, DiskCopy, Member, Stop};
 use super::{RESTART_AFTER, World, shape};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use atolldb::counters::Counter;
+use atoll_node::telemetry::counters::Counter;
 
 use super::World;
 use super::member::Member;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_node::server::node::{Node, StartError};
+use atoll_node::store::meta::MetaError;
 use atoll_prng::Prng;
-use atolldb::meta::MetaError;
-use atolldb::node::{Node, StartError};
 
 use super::member::{DiskAge, DiskCopy, DiskHealth, Member, Stop};
 use super::verdicts::LOOK;

@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_node::control::autoscale::{Machine, Orders, Provider, ProviderAnswer, WantedMachine};
+use atoll_node::runtime::env::{BoxFuture, Env};
 use atoll_prng::Prng;
 use atoll_protocol::ids::Name;
-use atolldb::env::{BoxFuture, Env};
-use atolldb::scale::{Machine, Orders, Provider, ProviderAnswer, WantedMachine};
 use parking_lot::Mutex;
 
 use super::member::Stop;

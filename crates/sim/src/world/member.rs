@@ -1,7 +1,7 @@
 //! A node of the world: its process, its disk, and what is going on with both.
 
+use atoll_node::server::node::Node;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
-use atolldb::node::Node;
 
 use crate::disk::SimDisk;
 use crate::exec::{Owner, ProcessId};

@@ -38,14 +38,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_node::runtime::env::Env;
+use atoll_node::server::node::Node;
+use atoll_node::telemetry::counters::Counter;
 use atoll_prng::Prng;
 use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Topology;
-use atolldb::counters::Counter;
-use atolldb::env::Env;
-use atolldb::node::Node;
 use parking_lot::Mutex;
 
 use crate::disk::SimDisk;

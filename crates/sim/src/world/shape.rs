@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use atoll_node::store::meta::Owner;
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
 use atoll_protocol::topology::{Addresses, DcEntry, LinkEntry, NodeEntry, Topology, TopologyFile};
-use atolldb::meta::Owner;
 
 use crate::exec::ProcessId;
 use crate::net::Net;

@@ -2,9 +2,9 @@
 //!
 //! A node is asked when its life ends, and all nodes at the end of the run.
 
-use atolldb::coordinator::{GETS_PER_READ, IN_ADVANCE};
-use atolldb::counters::Counter;
-use atolldb::node::Node;
+use atoll_node::request::coordinator::{GETS_PER_READ, IN_ADVANCE};
+use atoll_node::server::node::Node;
+use atoll_node::telemetry::counters::Counter;
 
 use super::World;
 

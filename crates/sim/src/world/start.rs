@@ -3,21 +3,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_node::cluster::net::{Faults, Transport};
+use atoll_node::control::autoscale::ScalingParts;
+use atoll_node::healing::handoff::HandoffLimits;
+use atoll_node::healing::purge::PurgePacing;
+use atoll_node::healing::repair::RepairPacing;
+use atoll_node::request::service::ProcessFacts;
+use atoll_node::runtime::env::Env;
+use atoll_node::runtime::throttle::RateLimit;
+use atoll_node::server::config::Durability;
+use atoll_node::server::node::{
+    Beginning, Claim, Data, DataDisks, Node, NodeParts, Pacing, StartError,
+};
+use atoll_node::store::meta::{Meta, MetaError};
+use atoll_node::telemetry::{TraceSettings, Tracer};
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::wire::{FaultCommand, RepairCommand};
 use atoll_storage::{Durability as StorageDurability, Options};
-use atolldb::config::Durability;
-use atolldb::env::Env;
-use atolldb::handoff::HandoffLimits;
-use atolldb::meta::{Meta, MetaError};
-use atolldb::net::{Faults, Transport};
-use atolldb::node::{Beginning, Claim, Data, DataDisks, Node, NodeParts, Pacing, StartError};
-use atolldb::purge::PurgePacing;
-use atolldb::repair::RepairPacing;
-use atolldb::scale::ScalingParts;
-use atolldb::service::ProcessFacts;
-use atolldb::telemetry::{TraceSettings, Tracer};
-use atolldb::throttle::RateLimit;
 
 use super::machines::SimProvider;
 use super::member::DiskAge;

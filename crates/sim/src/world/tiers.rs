@@ -6,11 +6,11 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use atoll_node::cluster::net::{Link, PeerAddress, Protocol, Transport};
+use atoll_node::runtime::env::{BoxFuture, Env};
 use atoll_prng::Prng;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::topology::Topology;
-use atolldb::env::{BoxFuture, Env};
-use atolldb::net::{Link, PeerAddress, Protocol, Transport};
 
 use super::shape;
 use crate::exec::{Owner, ProcessId};

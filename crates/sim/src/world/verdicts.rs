@@ -9,10 +9,10 @@
 
 use std::time::Duration;
 
+use atoll_node::cluster::membership::Suspicions;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::SuspicionState;
-use atolldb::membership::Suspicions;
 
 use super::member::{Member, Stop};
 use super::observations::Observations;

@@ -5,7 +5,7 @@ use crate::trouble::{bit_rot, disk_full, disk_stall, failing_reads, kill, pause,
 
 /// redb syncs its file, and the node did not sync the file's name: a power loss soon after the first start took all metadata.
 /// Promise: P1 for definitions; an acknowledged keyspace survives whatever its node survives.
-/// Fix: `src/node/data.rs` syncs the directory once the metadata is open.
+/// Fix: `crates/node/src/server/node/data.rs` syncs the directory once the metadata is open.
 #[test]
 fn power_loss_right_after_the_first_start_keeps_the_keyspaces() {
     Scenario::nodes(1)
@@ -19,7 +19,7 @@ fn power_loss_right_after_the_first_start_keeps_the_keyspaces() {
 
 /// A compaction that met a damaged table stopped the node, and met the same table after every start.
 /// Promise: P8; damage costs a replica the damaged records, not its process.
-/// Fix: the maintenance task in `src/node/mod.rs` stops the node only when the log is in doubt.
+/// Fix: the maintenance task in `crates/node/src/server/node/mod.rs` stops the node only when the log is in doubt.
 #[test]
 fn a_damaged_table_does_not_stop_its_node() {
     Scenario::nodes(3)
@@ -32,7 +32,7 @@ fn a_damaged_table_does_not_stop_its_node() {
 
 /// A keyspace that met a full disk was refused, and so was every later one: redb refuses all after an I/O error.
 /// Promise: I9; once everything has healed, all nodes agree on the keyspaces, without a restart.
-/// Fix: `src/meta/mod.rs` opens the database again after a full disk.
+/// Fix: `crates/node/src/store/meta/mod.rs` opens the database again after a full disk.
 #[test]
 fn keyspaces_that_met_a_full_disk_arrive_once_there_is_room() {
     Scenario::nodes(3)
@@ -47,7 +47,7 @@ fn keyspaces_that_met_a_full_disk_arrive_once_there_is_room() {
 /// A node whose disk was full had shipped a record that it could not store. Its next record of the key claimed to have
 /// seen that one, and a put with such a context discarded an acknowledged write that no client had read.
 /// Promise: P2; a context covers only what was seen.
-/// Fix: the stripe in `src/replica/stripe.rs` keeps refused records and mints on top of them.
+/// Fix: the stripe in `crates/node/src/store/replica/stripe/mod.rs` keeps refused records and mints on top of them.
 #[test]
 fn a_put_that_a_full_disk_refused_is_not_claimed_as_seen() {
     Scenario::nodes(3)
@@ -62,7 +62,7 @@ fn a_put_that_a_full_disk_refused_is_not_claimed_as_seen() {
 /// An acknowledgement that was meant for a coordinator's last life arrived in its next one and counted for the operation
 /// with the same number: a put at QUORUM was acknowledged with one durable copy.
 /// Promise: P1; an acknowledgement counts durable copies.
-/// Fix: operation ids begin at random in `src/coordinator/mod.rs`.
+/// Fix: operation ids begin at random in `crates/node/src/request/coordinator/mod.rs`.
 #[test]
 fn a_late_acknowledgement_does_not_count_in_the_next_life() {
     let slow_replicas = Scenario::nodes(3)
@@ -79,7 +79,7 @@ fn a_late_acknowledgement_does_not_count_in_the_next_life() {
 /// A node stood still while another one was killed several times. When it went on, it heard all processes of that node at once, judged
 /// an earlier one after a later one, and found a sound data directory outdated.
 /// Promise: I9; a directory that lacks nothing is not filled again.
-/// Fix: `src/directory/memory.rs` hears no process that connected before the one that was judged last.
+/// Fix: `crates/node/src/healing/data_dir/memory.rs` hears no process that connected before the one that was judged last.
 #[test]
 fn a_node_that_stood_still_takes_no_earlier_process_for_a_later_one() {
     let stands_still = Scenario::nodes(3).during(2_000..8_000, pause(2));
@@ -93,7 +93,7 @@ fn a_node_that_stood_still_takes_no_earlier_process_for_a_later_one() {
 
 /// A node with a slow disk took records of a new keyspace, and learnt its definition only after it was erased. It kept them.
 /// Promise: I31; no node stores a record of an erased keyspace.
-/// Fix: `src/moves/release.rs` looks for them, and `src/repair/records.rs` takes no more.
+/// Fix: `crates/node/src/control/rebalance/release.rs` looks for them, and `crates/node/src/healing/repair/records.rs` takes no more.
 #[test]
 fn a_keyspace_that_is_erased_before_a_node_knows_it_leaves_nothing() {
     for from_ms in [0, 1_000] {
@@ -108,7 +108,7 @@ fn a_keyspace_that_is_erased_before_a_node_knows_it_leaves_nothing() {
 /// A write waited for a compaction, which could not read a table. Its minted record was never tried again, and the node could hand
 /// over no partition of that stripe.
 /// Promise: I13; failed writes are tried again.
-/// Fix: `src/replica/refusal.rs` tries again after every failed write, not only after a full disk.
+/// Fix: `crates/node/src/store/replica/refusal.rs` tries again after every failed write, not only after a full disk.
 #[test]
 fn a_write_that_failed_with_a_compaction_is_tried_again() {
     Scenario::nodes(3)

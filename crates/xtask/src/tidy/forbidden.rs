@@ -33,10 +33,11 @@ const IN_PRODUCTION: [Ban; 8] = [
 const UNFINISHED: [&str; 3] = [concat!("FIX", "ME"), concat!("XX", "X"), concat!("HA", "CK")];
 
 const CLOCKS: [&str; 2] = [concat!("Instant", "::now"), concat!("SystemTime", "::now")];
-const CLOCK_HOME: [&str; 1] = ["src/env/real.rs"];
+const CLOCK_HOME: [&str; 1] = ["crates/node/src/runtime/env/real.rs"];
 
 const SPAWNS: [&str; 2] = [concat!("tokio::", "spawn"), concat!("tokio::task::", "spawn")];
-const SPAWN_HOMES: [&str; 2] = ["src/tasks.rs", "src/env/real.rs"];
+const SPAWN_HOMES: [&str; 2] =
+    ["crates/node/src/runtime/tasks.rs", "crates/node/src/runtime/env/real.rs"];
 
 const IN_TESTS: [Ban; 2] = [
     (concat!("#[ign", "ore"), "a test runs or goes"),

@@ -161,9 +161,9 @@ fn clocks_and_spawns_have_homes() {
     let clock = concat!("let a = std::time::Instant", "::now();");
     let spawn = concat!("tokio::", "spawn(f());");
     assert_eq!(lines(check, "src/a.rs", clock), [1]);
-    assert_eq!(lines(check, "src/env/real.rs", clock), [] as [usize; 0]);
+    assert_eq!(lines(check, "crates/node/src/runtime/env/real.rs", clock), [] as [usize; 0]);
     assert_eq!(lines(check, "src/a.rs", spawn), [1]);
-    assert_eq!(lines(check, "src/tasks.rs", spawn), [] as [usize; 0]);
+    assert_eq!(lines(check, "crates/node/src/runtime/tasks.rs", spawn), [] as [usize; 0]);
     let expected =
         format!("#[expect(\n    clippy::disallowed_methods,\n    reason = \"x\"\n)]\n{clock}\n");
     assert_eq!(lines(check, "src/a.rs", &expected), [] as [usize; 0]);

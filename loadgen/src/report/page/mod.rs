@@ -17,9 +17,9 @@ use crate::units;
 #[cfg(test)]
 mod tests;
 
-const TEMPLATE: &str = include_str!("../../assets/report.html");
-const STYLE: &str = include_str!("../../assets/report.css");
-const SCRIPT: &str = include_str!("../../assets/report.js");
+const TEMPLATE: &str = include_str!("../../../assets/report.html");
+const STYLE: &str = include_str!("../../../assets/report.css");
+const SCRIPT: &str = include_str!("../../../assets/report.js");
 
 /// Rows of the heatmap for each doubling of latency: 19 % each.
 const ROWS_PER_DOUBLING: f64 = 4.0;

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use atoll_client::{Activity, Client, Error as ClientError, NodeState};
+use atoll_node::runtime::disk::Room;
+use atoll_node::telemetry::counters::{
+    Counter, Counters, HAS_REQUESTS, REQUESTS_LOAD, TIMED_REQUESTS,
+};
 use atoll_protocol::ids::Name;
-
-use crate::counters::{Counter, Counters, HAS_REQUESTS, REQUESTS_LOAD, TIMED_REQUESTS};
-use crate::disk::Room;
 
 /// Less than that tells nothing of how fast a node copies.
 const COPIED_MIN: u64 = 4 * 1_024 * 1_024;

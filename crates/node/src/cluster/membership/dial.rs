@@ -12,7 +12,7 @@ use atoll_protocol::ids::{Epoch, NodeIndex};
 use bytes::Bytes;
 
 use super::Membership;
-use crate::net::{LinkClose, PeerAddress};
+use crate::cluster::net::{LinkClose, PeerAddress};
 
 /// First and longest pause between two attempts to connect; it doubles in between, with jitter. A healed partition is
 /// noticed within the longest pause plus a handshake.

@@ -8,7 +8,7 @@ use atoll_protocol::wire::PeerNotice;
 use bytes::Bytes;
 
 use super::Membership;
-use crate::workers::{Next, Report, Worker};
+use crate::runtime::workers::{Next, Report, Worker};
 
 /// Pause between gossip rounds: keyspaces created during a partition spread within a second of its end.
 const GOSSIP_PERIOD: Duration = Duration::from_secs(1);

@@ -28,11 +28,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::Cluster;
-use crate::env::Env;
-use crate::net::{LinkServer, Peers, Transport};
-use crate::tasks::Tasks;
-use crate::workers::Workers;
+use crate::cluster::net::{LinkServer, Peers, Transport};
+use crate::cluster::state::Cluster;
+use crate::runtime::env::Env;
+use crate::runtime::tasks::Tasks;
+use crate::runtime::workers::Workers;
 
 use gossip::Gossiper;
 

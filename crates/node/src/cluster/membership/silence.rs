@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 
-use crate::net::{LastContact, QUIET_AFTER};
-use crate::per_node::PerNode;
+use crate::cluster::net::{LastContact, QUIET_AFTER};
+use crate::runtime::per_node::PerNode;
 
 /// Observers of a node's silence before it may be marked down, where there are so many.
 const OBSERVERS_NEEDED: usize = 2;

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 
 use super::detector::{Detector, Effect, Input, OwnPlace};
 use super::suspicion::Suspicions;
-use crate::net::{LastContact, PeerHealth};
+use crate::cluster::net::{LastContact, PeerHealth};
 
 /// One step of time, and how long every datagram takes.
 const STEP: Duration = Duration::from_millis(10);

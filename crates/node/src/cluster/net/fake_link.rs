@@ -11,7 +11,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::{Link, LinkClose, PathStatistics, Protocol, SendFailure};
-use crate::env::BoxFuture;
+use crate::runtime::env::BoxFuture;
 
 /// A link of a peer that never says anything.
 pub(crate) struct Notebook {

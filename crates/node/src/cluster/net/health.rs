@@ -1,6 +1,6 @@
 //! Health of a peer: what failure detection is told of it, and what it decides.
 //!
-//! Kept here because every request asks for it; failure detection itself is in `src/membership`.
+//! Kept here because every request asks for it; failure detection itself is in `cluster/membership`.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 

@@ -18,7 +18,7 @@ use super::clients::Clients;
 use super::peers::{AfterDrop, Peers};
 use super::stop_notice::StopNotice;
 use super::{Handler, Link, LinkChange, LinkClose, PeerLink, Protocol, Transport};
-use crate::tasks::Tasks;
+use crate::runtime::tasks::Tasks;
 
 /// Frames of a peer that are taken at once: one wake-up for a burst, and less than a millisecond until others have their turn.
 const BATCH_FRAMES: NonZeroUsize = NonZeroUsize::new(64).expect("64 is not zero");

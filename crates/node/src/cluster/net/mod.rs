@@ -15,10 +15,10 @@
 mod faults;
 mod links;
 mod stop_notice;
-mod rivals;
+mod duplicate_node;
 mod renewal;
 mod clients;
-mod room;
+mod backpressure;
 mod reads;
 mod peer_state;
 mod requests;
@@ -31,7 +31,7 @@ mod quic;
 mod names;
 
 #[cfg(test)]
-pub(crate) mod notebook;
+pub(crate) mod fake_link;
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -43,9 +43,11 @@ use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_quic::PathStatistics;
 use bytes::Bytes;
 
-use crate::env::BoxFuture;
+use crate::runtime::env::BoxFuture;
 
+pub use backpressure::takes;
 pub use clients::{ClientLink, Question, RequestPlace};
+pub use duplicate_node::Admission;
 pub use faults::{EmulatedLinks, FaultPolicy, Faults, Peer as EmulatedPeer};
 pub use health::{Greeting, LastContact, PeerHealth};
 pub use links::{LinkServer, serve_links};
@@ -54,8 +56,6 @@ pub use peers::{PeerState, Peers};
 pub use quic::QuicTransport;
 pub use reads::{ReadAnswer, ReadCall};
 pub use requests::Answered;
-pub use rivals::Admission;
-pub use room::takes;
 pub use rpc::{CallError, LinkId};
 
 /// A network that nodes and clients are on.

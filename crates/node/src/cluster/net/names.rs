@@ -15,7 +15,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::Shared;
 use parking_lot::Mutex;
 
-use crate::env::BoxFuture;
+use crate::runtime::env::BoxFuture;
 
 /// The addresses of a name, at least one; or why there are none.
 type Answer = Result<Arc<[SocketAddr]>, String>;

@@ -5,7 +5,7 @@
 //!
 //! 1. `links.rs` adopts links as they are made and drops them as they break.
 //! 2. [`Peers::notify`] queues a notice, [`Peers::call`] a request whose reply it waits for (`requests.rs`).
-//! 3. A peer that shows a new boot id was restarted, or another process claims to be the same node (`rivals.rs`). Until that is
+//! 3. A peer that shows a new boot id was restarted, or another process claims to be the same node (`duplicate_node.rs`). Until that is
 //!    clear its new link is *on trial*: it is read, and nothing is sent on it but answers.
 //!
 //! Invariants
@@ -30,9 +30,9 @@ use super::health::{AtomicPeerHealth, Greeting, PeerHealth};
 use super::latency::ReadLatency;
 use super::rpc::{Calls, LinkId};
 use super::{Link, LinkClose, SendFailure};
-use crate::env::Env;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::per_node::PerNode;
+use crate::runtime::env::Env;
+use crate::runtime::per_node::PerNode;
 
 /// Time after which nothing that matters is under way any more on a link that another one has replaced: frames take a round
 /// trip, and most requests no more than a second.
@@ -385,8 +385,8 @@ impl Slot {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::env::RealEnv;
-    use crate::net::notebook::Notebook;
+    use crate::cluster::net::fake_link::Notebook;
+    use crate::runtime::env::RealEnv;
 
     #[tokio::test]
     async fn a_second_link_that_was_never_used_loses_no_request() {

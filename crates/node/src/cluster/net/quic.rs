@@ -17,7 +17,7 @@ use super::names::Names;
 use super::{
     ConnectFailure, Link, LinkClose, PeerAddress, Protocol, Room, SendFailure, Transport, room,
 };
-use crate::env::BoxFuture;
+use crate::runtime::env::BoxFuture;
 
 /// A bound QUIC endpoint as the transport of a node or of an application.
 pub struct QuicTransport {
@@ -116,7 +116,7 @@ impl Link for QuicLink {
     }
 
     fn send(&self, frame: Frame) -> Result<(), SendFailure> {
-        if self.connection.alpn() == Alpn::Peer && !room::takes(self.room(), &frame) {
+        if self.connection.alpn() == Alpn::Peer && !backpressure::takes(self.room(), &frame) {
             return Err(SendFailure::Full);
         }
         self.connection.send(frame).map_err(failure)

@@ -20,8 +20,8 @@ use atoll_protocol::wire::{Feature, Features};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::meta::{Meta, MetaError};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::store::meta::{Meta, MetaError};
 
 mod quorums;
 mod replicas;
@@ -32,7 +32,7 @@ mod view;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use quorums::count_lacking;
+pub use quorums::count_lacking;
 pub use removal::removal_reason;
 pub use replicas::{NextReplicas, PerReplica, Replicas};
 use seals::Seals;

@@ -19,7 +19,7 @@ impl View {
 }
 
 /// Partitions where one of `tables` lacks a majority, and where one lacks any replica.
-pub(crate) fn count_lacking<'a>(
+pub fn count_lacking<'a>(
     tables: impl Iterator<Item = &'a Arc<Table>> + Clone,
     partitions: Partitions,
     is_up: impl Fn(NodeIndex) -> bool,

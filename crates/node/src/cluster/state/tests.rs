@@ -8,7 +8,7 @@ use atoll_protocol::topology::{Addresses, Topology, TopologyFile};
 use rustix::io::Errno;
 
 use super::{ChangeError, Cluster};
-use crate::meta::tests::failing::{CALLS_MAX, Failing, File, How};
+use crate::store::meta::tests::failing::{CALLS_MAX, Failing, File, How};
 
 /// Creates `carts` while one call to the disk fails; whether one did, and whether the outcome was unknown.
 fn create_with(topology: &Arc<Topology>, failing: Failing) -> (bool, bool) {
@@ -54,7 +54,7 @@ fn create_with(topology: &Arc<Topology>, failing: Failing) -> (bool, bool) {
 
 #[test]
 fn what_is_published_is_what_is_stored() {
-    let file = TopologyFile::parse(include_str!("../../topology/three-dcs.toml")).unwrap();
+    let file = TopologyFile::parse(include_str!("../../../../../topology/three-dcs.toml")).unwrap();
     let topology = Arc::new(file.check(Addresses::Optional).unwrap());
     for how in [How::Nothing, How::Half, How::All, How::Lasting] {
         let failing = |after| Failing { after, errno: Errno::NOSPC, how };

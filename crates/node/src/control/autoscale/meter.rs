@@ -14,10 +14,10 @@ use atoll_protocol::scale::Signals;
 use atoll_protocol::time::MonoTime;
 use parking_lot::Mutex;
 
-use crate::counters::Counter;
 use crate::deps::Deps;
-use crate::disk::Room;
-use crate::durations::{RequestDurations, RequestTotals, Scope};
+use crate::runtime::disk::Room;
+use crate::telemetry::counters::Counter;
+use crate::telemetry::request_latency::{RequestDurations, RequestTotals, Scope};
 
 /// Shortest time between two measurements.
 const WINDOW_MIN: Duration = Duration::from_secs(1);

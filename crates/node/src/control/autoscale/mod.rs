@@ -16,8 +16,9 @@
 //! - A datacenter whose operator has given it no rules (`atoll scale set`) never changes by itself.
 //! - A server is ended only after the topology has removed its node, which then has no data.
 
+pub mod model;
 mod meter;
-mod moments;
+mod event_times;
 mod provider;
 mod supply;
 mod watch;
@@ -34,11 +35,10 @@ use atoll_protocol::topology::{Edit, Topology};
 use atoll_protocol::wire::{ScaleReply, ScaleRequest, ScalingStatus};
 use parking_lot::Mutex;
 
-use crate::config::Config;
+use crate::control::topology::{ChangeError, Epochs};
 use crate::deps::Deps;
-use crate::durations::RequestDurations;
-use crate::epochs::{ChangeError, Epochs};
-use crate::handoff::Handoff;
+use crate::healing::handoff::Handoff;
+use crate::telemetry::request_latency::RequestDurations;
 
 use meter::LoadMeter;
 use supply::Supplier;
@@ -64,19 +64,6 @@ pub struct ScalingParts {
     pub cap: Option<Arc<RequestCap>>,
     /// The data directory, if it is on a real disk.
     pub data_dir: Option<PathBuf>,
-}
-
-impl ScalingParts {
-    /// What `config` says.
-    pub fn of(config: &Config) -> Self {
-        let Config { scale, data_dir, .. } = config;
-        let provider = |command| Arc::new(command) as Arc<dyn Provider>;
-        Self {
-            provider: Command::of(&scale.command).map(provider),
-            cap: scale.requests_per_second_max.map(|most| Arc::new(RequestCap::new(most))),
-            data_dir: Some(data_dir.clone()),
-        }
-    }
 }
 
 /// Scaling at one node. Cheap to clone.

@@ -22,8 +22,8 @@ use futures_util::future::join3;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
-use crate::env::BoxFuture;
-use crate::text::escape;
+use crate::runtime::env::BoxFuture;
+use crate::runtime::text::escape;
 
 /// The version of what is written to the command.
 pub const PROVIDER_VERSION: u32 = 1;

@@ -9,10 +9,10 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, Provided, Topology};
 
 use super::{Machine, Order, Orders, PROVIDER_VERSION, Provider, Scaling, WantedMachine};
-use crate::epochs::ChangeError;
-use crate::handoff::due_before_leaving;
+use crate::control::topology::ChangeError;
+use crate::healing::handoff::due_before_leaving;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::workers::{Next, Report, Worker};
+use crate::runtime::workers::{Next, Report, Worker};
 
 /// Between two looks at the topology.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

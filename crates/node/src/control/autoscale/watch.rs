@@ -12,10 +12,10 @@ use atoll_protocol::topology::{Edit, Topology};
 use atoll_protocol::wire::{PeerReply, PeerRequest, ScaleReply, ScaleRequest, ScalingStatus};
 use futures_util::future::join_all;
 
-use super::moments::Moments;
+use super::event_times::Moments;
 use super::{Scaling, WATCHERS};
-use crate::cluster::View;
-use crate::workers::{Next, Report, Worker};
+use crate::cluster::state::View;
+use crate::runtime::workers::{Next, Report, Worker};
 
 /// Between two looks at the nodes.
 const LOOK_EVERY: Duration = Duration::from_secs(5);

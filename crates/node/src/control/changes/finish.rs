@@ -9,12 +9,12 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::Topology;
 
 use super::Changes;
-use crate::cluster::View;
-use crate::conditions::Trouble;
-use crate::epochs::ChangeError;
-use crate::handoff::due_before_leaving;
+use crate::cluster::state::View;
+use crate::control::topology::ChangeError;
+use crate::healing::handoff::due_before_leaving;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::workers::{Next, Report, Worker};
+use crate::runtime::workers::{Next, Report, Worker};
+use crate::telemetry::conditions::Trouble;
 
 /// How often due steps are looked for: little beside the seconds that a move takes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

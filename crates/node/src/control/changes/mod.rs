@@ -18,11 +18,11 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, Topology};
 use atoll_protocol::wire::{ChangeReport, Feature};
 
-use crate::cluster::View;
+use crate::cluster::state::View;
+use crate::control::topology::{ChangeError, Epochs};
 use crate::deps::Deps;
-use crate::directory::Directory;
-use crate::epochs::{ChangeError, Epochs};
-use crate::handoff::Handoff;
+use crate::healing::data_dir::Directory;
+use crate::healing::handoff::Handoff;
 
 /// Operator commands at one node. Cheap to clone.
 #[derive(Clone)]

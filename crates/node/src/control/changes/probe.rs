@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::future::{join, join_all};
 
 use super::{Changes, names};
-use crate::cluster::View;
+use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 

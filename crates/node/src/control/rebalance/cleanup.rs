@@ -14,7 +14,7 @@ use atoll_protocol::token::Partition;
 use super::Moves;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::replica::{Replica, ReplicaError, StoredKey};
+use crate::store::replica::{Replica, ReplicaError, StoredKey};
 
 /// Bytes of keys looked at before requests get their turn.
 const PAGE_BYTES: usize = 64 * 1_024;

@@ -1,13 +1,13 @@
 //! Gives up the data of keyspaces that were dropped long enough ago: the voter that decides on moves does.
 //!
-//! From then on the keyspace has no replicas, and each node drops its records like any others that it does not own (`strays.rs`).
+//! From then on the keyspace has no replicas, and each node drops its records like any others that it does not own (`cleanup.rs`).
 
 use std::time::Duration;
 
 use atoll_protocol::topology::{Edit, KeyspaceEdit};
 
 use super::Moves;
-use crate::workers::{Next, Report, Worker};
+use crate::runtime::workers::{Next, Report, Worker};
 
 /// Between two looks.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

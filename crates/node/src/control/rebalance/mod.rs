@@ -22,12 +22,12 @@
 
 mod erase;
 mod factors;
-mod leftovers;
+mod pending_cleanup;
 mod mover;
 mod plan;
 mod release;
 mod seal;
-mod strays;
+mod cleanup;
 mod take_over;
 #[cfg(test)]
 mod tests;
@@ -39,11 +39,11 @@ use atoll_protocol::directory::Standing;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wire::{MoveProgress, MoveReply, MoveRequest};
 
-use crate::counters::Counter;
+use crate::control::topology::Epochs;
 use crate::deps::Deps;
-use crate::directory::Directory;
-use crate::epochs::Epochs;
-use crate::repair::{MerkleTreeId, Repair, Urgency};
+use crate::healing::data_dir::Directory;
+use crate::healing::repair::{MerkleTreeId, Repair, Urgency};
+use crate::telemetry::counters::Counter;
 
 use factors::KeyspaceCopies;
 use take_over::TakenOver;

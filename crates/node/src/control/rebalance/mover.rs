@@ -9,9 +9,9 @@ use atoll_protocol::topology::{Edit, Place, Topology};
 use atoll_protocol::wire::{MoveProgress, MoveReply, MoveRequest};
 
 use super::Moves;
-use crate::cluster::View;
+use crate::cluster::state::View;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::workers::{Next, Report, Worker};
+use crate::runtime::workers::{Next, Report, Worker};
 
 /// Between two looks.
 pub(super) const LOOK_EVERY: Duration = Duration::from_secs(1);

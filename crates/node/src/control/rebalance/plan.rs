@@ -7,8 +7,8 @@ use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::token::Partition;
 
-use crate::cluster::{Cluster, View};
-use crate::repair::MerkleTreeId;
+use crate::cluster::state::{Cluster, View};
+use crate::healing::repair::MerkleTreeId;
 
 /// A partition that this node takes over.
 #[derive(Clone, Debug, PartialEq, Eq)]

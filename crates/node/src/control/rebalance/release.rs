@@ -1,11 +1,11 @@
 //! The old owner's side: drops what other nodes own now.
 //!
 //! 1. What this node does not own any more, and takes over from no other node, is dropped some time after it lost it
-//!    (`leftovers.rs`). After a start it may hold anything: it looks once which partitions it has.
+//!    (`pending_cleanup.rs`). After a start it may hold anything: it looks once which partitions it has.
 //! 2. While it hands over more, it waits and drops them together: each drop makes the engine rewrite its tables.
 //! 3. Partitions of which it owns nothing are dropped as a whole.
 //! 4. If it still owns a partition, but not for all keyspaces any more, the records of the others are dropped one by one
-//!    (`strays.rs`).
+//!    (`cleanup.rs`).
 //!
 //! Invariant: a partition is dropped only under a topology that gives it to others.
 
@@ -19,14 +19,14 @@ use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::token::Partition;
 
 use super::Moves;
-use super::leftovers::{Leftovers, Owned};
+use super::pending_cleanup::{Leftovers, Owned};
 use super::plan::factor_in;
-use crate::cluster::View;
-use crate::conditions::Trouble;
+use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::replica::{Replica, ReplicaError};
-use crate::workers::{Next, Report, Worker};
+use crate::runtime::workers::{Next, Report, Worker};
+use crate::store::replica::{Replica, ReplicaError};
+use crate::telemetry::conditions::Trouble;
 
 /// Between two looks.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

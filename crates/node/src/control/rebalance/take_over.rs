@@ -12,11 +12,11 @@ use parking_lot::Mutex;
 
 use super::Moves;
 use super::plan::{Copied, Incoming, by_source, incoming, near_first, next_copies};
-use crate::cluster::Cluster;
+use crate::cluster::state::Cluster;
 use crate::deps::Deps;
+use crate::healing::repair::{MerkleTreeId, Urgency};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::repair::{MerkleTreeId, Urgency};
-use crate::workers::{Next, Report, Worker};
+use crate::runtime::workers::{Next, Report, Worker};
 
 /// Between two looks.
 pub(super) const LOOK_EVERY: Duration = Duration::from_secs(1);

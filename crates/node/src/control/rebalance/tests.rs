@@ -20,15 +20,15 @@ use super::plan::{near_first, next_copies};
 use super::seal::seal;
 use super::*;
 use crate::deps::tests::first_of_three;
-use crate::directory::tests::serving;
-use crate::repair::RepairPacing;
-use crate::replica::StoredKey;
+use crate::healing::data_dir::tests::serving;
+use crate::healing::repair::RepairPacing;
+use crate::store::replica::StoredKey;
 
 const NEWCOMER: NodeIndex = NodeIndex(3);
 
 /// The topology in which a partition is being copied, the one in which it is joint, and that partition.
 fn joining() -> (Topology, Topology, Place) {
-    let text = include_str!("../../topology/single-dc.toml");
+    let text = include_str!("../../../../../topology/single-dc.toml");
     let founded = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
     let [node, dc, rack] = ["eu-4", "eu", "a"].map(|name| name.parse().unwrap());
     let add = Edit::Add { node, dc, rack, address: "eu-4:1".to_owned(), capacity: 100 };

@@ -10,8 +10,8 @@ use atoll_protocol::wire::{MoveReply, MoveRequest, PeerReply, PeerRequest};
 use futures_util::future::join_all;
 
 use super::Moves;
+use crate::control::topology::ChangeError;
 use crate::deps::Deps;
-use crate::epochs::ChangeError;
 
 /// Longest wait for the nodes that take something over, and for the voters.
 const ANSWER_MAX: Duration = Duration::from_secs(5);

@@ -30,11 +30,11 @@ use atoll_protocol::topology::Topology;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::cluster::View;
-use crate::conditions::Trouble;
+use crate::cluster::state::View;
 use crate::deps::Deps;
-use crate::directory::Directory;
-use crate::meta::MetaError;
+use crate::healing::data_dir::Directory;
+use crate::store::meta::MetaError;
+use crate::telemetry::conditions::Trouble;
 
 use follow::Follower;
 

@@ -13,10 +13,10 @@ use atoll_protocol::wire::{self, Envelope, Kind, PeerReply, PeerRequest};
 use bytes::Bytes;
 
 use super::Epochs;
-use crate::conditions::Trouble;
+use crate::cluster::net::Link;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::net::Link;
+use crate::telemetry::conditions::Trouble;
 
 /// Longest wait for the caller's first frame and its topology: two round trips of 300 ms, and the time to send some megabytes.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);

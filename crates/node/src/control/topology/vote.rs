@@ -7,8 +7,8 @@ use atoll_protocol::topology::Topology;
 
 use super::Epochs;
 use crate::deps::Deps;
-use crate::meta::{Meta, MetaError};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::store::meta::{Meta, MetaError};
 
 impl Epochs {
     /// Answers a proposer. What the answer says is on disk before it leaves.

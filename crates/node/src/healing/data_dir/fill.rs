@@ -9,7 +9,7 @@
 //! 4. Once enough owners were compared for each partition (`protocol::directory::CaughtUp`), the node serves under the next
 //!    generation, and tells all nodes.
 //!
-//! Hints and the steady comparisons of `src/repair` go on meanwhile; most records come by them.
+//! Hints and the steady comparisons of `healing/repair` go on meanwhile; most records come by them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,9 +20,9 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::Directory;
-use crate::conditions::Trouble;
-use crate::meta::{Meta, MetaError};
-use crate::repair::{MerkleTreeId, OwnedTree, Urgency};
+use crate::healing::repair::{MerkleTreeId, OwnedTree, Urgency};
+use crate::store::meta::{Meta, MetaError};
+use crate::telemetry::conditions::Trouble;
 
 /// Longest time for which a put may be under way: the longest budget of a request.
 const PUT_MAX: Duration = Duration::from_secs(60);

@@ -7,8 +7,8 @@ use atoll_protocol::wire::{Failure, Features, Introduction, PeerReply, PeerReque
 use bytes::Bytes;
 
 use super::{ANSWER_MAX, CLOCK_DELAY_MAX, Directory, Own};
-use crate::conditions::Trouble;
-use crate::net::{CallError, PeerLink};
+use crate::cluster::net::{CallError, PeerLink};
+use crate::telemetry::conditions::Trouble;
 
 impl Directory {
     /// Presents this node on a new connection, and takes the verdict.

@@ -12,11 +12,11 @@ use atoll_protocol::wire::{Features, Introduction};
 use parking_lot::Mutex;
 
 use super::Directory;
-use crate::cluster::Cluster;
+use crate::cluster::net::PeerLink;
+use crate::cluster::state::Cluster;
 use crate::deps::Deps;
-use crate::meta::{KnownNode, MetaError, OwnDirectory};
-use crate::net::PeerLink;
-use crate::per_node::PerNode;
+use crate::runtime::per_node::PerNode;
+use crate::store::meta::{KnownNode, MetaError, OwnDirectory};
 
 /// The other nodes, by index.
 pub(super) struct Others {

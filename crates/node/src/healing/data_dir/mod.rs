@@ -36,13 +36,13 @@ use atoll_protocol::wire::Introduction;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::clocks::Clocks;
-use crate::conditions::Trouble;
+use crate::cluster::clocks::Clocks;
+use crate::cluster::net::PeerLink;
 use crate::deps::Deps;
-use crate::meta::{KnownNode, OwnDirectory};
-use crate::net::PeerLink;
-use crate::repair::Repair;
-use crate::workers::{Next, Report, Worker};
+use crate::healing::repair::Repair;
+use crate::runtime::workers::{Next, Report, Worker};
+use crate::store::meta::{KnownNode, OwnDirectory};
+use crate::telemetry::conditions::Trouble;
 
 pub use founding::FOUNDING_WAIT;
 use founding::Hold;

@@ -4,7 +4,7 @@ use atoll_protocol::directory::Memory;
 use atoll_protocol::ids::DirectoryId;
 
 use super::*;
-use crate::repair::RepairPacing;
+use crate::healing::repair::RepairPacing;
 
 /// One that serves, and remembers no other node.
 pub(crate) fn serving(deps: &Deps) -> Directory {

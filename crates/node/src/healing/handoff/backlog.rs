@@ -7,7 +7,7 @@ use atoll_protocol::time::WallTime;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::per_node::PerNode;
+use crate::runtime::per_node::PerNode;
 
 /// What waits for one target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

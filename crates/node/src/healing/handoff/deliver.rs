@@ -26,10 +26,10 @@ use super::backlog::Backlog;
 use super::store::{Hint, age};
 use super::writer::{Change, HintEnd};
 use super::{Handoff, LOOK_EVERY};
+use crate::healing::repair::RecordBatch;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::repair::RecordBatch;
-use crate::replica::{Reach, ReplicaError, StoredKey};
-use crate::workers::{Next, Report, Worker};
+use crate::runtime::workers::{Next, Report, Worker};
+use crate::store::replica::{Reach, ReplicaError, StoredKey};
 
 /// How long a record that was just missed may still be on its way.
 const STRAGGLE: Duration = Duration::from_millis(500);

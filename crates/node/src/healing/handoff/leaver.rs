@@ -13,7 +13,7 @@ use super::Handoff;
 use crate::mutants::{Mutant, seeded_bug};
 
 /// Those of the hints `waiting` at `leaver` that it must deliver before it is removed.
-pub(crate) fn due_before_leaving<'a>(
+pub fn due_before_leaving<'a>(
     topology: &Topology,
     leaver: NodeIndex,
     waiting: &'a [HintsWaiting],
@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn a_leaver_waits_for_hints_in_its_own_datacenter_only() {
-        let text = include_str!("../../topology/two-dcs.toml");
+        let text = include_str!("../../../../../topology/two-dcs.toml");
         let topology = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
         let hints_for = |node: &atoll_protocol::topology::Node| HintsWaiting {
             target: node.name.clone(),

@@ -11,7 +11,7 @@
 //! 2. One worker writes: what has queued up becomes one batch of the hint store.
 //! 3. One worker per target offers a page at a time, oldest first, as keys and digests, and delivers what the target then asks
 //!    for: what it has from another holder, or from a later put, is not shipped (`take.rs`). Between two messages it rests as
-//!    long as they took, and longer beside requests of either side (`src/throttle`).
+//!    long as they took, and longer beside requests of either side (`runtime/throttle`).
 //! 4. A fallback of a sloppy put does not replicate the key: its hint has the record ([`Handoff::hold`]).
 //! 5. What cannot be hinted (no room, a disk that refuses, a replica that refused) and what ends otherwise than by being
 //!    delivered (too old, dropped) is owed: [`Repair::compare_soon`]. A start compares everything.
@@ -49,18 +49,18 @@ use atoll_protocol::wire::{HintsCommand, HintsStatus, HintsWaiting};
 use bytes::Bytes;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use crate::cluster::Cluster;
-use crate::counters::{Counter, Counters};
+use crate::cluster::net::Peers;
+use crate::cluster::state::Cluster;
 use crate::deps::Deps;
-use crate::env::Env;
+use crate::healing::repair::Repair;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::net::Peers;
-use crate::repair::Repair;
-use crate::replica::{Replica, StoredKey};
+use crate::runtime::env::Env;
+use crate::store::replica::{Replica, StoredKey};
+use crate::telemetry::counters::{Counter, Counters};
 
 use backlog::Backlogs;
 use deliver::Deliverer;
-pub(crate) use leaver::due_before_leaving;
+pub use leaver::due_before_leaving;
 use pass_on::RemovedTargets;
 use take::{Awaited, TAKEN_AT_ONCE};
 use writer::{Change, HintWriter};

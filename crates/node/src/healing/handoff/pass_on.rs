@@ -13,8 +13,8 @@ use super::store::Hint;
 use super::writer::HintEnd;
 use super::{Handoff, LOOK_EVERY};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::replica::StoredKey;
-use crate::workers::{Next, Report, Worker};
+use crate::runtime::workers::{Next, Report, Worker};
+use crate::store::replica::StoredKey;
 
 /// Passes on the hints for all nodes that were removed. Such hints can come late, or be found at a start.
 pub(super) struct RemovedTargets(pub(super) Handoff);

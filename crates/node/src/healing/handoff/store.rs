@@ -25,7 +25,7 @@ use atoll_storage::{
 use bytes::{Buf, BufMut, Bytes};
 
 use super::backlog::Waiting;
-use crate::replica::StoredKey;
+use crate::store::replica::StoredKey;
 
 /// Tells the two kinds of entries apart.
 const ORDER: u8 = 0;

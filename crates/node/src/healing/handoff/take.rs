@@ -3,7 +3,7 @@
 //! 1. A holder offers keys and digests. What this node holds just so is as good as delivered: another holder brought it, or
 //!    a later put did. Of the rest, each record is asked of one holder, and awaited from it for a while.
 //! 2. The holder delivers what it was asked for; it is joined, and durable before the answer.
-//! 3. Each answer tells for how long this node wants no more: its requests come first (`src/throttle`).
+//! 3. Each answer tells for how long this node wants no more: its requests come first (`runtime/throttle`).
 //!
 //! Invariants
 //! - What is awaited keeps no node from delivering it; without that memory it would only come more than once.
@@ -21,7 +21,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::Handoff;
-use crate::replica::{Reach, StoredKey};
+use crate::store::replica::{Reach, StoredKey};
 
 /// Deliveries that a node joins at once: more would crowd out its requests.
 pub(super) const TAKEN_AT_ONCE: usize = 2;

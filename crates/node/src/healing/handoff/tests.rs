@@ -14,9 +14,9 @@ use super::store::Hint;
 use super::writer::HintEnd;
 use super::*;
 use crate::deps::{self, tests::disk_of};
-use crate::repair::RepairPacing;
-use crate::replica::Reach;
-use crate::tasks::Tasks;
+use crate::healing::repair::RepairPacing;
+use crate::runtime::tasks::Tasks;
+use crate::store::replica::Reach;
 
 const TARGET: NodeIndex = NodeIndex(1);
 const HOUR: Duration = Duration::from_secs(3_600);

@@ -20,10 +20,10 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::store::{self, Entry, Hint};
 use super::{Handoff, LOOK_EVERY};
-use crate::counters::Counter;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::replica::StoredKey;
-use crate::workers::{Ending, Next, Report, Worker};
+use crate::runtime::workers::{Ending, Next, Report, Worker};
+use crate::store::replica::StoredKey;
+use crate::telemetry::counters::Counter;
 
 /// Changes in one batch.
 const CHANGES_AT_ONCE: usize = 1_024;

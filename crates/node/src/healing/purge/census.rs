@@ -15,9 +15,9 @@ use bytes::Bytes;
 
 use super::ledger::DeadCount;
 use super::{Family, Purge};
-use crate::cluster::View;
-use crate::repair::{MerkleTreeId, runs_of, tokens_of};
-use crate::replica::{ReplicaError, StoredKey};
+use crate::cluster::state::View;
+use crate::healing::repair::{MerkleTreeId, runs_of, tokens_of};
+use crate::store::replica::{ReplicaError, StoredKey};
 
 /// Bytes of records read at once.
 const PAGE_BYTES: usize = 256 * 1_024;

@@ -10,7 +10,7 @@ use atoll_protocol::record::Record;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::{OBSTACLES_MAX, PurgeObstacle, TombstonesStatus, cut_reason};
 
-use crate::repair::MerkleTreeId;
+use crate::healing::repair::MerkleTreeId;
 
 /// What is dead in a leaf, or a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

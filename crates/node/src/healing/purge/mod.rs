@@ -42,13 +42,13 @@ use atoll_protocol::wire::{
 };
 use parking_lot::Mutex;
 
-use crate::cluster::View;
-use crate::counters::Counter;
+use crate::cluster::state::View;
 use crate::deps::Deps;
-use crate::handoff::Handoff;
+use crate::healing::handoff::Handoff;
+use crate::healing::repair::{MerkleTreeId, Repair};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::repair::{MerkleTreeId, Repair};
-use crate::workers::{Next, Report, Worker};
+use crate::runtime::workers::{Next, Report, Worker};
+use crate::telemetry::counters::Counter;
 
 use ledger::Ledger;
 

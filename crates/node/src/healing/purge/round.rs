@@ -24,9 +24,9 @@ use futures_util::future::join_all;
 
 use super::ledger::{Agreed, Obstacle};
 use super::{CALL_DEADLINE, CHANGED, Family, MOVING, Purge, is_moving, owners_of};
-use crate::cluster::View;
+use crate::cluster::state::View;
+use crate::healing::repair::MerkleTreeId;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::repair::MerkleTreeId;
 
 /// The partitions of a round that nothing is in the way of yet.
 struct Round<'a> {

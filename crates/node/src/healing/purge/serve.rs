@@ -18,7 +18,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::{CHANGED, MOVING, Purge, is_moving};
-use crate::replica::{Reach, StoredKey};
+use crate::store::replica::{Reach, StoredKey};
 
 impl Purge {
     /// Answers the leader of a partition, whose topology has the epoch `planned`.

@@ -8,9 +8,9 @@ use futures_util::future::join_all;
 
 use super::ledger::{Agreed, Obstacle};
 use super::{Family, MOVING, Purge, is_moving, owners_of};
-use crate::cluster::View;
-use crate::counters::Counter;
-use crate::repair::{MerkleTreeId, runs_of};
+use crate::cluster::state::View;
+use crate::healing::repair::{MerkleTreeId, runs_of};
+use crate::telemetry::counters::Counter;
 
 /// Why a page of keys was not swept.
 enum SweepError {

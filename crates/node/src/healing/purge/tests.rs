@@ -6,8 +6,8 @@ use atoll_storage::Options;
 
 use super::*;
 use crate::deps::tests::{disk_of, first_of_three};
-use crate::handoff::{HandoffLimits, HintStore};
-use crate::repair::RepairPacing;
+use crate::healing::handoff::{HandoffLimits, HintStore};
+use crate::healing::repair::RepairPacing;
 
 const HOUR: Duration = Duration::from_hours(1);
 

@@ -1,14 +1,14 @@
 //! Compares everything that this node shares with one peer, on this node's initiative: for a data directory that lacks
-//! something (`src/directory/fill.rs`).
+//! something (`healing/data_dir/fill.rs`).
 
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 
+use super::error::Trouble;
 use super::pace::Urgency;
 use super::plan::MerkleTreeId;
 use super::rounds::STEP_PARTITIONS;
 use super::state::Initiator;
-use super::trouble::Trouble;
-use crate::counters::Counter;
+use crate::telemetry::counters::Counter;
 
 /// A tree of this node, and who else keeps it.
 #[derive(Clone, Debug)]

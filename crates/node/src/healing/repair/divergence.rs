@@ -20,14 +20,14 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 
+use super::error::{Trouble, malformed, unexpected};
 use super::plan::MerkleTreeId;
 use super::purged::Repaired;
 use super::records::{RecordBatch, split};
 use super::state::{Initiator, LocalReplica};
-use super::trouble::{Trouble, malformed, unexpected};
-use crate::cluster::Cluster;
-use crate::conditions::{self, Conditions};
-use crate::replica::StoredKey;
+use crate::cluster::state::Cluster;
+use crate::store::replica::StoredKey;
+use crate::telemetry::conditions::{self, Conditions};
 
 /// Repairs in a row that must refuse one value. A value that was overwritten during a repair is refused once.
 const REPAIRS: u32 = 3;

@@ -2,7 +2,7 @@
 
 use atoll_protocol::wire::{Failure, Invalid};
 
-use crate::replica::ReplicaError;
+use crate::store::replica::ReplicaError;
 
 /// Why a comparison came to nothing.
 #[derive(Debug)]

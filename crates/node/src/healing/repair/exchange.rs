@@ -21,17 +21,17 @@ use bytes::Bytes;
 
 use super::RecordBatch;
 use super::claims::Side;
+use super::error::{Trouble, malformed, unexpected};
 use super::pages::{TransferPlan, cut, transfer};
 use super::plan::MerkleTreeId;
 use super::purged::Repaired;
 use super::ranges::is_within;
 use super::records::{Joined, split};
 use super::state::Initiator;
-use super::trouble::{Trouble, malformed, unexpected};
-use crate::counters::Counter;
+use crate::cluster::net::CallError;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::net::CallError;
-use crate::replica::{Reach, ReplicaError, StoredKey};
+use crate::store::replica::{Reach, ReplicaError, StoredKey};
+use crate::telemetry::counters::Counter;
 
 /// Longest wait for one answer: the slowest reads a page from a busy disk, far away.
 const CALL_DEADLINE: Duration = Duration::from_secs(5);

@@ -1,6 +1,6 @@
 //! Gathers what other replicas hold of keys that cannot be read here any more.
 //!
-//! Asked by `src/scrub` before it has a damaged file salvaged.
+//! Asked by `healing/scrub` before it has a damaged file salvaged.
 //!
 //! 1. Plan: who else replicates the keys, in every datacenter; of ranges, the leaves that they touch.
 //! 2. Forget the purge frontiers of their partitions: it is not true any more that everything up to there was seen.
@@ -21,13 +21,13 @@ use atoll_protocol::token::{Partition, Partitions};
 use atoll_storage::KeyRange;
 use bytes::Bytes;
 
+use super::error::Trouble;
 use super::plan::MerkleTreeId;
 use super::purged::Repaired;
 use super::ranges::{partitions_of, tokens_of_keys};
 use super::state::Initiator;
-use super::trouble::Trouble;
-use crate::cluster::View;
-use crate::replica::StoredKey;
+use crate::cluster::state::View;
+use crate::store::replica::StoredKey;
 
 /// What a gathering came to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -180,7 +180,7 @@ mod tests {
     /// Every other replica of a key is asked for it, in every datacenter; and its leaf, where a range holds it.
     #[test]
     fn everybody_else_is_asked() {
-        let view = view(include_str!("../../topology/three-dcs.toml"));
+        let view = view(include_str!("../../../../../topology/three-dcs.toml"));
         let keyspace = view.keyspaces.iter().next().unwrap();
         let partitions = view.topology.partitions();
         for number in 0..50 {

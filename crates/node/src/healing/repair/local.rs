@@ -11,11 +11,11 @@ use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{Failure, RECORDS_BYTES_MAX};
 use bytes::Bytes;
 
+use super::error::{Trouble, failure, invalid};
 use super::ranges::{runs_of, sets_of, tokens_of};
 use super::state::LocalReplica;
-use super::trouble::{Trouble, failure, invalid};
-use crate::cluster::View;
-use crate::replica::{Reach, Replica, ReplicaError, StoredKey};
+use crate::cluster::state::View;
+use crate::store::replica::{Reach, Replica, ReplicaError, StoredKey};
 
 impl LocalReplica {
     /// Our records of the first of `keys`, as many as fit: their lengths, and all of them one behind the other.

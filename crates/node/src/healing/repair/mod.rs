@@ -11,12 +11,12 @@
 //! 2. What the peer is known to have missed ([`Repair::compare_soon`]) is compared soon, without waiting for its turn.
 //! 3. Within a datacenter every two replicas compare; of two datacenters one replica each (`plan.rs`).
 //! 4. Whatever differs is joined: a record is shipped if the other side lacks something of it. Repairing rests as long as it
-//!    works, and longer beside requests (`src/throttle`).
+//!    works, and longer beside requests (`runtime/throttle`).
 //!
 //! 5. In 24 rounds every tree is built anew once, and compared with the one that was kept up to date (`verify.rs`).
 //! 6. What one side has purged is not repaired but forgotten by the other side, too (`purged.rs`).
 //!    Replicas that still differ afterwards are reported (`divergence.rs`).
-//! 7. What this node has lost to damage is gathered from all other replicas (`gather.rs`), for `src/scrub`.
+//! 7. What this node has lost to damage is gathered from all other replicas (`gather.rs`), for `healing/scrub`.
 //!
 //! Invariants
 //! - Repairing only ever joins records; it neither mints nor drops.
@@ -48,7 +48,7 @@ mod due;
 mod progress;
 mod claims;
 mod records;
-mod trouble;
+mod error;
 mod pace;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,9 +66,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use crate::counters::Counter;
 use crate::deps::Deps;
-use crate::throttle::WorkTimes;
+use crate::runtime::throttle::WorkTimes;
+use crate::telemetry::counters::Counter;
 
 use claims::Claims;
 use divergence::Divergences;

@@ -15,7 +15,7 @@ use atoll_protocol::wire::{PeerRequest, RepairRequest};
 
 use super::state::{Initiator, Responder};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::throttle::StepTime;
+use crate::runtime::throttle::StepTime;
 
 /// Longest rest of work that must not wait until requests are calm, in times of the work. Such work gives data to nodes that come to
 /// relieve this one, or restores a replica.

@@ -3,7 +3,7 @@
 use atoll_protocol::merkle::{Difference, Holding, compare};
 use bytes::Bytes;
 
-use super::trouble::{Trouble, unexpected};
+use super::error::{Trouble, unexpected};
 
 /// What of a page has to move.
 #[derive(Default)]

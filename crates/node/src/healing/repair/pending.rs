@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::plan::MerkleTreeId;
-use crate::per_node::PerNode;
+use crate::runtime::per_node::PerNode;
 
 /// One entry per peer and partition at most.
 pub(super) struct PendingComparisons {

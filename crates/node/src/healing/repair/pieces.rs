@@ -7,10 +7,10 @@ use atoll_protocol::record::{PIECE_BYTES_MIN, Record};
 use atoll_protocol::wire::{Known, PeerReply, PeerRequest};
 use bytes::Bytes;
 
+use super::error::{Trouble, malformed, unexpected};
 use super::state::Initiator;
-use super::trouble::{Trouble, malformed, unexpected};
-use crate::net::CallError;
-use crate::replica::{Reach, StoredKey};
+use crate::cluster::net::CallError;
+use crate::store::replica::{Reach, StoredKey};
 
 /// Longest wait for one piece: 16 MiB on a path that others use, too.
 const PIECE_DEADLINE: Duration = Duration::from_secs(20);

@@ -10,7 +10,7 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::token::Partition;
 
-use crate::cluster::{Replicas, View};
+use crate::cluster::state::{Replicas, View};
 
 /// One tree that two nodes have in common.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     fn view() -> View {
-        let text = include_str!("../../topology/three-dcs.toml");
+        let text = include_str!("../../../../../topology/three-dcs.toml");
         let topology = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
         let keyspaces = KeyspaceMap::new(&topology);
         View::new(Arc::new(topology), keyspaces)
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn a_waiting_comparison_is_only_made_between_owners() {
-        let text = include_str!("../../topology/single-dc.toml");
+        let text = include_str!("../../../../../topology/single-dc.toml");
         let text = text.replace("replication_factor = 3", "replication_factor = 2");
         let topology = TopologyFile::parse(&text).unwrap().check(Addresses::Optional).unwrap();
         let view = View::new(Arc::new(topology.clone()), KeyspaceMap::new(&topology));

@@ -7,7 +7,7 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use parking_lot::Mutex;
 
-use crate::per_node::PerNode;
+use crate::runtime::per_node::PerNode;
 
 /// Shared by the tasks of all peers.
 pub(super) struct RepairProgress {

@@ -9,7 +9,7 @@
 //!
 //! Invariant: a complete replica never forgets, on a peer's word, a value that can still be read.
 //!
-//! [`Applied::Stripped`]: crate::replica::Applied::Stripped
+//! [`Applied::Stripped`]: crate::store::replica::Applied::Stripped
 
 use atoll_protocol::directory::Standing;
 use atoll_protocol::ids::NodeIndex;
@@ -18,11 +18,11 @@ use atoll_protocol::wire::{Purged, RECORDS_MAX, RepairRequest};
 use bytes::Bytes;
 use futures_util::future::join_all;
 
+use super::error::Trouble;
 use super::scope::Scope;
 use super::state::{Initiator, LocalReplica};
-use super::trouble::Trouble;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::replica::StoredKey;
+use crate::store::replica::StoredKey;
 
 /// What a comparison has come to.
 #[derive(Debug, Default)]

@@ -7,8 +7,8 @@ use atoll_protocol::token::{Partition, Partitions, Token};
 use atoll_storage::KeyRange;
 use bytes::Bytes;
 
-use crate::cluster::View;
-use crate::replica::StoredKey;
+use crate::cluster::state::View;
+use crate::store::replica::StoredKey;
 
 /// The stretches of neighbours among `leaves`, which ascend.
 pub fn runs_of(leaves: &[Leaf]) -> impl Iterator<Item = RangeInclusive<Leaf>> + '_ {

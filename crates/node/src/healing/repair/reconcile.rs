@@ -1,6 +1,6 @@
 //! Repairs some partitions with one peer now, and says of which it cannot.
 //!
-//! Asked by `src/purge`: what both sides held when it began, both hold when it is done.
+//! Asked by `healing/purge`: what both sides held when it began, both hold when it is done.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,11 +9,11 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::token::Partition;
 
+use super::error::Trouble;
 use super::pace::Urgency;
 use super::plan::MerkleTreeId;
 use super::state::Initiator;
-use super::trouble::Trouble;
-use crate::counters::Counter;
+use crate::telemetry::counters::Counter;
 
 /// Attempts to repair a partition that is being repaired with another node, and the pause between them.
 const ATTEMPTS: u32 = 5;

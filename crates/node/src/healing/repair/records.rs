@@ -8,9 +8,9 @@ use atoll_protocol::wire::{Failure, Invalid, Purged, RECORDS_BYTES_MAX, RECORDS_
 use bytes::Bytes;
 use futures_util::future::join_all;
 
+use super::error::{Trouble, failure, malformed};
 use super::state::LocalReplica;
-use super::trouble::{Trouble, failure, malformed};
-use crate::replica::{Applied, ReplicaError, StoredKey};
+use crate::store::replica::{Applied, ReplicaError, StoredKey};
 
 /// Pause before a record is joined again that found the write queue full, and how often.
 const QUEUE_PAUSE: Duration = Duration::from_millis(50);

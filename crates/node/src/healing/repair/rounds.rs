@@ -13,11 +13,11 @@ use atoll_protocol::wire::ROOTS_MAX;
 use super::LOOK_EVERY;
 use super::divergence::Convergence;
 use super::due::Due;
+use super::error::Trouble;
 use super::plan::{self, MerkleTreeId};
 use super::state::Initiator;
-use super::trouble::Trouble;
-use crate::counters::Counter;
-use crate::workers::{Next, Report, Worker};
+use crate::runtime::workers::{Next, Report, Worker};
+use crate::telemetry::counters::Counter;
 
 /// Partitions compared in one step of a round: 512 bytes of roots. After a start the step hashes all of them: at a million
 /// keys a second, a deadline of 5 s is enough for 80 000 keys in each.

@@ -21,8 +21,8 @@ use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{KnownFrontier, RepairReply, RepairRequest};
 use bytes::Bytes;
 
+use super::error::{Trouble, unexpected};
 use super::state::{Initiator, LocalReplica};
-use super::trouble::{Trouble, unexpected};
 use crate::mutants::{Mutant, seeded_bug};
 
 /// Bytes of frontiers in one message, about; the rest is for the next comparison.

@@ -13,14 +13,14 @@ use atoll_protocol::wire::{
 use bytes::Bytes;
 
 use super::claims::Side;
+use super::error::{failure, invalid, malformed};
 use super::plan::MerkleTreeId;
 use super::ranges::sets_of;
 use super::records::split;
 use super::scope::Opening;
 use super::state::Responder;
-use super::trouble::{failure, invalid, malformed};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::replica::StoredKey;
+use crate::store::replica::StoredKey;
 
 /// Bytes of keys looked for at once where their records follow: about [`RECORDS_MAX`] keys of 56 bytes with digest.
 const EVERYTHING_BYTES: usize = RECORDS_MAX * 64;

@@ -23,13 +23,13 @@ use super::pending::PendingComparisons;
 use super::plan::MerkleTreeId;
 use super::progress::RepairProgress;
 use super::trees::Trees;
-use crate::cluster::Cluster;
-use crate::counters::Counters;
-use crate::env::Env;
-use crate::frontiers::FrontierStore;
-use crate::net::Peers;
-use crate::replica::Replica;
-use crate::throttle::WorkTimes;
+use crate::cluster::net::Peers;
+use crate::cluster::state::Cluster;
+use crate::runtime::env::Env;
+use crate::runtime::throttle::WorkTimes;
+use crate::store::frontiers::FrontierStore;
+use crate::store::replica::Replica;
+use crate::telemetry::counters::Counters;
 
 /// What this node holds.
 pub(super) struct LocalReplica {

@@ -18,8 +18,8 @@ use atoll_protocol::token::{Partition, Token};
 use parking_lot::Mutex;
 
 use super::ranges::{runs_of, sets_of, tokens_of};
-use crate::cluster::View;
-use crate::replica::{Replica, ReplicaError, StoredKey};
+use crate::cluster::state::View;
+use crate::store::replica::{Replica, ReplicaError, StoredKey};
 
 /// Bytes of keys read at once: some thousand of them, a few milliseconds.
 const PAGE_BYTES: usize = 256 * 1_024;
@@ -191,13 +191,13 @@ mod tests {
     use atoll_storage::{Batch, Engine, Options, RealDisk};
 
     use super::*;
-    use crate::env::RealEnv;
-    use crate::replica::{JoinRecords, ReplicaStart};
-    use crate::tasks::Tasks;
+    use crate::runtime::env::RealEnv;
+    use crate::runtime::tasks::Tasks;
+    use crate::store::replica::{JoinRecords, ReplicaStart};
 
     #[tokio::test]
     async fn a_write_that_marked_nothing_makes_a_wrong_tree() {
-        let text = include_str!("../../topology/single-dc.toml");
+        let text = include_str!("../../../../../topology/single-dc.toml");
         let topology = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
         let view = View::new(Arc::new(topology.clone()), KeyspaceMap::new(&topology));
         let folder = tempfile::TempDir::new().unwrap();

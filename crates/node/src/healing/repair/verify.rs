@@ -12,8 +12,8 @@ use super::plan::MerkleTreeId;
 use super::ranges::partitions_of;
 use super::state::LocalReplica;
 use super::trees::Purity;
-use crate::counters::Counter;
-use crate::replica::ReplicaError;
+use crate::store::replica::ReplicaError;
+use crate::telemetry::counters::Counter;
 
 /// Rounds in which every tree is built anew once: once a day at a cycle of an hour.
 const REBUILD_ROUNDS: u32 = 24;

@@ -32,9 +32,9 @@ use atoll_storage::{Damage, Engine, ScrubPosition, ScrubStep};
 use parking_lot::Mutex;
 
 use crate::deps::Deps;
-use crate::repair::Repair;
-use crate::throttle::RateLimit;
-use crate::workers::{Next, Report, Worker};
+use crate::healing::repair::Repair;
+use crate::runtime::throttle::RateLimit;
+use crate::runtime::workers::{Next, Report, Worker};
 
 /// Shortest time of a cycle: a small store is not read all day long.
 const CYCLE_MIN: Duration = Duration::from_secs(10 * 60);

@@ -14,8 +14,8 @@ use std::time::Duration;
 use atoll_storage::{Error, KeyRange, Salvaged, Survey};
 
 use super::{Evidence, Scrub};
-use crate::repair::Gathered;
-use crate::workers::Report;
+use crate::healing::repair::Gathered;
+use crate::runtime::workers::Report;
 
 /// Pause before a file is tried again for the first time: a peer may be busy, or not connected yet.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);

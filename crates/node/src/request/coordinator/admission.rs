@@ -9,7 +9,7 @@ use atoll_protocol::wire::Failure;
 use super::failure::overloaded;
 use super::slots::OperationSlot;
 use super::{Coordinator, Target, quorum_spec};
-use crate::cluster::PerReplica;
+use crate::cluster::state::PerReplica;
 
 impl Coordinator {
     /// Takes a slot for one more operation of this node, also for one that it forwards.

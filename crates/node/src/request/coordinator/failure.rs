@@ -11,7 +11,7 @@ use crate::mutants::{Mutant, seeded_bug};
 
 /// The failure of a request that was not begun because `limit` was reached.
 pub(crate) fn overloaded(limit: Limit) -> Failure {
-    Failure::Overloaded { what: limit, retry_after: crate::replica::STRIPE_RETRY_AFTER }
+    Failure::Overloaded { what: limit, retry_after: crate::store::replica::STRIPE_RETRY_AFTER }
 }
 
 /// The failure of a put at `level`.

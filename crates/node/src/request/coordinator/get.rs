@@ -10,8 +10,8 @@ use super::request::{Get, GetAnswer};
 use super::running_get::RunningGet;
 use super::slots::OperationSlot;
 use super::{Answer, Coordinator, quorum_spec};
-use crate::counters::Counter;
-use crate::replica::Reach;
+use crate::store::replica::Reach;
+use crate::telemetry::counters::Counter;
 
 impl Coordinator {
     /// Begins a get. What memory and the connections to peers take at once is done when this returns, the rest as answers

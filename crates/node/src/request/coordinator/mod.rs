@@ -17,7 +17,7 @@
 //!   answer.
 //! - The answer is given exactly once.
 //! - Operations under way are bounded by [`OPERATIONS_MAX`], and by the outboxes to the replicas that they need. An operation for
-//!   which an outbox has no room is refused; the replica does not count as down (`room.rs`).
+//!   which an outbox has no room is refused; the replica does not count as down (`admission.rs`).
 
 mod lag;
 mod get;
@@ -34,7 +34,7 @@ mod timeline;
 mod failure;
 mod request;
 mod scan;
-mod room;
+mod admission;
 mod slots;
 mod slow_replicas;
 mod budget;
@@ -54,16 +54,16 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Failure, Feature, Invalid};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::cluster::{Cluster, PerReplica, Replicas};
-use crate::counters::Counters;
+use crate::cluster::net::Peers;
+use crate::cluster::state::{Cluster, PerReplica, Replicas};
 use crate::deps::Deps;
-use crate::env::Env;
-use crate::handoff::Handoff;
+use crate::healing::handoff::Handoff;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::net::Peers;
-use crate::replica::Replica;
-use crate::tasks::Tasks;
+use crate::runtime::env::Env;
+use crate::runtime::tasks::Tasks;
+use crate::store::replica::Replica;
 use crate::telemetry::Tracer;
+use crate::telemetry::counters::Counters;
 
 use budget::HedgeBudget;
 use slow_replicas::SlowReplicas;

@@ -9,8 +9,8 @@ use super::request::{Put, PutTerms};
 use super::running_put::{PutOperation, RunningPut};
 use super::slots::OperationSlot;
 use super::{Answer, Coordinator, Target, quorum_spec};
-use crate::counters::Counter;
-use crate::replica::{CLOCK_AHEAD_MAX, MintRequest};
+use crate::store::replica::{CLOCK_AHEAD_MAX, MintRequest};
+use crate::telemetry::counters::Counter;
 
 impl Coordinator {
     /// Begins a put: the own replica's stripe mints its record, and everything else follows from that ([`RunningPut`]).

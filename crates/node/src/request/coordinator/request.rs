@@ -11,7 +11,7 @@ use atoll_protocol::wire::QuorumKind;
 
 use super::Target;
 use super::report::Subject;
-use crate::replica::Expiry;
+use crate::store::replica::Expiry;
 use crate::telemetry::Arrival;
 
 /// A put or delete of a key that this node replicates.

@@ -8,7 +8,7 @@
 //!
 //! Invariant: reads that are under way when the machine closes are dropped, so that no callback keeps a closed get in memory.
 //!
-//! [`Peers::begin_read`]: crate::net::Peers::begin_read
+//! [`Peers::begin_read`]: crate::cluster::net::Peers::begin_read
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,9 +29,9 @@ use super::replan::Attempt;
 use super::report::Subject;
 use super::request::{Get, GetAnswer};
 use super::timeline::{Asked, Told};
-use crate::counters::Counter;
-use crate::net::{CallError, ReadAnswer, ReadCall, SendFailure};
-use crate::replica::{Reach, ReplicaError};
+use crate::cluster::net::{CallError, ReadAnswer, ReadCall, SendFailure};
+use crate::store::replica::{Reach, ReplicaError};
+use crate::telemetry::counters::Counter;
 
 /// Most incarnations and cells of a record whose version goes along with a read: some 30 bytes each. Without it the peer sends its
 /// whole record.

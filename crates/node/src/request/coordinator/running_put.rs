@@ -29,9 +29,9 @@ use super::replan::Attempt;
 use super::report::Subject;
 use super::request::PutTerms;
 use super::timeline::{Asked, Told};
-use crate::counters::Counter;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::replica::{MintError, MintRequest, Minted, Minter, WriteOutcome};
+use crate::store::replica::{MintError, MintRequest, Minted, Minter, WriteOutcome};
+use crate::telemetry::counters::Counter;
 
 /// One put.
 pub(super) type RunningPut = Running<PutOperation>;

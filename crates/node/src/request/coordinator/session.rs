@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 use super::failure::overloaded;
 use super::{Coordinator, Get, Put, Target};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::replica::ReplicaError;
+use crate::store::replica::ReplicaError;
 use crate::telemetry::Arrival;
 
 impl Coordinator {

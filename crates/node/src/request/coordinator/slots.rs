@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use atoll_protocol::limits::Limit;
 
 /// Most operations that one node coordinates at once: 20 000 × (10 KiB record + 2 KiB of state) = 240 MiB. Most of them wait for
-/// answers; how many can begin at once is up to the outboxes (`room.rs`).
+/// answers; how many can begin at once is up to the outboxes (`admission.rs`).
 pub const OPERATIONS_MAX: usize = 20_000;
 
 /// [`OPERATIONS_MAX`] slots.

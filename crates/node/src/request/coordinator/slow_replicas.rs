@@ -15,8 +15,8 @@ use std::time::Duration;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::time::MonoTime;
 
-use crate::cluster::PerReplica;
-use crate::per_node::PerNode;
+use crate::cluster::state::PerReplica;
+use crate::runtime::per_node::PerNode;
 
 /// A slow replica's round trips are so many times as long as the next slowest's, and [`HICCUP`] longer.
 const TIMES: u32 = 3;

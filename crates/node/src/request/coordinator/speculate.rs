@@ -17,8 +17,8 @@ use atoll_protocol::time::MonoTime;
 use super::Coordinator;
 use super::budget::Paid;
 use super::running_get::PeerRead;
-use crate::cluster::PerReplica;
-use crate::counters::Counter;
+use crate::cluster::state::PerReplica;
+use crate::telemetry::counters::Counter;
 
 /// Shortest wait before a get speculates: timers and schedulers are no finer.
 const HEDGE_AFTER_MIN: Duration = Duration::from_millis(1);

@@ -8,8 +8,8 @@ use atoll_protocol::token::Partition;
 use atoll_protocol::wire::Invalid;
 use bytes::Bytes;
 
-use crate::cluster::{Cluster, Replicas, View};
-use crate::replica::StoredKey;
+use crate::cluster::state::{Cluster, Replicas, View};
+use crate::store::replica::StoredKey;
 
 /// One key, located.
 #[derive(Clone, Debug)]

@@ -19,12 +19,12 @@ use tempfile::TempDir;
 
 use super::timeline::{Asked, Timeline, Told};
 use super::*;
+use crate::cluster::net::fake_link::Notebook;
 use crate::deps;
-use crate::env::{BoxFuture, EnvBackend};
-use crate::handoff::{HandoffLimits, HintStore};
-use crate::net::notebook::Notebook;
-use crate::repair::{Repair, RepairPacing};
-use crate::replica::StoredKey;
+use crate::healing::handoff::{HandoffLimits, HintStore};
+use crate::healing::repair::{Repair, RepairPacing};
+use crate::runtime::env::{BoxFuture, EnvBackend};
+use crate::store::replica::StoredKey;
 use crate::telemetry::{Arrival, KeyNames, TraceSettings};
 
 const HOUR: Duration = Duration::from_secs(3_600);

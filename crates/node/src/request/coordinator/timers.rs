@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use smallvec::SmallVec;
 use tokio::sync::Notify;
 
-use crate::env::Env;
+use crate::runtime::env::Env;
 
 /// An operation with a timer. Must not wait.
 pub(super) trait OnTimer: Send + Sync {

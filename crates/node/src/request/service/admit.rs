@@ -4,7 +4,7 @@ use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wire::{Failure, Request, Rule};
 
-use crate::cluster::{Cluster, removal_reason};
+use crate::cluster::state::{Cluster, removal_reason};
 
 /// The member that `identity` names.
 ///

@@ -26,9 +26,9 @@ use parking_lot::Mutex;
 
 use super::Service;
 use super::grants::{check_right, right_to};
-use crate::cluster::View;
+use crate::cluster::state::View;
+use crate::control::topology::ChangeError;
 use crate::deps::Deps;
-use crate::epochs::ChangeError;
 
 /// Longest wait until other nodes have a change: two round trips of 300 ms and a sync. Gossip tells those that take longer.
 const SPREAD_MAX: Duration = Duration::from_secs(1);

@@ -14,7 +14,7 @@ use super::Service;
 use super::check::check_key;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::replica::{ReplicaError, StoredKey};
+use crate::store::replica::{ReplicaError, StoredKey};
 use crate::telemetry::{Span, SpanKind};
 
 /// A record on its way to this replica.
@@ -64,7 +64,7 @@ impl Service {
             let outcome = match applied {
                 Ok(()) => ApplyOutcome::Durable,
                 Err(error) => {
-                    // A disk that takes no writes is told of once (`src/replica/refusal.rs`).
+                    // A disk that takes no writes is told of once (`store/replica/refusal.rs`).
                     let is_known = matches!(error, ReplicaError::Moved);
                     if !is_known && !service.parts.deps.replica.is_refusing() {
                         tracing::warn!(%error, "record from a peer refused");

@@ -6,7 +6,7 @@ use atoll_protocol::version::Context;
 use atoll_protocol::wire::Invalid;
 use bytes::Bytes;
 
-use crate::coordinator::Target;
+use crate::request::coordinator::Target;
 
 /// Checks the length of a key.
 ///

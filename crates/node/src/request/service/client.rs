@@ -25,11 +25,11 @@ use super::check::{check_context, check_key, check_session, check_size};
 use super::grants::check_grants;
 use super::reply::ReplyTo;
 use super::topology::Form;
-use crate::coordinator::{Answer, Get, Put, Target, overloaded};
-use crate::durations::Asked;
-use crate::net::ClientLink;
-use crate::replica::Expiry;
+use crate::cluster::net::ClientLink;
+use crate::request::coordinator::{Answer, Get, Put, Target, overloaded};
+use crate::store::replica::Expiry;
 use crate::telemetry::Arrival;
+use crate::telemetry::request_latency::Asked;
 
 /// Who sent a put. One that was forwarded is forwarded again only if the owners have changed since: each time by a later epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

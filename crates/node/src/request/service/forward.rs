@@ -22,10 +22,10 @@ use futures_util::stream::FuturesUnordered;
 
 use super::Service;
 use super::client::Terms;
-use crate::coordinator::{Answer, Coordinator, Target, overloaded};
+use crate::cluster::net::CallError;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::net::CallError;
+use crate::request::coordinator::{Answer, Coordinator, Target, overloaded};
 use crate::telemetry::{Span, SpanKind};
 
 /// A peer that was heard so recently gets a put without a probe. If it has just died, the put is like one that was in flight.

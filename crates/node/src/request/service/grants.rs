@@ -7,8 +7,8 @@ use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::topology::{Right, Topology};
 use atoll_protocol::wire::{ConditionsReport, Failure, Invalid, Request, Rule};
 
-use crate::cluster::View;
-use crate::conditions::Trouble;
+use crate::cluster::state::View;
+use crate::telemetry::conditions::Trouble;
 
 /// What `identity` may do with a keyspace; `None` if it is not to know that there is one.
 pub(super) fn right_to(

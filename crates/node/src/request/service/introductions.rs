@@ -9,7 +9,7 @@ use atoll_protocol::wire::{Gossip, Introduction, PeerReply, PeerRequest};
 
 use super::Service;
 use super::admit::admit_peer;
-use crate::net::{Admission, Link, LinkClose, PeerLink};
+use crate::cluster::net::{Admission, Link, LinkClose, PeerLink};
 
 /// Time in which a process that is turned away reads why, before its connection is closed.
 const FAREWELL: Duration = Duration::from_millis(500);

@@ -26,11 +26,11 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::Service;
-use crate::cluster::ChangeError;
-use crate::conditions::Trouble;
-use crate::membership::Input;
-use crate::meta::MetaError;
-use crate::net::{Greeting, PeerLink};
+use crate::cluster::membership::Input;
+use crate::cluster::net::{Greeting, PeerLink};
+use crate::cluster::state::ChangeError;
+use crate::store::meta::MetaError;
+use crate::telemetry::conditions::Trouble;
 
 /// Time between two attempts to read the metadata again.
 const SETTLE_PAUSE: Duration = Duration::from_secs(1);

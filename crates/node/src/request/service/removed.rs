@@ -9,7 +9,7 @@ use atoll_protocol::directory::Standing;
 use atoll_protocol::wire::{Class, Failure, Invalid, Request};
 
 use super::Service;
-use crate::cluster::View;
+use crate::cluster::state::View;
 use crate::mutants::{Mutant, seeded_bug};
 
 impl Service {

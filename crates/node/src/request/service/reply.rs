@@ -1,6 +1,6 @@
 //! The reply to one request of a client: there is exactly one.
 //!
-//! Its slot in the connection's outbox was free before the request was read ([`ClientLink`](crate::net::ClientLink)), which
+//! Its slot in the connection's outbox was free before the request was read ([`ClientLink`](crate::cluster::net::ClientLink)), which
 //! is all that a small reply needs. One with more bytes than there is room for is replaced by a refusal if it only tells
 //! what was read; any other waits.
 //!
@@ -19,9 +19,9 @@ use bytes::{Bytes, BytesMut};
 use smallvec::SmallVec;
 
 use super::Service;
-use crate::coordinator::{Answer, GetAnswer, overloaded};
-use crate::durations::Asked;
-use crate::net::{RequestPlace, SendFailure};
+use crate::cluster::net::{RequestPlace, SendFailure};
+use crate::request::coordinator::{Answer, GetAnswer, overloaded};
+use crate::telemetry::request_latency::Asked;
 
 /// Time beyond its deadline that a question to all nodes may take to put together what they said. Clients keep a twentieth
 /// of theirs, at least 250 ms, for the way back.

@@ -15,9 +15,9 @@ use super::apply::Planned;
 use super::client::Terms;
 use super::peer::storage_failure;
 use super::reply::{ReplyTo, visible_cells};
-use crate::coordinator::{Found, Scan, ScanPage};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::replica::{ReplicaError, StoredKey};
+use crate::request::coordinator::{Found, Scan, ScanPage};
+use crate::store::replica::{ReplicaError, StoredKey};
 
 /// Items of a page unless the client says otherwise.
 const ITEMS_DEFAULT: u32 = 1_000;

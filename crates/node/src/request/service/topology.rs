@@ -16,7 +16,7 @@ use bytes::Bytes;
 use super::Service;
 use super::grants::visible_to;
 use super::reply::ReplyTo;
-use crate::epochs::ChangeError;
+use crate::control::topology::ChangeError;
 
 impl Service {
     /// Answers another node that asks for a vote on the next epoch, or for this one.

@@ -12,7 +12,7 @@
 
 mod folder;
 mod meter;
-mod room;
+mod space;
 
 #[cfg(test)]
 mod tests;
@@ -24,11 +24,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use atoll_protocol::wire::SyncKind;
 use atoll_storage::{Disk, DiskFile, Lock, LockError, OpenHow, SyncError};
 
-use crate::env::Env;
+use crate::runtime::env::Env;
 
 pub use folder::DiskFolder;
 pub use meter::SyncMeter;
-pub use room::Room;
+pub use space::Room;
 
 /// The extension of a file that was not renamed to its final name yet.
 const TEMPORARY: &str = ".tmp";

@@ -10,7 +10,7 @@ use atoll_storage::{Disk, OpenHow, RealDisk};
 use tempfile::TempDir;
 
 use super::{MeteredDisk, SyncMeter, kind_of};
-use crate::env::{BoxFuture, Env, EnvBackend};
+use crate::runtime::env::{BoxFuture, Env, EnvBackend};
 
 /// A clock that goes on by so much whenever it is read.
 struct Ticking {

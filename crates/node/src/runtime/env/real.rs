@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use atoll_protocol::time::{MonoTime, WallTime};
 
 use super::{BoxFuture, Env, EnvBackend, Memory};
-use crate::logging;
+use crate::runtime::logging;
 
 /// Exit code of a process that stopped itself; the same as for any internal error.
 const EXIT_INTERNAL: i32 = 1;

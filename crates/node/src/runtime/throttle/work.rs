@@ -12,7 +12,7 @@ use std::time::Duration;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 
-use crate::per_node::PerNode;
+use crate::runtime::per_node::PerNode;
 
 /// How long this node has waited, by peer.
 pub struct WorkTimes {

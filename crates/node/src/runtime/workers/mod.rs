@@ -18,8 +18,8 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{WorkerError, WorkerStatus, cut_reason};
 use parking_lot::Mutex;
 
-use crate::env::Env;
-use crate::tasks::Tasks;
+use crate::runtime::env::Env;
+use crate::runtime::tasks::Tasks;
 
 /// A loop of background work.
 pub trait Worker: Send + 'static {

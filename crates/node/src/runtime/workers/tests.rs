@@ -3,7 +3,7 @@
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::env::RealEnv;
+use crate::runtime::env::RealEnv;
 
 /// Never over within a test.
 const LONG: Duration = Duration::from_secs(3_600);

@@ -23,9 +23,9 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::env::Env;
-use crate::service::Service;
-use crate::tasks::Tasks;
+use crate::request::service::Service;
+use crate::runtime::env::Env;
+use crate::runtime::tasks::Tasks;
 
 use connections::{Connections, Slot};
 pub(crate) use push::push_metrics;

@@ -7,7 +7,7 @@ use hyper::http::{HeaderName, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 
 use super::status;
-use crate::service::Service;
+use crate::request::service::Service;
 use crate::telemetry::PROMETHEUS_CONTENT_TYPE;
 
 const TEXT: &str = "text/plain; charset=utf-8";

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::env::Env;
-use crate::service::Service;
-use crate::tasks::Tasks;
+use crate::request::service::Service;
+use crate::runtime::env::Env;
+use crate::runtime::tasks::Tasks;
 use crate::telemetry::Collector;
 
 /// How long a collector may take.

@@ -2,7 +2,7 @@
 
 use atoll_protocol::quorum::Level;
 
-use crate::service::{Availability, NodeOverview, Overview};
+use crate::request::service::{Availability, NodeOverview, Overview};
 
 const HEAD: &str = "<!doctype html>
 <html lang=en>

@@ -23,7 +23,7 @@ use atoll_protocol::units::{deserialize_size, is_word, parse_positive_span};
 use atoll_storage::{Durability as StorageDurability, Options};
 use serde::{Deserialize, Serialize};
 
-use crate::env::Memory;
+use crate::runtime::env::Memory;
 
 const KIB: u64 = 1_024;
 const MIB: u64 = 1_024 * KIB;

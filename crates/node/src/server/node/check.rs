@@ -11,7 +11,7 @@ use atoll_protocol::topology::Problem;
 use super::StartError;
 use super::start::load_credentials;
 use super::topology::{find_own, load_topology};
-use crate::config::Config;
+use crate::server::config::Config;
 
 /// What was found.
 #[derive(Debug)]

@@ -18,11 +18,11 @@ use atoll_storage::{Disk, Engine, Options};
 
 use super::error::StartError;
 use super::opening::{self, Beginning};
-use crate::disk::{DiskFolder, MeteredDisk, SyncMeter};
-use crate::env::Env;
-use crate::handoff::HintStore;
-use crate::meta::{LastStop, Meta, MetaError, Owner};
-use crate::replica::JoinRecords;
+use crate::healing::handoff::HintStore;
+use crate::runtime::disk::{DiskFolder, MeteredDisk, SyncMeter};
+use crate::runtime::env::Env;
+use crate::store::meta::{LastStop, Meta, MetaError, Owner};
+use crate::store::replica::JoinRecords;
 
 /// The metadata file, and its name while it is made.
 pub(super) const META: &str = "meta.redb";

@@ -10,8 +10,8 @@ use atoll_quic::LinkEmulator;
 use futures_util::future::join_all;
 
 use super::start::{NodeOptions, Wan};
+use crate::cluster::net::{EmulatedLinks, EmulatedPeer, FaultPolicy};
 use crate::deps::Deps;
-use crate::net::{EmulatedLinks, EmulatedPeer, FaultPolicy};
 
 const NO_EMULATION: NodeOptions = NodeOptions { faults: FaultPolicy::Refused, wan: Wan::Real };
 

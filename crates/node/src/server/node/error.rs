@@ -4,7 +4,7 @@ use atoll_protocol::identity::Identity;
 use atoll_protocol::topology::Problems;
 use atoll_quic::{BindError, CredentialsError};
 
-use crate::meta::MetaError;
+use crate::store::meta::MetaError;
 
 /// Why a node does not start, or did not stop cleanly.
 #[derive(Debug, thiserror::Error)]

@@ -4,33 +4,38 @@
 //! 2. Until an operator has added it (`atoll topology add`), it says so in its log and asks again.
 //! 3. Then it stores the topology. Later starts find that, and ask no other node.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_client::{Client, Error as ClientError};
 use atoll_protocol::topology::Topology;
+use atoll_quic::CredentialPaths;
 use atoll_storage::{Disk, RealDisk};
 
 use super::data::{META, create_meta};
 use super::error::StartError;
 use super::start::{credential_paths, load_credentials, make_private_directory, owner};
 use super::topology::{find_own, load_topology, stored};
-use crate::config::Config;
-use crate::env::Env;
-use crate::meta::Meta;
+use crate::runtime::env::Env;
+use crate::server::config::Config;
+use crate::store::meta::Meta;
 
 /// Pause before the cluster is asked again.
 const AGAIN_AFTER: Duration = Duration::from_millis(500);
 
-/// Has the data directory of the node that `config` describes hold the cluster's topology. Returns at once if the node founds a
-/// cluster, or has joined before.
+/// Stores the cluster's topology in the data directory. `fetch_topology` gets it from one of the given addresses. Returns at once
+/// if the node founds a cluster, or has joined before.
 ///
 /// # Errors
 /// [`StartError`] that waiting does not repair.
 ///
 /// # Cancellation
 /// Nothing is stored until the node has been added.
-pub async fn join(env: &Env, config: &Config) -> Result<(), StartError> {
+pub async fn join<E: Display, F: Future<Output = Result<Topology, E>>>(
+    env: &Env,
+    config: &Config,
+    fetch_topology: impl Fn(Vec<String>, CredentialPaths) -> F,
+) -> Result<(), StartError> {
     if !config.join || stored(config)?.is_some() {
         return Ok(());
     }
@@ -40,7 +45,7 @@ pub async fn join(env: &Env, config: &Config) -> Result<(), StartError> {
     let seeds: Vec<String> = others.filter_map(|node| node.address.clone()).collect();
     let mut told = String::new();
     let topology = loop {
-        let news = match ask(&seeds, config).await {
+        let news = match fetch_topology(seeds.clone(), credential_paths(config)).await {
             Ok(topology) if topology.node_by_name(&config.node).is_some() => break topology,
             Ok(topology) => format!(
                 "the cluster (epoch {}) has no node {node} yet; add it: atoll topology add {}/{}/{node} HOST:PORT",
@@ -62,15 +67,6 @@ pub async fn join(env: &Env, config: &Config) -> Result<(), StartError> {
     find_own(config, &topology)?;
     tracing::info!(epoch = %topology.epoch(), "joining");
     store(config, &topology)
-}
-
-/// The topology of the cluster, from one of its nodes.
-async fn ask(seeds: &[String], config: &Config) -> Result<Topology, ClientError> {
-    let client = Client::builder().seeds(seeds.to_vec()).credentials(credential_paths(config));
-    let client = client.connect().await?;
-    let topology = client.topology().await;
-    client.close().await;
-    topology
 }
 
 fn store(config: &Config, topology: &Topology) -> Result<(), StartError> {

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! [`Node::start`] takes its dependencies as arguments ([`NodeParts`]), most general first, so that the simulator can
-//! host it; `start.rs` makes the real ones from a [`Config`](crate::config::Config).
+//! host it; `start.rs` makes the real ones from a [`Config`](crate::server::config::Config).
 //!
 //! Invariants
 //! - The clean marker is written last, and only after every task that could mint has ended and the engine is closed.
@@ -41,28 +41,28 @@ use std::time::Duration;
 use atoll_protocol::topology::Topology;
 use atoll_storage::Engine;
 
-use crate::admin::{AdminSocket, push_metrics};
-use crate::changes::Changes;
-use crate::conditions::Trouble;
-use crate::coordinator::Coordinator;
-use crate::counters::Counters;
-use crate::credentials::Certificates;
+use crate::cluster::membership::{Detection, Membership};
+use crate::cluster::net::{LinkServer, Transport, serve_links};
+use crate::control::autoscale::Scaling;
+use crate::control::changes::Changes;
+use crate::control::pki::reload::Certificates;
+use crate::control::rebalance::Moves;
+use crate::control::topology::Epochs;
 use crate::deps::Deps;
-use crate::directory::Directory;
-use crate::directory::FOUNDING_WAIT;
-use crate::epochs::Epochs;
-use crate::handoff::{Handoff, HintStore};
-use crate::membership::{Detection, Membership};
-use crate::moves::Moves;
+use crate::healing::data_dir::Directory;
+use crate::healing::data_dir::FOUNDING_WAIT;
+use crate::healing::handoff::{Handoff, HintStore};
+use crate::healing::purge::Purge;
+use crate::healing::repair::Repair;
+use crate::healing::scrub::Scrub;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::net::{LinkServer, Transport, serve_links};
-use crate::purge::Purge;
-use crate::repair::Repair;
-use crate::replica::Replica;
-use crate::scale::Scaling;
-use crate::scrub::Scrub;
-use crate::service::{Service, ServiceParts};
-use crate::tasks::Tasks;
+use crate::request::coordinator::Coordinator;
+use crate::request::service::{Service, ServiceParts};
+use crate::runtime::tasks::Tasks;
+use crate::server::admin::{AdminSocket, push_metrics};
+use crate::store::replica::Replica;
+use crate::telemetry::conditions::Trouble;
+use crate::telemetry::counters::Counters;
 use crate::telemetry::{Collector, Resource, SpanQueue};
 
 use maintenance::Maintenance;

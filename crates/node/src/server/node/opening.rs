@@ -11,11 +11,11 @@ use atoll_protocol::ids::{DirectoryId, Incarnation};
 use atoll_storage::{Batch, Engine};
 
 use super::error::StartError;
-use crate::directory::Opened;
-use crate::env::Env;
-use crate::meta::{BegunIncarnation, LastStop, Meta, OwnDirectory};
+use crate::healing::data_dir::Opened;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::replica::BINDING;
+use crate::runtime::env::Env;
+use crate::store::meta::{BegunIncarnation, LastStop, Meta, OwnDirectory};
+use crate::store::replica::BINDING;
 
 /// What a node begins with.
 #[derive(Clone, Debug)]
@@ -92,7 +92,7 @@ fn identify(
         generation: noted.map_or(0, |noted| noted.generation),
         starts: known.map_or(0, |known| known.starts) + 1,
         sequence: engine.sequence(),
-        // That a directory is being filled is stored by `src/directory`.
+        // That a directory is being filled is stored by `healing/data_dir`.
         standing: opening.stored(),
         memory: match noted {
             Some(noted) => noted.memory,

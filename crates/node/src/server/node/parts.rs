@@ -8,26 +8,26 @@ use atoll_protocol::topology::Topology;
 use atoll_storage::Engine;
 
 use super::{Beginning, Pacing};
-use crate::cluster::Cluster;
-use crate::conditions::Conditions;
-use crate::config::Durability;
-use crate::credentials::Loaded;
+use crate::cluster::net::{Faults, Peers, Transport};
+use crate::cluster::state::Cluster;
+use crate::control::autoscale::ScalingParts;
+use crate::control::pki::reload::Loaded;
 use crate::deps::Deps;
-use crate::disk::SyncMeter;
-use crate::env::Env;
-use crate::frontiers::FrontierStore;
-use crate::handoff::{HandoffLimits, HintStore};
-use crate::meta::Meta;
-use crate::net::{Faults, Peers, Transport};
-use crate::purge::PurgePacing;
-use crate::repair::RepairPacing;
-use crate::replica::Replica;
-use crate::scale::ScalingParts;
-use crate::service::ProcessFacts;
-use crate::tasks::Tasks;
+use crate::healing::handoff::{HandoffLimits, HintStore};
+use crate::healing::purge::PurgePacing;
+use crate::healing::repair::RepairPacing;
+use crate::request::service::ProcessFacts;
+use crate::runtime::disk::SyncMeter;
+use crate::runtime::env::Env;
+use crate::runtime::tasks::Tasks;
+use crate::runtime::throttle::RateLimit;
+use crate::runtime::workers::Workers;
+use crate::server::config::Durability;
+use crate::store::frontiers::FrontierStore;
+use crate::store::meta::Meta;
+use crate::store::replica::Replica;
 use crate::telemetry::Tracer;
-use crate::throttle::RateLimit;
-use crate::workers::Workers;
+use crate::telemetry::conditions::Conditions;
 
 /// What a node is made of.
 pub struct NodeParts {

@@ -8,7 +8,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use crate::env::Env;
+use crate::runtime::env::Env;
 
 /// Its file in the data directory, and the name under which that is written.
 const FILE: &str = "reset.key";

@@ -20,20 +20,20 @@ use super::error::StartError;
 use super::open_files::raise_open_files;
 use super::topology::find_own;
 use super::{Node, NodeParts, Pacing, reset_secret, topology};
-use crate::admin::AdminSocket;
-use crate::config::Config;
-use crate::credentials::Loaded;
-use crate::disk::SyncMeter;
-use crate::env::Env;
-use crate::handoff::HandoffLimits;
-use crate::meta::{Meta, Owner};
-use crate::net::{FaultPolicy, QuicTransport};
-use crate::purge::PurgePacing;
-use crate::repair::RepairPacing;
-use crate::scale::ScalingParts;
-use crate::service::ProcessFacts;
+use crate::cluster::net::{FaultPolicy, QuicTransport};
+use crate::control::autoscale::{Command, Provider, RequestCap, ScalingParts};
+use crate::control::pki::reload::Loaded;
+use crate::healing::handoff::HandoffLimits;
+use crate::healing::purge::PurgePacing;
+use crate::healing::repair::RepairPacing;
+use crate::request::service::ProcessFacts;
+use crate::runtime::disk::SyncMeter;
+use crate::runtime::env::Env;
+use crate::runtime::throttle::RateLimit;
+use crate::server::admin::AdminSocket;
+use crate::server::config::Config;
+use crate::store::meta::{Meta, Owner};
 use crate::telemetry::{Collector, Resource, SpanQueue, Tracer};
-use crate::throttle::RateLimit;
 
 /// Threads for requests that one socket receives for. One task receives, and that is a tenth of the work for small packets.
 const THREADS_PER_SOCKET: usize = 4;
@@ -127,6 +127,19 @@ pub async fn start(env: Env, config: &Config, options: NodeOptions) -> Result<No
     node.founded().await;
     tracing::info!(node = %config.node, listen = %config.listen, epoch = %node.topology().epoch(), "serving");
     Ok(node)
+}
+
+impl ScalingParts {
+    /// What `config` says.
+    pub fn of(config: &Config) -> Self {
+        let Config { scale, data_dir, .. } = config;
+        let provider = |command| Arc::new(command) as Arc<dyn Provider>;
+        Self {
+            provider: Command::of(&scale.command).map(provider),
+            cap: scale.requests_per_second_max.map(|most| Arc::new(RequestCap::new(most))),
+            data_dir: Some(data_dir.clone()),
+        }
+    }
 }
 
 /// The node's sockets.

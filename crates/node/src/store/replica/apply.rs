@@ -59,7 +59,7 @@ impl Replica {
         applied.await
     }
 
-    /// [Applies](Replica::apply) a record in spite of the purge frontier (`src/repair/divergence.rs`).
+    /// [Applies](Replica::apply) a record in spite of the purge frontier (`healing/repair/divergence.rs`).
     ///
     /// # Errors
     /// As [`apply`](Replica::apply).

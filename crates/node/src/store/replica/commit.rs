@@ -16,7 +16,7 @@ use std::sync::Arc;
 use atoll_storage::{Batch, Engine, Error};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::env::Env;
+use crate::runtime::env::Env;
 
 /// Bytes after which a group takes no further batch: a write this long costs more than its sync, so that waiting for the
 /// next one is no loss.
@@ -105,8 +105,8 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::env::RealEnv;
-    use crate::replica::JoinRecords;
+    use crate::runtime::env::RealEnv;
+    use crate::store::replica::JoinRecords;
 
     fn batch(key: &str, bytes: usize) -> Batch {
         let mut batch = Batch::new();

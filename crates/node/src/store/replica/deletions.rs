@@ -1,6 +1,6 @@
 //! When each leaf may hold something that is dead: deleted, or expired.
 //!
-//! The stripes note it with every write. `src/purge` takes the leaves that are due and looks through them. Leaves are those of the
+//! The stripes note it with every write. `healing/purge` takes the leaves that are due and looks through them. Leaves are those of the
 //! Merkle trees: ranges of a few neighbouring keys.
 //!
 //! Invariants

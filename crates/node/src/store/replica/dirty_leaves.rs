@@ -1,6 +1,6 @@
 //! Dirty leaves of the Merkle trees: those written since they were last hashed, one bit per leaf and partition.
 //!
-//! The stripes set a leaf's bit after every write; `src/repair` takes the bits when it brings a tree up to date.
+//! The stripes set a leaf's bit after every write; `healing/repair` takes the bits when it brings a tree up to date.
 //!
 //! Invariants
 //! - A bit is set after the write can be read and before it is acknowledged: a reader that takes the bit first sees the

@@ -16,7 +16,7 @@ use parking_lot::{Mutex, RwLock};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::keys::StoredKey;
-use crate::meta::StoredFrontier;
+use crate::store::meta::StoredFrontier;
 
 /// Cuts of a partition that are remembered: those of a few rounds. An older one is refused, and taken anew.
 const CUTS_MAX: usize = 8;

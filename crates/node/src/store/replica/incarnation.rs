@@ -6,7 +6,7 @@ use atoll_protocol::ids::Incarnation;
 use atoll_protocol::token::Partition;
 
 use super::Replica;
-use crate::meta::{BegunIncarnation, StoredFrontier};
+use crate::store::meta::{BegunIncarnation, StoredFrontier};
 
 /// What a replica starts with: stored facts of its data directory.
 #[derive(Clone, Debug)]

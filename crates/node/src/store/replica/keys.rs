@@ -22,7 +22,7 @@ use crate::mutants::{Mutant, seeded_bug};
 /// Bytes before the user's key.
 const HEAD_BYTES: usize = 8 + 8;
 
-/// Key under which the store says which data directory it belongs to (`src/node/opening.rs`). It sorts before all stored keys, so
+/// Key under which the store says which data directory it belongs to (`server/node/opening.rs`). It sorts before all stored keys, so
 /// that no scan of records meets it.
 pub const BINDING: &[u8] = &[0];
 

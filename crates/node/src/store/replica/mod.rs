@@ -14,7 +14,7 @@
 //! 3. A blind apply adds a merge operand without a read. Only keys of `lww` keyspaces are read first, to count losers.
 //! 4. A write that has to wait for the disk goes to the committer, which writes what all workers have as one (group commit).
 //! 5. What was purged here is not joined again ([`Frontiers`]). A stripe deletes a record once its owners have agreed.
-//! 6. Every write marks its Merkle leaf ([`DirtyLeaves`]), so that `src/repair` hashes only what changed.
+//! 6. Every write marks its Merkle leaf ([`DirtyLeaves`]), so that `healing/repair` hashes only what changed.
 //!
 //! Invariants
 //! - A counter is minted once per (incarnation, partition), and counters only grow.
@@ -40,7 +40,7 @@ mod scan;
 mod range;
 mod apply;
 mod signal;
-mod standing;
+mod serving_state;
 mod stripe;
 mod suspects;
 
@@ -63,10 +63,10 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 
-use crate::counters::Counters;
-use crate::env::Env;
-use crate::tasks::Tasks;
-use crate::throttle::{BackgroundThrottle, Traffic};
+use crate::runtime::env::Env;
+use crate::runtime::tasks::Tasks;
+use crate::runtime::throttle::{BackgroundThrottle, Traffic};
+use crate::telemetry::counters::Counters;
 
 use commit::Committer;
 use incarnation::CurrentIncarnation;

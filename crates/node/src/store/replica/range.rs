@@ -16,7 +16,7 @@ use atoll_storage::ScanLimit;
 use bytes::Bytes;
 
 use super::{Inner, Replica, ReplicaError, StoredKey};
-use crate::counters::Counter;
+use crate::telemetry::counters::Counter;
 
 /// Lists that one node makes at once; more wait.
 pub(super) const LISTS_MAX: usize = 16;

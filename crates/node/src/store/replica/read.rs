@@ -7,8 +7,8 @@ use atoll_protocol::time::MonoTime;
 use bytes::Bytes;
 
 use super::{Inner, Replica, ReplicaError, StoredKey};
-use crate::counters::Counter;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::telemetry::counters::Counter;
 
 /// Requests that read from the disk at once; more are refused. A disk serves some tens together, and a stalled one keeps no more
 /// threads than these from the writes and syncs of the log.

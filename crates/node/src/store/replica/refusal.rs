@@ -1,7 +1,7 @@
 //! A disk that takes no writes: no space, quota, inodes or open files are left.
 //!
 //! 1. The first write that is refused for such a reason is noted. Further ones cost nothing, and log nothing.
-//! 2. `atoll status` shows it, and this node hands puts to other replicas (`src/service`).
+//! 2. `atoll status` shows it, and this node hands puts to other replicas (`request/service`).
 //! 3. Deletions are still accepted (`stripe/space.rs`). Records that were minted and refused are retried once a second in the
 //!    space that is kept for them.
 //! 4. Once a second an ordinary write is tried. The condition ends when one succeeds.
@@ -17,9 +17,9 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::{BINDING, Replica, stripe};
-use crate::conditions::{Conditions, Trouble};
-use crate::env::Env;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::env::Env;
+use crate::telemetry::conditions::{Conditions, Trouble};
 
 /// Pause between two attempts to write.
 const TRY_EVERY: Duration = Duration::from_secs(1);

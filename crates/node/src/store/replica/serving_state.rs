@@ -1,4 +1,4 @@
-//! Whether this replica answers reads: not before the other nodes have said that its data directory is whole (`src/directory`).
+//! Whether this replica answers reads: not before the other nodes have said that its data directory is whole (`healing/data_dir`).
 
 use std::sync::atomic::Ordering;
 

@@ -1,6 +1,6 @@
 //! Files that reads have found damaged.
 //!
-//! The replica notes them, `src/scrub` takes and checks them. A file for which there is no room is found by the scrub's next
+//! The replica notes them, `healing/scrub` takes and checks them. A file for which there is no room is found by the scrub's next
 //! cycle, or by the next read.
 
 use std::collections::BTreeSet;

@@ -19,9 +19,9 @@ use super::mint::{CounterHistory, MintError, MintRequest, MintTime, mint};
 use super::{
     Applied, JoinRecords, Minted, Minter, Reach, Replica, ReplicaStart, StoredKey, WriteOutcome,
 };
-use crate::counters::Counter;
-use crate::env::RealEnv;
-use crate::tasks::Tasks;
+use crate::runtime::env::RealEnv;
+use crate::runtime::tasks::Tasks;
+use crate::telemetry::counters::Counter;
 
 const FAR: MonoTime = MonoTime::from_nanos(u64::MAX);
 const KEYSPACE: KeyspaceId = KeyspaceId(1);
@@ -536,7 +536,7 @@ async fn a_later_expiry_is_refused_once_the_value_has_expired_here() {
 /// A replica whose disk has 7/8 of the free space that ordinary writes need.
 fn nearly_full() -> Bench {
     let folder = TempDir::new().unwrap();
-    let free = crate::disk::Room::of(folder.path()).unwrap().free;
+    let free = crate::runtime::disk::Room::of(folder.path()).unwrap().free;
     Bench::with(folder, Options { free_bytes_min: free / 7 * 8, ..Options::default() })
 }
 

@@ -14,8 +14,8 @@ use tokio::sync::mpsc;
 
 use super::Span;
 use super::message::{self, Moment};
-use crate::env::Env;
-use crate::tasks::Tasks;
+use crate::runtime::env::Env;
+use crate::runtime::tasks::Tasks;
 use crate::telemetry::Collector;
 
 /// Spans in one request: some 250 KiB.

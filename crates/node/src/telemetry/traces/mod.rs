@@ -26,8 +26,8 @@ use atoll_protocol::trace::{SpanId, TraceContext, TraceId};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use crate::disk::SyncMeter;
-use crate::env::Env;
+use crate::runtime::disk::SyncMeter;
+use crate::runtime::env::Env;
 
 pub use export::{Resource, SpanQueue};
 use span::Value;

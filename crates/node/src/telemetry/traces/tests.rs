@@ -9,7 +9,7 @@ use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
 
 use super::message::{self, Moment};
 use super::{PerSecond, SPANS_MAX, SpanKind, TraceSettings, Tracer};
-use crate::env::RealEnv;
+use crate::runtime::env::RealEnv;
 
 const TRACEPARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 

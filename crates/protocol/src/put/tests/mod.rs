@@ -257,7 +257,7 @@ impl Scenario {
 
 #[test]
 fn scenarios() {
-    let text = include_str!("scenarios.txt");
+    let text = include_str!("../scenarios.txt");
     let mut scenario = Scenario { cluster: Cluster::default(), machine: None, now: MonoTime::ZERO };
     let actual = replay(text, |line| scenario.line(line));
     assert!(actual == text, "put/scenarios.txt should read:\n{actual}");

@@ -8,7 +8,7 @@
 //!      1    8 xxh3_64 of the rest
 //!      9    4 length of the next part; not in version 1
 //!      …    … the topology, as the control-plane codec writes it; from version 2 on with the changed factors
-//!                              and the earlier shares of nodes (`aims.rs`), from version 3 on with what was agreed about
+//!                              and the earlier shares of nodes (`weight_history.rs`), from version 3 on with what was agreed about
 //!                              scaling (`scale/agreed.rs`) behind them, and in version 4 with what was changed about
 //!                              keyspaces (`keyspaces.rs`), and in version 5 with the intents (`intents.rs`) after that
 //!      …    … the owners (`owners/encoding.rs`); not in version 1
@@ -28,13 +28,13 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::aims::Aims;
 use super::factors::FactorChanges;
 use super::intents::Intents;
 use super::keyspaces::KeyspaceChanges;
 use super::member::{Member, Membership};
 use super::owners::Owners;
 use super::raw::{RawTopology, TopologyInvalid, broken_rule};
+use super::weight_history::Aims;
 use super::{Node, Topology};
 use crate::codec::{self, CodecError};
 use crate::limits::{DCS_MAX, NODES_MAX};

@@ -8,12 +8,12 @@ mod tests;
 
 use serde::{Deserialize, Serialize};
 
-use super::aims::Copying;
 use super::keyspaces::KeyspaceEdit;
 use super::numbers::Counting;
 use super::owners::MoveEnd;
 use super::problem::fix_for_unknown;
 use super::raw::broken_rule;
+use super::weight_history::Copying;
 use super::{DirectoryVersion, InternalEdit, Place, Topology};
 use crate::ids::{Epoch, KeyspaceId, Name, NodeIndex};
 use crate::placement::Handing;

@@ -5,7 +5,7 @@
 //!
 //! 1. In use: clients reach a keyspace by its name.
 //! 2. Dropped: it has no name, and its data stays until a moment that was set. Until then it can be restored.
-//! 3. Erased: it has no replicas any more, so that every node drops its records (`src/moves/strays.rs`).
+//! 3. Erased: it has no replicas any more, so that every node drops its records (`crates/node/src/control/rebalance/cleanup.rs`).
 //!
 //! Invariants
 //! - The `default` keyspace is never dropped.

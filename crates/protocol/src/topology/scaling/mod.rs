@@ -68,7 +68,7 @@ mod tests {
     use crate::topology::{Addresses, Edit, Topology, TopologyFile};
 
     fn founders() -> Topology {
-        let text = include_str!("../../../../topology/single-dc.toml");
+        let text = include_str!("../../../../../topology/single-dc.toml");
         TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap()
     }
 

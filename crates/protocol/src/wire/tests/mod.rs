@@ -58,7 +58,7 @@ fn name(text: &str) -> Name {
 }
 
 fn topology() -> Topology {
-    let text = include_str!("../../../../topology/three-dcs.toml");
+    let text = include_str!("../../../../../topology/three-dcs.toml");
     TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap()
 }
 

@@ -4,8 +4,8 @@ use atoll_prng::Prng;
 use atoll_storage::Disk;
 use std::collections::BTreeMap;
 
+use atoll_node::store::meta::{LastStop, Meta};
 use atoll_protocol::ids::Incarnation;
-use atolldb::meta::{LastStop, Meta};
 use redb::{Database, ReadableDatabase, TableDefinition};
 
 use super::MIB;

@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_node::cluster::net::{Link, PeerAddress, Transport};
 use atoll_prng::Prng;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::{Epoch, Name};
-use atolldb::net::{Link, PeerAddress, Transport};
 use bytes::Bytes;
 use parking_lot::Mutex;
 

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use atoll_node::cluster::net::LinkClose;
 use atoll_protocol::ids::Name;
 use atoll_quic::{CONNECT_DEADLINE, IDLE_TIMEOUT, KEEP_ALIVE};
-use atolldb::net::LinkClose;
 use quinn::AsyncUdpSocket;
 use quinn::udp::{RecvMeta, Transmit};
 

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_node::cluster::net::{Link, Protocol};
+use atoll_node::runtime::env::Env;
 use atoll_protocol::time::MonoTime;
-use atolldb::env::Env;
-use atolldb::net::{Link, Protocol};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::lab::{Host, Lab, Sent, Weather, dial, frame};

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use atoll_client::{ClusterView, Error as ClientError, Invalid, Topology};
+use atoll_node::runtime::throttle::SAMPLES_MIN;
 use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
 use serde::Serialize;
 
@@ -13,7 +14,6 @@ use super::nodes::{Measured, Rates, Resting};
 use super::rows::{Row, Survives, rows, survives};
 use crate::cli::exit::Error;
 use crate::cli::output::{Align, Columns, Console, NOTHING, ReportFormat, size, span};
-use crate::throttle::SAMPLES_MIN;
 
 /// From the last copy to the end: the new owners are counted beside the old ones for some seconds.
 const SWITCH: Duration = Duration::from_secs(4);

@@ -1,13 +1,13 @@
 //! Plans of small clusters, whose numbers can be told by hand.
 
 use atoll_client::TopologyEdit;
+use atoll_node::runtime::disk::Room;
 use atoll_protocol::ids::DEFAULT_KEYSPACE_ID;
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::topology::{Addresses, TopologyFile};
 
 use super::*;
 use crate::cli::topology::plan::parse_addition;
-use crate::disk::Room;
 
 /// What a partition of these clusters takes.
 const PARTITION_BYTES: u64 = 1_000;

@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use foca::{Codec, Header, Message, State};
 
 use super::{PacketError, SwimCodec};
-use crate::membership::member::Member;
+use crate::cluster::membership::member::Member;
 
 fn codec() -> SwimCodec {
     let pool: Arc<[bool]> = [true, true, false, true].into();

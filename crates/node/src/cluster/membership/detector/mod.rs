@@ -36,9 +36,9 @@ use super::member::Member;
 use super::silence::SilenceReports;
 use super::suspicion::Suspicions;
 use super::swim::{Runtime, Swim};
+use crate::cluster::net::{LastContact, PeerHealth};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::net::{LastContact, PeerHealth};
-use crate::per_node::PerNode;
+use crate::runtime::per_node::PerNode;
 
 /// Between two looks at who is linked and who is silent.
 const LOOK_PERIOD: Duration = Duration::from_millis(500);

@@ -12,8 +12,8 @@ use super::super::member::Member;
 use super::super::suspicion::{Suspicion, Suspicions};
 use super::super::swim::Swim;
 use super::{Detector, Effect};
+use crate::cluster::net::PeerHealth;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::net::PeerHealth;
 
 impl Detector {
     /// The pools in which `node` belongs and is no member, or was never met.

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::env::BoxFuture;
-use crate::net::{LinkClose, PathStatistics, Protocol, Room, SendFailure};
+use crate::cluster::net::{LinkClose, PathStatistics, Protocol, Room, SendFailure};
+use crate::runtime::env::BoxFuture;
 
 const SLOTS: usize = 8;
 

@@ -5,9 +5,9 @@ use atoll_protocol::wire::Kind;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::env::RealEnv;
-use crate::net::SendFailure;
-use crate::net::notebook::Notebook;
+use crate::cluster::net::SendFailure;
+use crate::cluster::net::fake_link::Notebook;
+use crate::runtime::env::RealEnv;
 
 const FAR: MonoTime = MonoTime::from_nanos(u64::MAX);
 const PEER: NodeIndex = NodeIndex(1);

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use atoll_protocol::ids::NodeIndex;
 
-use crate::env::RealEnv;
-use crate::net::Peers;
-use crate::net::notebook::Notebook;
+use crate::cluster::net::Peers;
+use crate::cluster::net::fake_link::Notebook;
+use crate::runtime::env::RealEnv;
 
 #[tokio::test]
 async fn the_link_that_is_used_for_sending_shows_the_latest_certificate() {

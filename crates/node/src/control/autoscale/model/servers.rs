@@ -7,7 +7,7 @@ use atoll_protocol::scale::{Kind, Signals};
 use atoll_protocol::time::MonoTime;
 
 use super::ServerModel;
-use crate::throttle::BackgroundThrottle;
+use crate::runtime::throttle::BackgroundThrottle;
 
 /// A load beyond that is refused.
 const LOAD_MAX: f64 = 0.99;

@@ -48,7 +48,7 @@ mod tests;
 pub use issue::{create_ca, issue};
 pub use missing::{Present, issue_missing};
 pub use revoke::{Revocation, read_revoked, revoke, write_revoked};
-pub(crate) use show::hex;
+pub use show::hex;
 pub use show::{CertificateKind, CertificateSummary, show};
 
 /// Default life of a CA: it is replaced by hand, with both roots trusted for a while.
@@ -230,7 +230,7 @@ fn paths_of(dir: &std::path::Path, name: &Name) -> IssuedPaths {
 }
 
 /// A wall time as RFC 3339 in UTC, whole seconds.
-pub(crate) fn rfc3339(time: WallTime) -> String {
+pub fn rfc3339(time: WallTime) -> String {
     let since_epoch = Duration::from_micros(time.as_micros());
     match std::time::UNIX_EPOCH.checked_add(since_epoch) {
         // The formatter knows years up to 9999; so do certificates.

@@ -157,7 +157,7 @@ pub(super) fn revoked_beside(path: &Path) -> Result<Revoked, CertError> {
 }
 
 /// Bytes as hexadecimal digits.
-pub(crate) fn hex(bytes: &[u8]) -> String {
+pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

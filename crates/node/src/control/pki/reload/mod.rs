@@ -27,11 +27,11 @@ use atoll_quic::{CredentialPaths, Credentials, Ended, Endpoint, Look, Revoked, S
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::cert::rfc3339;
-use crate::conditions::Trouble;
+use crate::control::pki::issue::rfc3339;
 use crate::deps::Deps;
-use crate::directory::Directory;
-use crate::workers::{Next, Report, Worker};
+use crate::healing::data_dir::Directory;
+use crate::runtime::workers::{Next, Report, Worker};
+use crate::telemetry::conditions::Trouble;
 
 use revocations::Herald;
 

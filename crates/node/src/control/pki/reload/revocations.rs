@@ -21,10 +21,10 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::{Certificates, LOOK_EVERY};
-use crate::directory::Directory;
-use crate::meta::MetaError;
-use crate::net::LinkId;
-use crate::workers::{Next, Report, Worker};
+use crate::cluster::net::LinkId;
+use crate::healing::data_dir::Directory;
+use crate::runtime::workers::{Next, Report, Worker};
+use crate::store::meta::MetaError;
 
 /// Longest wait for another node: it stores the lists first.
 const ANSWER_MAX: Duration = Duration::from_secs(5);

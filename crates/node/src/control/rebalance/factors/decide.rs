@@ -7,19 +7,19 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, Topology};
 use atoll_protocol::wire::{KeyspaceProgress, MoveReply, MoveRequest};
 
-use crate::moves::Moves;
-use crate::moves::mover::{JOINT_AWAY_MAX, LOOK_EVERY};
-use crate::workers::{Next, Report, Worker};
+use crate::control::rebalance::Moves;
+use crate::control::rebalance::mover::{JOINT_AWAY_MAX, LOOK_EVERY};
+use crate::runtime::workers::{Next, Report, Worker};
 
 /// Has the voters decide.
-pub(in crate::moves) struct FactorDecider {
+pub(in crate::control::rebalance) struct FactorDecider {
     moves: Moves,
     /// When this node first saw a keyspace joint.
     seen: BTreeMap<(KeyspaceId, Epoch), MonoTime>,
 }
 
 impl FactorDecider {
-    pub(in crate::moves) fn new(moves: Moves) -> Self {
+    pub(in crate::control::rebalance) fn new(moves: Moves) -> Self {
         Self { moves, seen: BTreeMap::new() }
     }
 

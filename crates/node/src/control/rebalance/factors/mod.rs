@@ -32,11 +32,11 @@ use parking_lot::Mutex;
 use super::Moves;
 use super::plan::Copied;
 use super::take_over::{COPIED_AT_ONCE, LOOK_EVERY, SEAL_MAX, SPREAD};
-use crate::cluster::View;
+use crate::cluster::state::View;
 use crate::deps::Deps;
+use crate::healing::repair::{MerkleTreeId, Urgency};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::repair::{MerkleTreeId, Urgency};
-use crate::workers::{Next, Report, Worker};
+use crate::runtime::workers::{Next, Report, Worker};
 
 use pass::Pass;
 use share::{Role, Share, shares};

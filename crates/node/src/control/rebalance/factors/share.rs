@@ -3,8 +3,8 @@
 use atoll_protocol::ids::{DcIndex, KeyspaceId, NodeIndex};
 use atoll_protocol::token::Partition;
 
-use crate::cluster::{Cluster, View};
-use crate::repair::MerkleTreeId;
+use crate::cluster::state::{Cluster, View};
+use crate::healing::repair::MerkleTreeId;
 
 /// What this node is to hold of a keyspace, with the present replicas. It may be one of them.
 pub(super) struct Share {

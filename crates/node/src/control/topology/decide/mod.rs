@@ -16,8 +16,8 @@ use futures_util::stream::FuturesUnordered;
 
 use super::Epochs;
 use crate::deps::Deps;
-use crate::meta::MetaError;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::store::meta::MetaError;
 
 /// Longest wait for the voters in one attempt: two round trips of 300 ms and their syncs, and as much again for busy machines.
 const ATTEMPT_MAX: Duration = Duration::from_secs(2);

@@ -5,12 +5,12 @@ use atoll_protocol::topology::{Addresses, KeyspaceEdit, Right, TopologyFile};
 
 use super::*;
 use crate::deps::tests::first_of_three;
-use crate::directory::tests::serving;
+use crate::healing::data_dir::tests::serving;
 
 /// A node was added by an epoch whose proposer never heard of that, and removed by the next one.
 #[test]
 fn what_was_decided_and_taken_back_is_known() {
-    let text = include_str!("../../../topology/single-dc.toml");
+    let text = include_str!("../../../../../../topology/single-dc.toml");
     let founded = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
     let name = |text: &str| text.parse().unwrap();
     let add = |node| Edit::Add {
@@ -47,7 +47,7 @@ async fn a_node_that_reaches_no_voter_acknowledges_no_change_of_a_keyspace() {
 
 #[test]
 fn moves_are_scattered_only_if_all_can_read_the_vote() {
-    let text = include_str!("../../../topology/single-dc.toml");
+    let text = include_str!("../../../../../../topology/single-dc.toml");
     let founded = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
     let name = |text: &str| text.parse().unwrap();
     let address = "eu-4:1".to_owned();

@@ -12,8 +12,8 @@ use bytes::Bytes;
 
 use super::Epochs;
 use crate::deps::Deps;
-use crate::meta::MetaError;
-use crate::workers::{Next, Report, Worker};
+use crate::runtime::workers::{Next, Report, Worker};
+use crate::store::meta::MetaError;
 
 #[cfg(test)]
 mod tests;

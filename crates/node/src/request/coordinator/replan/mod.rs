@@ -3,7 +3,7 @@
 //! Replicas refuse requests whose plan counts the wrong owners. That is harmless while all other replicas answer. If one of them is
 //! down, the level is missed, although the present owners could meet it.
 //!
-//! 1. The refusal carries the epoch of the replica, and this node fetches that topology (`src/epochs`).
+//! 1. The refusal carries the epoch of the replica, and this node fetches that topology (`control/topology`).
 //! 2. The request waits for it, and begins again with the present owners. Nothing of the first attempt counts.
 //! 3. A put sends the record that it has minted, and mints no second one.
 //!
@@ -22,8 +22,8 @@ use atoll_protocol::wire::Failure;
 use super::driver::{Operation, Run};
 use super::slots::OperationSlot;
 use super::{Answer, Coordinator, Target};
-use crate::counters::Counter;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::telemetry::counters::Counter;
 
 /// Longest wait for a topology that another node has: a round trip between datacenters and a sync, both slow.
 const TOPOLOGY_WAIT_MAX: Duration = Duration::from_secs(1);

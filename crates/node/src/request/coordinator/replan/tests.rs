@@ -14,11 +14,11 @@ use tempfile::TempDir;
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::coordinator::tests::{coordinator, requests};
-use crate::coordinator::{Get, Put};
+use crate::cluster::net::fake_link::Notebook;
 use crate::deps::Deps;
 use crate::deps::tests::first_of_three;
-use crate::net::notebook::Notebook;
+use crate::request::coordinator::tests::{coordinator, requests};
+use crate::request::coordinator::{Get, Put};
 
 const NEWCOMER: NodeIndex = NodeIndex(3);
 

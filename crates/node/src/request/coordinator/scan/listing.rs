@@ -23,10 +23,10 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::{Room, Scan};
-use crate::coordinator::failure::unavailable;
-use crate::coordinator::{Coordinator, Target, quorum_spec};
+use crate::cluster::net::CallError;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::net::CallError;
+use crate::request::coordinator::failure::unavailable;
+use crate::request::coordinator::{Coordinator, Target, quorum_spec};
 
 /// Pause before a partition that cannot be listed is planned anew: by then a move is known.
 const RETRY_DELAY: Duration = Duration::from_millis(20);

@@ -35,9 +35,9 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::{Coordinator, Target, quorum_spec};
-use crate::counters::Counter;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::replica::StoredKey;
+use crate::store::replica::StoredKey;
+use crate::telemetry::counters::Counter;
 
 /// Work for one page: a client that waits hears of it soon.
 const WORK_MAX: Duration = Duration::from_millis(50);

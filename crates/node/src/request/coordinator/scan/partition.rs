@@ -16,8 +16,8 @@ use tokio::sync::oneshot;
 
 use super::listing::ReplicaList;
 use super::{Found, Room, Scan, ScanPage, place};
-use crate::coordinator::{Coordinator, Get, Target};
-use crate::replica::StoredKey;
+use crate::request::coordinator::{Coordinator, Get, Target};
+use crate::store::replica::StoredKey;
 use crate::telemetry::Arrival;
 
 /// Keys that are read at once because replicas differ.

@@ -6,7 +6,7 @@
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::token::{Partitions, Token};
 
-use crate::replica::StoredKey;
+use crate::store::replica::StoredKey;
 
 /// The first place at or after `next` where a key of `keyspace` can be; `None` if that is not before `end`.
 pub(super) fn in_keyspace(next: Vec<u8>, keyspace: KeyspaceId, end: &[u8]) -> Option<Vec<u8>> {

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::net::LinkId;
+use crate::cluster::net::LinkId;
 
 /// Notes that are kept. A few percent of the reads are cancelled, and few of those are still waiting here.
 const NOTES_MAX: usize = 256;

@@ -18,11 +18,11 @@ use tokio::sync::oneshot;
 use super::Service;
 use super::apply::Incoming;
 use super::client::{Origin, Terms};
-use crate::coordinator::{Answer, overloaded};
+use crate::cluster::net::{PeerLink, Peers};
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::net::{PeerLink, Peers};
-use crate::replica::{Reach, ReplicaError};
+use crate::request::coordinator::{Answer, overloaded};
+use crate::store::replica::{Reach, ReplicaError};
 use crate::telemetry::{Arrival, SpanKind};
 
 /// A peer that waits for the answer to a request.
@@ -300,7 +300,7 @@ impl Service {
 }
 
 impl Asker {
-    /// Answers at once. There is room, unless this node has more to answer than to ask (`net/room.rs`).
+    /// Answers at once. There is room, unless this node has more to answer than to ask (`net/backpressure.rs`).
     fn tell(&self, peers: &Peers, reply: &PeerReply, payload: Bytes) {
         let sent = self
             .frame(peers.epoch(), reply, payload)

@@ -6,8 +6,8 @@ use atoll_protocol::wire::{
 };
 
 use super::{Reports, Told};
-use crate::counters::{HAS_REQUESTS, REQUESTS_LOAD, TIMED_REQUESTS};
-use crate::disk::Room;
+use crate::runtime::disk::Room;
+use crate::telemetry::counters::{HAS_REQUESTS, REQUESTS_LOAD, TIMED_REQUESTS};
 
 impl Reports {
     /// Asks every node for its workers and counters.
@@ -23,7 +23,7 @@ impl Reports {
     }
 
     /// The workers and counters of this node.
-    pub(in crate::service) fn own_activity(&self) -> Activity {
+    pub(in crate::request::service) fn own_activity(&self) -> Activity {
         let room = self.parts.facts.data_dir.as_deref().and_then(Room::of);
         let mut counters = self.parts.deps.counters.list();
         counters.extend(room.into_iter().flat_map(Room::counters));

@@ -20,7 +20,10 @@ impl Reports {
 
     /// What is wrong with this node. One that has just started waits for the other nodes' verdicts: its data directory may be
     /// outdated, and an operator should not go on to the next node before that is known.
-    pub(in crate::service) async fn own_conditions(&self, deadline: MonoTime) -> Vec<Condition> {
+    pub(in crate::request::service) async fn own_conditions(
+        &self,
+        deadline: MonoTime,
+    ) -> Vec<Condition> {
         self.wait_for_peers(deadline).await;
         if let Some(certificates) = &self.parts.certificates {
             // That of who asks may be one that ends soon.

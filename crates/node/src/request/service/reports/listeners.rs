@@ -21,7 +21,7 @@ impl Reports {
     }
 
     /// The sockets of this node.
-    pub(in crate::service) fn own_listeners(&self) -> Vec<ListenerStatus> {
+    pub(in crate::request::service) fn own_listeners(&self) -> Vec<ListenerStatus> {
         let admin = self.parts.facts.admin.map(|address| ListenerStatus {
             name: ADMIN_LISTENER.to_owned(),
             address: address.to_string(),

@@ -85,13 +85,13 @@ impl Reports {
     }
 
     /// Connections of clients.
-    pub(in crate::service) fn clients(&self) -> u32 {
+    pub(in crate::request::service) fn clients(&self) -> u32 {
         self.clients.load(Ordering::Relaxed)
     }
 
     /// Waits while this node has just started and may not be connected to peers that are up: it must not tell its clients that they
     /// are down.
-    pub(in crate::service) async fn wait_for_peers(&self, deadline: MonoTime) {
+    pub(in crate::request::service) async fn wait_for_peers(&self, deadline: MonoTime) {
         if seeded_bug(Mutant::UnconnectedCountsAsDown) {
             return;
         }

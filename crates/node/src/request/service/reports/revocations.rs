@@ -23,7 +23,7 @@ impl Reports {
     }
 
     /// Refuses what is on `lists` at this node.
-    pub(in crate::service) async fn revoke(&self, lists: &str) -> PeerReply {
+    pub(in crate::request::service) async fn revoke(&self, lists: &str) -> PeerReply {
         let Some(certificates) = &self.parts.certificates else {
             let detail = "this node has no certificates".to_owned();
             return PeerReply::Failed(Failure::Invalid(Invalid::Message { detail }));

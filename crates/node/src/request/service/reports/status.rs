@@ -17,10 +17,10 @@ use futures_util::future::join_all;
 
 use super::super::check::check_key;
 use super::Reports;
-use crate::cluster::View;
-use crate::coordinator::Target;
-use crate::counters::Counter;
-use crate::membership::Suspicion;
+use crate::cluster::membership::Suspicion;
+use crate::cluster::state::View;
+use crate::request::coordinator::Target;
+use crate::telemetry::counters::Counter;
 
 /// Observers of a suspicion that a status names: enough to see that it is several.
 const OBSERVERS_SHOWN_MAX: usize = 8;
@@ -72,7 +72,7 @@ impl Reports {
     }
 
     /// This node's own words.
-    pub(in crate::service) fn own_status(&self) -> NodeStatus {
+    pub(in crate::request::service) fn own_status(&self) -> NodeStatus {
         let view = self.parts.deps.cluster.view();
         let own = self.parts.deps.cluster.own();
         let facts = &self.parts.facts;
@@ -137,7 +137,7 @@ impl Reports {
     }
 
     /// The state of one key at every replica.
-    pub(in crate::service) async fn explain(
+    pub(in crate::request::service) async fn explain(
         &self,
         keyspace: &Name,
         key: Bytes,

@@ -26,7 +26,7 @@ impl Reports {
     }
 
     /// This node's engine's own words. Gathered where blocking is allowed: a look at every file.
-    pub(in crate::service) async fn own_storage(&self) -> StorageStatus {
+    pub(in crate::request::service) async fn own_storage(&self) -> StorageStatus {
         let replica = self.parts.deps.replica.clone();
         let statistics = self.parts.deps.env.blocking(move || replica.statistics()).await;
         StorageStatus {

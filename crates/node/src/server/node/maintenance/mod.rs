@@ -21,11 +21,11 @@ use atoll_storage::{Budget, Debt, Engine, Error, Pending, Progress, Work};
 use parking_lot::Mutex;
 
 use super::pace::{Held, Pacing, Turn, plan_pause, plan_turn};
-use crate::config::Durability;
-use crate::env::Env;
-use crate::replica::WriteSignal;
-use crate::tasks::Tasks;
-use crate::workers::{Ending, Next, Report, Worker, Workers};
+use crate::runtime::env::Env;
+use crate::runtime::tasks::Tasks;
+use crate::runtime::workers::{Ending, Next, Report, Worker, Workers};
+use crate::server::config::Durability;
+use crate::store::replica::WriteSignal;
 
 /// Workers that flush and compact: the engine does one of each at a time.
 const COMPACTORS: usize = 2;

@@ -5,8 +5,8 @@ use atoll_storage::{Batch, Options, RealDisk, Statistics};
 use tempfile::TempDir;
 
 use super::*;
-use crate::env::RealEnv;
-use crate::replica::JoinRecords;
+use crate::runtime::env::RealEnv;
+use crate::store::replica::JoinRecords;
 
 /// Guards against a hang; nothing is expected to take this long.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -19,7 +19,7 @@ use std::time::Duration;
 use atoll_protocol::time::MonoTime;
 use atoll_storage::{Debt, Options};
 
-use crate::throttle::RateLimit;
+use crate::runtime::throttle::RateLimit;
 
 /// How background work is paced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

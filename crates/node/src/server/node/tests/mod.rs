@@ -23,15 +23,15 @@ use bytes::Bytes;
 use tempfile::TempDir;
 
 use super::{Node, NodeOptions, StartError, Wan, start};
-use crate::cert::{self, Validity};
-use crate::config::{
+use crate::cluster::net::FaultPolicy;
+use crate::control::pki::issue::{self, Validity};
+use crate::runtime::env::{Env, RealEnv};
+use crate::server::config::{
     Config, HandoffConfig, RepairConfig, ScaleConfig, StorageConfig, TelemetryConfig,
 };
-use crate::env::{Env, RealEnv};
-use crate::net::FaultPolicy;
 
 /// Ports that a node gets back after a restart.
-#[path = "../../tests/cluster/harness/ports.rs"]
+#[path = "../../../../../../tests/cluster/harness/ports.rs"]
 mod ports;
 mod released;
 
@@ -68,7 +68,7 @@ impl Cluster {
             }
         }
         std::fs::write(folder.path().join("topology.toml"), toml).unwrap();
-        cert::create_ca(folder.path(), &name("test"), Validity::of_ca(env.wall())).unwrap();
+        issue::create_ca(folder.path(), &name("test"), Validity::of_ca(env.wall())).unwrap();
         let mut cluster = Self { env, folder, nodes: Vec::new() };
         for (id, address) in plan {
             cluster.issue(Role::Node {
@@ -86,7 +86,7 @@ impl Cluster {
     fn issue(&self, role: Role) {
         let identity = Identity { cluster: name("test"), role };
         let validity = Validity::of_leaf(self.env.wall());
-        cert::issue(self.folder.path(), self.folder.path(), &identity, validity).unwrap();
+        issue::issue(self.folder.path(), self.folder.path(), &identity, validity).unwrap();
     }
 
     fn path(&self, file: &str) -> PathBuf {

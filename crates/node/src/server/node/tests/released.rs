@@ -26,8 +26,8 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD as URL_SAFE_NO_PAD;
 
 use super::super::{Beginning, Claim, Data, DataDisks};
 use super::*;
-use crate::meta::{Meta, Owner};
-use crate::replica::StoredKey;
+use crate::store::meta::{Meta, Owner};
+use crate::store::replica::StoredKey;
 
 const FIXTURE_3DC9DA8: &[u8] = include_bytes!("3dc9da8.tar.zst");
 

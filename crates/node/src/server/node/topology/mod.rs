@@ -10,8 +10,8 @@ use atoll_protocol::topology::{Addresses, Node, Topology, TopologyFile};
 
 use super::data::META;
 use super::error::StartError;
-use crate::config::Config;
-use crate::meta::{Meta, MetaError};
+use crate::server::config::Config;
+use crate::store::meta::{Meta, MetaError};
 
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,7 @@ use atoll_protocol::topology::Edit;
 
 use super::*;
 
-const FILE: &str = include_str!("../../../topology/single-dc.toml");
+const FILE: &str = include_str!("../../../../../../topology/single-dc.toml");
 
 fn read(text: &str) -> Topology {
     TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap()

@@ -142,7 +142,8 @@ impl StorageBackend for File {
 }
 
 fn keyspaces() -> (KeyspaceMap, KeyspaceMap) {
-    let file = TopologyFile::parse(include_str!("../../../topology/three-dcs.toml")).unwrap();
+    let file =
+        TopologyFile::parse(include_str!("../../../../../../topology/three-dcs.toml")).unwrap();
     let topology = file.check(Addresses::Optional).unwrap();
     let before = KeyspaceMap::new(&topology);
     let mut after = before.clone();

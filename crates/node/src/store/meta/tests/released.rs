@@ -6,7 +6,7 @@ use atoll_protocol::ids::Epoch;
 use tempfile::TempDir;
 
 use super::name;
-use crate::meta::Meta;
+use crate::store::meta::Meta;
 
 const FIXTURE: &[u8] = include_bytes!("2b82766.redb.zst");
 

@@ -16,10 +16,10 @@ use super::super::{MintRequest, Minter, ReplicaError, StoredKey, deletions};
 use super::Image;
 
 /// Called by the stripe with the outcome of an apply. It must not wait for anything.
-pub(in crate::replica) type Then = Box<dyn FnOnce(Result<Applied, ReplicaError>) + Send>;
+pub(in crate::store::replica) type Then = Box<dyn FnOnce(Result<Applied, ReplicaError>) + Send>;
 
 /// One write.
-pub(in crate::replica) enum Job {
+pub(in crate::store::replica) enum Job {
     /// A put of this node as coordinator.
     Mint {
         key: StoredKey,
@@ -54,7 +54,7 @@ pub enum Applied {
 
 /// What of a record is to be forgotten.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::replica) enum Forget {
+pub(in crate::store::replica) enum Forget {
     /// Deletions and expired values.
     Dead,
     /// These writes, as far as they are dead.
@@ -73,7 +73,7 @@ impl Job {
         }
     }
 
-    pub(in crate::replica) fn partition(&self, partitions: Partitions) -> Partition {
+    pub(in crate::store::replica) fn partition(&self, partitions: Partitions) -> Partition {
         match self {
             Self::Mint { key, .. } | Self::Apply { key, .. } | Self::Purge { key, .. } => {
                 key.partition(partitions)
@@ -175,7 +175,7 @@ fn dead_from((key, write): (&StoredKey, &Write)) -> Option<(Token, WallTime)> {
 
 /// What a record from another node is checked against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::replica) enum Admission {
+pub(in crate::store::replica) enum Admission {
     /// The purge frontier.
     Frontier,
     /// The purge frontier, and the clock: it is refused from this time on.

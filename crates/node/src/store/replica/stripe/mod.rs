@@ -42,9 +42,9 @@ use tokio::sync::mpsc;
 use super::commit::Committer;
 use super::mint::{self, CounterHistory, MintTime};
 use super::{Inner, MintError, MintRequest, Minted, ReplicaError, StoredKey};
-use crate::counters::Counter;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::tasks::Tasks;
+use crate::runtime::tasks::Tasks;
+use crate::telemetry::counters::Counter;
 
 use draft::{Draft, Waiter, Write};
 use fetch::Fetched;
@@ -172,7 +172,7 @@ impl Stripe {
                 }
             }
             Job::Apply { key, record, admission, then } => {
-                // Asked here, so that a cut of a purge comes before or after it (`src/purge`).
+                // Asked here, so that a cut of a purge comes before or after it (`healing/purge`).
                 let is_late =
                     matches!(admission, Admission::Before(at) if self.inner.env.wall() >= at);
                 if is_late && !seeded_bug(Mutant::ExtendedTooLate) {
@@ -195,7 +195,7 @@ impl Stripe {
                     Err(ReplicaError::NotInMemory) => {
                         return Some(Job::Purge { key, frontier, what, purged });
                     }
-                    // `src/purge` gets no answer, and tries again.
+                    // `healing/purge` gets no answer, and tries again.
                     Err(error) => tracing::warn!(%error, "a deletion cannot be purged"),
                 }
             }

@@ -1,6 +1,6 @@
 //! Why a stripe has minted nothing for a put.
 
-use crate::replica::{MintError, ReplicaError};
+use crate::store::replica::{MintError, ReplicaError};
 
 /// Why nothing was minted.
 pub(super) enum NotMinted {

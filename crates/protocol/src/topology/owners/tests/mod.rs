@@ -15,7 +15,7 @@ fn name(text: &str) -> Name {
 }
 
 fn founded() -> Topology {
-    let text = include_str!("../../../../../topology/single-dc.toml");
+    let text = include_str!("../../../../../../topology/single-dc.toml");
     TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap()
 }
 

@@ -20,13 +20,13 @@ const GIVEN_UP_MAX: usize = 1_024;
 
 /// The book of one node.
 #[derive(Debug, Default)]
-pub(in crate::coordinator) struct LagBook {
+pub(in crate::request::coordinator) struct LagBook {
     paths: Mutex<BTreeMap<DcIndex, Path>>,
     unstored: Mutex<Unstored>,
 }
 
 /// The replicas of some keys in one datacenter.
-pub(in crate::coordinator) type ReplicaSet = (DcIndex, Vec<NodeIndex>);
+pub(in crate::request::coordinator) type ReplicaSet = (DcIndex, Vec<NodeIndex>);
 
 /// What probes say of the way to a datacenter and back.
 #[derive(Debug, Default)]
@@ -78,7 +78,7 @@ impl LagBook {
     }
 
     /// The put `id`, which began `age` ago, is over, and none of these replicas is known to store it.
-    pub(in crate::coordinator) fn give_up(
+    pub(in crate::request::coordinator) fn give_up(
         &self,
         id: OperationId,
         (dc, replicas): ReplicaSet,
@@ -96,7 +96,7 @@ impl LagBook {
     }
 
     /// The replica `from` stores the put `id` after all.
-    pub(in crate::coordinator) fn acknowledged(&self, id: OperationId, from: NodeIndex) {
+    pub(in crate::request::coordinator) fn acknowledged(&self, id: OperationId, from: NodeIndex) {
         let late = &mut self.unstored.lock().late;
         let mut of_put = late.range((id, DcIndex(0))..=(id, DcIndex(u8::MAX)));
         let found = of_put.find(|(_, (replicas, _))| replicas.contains(&from));

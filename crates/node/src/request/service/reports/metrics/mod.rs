@@ -21,11 +21,11 @@ use atoll_protocol::wire::{
     WorkerStatus,
 };
 
-use crate::cluster::View;
-use crate::counters::Counters;
-use crate::disk::Room;
-use crate::logging;
-use crate::service::Service;
+use crate::cluster::state::View;
+use crate::request::service::Service;
+use crate::runtime::disk::Room;
+use crate::runtime::logging;
+use crate::telemetry::counters::Counters;
 use crate::telemetry::{Family, Metric, Snapshot};
 
 use catalogue::{

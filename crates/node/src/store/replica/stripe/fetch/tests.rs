@@ -11,8 +11,8 @@ use bytes::Bytes;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
-use crate::replica::tests::{Bench, Step, blind, key};
-use crate::replica::{JoinRecords, Reach, ReplicaError, StoredKey};
+use crate::store::replica::tests::{Bench, Step, blind, key};
+use crate::store::replica::{JoinRecords, Reach, ReplicaError, StoredKey};
 
 /// More than is looked for in the system's page cache, so that the value counts as on the disk although it was just written.
 const VALUE_BYTES: usize = 64 * 1_024;

@@ -3,7 +3,7 @@
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
-use crate::replica::tests::{Bench, Step, key};
+use crate::store::replica::tests::{Bench, Step, key};
 
 #[test]
 fn other_keys_are_minted_during_a_sync_and_the_same_key_after_it() {

@@ -1,0 +1,10 @@
+//! Time, tasks, disk and logging. The simulator replaces what `env` and `disk` are built on.
+
+pub mod workers;
+pub mod throttle;
+pub mod per_node;
+pub mod tasks;
+pub mod disk;
+pub mod env;
+pub mod logging;
+pub mod text;

@@ -1,0 +1,5 @@
+//! Configures, starts and stops a node, and serves its admin port.
+
+pub mod node;
+pub mod admin;
+pub mod config;
