@@ -60,13 +60,13 @@ pub(super) struct ExportedRow {
 
 /// A value with its time of expiry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Lived {
+pub(super) struct ExpiringValue {
     pub(super) value: Bytes,
     pub(super) expires_at: Option<SystemTime>,
 }
 
 /// What [`Rest`] makes of a row: its key, its value, and siblings.
-pub(super) type Restored = (Bytes, Lived, Vec<Lived>);
+pub(super) type Restored = (Bytes, ExpiringValue, Vec<ExpiringValue>);
 
 impl ExportedRow {
     /// The row of a key; `None` if it has no value.
@@ -112,13 +112,13 @@ impl Rest {
         let Self { key_base64, value_base64, expires_at, siblings } = self;
         let key = key_base64.map_or(Ok(key), |text| bytes(&text))?;
         let value = value_base64.map_or(Ok(value), |text| bytes(&text))?;
-        let first = Lived { value, expires_at: moment(expires_at)? };
+        let first = ExpiringValue { value, expires_at: moment(expires_at)? };
         let sibling = |of: Sibling| {
             let value = match of.value_base64 {
                 Some(text) => bytes(&text)?,
                 None => of.value.unwrap_or_default().into(),
             };
-            Ok(Lived { value, expires_at: moment(of.expires_at)? })
+            Ok(ExpiringValue { value, expires_at: moment(of.expires_at)? })
         };
         Ok((key, first, siblings.into_iter().map(sibling).collect::<Result<_, String>>()?))
     }

@@ -8,7 +8,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
 use super::output::{Console, ReportFormat, span};
-use crate::operator::{Left, Progress};
+use crate::operator::{MoveBacklog, Progress};
 
 /// What the bar looks like.
 const BAR: &str = "{bar:40} {human_pos}/{human_len} partitions  {msg}";
@@ -60,17 +60,17 @@ impl<'a> Meter<'a> {
     /// Tells of a change in progress. Lines for programs keep one shape: what was done is in the command's document.
     pub(super) fn tell(&mut self, progress: Progress) {
         match (progress, self.output) {
-            (Progress::Left(left), _) => self.show(&left),
+            (Progress::MoveBacklog(left), _) => self.show(&left),
             (Progress::Done(action), ReportFormat::Table) => self.say(&action.detail),
             (Progress::Done(_), ReportFormat::Json) => {}
             (Progress::Warning(warning), _) => {
-                self.show(&Left { partitions: 0, waits: format!("; {warning}") })
+                self.show(&MoveBacklog { partitions: 0, waits: format!("; {warning}") })
             }
         }
     }
 
     /// Tells how much is left, if it is time.
-    pub(super) fn show(&mut self, left: &Left) {
+    pub(super) fn show(&mut self, left: &MoveBacklog) {
         // The bar is about to be cleared, and a warning has to stay.
         if let (0, ReportFormat::Table, Some(warning)) =
             (left.partitions, self.output, left.waits.strip_prefix("; "))
@@ -114,7 +114,7 @@ impl Drop for Meter<'_> {
 }
 
 impl<'a> LeftJson<'a> {
-    fn of(since: Look, now: Look, left: &'a Left) -> Self {
+    fn of(since: Look, now: Look, left: &'a MoveBacklog) -> Self {
         Self {
             partitions_left: now.left,
             partitions_per_second: rate(since, now).map(|rate| (rate * 10.0).round() / 10.0),
@@ -155,7 +155,7 @@ mod tests {
         assert_eq!(describe(since, since), "");
         let later = Look { at: MonoTime::ZERO.after(Duration::from_secs(10)), left: 192 };
         assert_eq!(describe(since, later), ", 6.4 a second, for about 30s");
-        let left = Left { partitions: 192, waits: "; those of eu-2 wait".to_owned() };
+        let left = MoveBacklog { partitions: 192, waits: "; those of eu-2 wait".to_owned() };
         let expected = LeftJson {
             partitions_left: 192,
             partitions_per_second: Some(6.4),

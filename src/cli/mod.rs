@@ -72,7 +72,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             if let Command::Node(_) = cli.command {
                 console = Console::of_node();
             }
-            carry_out(cli.command, &mut console)
+            execute(cli.command, &mut console)
         }
         Err(error) => return refuse(&error, &mut console),
     };
@@ -112,7 +112,7 @@ fn refuse(error: &clap::Error, console: &mut Console) -> ExitCode {
     }
 }
 
-fn carry_out(command: Command, console: &mut Console) -> Result<(), Error> {
+fn execute(command: Command, console: &mut Console) -> Result<(), Error> {
     if !matches!(command, Command::Node(_)) {
         log::start_if_asked()?;
     }

@@ -32,7 +32,7 @@ use crate::dev::own_binary;
 const WORKERS_MAX: i64 = 256;
 
 /// Time between two looks at the configuration.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Run one node
 #[derive(Debug, Args)]
@@ -155,7 +155,7 @@ impl LogLevel {
     async fn changed(&self) {
         let Some(path) = &self.config else { return std::future::pending().await };
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             if Stamp::from_iter([path.as_path()]) != self.stamp {
                 return;
             }

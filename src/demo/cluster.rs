@@ -16,7 +16,7 @@ use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_NAME;
 
 use super::DemoError;
-use super::reporter::Stage;
+use super::reporter::Reporter;
 use super::traffic::Traffic;
 use crate::dev::{DevCluster, DevError, DevOptions, Restart, own_binary};
 
@@ -35,7 +35,7 @@ const DEADLINE: Duration = Duration::from_secs(5);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The cluster and its clients.
-pub(super) struct Site<'a> {
+pub(super) struct DemoCluster<'a> {
     pub(super) env: Env,
     pub(super) cluster: &'a DevCluster,
     clients: Vec<(Name, Client)>,
@@ -63,13 +63,13 @@ pub(super) async fn start(env: &Env, options: DevOptions) -> Result<DevCluster, 
     Ok(cluster)
 }
 
-impl<'a> Site<'a> {
+impl<'a> DemoCluster<'a> {
     /// Waits until the cluster is ready and connects a client in every datacenter.
     ///
     /// # Errors
     /// [`DemoError`] when nodes or clients do not find each other.
     pub(super) async fn open(
-        stage: &Stage<'_>,
+        reporter: &Reporter<'_>,
         env: &Env,
         cluster: &'a DevCluster,
     ) -> Result<Self, DemoError> {
@@ -78,7 +78,7 @@ impl<'a> Site<'a> {
         for dc in cluster.topology().dcs() {
             let builder = cluster.client(&dc.name)?.deadline(DEADLINE);
             let client = builder.attempt_timeout(ATTEMPT_TIMEOUT).connect().await;
-            let client = client.map_err(|error| stage.failure(error.to_string()))?;
+            let client = client.map_err(|error| reporter.failure(error.to_string()))?;
             clients.push((dc.name.clone(), client));
         }
         Ok(Self { env: env.clone(), cluster, clients })

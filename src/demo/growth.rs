@@ -15,10 +15,10 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::DemoError;
-use super::cluster::Site;
+use super::cluster::DemoCluster;
 use super::ledger::{Entry, Ledger};
 use super::records::read_everywhere;
-use super::reporter::Stage;
+use super::reporter::Reporter;
 use crate::dev::{self, Verb};
 use crate::operator;
 
@@ -33,11 +33,11 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// Adds three nodes and removes one while others write.
 pub(super) async fn grow(
-    stage: &mut Stage<'_>,
-    site: &Site<'_>,
+    reporter: &mut Reporter<'_>,
+    site: &DemoCluster<'_>,
     ledger: &mut Ledger,
 ) -> Result<(), DemoError> {
-    stage.begin("Add three nodes and remove one while others write")?;
+    reporter.begin("Add three nodes and remove one while others write")?;
     let goes_on = Cell::new(true);
     let write = async |dc: &Name| {
         let entry = |hand, number| {
@@ -49,7 +49,7 @@ pub(super) async fn grow(
         written.map_err(|what| format!("in {dc}: {what}"))
     };
     let change = async {
-        let changed = change(stage, site).await;
+        let changed = change(reporter, site).await;
         goes_on.set(false);
         changed
     };
@@ -57,32 +57,37 @@ pub(super) async fn grow(
     changed?;
     let mut acked = 0;
     for written in written {
-        let written = written.map_err(|what| stage.failure(what))?;
+        let written = written.map_err(|what| reporter.failure(what))?;
         acked += written.len();
         ledger.extend(written.into_iter().map(|(entry, _)| entry));
     }
-    let reads = read_everywhere(stage, site, ledger).await?;
-    stage
+    let reads = read_everywhere(reporter, site, ledger).await?;
+    reporter
         .done(format!("{acked} of {acked} writes acknowledged, {reads} of {reads} reads found"))?;
     Ok(())
 }
 
-async fn change(stage: &mut Stage<'_>, site: &Site<'_>) -> Result<(), DemoError> {
+async fn change(reporter: &mut Reporter<'_>, site: &DemoCluster<'_>) -> Result<(), DemoError> {
     let builder = site.cluster.administrator(site.home())?.deadline(MOVES_MAX);
-    let admin = builder.connect().await.map_err(|error| stage.failure(error.to_string()))?;
+    let admin = builder.connect().await.map_err(|error| reporter.failure(error.to_string()))?;
     let until = site.env.mono().after(MOVES_MAX);
-    let joined = site.env.until(until, join(stage, site, &admin)).await;
-    joined
-        .unwrap_or_else(|| Err(stage.failure(format!("data still moves after {MOVES_MAX:?}"))))?;
+    let joined = site.env.until(until, join(reporter, site, &admin)).await;
+    joined.unwrap_or_else(|| {
+        Err(reporter.failure(format!("data still moves after {MOVES_MAX:?}")))
+    })?;
     let until = site.env.mono().after(MOVES_MAX);
-    let left = site.env.until(until, part(stage, site, &admin)).await;
-    left.unwrap_or_else(|| Err(stage.failure(format!("data still moves after {MOVES_MAX:?}"))))?;
+    let left = site.env.until(until, part(reporter, site, &admin)).await;
+    left.unwrap_or_else(|| Err(reporter.failure(format!("data still moves after {MOVES_MAX:?}"))))?;
     admin.close().await;
     Ok(())
 }
 
 /// Has a node join in every datacenter, and waits until each has its share of the data.
-async fn join(stage: &mut Stage<'_>, site: &Site<'_>, admin: &Client) -> Result<(), DemoError> {
+async fn join(
+    reporter: &mut Reporter<'_>,
+    site: &DemoCluster<'_>,
+    admin: &Client,
+) -> Result<(), DemoError> {
     let dir = site.cluster.layout().root();
     let (mut edits, mut names) = (Vec::new(), Vec::new());
     for _ in site.dcs() {
@@ -91,27 +96,32 @@ async fn join(stage: &mut Stage<'_>, site: &Site<'_>, admin: &Client) -> Result<
         edits.push(node.addition());
     }
     let changed = admin.change_topology(edits).await;
-    let mut topology = changed.map_err(|error| stage.failure(error.to_string()))?;
+    let mut topology = changed.map_err(|error| reporter.failure(error.to_string()))?;
     let partitions = topology.moves().len();
     while topology.moves().len() > 0 {
         site.env.sleep(PAUSE).await;
-        topology = admin.topology().await.map_err(|error| stage.failure(error.to_string()))?;
+        topology = admin.topology().await.map_err(|error| reporter.failure(error.to_string()))?;
     }
     let names = names.join(", ");
-    stage.say(&format!("{names} have joined and taken their share of {partitions} partitions"))?;
+    reporter
+        .say(&format!("{names} have joined and taken their share of {partitions} partitions"))?;
     Ok(())
 }
 
 /// Has the last node of the home datacenter that was there from the start hand its data over, and leave.
-async fn part(stage: &mut Stage<'_>, site: &Site<'_>, admin: &Client) -> Result<(), DemoError> {
+async fn part(
+    reporter: &mut Reporter<'_>,
+    site: &DemoCluster<'_>,
+    admin: &Client,
+) -> Result<(), DemoError> {
     let topology = site.cluster.topology();
     let home = topology.dc_by_name(site.home()).map(|(dc, _)| dc);
     let Some(node) = topology.nodes().iter().rfind(|node| Some(node.dc) == home) else {
-        return Err(stage.failure(format!("{} has no node", site.home())));
+        return Err(reporter.failure(format!("{} has no node", site.home())));
     };
     let removed = operator::complete(admin, &operator::removal_of(&node.name), &mut |_| ()).await;
-    removed.map_err(|error| stage.failure(error.to_string()))?;
+    removed.map_err(|error| reporter.failure(error.to_string()))?;
     site.cluster.steer(Verb::Stop, node.name.as_str()).await?;
-    stage.say(&format!("{} has handed its data over and left", node.name))?;
+    reporter.say(&format!("{} has handed its data over and left", node.name))?;
     Ok(())
 }

@@ -14,8 +14,8 @@ use atoll_node::runtime::env::Env;
 use hdrhistogram::Histogram;
 
 use super::DemoError;
-use super::cluster::Site;
-use super::reporter::Stage;
+use super::cluster::DemoCluster;
+use super::reporter::Reporter;
 
 /// Operations per level and kind.
 const OPERATIONS: usize = 30;
@@ -45,22 +45,26 @@ pub(super) struct Measured {
 }
 
 /// Measures all levels and judges them.
-pub(super) async fn measure(stage: &mut Stage<'_>, site: &Site<'_>) -> Result<(), DemoError> {
+pub(super) async fn measure(
+    reporter: &mut Reporter<'_>,
+    site: &DemoCluster<'_>,
+) -> Result<(), DemoError> {
     let home = site.home();
-    stage.begin(&format!("Measure every level from {home}"))?;
+    reporter.begin(&format!("Measure every level from {home}"))?;
     let keyspace = site.keyspace(home);
     let mut all = Vec::with_capacity(LEVELS.len());
-    stage.say(&line("LEVEL", ["PUT p50", "PUT p99", "GET p50", "GET p99"]))?;
+    reporter.say(&line("LEVEL", ["PUT p50", "PUT p99", "GET p50", "GET p99"]))?;
     for level in LEVELS {
         let measured = measure_level(&site.env, &keyspace, level).await;
-        let measured = measured.map_err(|what| stage.failure(what))?;
+        let measured = measured.map_err(|what| reporter.failure(what))?;
         // Levels that cross the ocean take seconds: each is shown when it is measured.
-        stage.say(&measured.line())?;
+        reporter.say(&measured.line())?;
         all.push(measured);
     }
-    stage.say("(nine processes and an emulated ocean on one machine: look at the differences)")?;
-    let result = judge(&all, &site.round_trips()).map_err(|what| stage.failure(what))?;
-    stage.done(result)?;
+    reporter
+        .say("(nine processes and an emulated ocean on one machine: look at the differences)")?;
+    let result = judge(&all, &site.round_trips()).map_err(|what| reporter.failure(what))?;
+    reporter.done(result)?;
     Ok(())
 }
 

@@ -40,9 +40,9 @@ mod traffic;
 pub use error::DemoError;
 pub use reporter::{Step, Summary};
 
-use cluster::Site;
+use cluster::DemoCluster;
 use ledger::Ledger;
-use reporter::Stage;
+use reporter::Reporter;
 
 /// What is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,12 +62,12 @@ pub async fn run(show: Show, out: &mut dyn Write) -> Result<Summary, DemoError> 
     let mut interrupts = Interrupts::listen()?;
     let folder = tempfile::Builder::new().prefix("atoll-demo-").tempdir();
     let folder = folder.map_err(DemoError::Folder)?;
-    let mut stage = Stage::new(env.clone(), out);
+    let mut reporter = Reporter::new(env.clone(), out);
     let (title, options) = match show {
         Show::Tour => ("Start three datacenters of three nodes", cluster::options(folder.path())),
         Show::Scaling => ("Start three small machines", swing::options(folder.path())?),
     };
-    stage.begin(title)?;
+    reporter.begin(title)?;
     let cluster = tokio::select! {
         started = cluster::start(&env, options) => started?,
         signal = interrupts.next() => return Err(DemoError::Interrupted { signal }),
@@ -75,8 +75,8 @@ pub async fn run(show: Show, out: &mut dyn Write) -> Result<Summary, DemoError> 
     let mut ledger = Ledger::default();
     let shown = async {
         match show {
-            Show::Tour => tour(&mut stage, &env, &cluster, &mut ledger).await,
-            Show::Scaling => swing::swing(&mut stage, &env, &cluster, &mut ledger).await,
+            Show::Tour => tour(&mut reporter, &env, &cluster, &mut ledger).await,
+            Show::Scaling => swing::swing(&mut reporter, &env, &cluster, &mut ledger).await,
         }
     };
     let toured = tokio::select! {
@@ -84,7 +84,7 @@ pub async fn run(show: Show, out: &mut dyn Write) -> Result<Summary, DemoError> 
         signal = interrupts.next() => Err(DemoError::Interrupted { signal }),
     };
     let stopped = cluster.stop().await;
-    let summary = stage.finish(ledger.count())?;
+    let summary = reporter.finish(ledger.count())?;
     match toured {
         Ok(()) => {
             stopped?;
@@ -102,22 +102,22 @@ pub async fn run(show: Show, out: &mut dyn Write) -> Result<Summary, DemoError> 
 }
 
 async fn tour(
-    stage: &mut Stage<'_>,
+    reporter: &mut Reporter<'_>,
     env: &Env,
     cluster: &DevCluster,
     ledger: &mut Ledger,
 ) -> Result<(), DemoError> {
-    let site = Site::open(stage, env, cluster).await?;
+    let site = DemoCluster::open(reporter, env, cluster).await?;
     let nodes = cluster.topology().nodes().len();
-    stage.done(format!("{nodes} processes with an ocean between them, all connected"))?;
-    records::load(stage, &site, ledger).await?;
-    records::verify(stage, &site, ledger).await?;
-    latency::measure(stage, &site).await?;
-    siblings::collide(stage, &site).await?;
-    outage::lose(stage, &site, ledger).await?;
-    outage::refuse(stage, &site).await?;
-    outage::recover(stage, &site, ledger).await?;
-    growth::grow(stage, &site, ledger).await
+    reporter.done(format!("{nodes} processes with an ocean between them, all connected"))?;
+    records::load(reporter, &site, ledger).await?;
+    records::verify(reporter, &site, ledger).await?;
+    latency::measure(reporter, &site).await?;
+    siblings::collide(reporter, &site).await?;
+    outage::lose(reporter, &site, ledger).await?;
+    outage::refuse(reporter, &site).await?;
+    outage::recover(reporter, &site, ledger).await?;
+    growth::grow(reporter, &site, ledger).await
 }
 
 /// Says loudly what failed, and keeps the folder.

@@ -18,10 +18,10 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::DemoError;
-use super::cluster::{LOST, Site};
+use super::cluster::{DemoCluster, LOST};
 use super::ledger::{Entry, Ledger, discrepancy};
 use super::records::read_everywhere;
-use super::reporter::Stage;
+use super::reporter::Reporter;
 use super::traffic::{Outcome, Success, Traffic};
 use crate::dev::Verb;
 
@@ -49,11 +49,11 @@ struct Writer {
 
 /// Kills a datacenter while the others write.
 pub(super) async fn lose(
-    stage: &mut Stage<'_>,
-    site: &Site<'_>,
+    reporter: &mut Reporter<'_>,
+    site: &DemoCluster<'_>,
     ledger: &mut Ledger,
 ) -> Result<(), DemoError> {
-    stage.begin(&format!("Kill all of {LOST} while others write"))?;
+    reporter.begin(&format!("Kill all of {LOST} while others write"))?;
     let levels = [Level::LocalQuorum, Level::Quorum];
     let writers = site.survivors().flat_map(|dc| levels.map(|level| writer(site, dc, level)));
     let writers: Vec<Writer> = writers.collect();
@@ -69,34 +69,35 @@ pub(super) async fn lose(
     let killed_at = killed_at?;
     let mut acked = 0;
     for (writer, written) in writers.iter().zip(written) {
-        let written = written.map_err(|what| stage.failure(format!("in {}: {what}", writer.dc)))?;
+        let written =
+            written.map_err(|what| reporter.failure(format!("in {}: {what}", writer.dc)))?;
         let after = after(killed_at, &written);
         if after == 0 {
             return Err(
-                stage.failure(format!("nothing was written in {} after the kill", writer.dc))
+                reporter.failure(format!("nothing was written in {} after the kill", writer.dc))
             );
         }
         acked += written.len();
-        stage.say(&told(writer, &written, after))?;
+        reporter.say(&told(writer, &written, after))?;
         ledger.extend(written.into_iter().map(|(entry, _)| entry));
     }
     for (dc, rounds) in site.survivors().zip(rounds) {
-        let rounds = rounds.map_err(|what| stage.failure(format!("in {dc}: {what}")))?;
+        let rounds = rounds.map_err(|what| reporter.failure(format!("in {dc}: {what}")))?;
         let after = rounds.iter().filter(|(begun, _)| *begun >= killed_at).count();
         let slowest = rounds.iter().map(|(_, slowest)| *slowest).max().unwrap_or_default();
-        stage.say(&format!(
+        reporter.say(&format!(
             "{dc} QUORUM       {} sets and gets, {after} of each begun after the kill, none failed; slowest {slowest:.0?}",
             rounds.len()
         ))?;
     }
-    stage.done(format!("SIGKILL for three nodes, {acked} of {acked} writes acknowledged"))?;
+    reporter.done(format!("SIGKILL for three nodes, {acked} of {acked} writes acknowledged"))?;
     Ok(())
 }
 
 /// Sets a key at `QUORUM` and reads it back, again and again, without retries. Returns when each round began, and how long the slower of
 /// its two requests took.
 async fn set_and_get(
-    site: &Site<'_>,
+    site: &DemoCluster<'_>,
     dc: &Name,
     until: MonoTime,
 ) -> Result<Vec<(MonoTime, Duration)>, String> {
@@ -119,7 +120,7 @@ async fn set_and_get(
     Ok(rounds)
 }
 
-fn writer(site: &Site<'_>, dc: &Name, level: Level) -> Writer {
+fn writer(site: &DemoCluster<'_>, dc: &Name, level: Level) -> Writer {
     Writer { dc: dc.clone(), level, traffic: site.traffic(dc, level, HANDS) }
 }
 
@@ -158,9 +159,12 @@ fn told(writer: &Writer, written: &[(Entry, Success)], after: usize) -> String {
 }
 
 /// Puts at a level that cannot be met, and expects an error that says so.
-pub(super) async fn refuse(stage: &mut Stage<'_>, site: &Site<'_>) -> Result<(), DemoError> {
+pub(super) async fn refuse(
+    reporter: &mut Reporter<'_>,
+    site: &DemoCluster<'_>,
+) -> Result<(), DemoError> {
     let home = site.home();
-    stage.begin(&format!("Ask for EACH_QUORUM without {LOST}"))?;
+    reporter.begin(&format!("Ask for EACH_QUORUM without {LOST}"))?;
     let keyspace = site.keyspace(home);
     let deadline = site.env.mono().after(NOTICE_MAX);
     loop {
@@ -170,35 +174,35 @@ pub(super) async fn refuse(stage: &mut Stage<'_>, site: &Site<'_>) -> Result<(),
                 Some(Failure::Unavailable { dc: Some(dc), .. })
                     if dc.as_str() == LOST && !error.may_have_applied() =>
                 {
-                    stage.say(&error.to_string())?;
+                    reporter.say(&error.to_string())?;
                     break;
                 }
                 _ => error.to_string(),
             },
-            Ok(_) => return Err(stage.failure(format!("acknowledged, and {LOST} is dead"))),
+            Ok(_) => return Err(reporter.failure(format!("acknowledged, and {LOST} is dead"))),
         };
         if site.env.mono() >= deadline {
-            return Err(stage.failure(format!("expected Unavailable in {LOST}, found: {found}")));
+            return Err(reporter.failure(format!("expected Unavailable in {LOST}, found: {found}")));
         }
         site.env.sleep(PAUSE).await;
     }
-    stage.done("refused, and nothing was written".to_owned())?;
+    reporter.done("refused, and nothing was written".to_owned())?;
     Ok(())
 }
 
 /// Brings the datacenter back and looks for every acknowledged write from everywhere.
 pub(super) async fn recover(
-    stage: &mut Stage<'_>,
-    site: &Site<'_>,
+    reporter: &mut Reporter<'_>,
+    site: &DemoCluster<'_>,
     ledger: &Ledger,
 ) -> Result<(), DemoError> {
-    stage.begin(&format!("Restart {LOST}, find every write"))?;
+    reporter.begin(&format!("Restart {LOST}, find every write"))?;
     site.cluster.steer(Verb::Start, LOST).await?;
     site.cluster.wait_ready().await?;
-    stage.say("all nodes are connected again")?;
-    let reads = read_everywhere(stage, site, ledger).await?;
+    reporter.say("all nodes are connected again")?;
+    let reads = read_everywhere(reporter, site, ledger).await?;
     let count = ledger.count();
-    stage.done(format!(
+    reporter.done(format!(
         "{count} acknowledged, {reads} of {reads} found at QUORUM from three sides"
     ))?;
     Ok(())

@@ -1,8 +1,8 @@
 //! What the audience sees: headings, results with their time, a summary at the end.
 //!
-//! 1. [`Stage::begin`] prints a heading and starts the clock.
-//! 2. [`Stage::say`] prints a line below it.
-//! 3. [`Stage::done`] prints the result with a check mark and keeps it for the summary.
+//! 1. [`Reporter::begin`] prints a heading and starts the clock.
+//! 2. [`Reporter::say`] prints a line below it.
+//! 3. [`Reporter::done`] prints the result with a check mark and keeps it for the summary.
 //!
 //! Invariants
 //! - A step without a result has failed; the summary then says so.
@@ -41,7 +41,7 @@ pub struct Summary {
 }
 
 /// The place where the demo prints.
-pub(super) struct Stage<'a> {
+pub(super) struct Reporter<'a> {
     env: Env,
     out: &'a mut dyn Write,
     opened: MonoTime,
@@ -49,7 +49,7 @@ pub(super) struct Stage<'a> {
     current: Option<(String, MonoTime)>,
 }
 
-impl<'a> Stage<'a> {
+impl<'a> Reporter<'a> {
     /// A stage that prints to `out`.
     pub(super) fn new(env: Env, out: &'a mut dyn Write) -> Self {
         let opened = env.mono();

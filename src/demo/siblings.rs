@@ -12,8 +12,8 @@ use atoll_client::{Error, Level, Value, Versions};
 use bytes::Bytes;
 
 use super::DemoError;
-use super::cluster::{LOST, Site};
-use super::reporter::Stage;
+use super::cluster::{DemoCluster, LOST};
+use super::reporter::Reporter;
 
 /// The contended key.
 const KEY: &str = "demo/cart";
@@ -25,38 +25,41 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Lets two writers collide, and resolves it.
-pub(super) async fn collide(stage: &mut Stage<'_>, site: &Site<'_>) -> Result<(), DemoError> {
+pub(super) async fn collide(
+    reporter: &mut Reporter<'_>,
+    site: &DemoCluster<'_>,
+) -> Result<(), DemoError> {
     let home = site.home();
     let away = site.dcs().find(|dc| dc.as_str() == LOST).unwrap_or(home);
-    stage.begin(&format!("Write one key in {home} and {away} at once"))?;
+    reporter.begin(&format!("Write one key in {home} and {away} at once"))?;
     let (here, there) = (site.keyspace(home), site.keyspace(away));
-    let failed = |stage: &Stage<'_>, error: Error| stage.failure(error.to_string());
+    let failed = |reporter: &Reporter<'_>, error: Error| reporter.failure(error.to_string());
     let base = here.put(KEY, "milk").level(Level::EachQuorum).await;
-    let base = base.map_err(|error| failed(stage, error))?;
+    let base = base.map_err(|error| failed(reporter, error))?;
     let near = here.put(KEY, "milk, bread").after(base.context());
     let far = there.put(KEY, "milk, honey").after(base.context());
     let (near, far) = tokio::join!(near.level(Level::LocalQuorum), far.level(Level::LocalQuorum));
-    near.and(far).map_err(|error| failed(stage, error))?;
-    let both = see_both(site).await.map_err(|what| stage.failure(what))?;
-    stage.say(&format!("siblings: {}", shown(&both)))?;
+    near.and(far).map_err(|error| failed(reporter, error))?;
+    let both = see_both(site).await.map_err(|what| reporter.failure(what))?;
+    reporter.say(&format!("siblings: {}", shown(&both)))?;
     let updated = here.update(KEY, |values| Bytes::from(merge(values)));
     let updated = updated.level(Level::Quorum).await;
-    updated.map_err(|error| failed(stage, error))?;
+    updated.map_err(|error| failed(reporter, error))?;
     for dc in site.dcs() {
         let found = site.keyspace(dc).get(KEY).level(Level::Quorum).await;
-        let found = found.map_err(|error| failed(stage, error))?;
+        let found = found.map_err(|error| failed(reporter, error))?;
         if found.bytes() != Some(&Bytes::from_static(b"milk, bread, honey")) {
             let what = format!("{dc} must see the merged value alone, and sees {}", shown(&found));
-            return Err(stage.failure(what));
+            return Err(reporter.failure(what));
         }
     }
-    stage.say("merged:   milk, bread, honey")?;
-    stage.done("both writes survived, and one merge resolved them everywhere".to_owned())?;
+    reporter.say("merged:   milk, bread, honey")?;
+    reporter.done("both writes survived, and one merge resolved them everywhere".to_owned())?;
     Ok(())
 }
 
 /// Looks at home until both writes are there.
-async fn see_both(site: &Site<'_>) -> Result<Versions, String> {
+async fn see_both(site: &DemoCluster<'_>) -> Result<Versions, String> {
     let keyspace = site.keyspace(site.home());
     let deadline = site.env.mono().after(PATIENCE);
     loop {

@@ -22,9 +22,9 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use hdrhistogram::Histogram;
 
-use super::cluster::{Site, options as tour_options};
+use super::cluster::{DemoCluster, options as tour_options};
 use super::ledger::{Entry, Ledger, discrepancy};
-use super::reporter::Stage;
+use super::reporter::Reporter;
 use super::{DemoError, latency};
 use crate::dev::{DevCluster, DevOptions};
 
@@ -86,14 +86,14 @@ pub(super) fn options(dir: &Path) -> Result<DevOptions, DemoError> {
 
 /// Lets traffic grow and fall.
 pub(super) async fn swing(
-    stage: &mut Stage<'_>,
+    reporter: &mut Reporter<'_>,
     env: &Env,
     cluster: &DevCluster,
     ledger: &mut Ledger,
 ) -> Result<(), DemoError> {
-    let site = Site::open(stage, env, cluster).await?;
+    let site = DemoCluster::open(reporter, env, cluster).await?;
     let admin = cluster.administrator(site.home())?.connect().await;
-    let admin = admin.map_err(|error| stage.failure(error.to_string()))?;
+    let admin = admin.map_err(|error| reporter.failure(error.to_string()))?;
     let rules = ScaleRules {
         objective: OBJECTIVE,
         per_rack_max: PER_RACK_MAX,
@@ -102,27 +102,28 @@ pub(super) async fn swing(
     };
     let edit = TopologyEdit::Scale { dc: site.home().clone(), edit: ScaleEdit::Rules(rules) };
     let agreed = admin.change_topology(vec![edit]).await;
-    let fewest = agreed.map_err(|error| stage.failure(error.to_string()))?.node_indices().count();
-    stage.done(format!("{fewest} nodes; each carries out {REQUESTS_MAX} requests a second"))?;
+    let fewest =
+        agreed.map_err(|error| reporter.failure(error.to_string()))?.node_indices().count();
+    reporter.done(format!("{fewest} nodes; each carries out {REQUESTS_MAX} requests a second"))?;
     let (calm, peak) = RATES;
-    stage.begin(&format!(
+    reporter.begin(&format!(
         "Let traffic grow from {calm:.0} to {peak:.0} requests a second, and fall"
     ))?;
-    stage.say("time    requests                  p99  servers")?;
+    reporter.say("time    requests                  p99  servers")?;
     let mut crowd = Crowd::new(site.keyspace(site.home()), site.home().clone());
-    let most = crowd.come(stage, env, (&admin, fewest)).await?;
+    let most = crowd.come(reporter, env, (&admin, fewest)).await?;
     let Crowd { acked, answered, slow_seconds, seconds, .. } = crowd;
-    stage.done(format!(
+    reporter.done(format!(
         "{answered} of {answered} requests answered; {most} servers at most, {fewest} again. 99% took less than {OBJECTIVE:?} in {} \
          of {seconds} seconds",
         seconds - slow_seconds
     ))?;
-    stage.begin("Find every write")?;
+    reporter.begin("Find every write")?;
     ledger.extend(acked);
     let read = site.traffic(site.home(), Level::Quorum, READERS).read(&ledger.entries()).await;
-    read.map_err(|what| stage.failure(what))?;
+    read.map_err(|what| reporter.failure(what))?;
     let count = ledger.count();
-    stage.done(format!("{count} of {count} found"))?;
+    reporter.done(format!("{count} of {count} found"))?;
     admin.close().await;
     Ok(())
 }
@@ -178,7 +179,7 @@ impl Crowd {
     /// Sends requests until the traffic has fallen and there are as few servers as at first; how many there were at most.
     async fn come(
         &mut self,
-        stage: &mut Stage<'_>,
+        reporter: &mut Reporter<'_>,
         env: &Env,
         (admin, fewest): (&Client, usize),
     ) -> Result<usize, DemoError> {
@@ -193,7 +194,7 @@ impl Crowd {
                 biased;
                 () = &mut tick => tick = env.sleep(TICK),
                 Some(answer) = under_way.next(), if !under_way.is_empty() => {
-                    self.note(answer).map_err(|what| stage.failure(what))?;
+                    self.note(answer).map_err(|what| reporter.failure(what))?;
                     continue;
                 }
             }
@@ -213,19 +214,21 @@ impl Crowd {
             }
             line = now;
             let topology =
-                admin.topology().await.map_err(|error| stage.failure(error.to_string()))?;
+                admin.topology().await.map_err(|error| reporter.failure(error.to_string()))?;
             let servers = topology.node_indices().count();
             most = most.max(servers);
-            stage.say(&self.line(elapsed, servers))?;
+            reporter.say(&self.line(elapsed, servers))?;
             if elapsed > over && servers <= fewest && self.has_ended(&topology) {
                 break;
             }
             if elapsed > over + END_MAX {
-                return Err(stage.failure(format!("there are {servers} servers after {END_MAX:?}")));
+                return Err(
+                    reporter.failure(format!("there are {servers} servers after {END_MAX:?}"))
+                );
             }
         }
         while let Some(answer) = under_way.next().await {
-            self.note(answer).map_err(|what| stage.failure(what))?;
+            self.note(answer).map_err(|what| reporter.failure(what))?;
         }
         Ok(most)
     }

@@ -111,7 +111,7 @@ impl Control {
             let (reader, mut writer) = stream.into_split();
             let line = read_line(reader).await?;
             let answer = match serde_json::from_str::<Request>(&line) {
-                Ok(request) => self.carry_out(request).await,
+                Ok(request) => self.execute(request).await,
                 Err(error) => Answer::Refused(format!("not a request: {error}")),
             };
             let mut text = serde_json::to_string(&answer)?;
@@ -128,7 +128,7 @@ impl Control {
         }
     }
 
-    async fn carry_out(&self, request: Request) -> Answer {
+    async fn execute(&self, request: Request) -> Answer {
         let topology = match remembered_topology(&self.layout) {
             Ok(Some(topology)) => topology,
             Ok(None) => return Answer::Refused("the folder has no topology.toml".to_owned()),

@@ -43,6 +43,7 @@ mod run;
 mod supervisor;
 mod table;
 mod stop;
+mod reset;
 #[cfg(test)]
 mod tests;
 
@@ -54,9 +55,10 @@ pub use layout::Layout;
 pub use life::{NodeState, Restart, RunState, Verb};
 pub use names::UnknownName;
 pub use provide::provide;
+pub use reset::reset;
 pub use roster::RosterEntry;
 pub use run::{Interrupts, print_states, run, steer};
-pub use stop::{reset, stop_all};
+pub use stop::stop_all;
 pub use supervisor::Event;
 
 pub(crate) use run::own_binary;

@@ -14,7 +14,7 @@ use atoll_client::{
 };
 use atoll_protocol::ids::Name;
 
-pub(crate) use waiting::{Left, obstacle, wait_until_known};
+pub(crate) use waiting::{MoveBacklog, obstacle, wait_until_known};
 
 /// How often progress is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,7 +27,7 @@ pub(crate) enum Progress {
     /// Something needs attention.
     Warning(String),
     /// Data is moving.
-    Left(Left),
+    MoveBacklog(MoveBacklog),
 }
 
 /// Why a change was not seen through.
@@ -66,7 +66,7 @@ pub(crate) async fn complete(
     let mut told = None;
     while !departing.is_empty() {
         while has_data(&topology, &departing).map_err(Incomplete::Failed)? {
-            tell(Progress::Left(Left::of(client, &topology).await));
+            tell(Progress::MoveBacklog(MoveBacklog::of(client, &topology).await));
             tokio::time::sleep(POLL_INTERVAL).await;
             topology = client.topology().await.map_err(Incomplete::Unfinished)?;
         }

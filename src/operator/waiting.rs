@@ -15,14 +15,14 @@ const KNOWN_MAX: Duration = Duration::from_secs(10);
 
 /// What is left to move.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Left {
+pub(crate) struct MoveBacklog {
     /// Partitions that change their owners, and replicas that are new to a keyspace.
     pub(crate) partitions: usize,
     /// Which of them do not move, as the end of a sentence; nothing if all do.
     pub(crate) waits: String,
 }
 
-impl Left {
+impl MoveBacklog {
     /// What is left by `topology`.
     pub(crate) async fn of(client: &Client, topology: &Topology) -> Self {
         let mut partitions = topology.moves().len();

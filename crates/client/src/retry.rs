@@ -34,7 +34,7 @@ const BURST: u64 = 10;
 
 /// What came of one attempt, if not an answer.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Trouble<'a> {
+pub(crate) enum AttemptError<'a> {
     /// It was not sent.
     NotSent,
     /// It was sent, and nothing came back.
@@ -63,7 +63,7 @@ pub(crate) enum Verdict {
 
 /// Decides what follows `trouble`.
 pub(crate) fn decide(
-    trouble: Trouble<'_>,
+    trouble: AttemptError<'_>,
     operation: Operation,
     keyspace: KeyspaceHere,
 ) -> Verdict {
@@ -72,9 +72,9 @@ pub(crate) fn decide(
         Operation::Write => Verdict::Stop,
     };
     let failure = match trouble {
-        Trouble::NotSent => return Verdict::OtherNode,
-        Trouble::NoAnswer => return if_read,
-        Trouble::Failed(failure) => failure,
+        AttemptError::NotSent => return Verdict::OtherNode,
+        AttemptError::NoAnswer => return if_read,
+        AttemptError::Failed(failure) => failure,
     };
     if failure.may_have_applied() && operation == Operation::Write {
         return Verdict::Stop;

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use atoll_sim::batch::candidates::{Finder, arm, candidates};
 use atoll_sim::batch::own_tests::TestPrograms;
 use atoll_sim::batch::{
-    Event, Failure, Job, Launch, Options, Process, Repeat, Stop, Summary, batch, carry_out,
-    describe_failure, invariants_of_failure, mutants as hunt,
+    Event, Failure, Job, Launch, Options, Process, Repeat, Stop, Summary, batch, describe_failure,
+    execute, invariants_of_failure, mutants as hunt,
 };
 use atoll_sim::plan::{FailureFile, Plan, Tier};
 use atoll_sim::run::Trace;
@@ -182,7 +182,7 @@ pub(crate) fn work() -> Result<Verdict, Error> {
     for line in std::io::stdin().lock().lines() {
         let line = line.map_err(|error| failed(&error))?;
         let job: Job = serde_json::from_str(&line).map_err(|error| failed(&error))?;
-        let outcome = carry_out(&job, Trace::Hash);
+        let outcome = execute(&job, Trace::Hash);
         let mut answer = serde_json::to_string(&outcome).map_err(|error| failed(&error))?;
         answer.push('\n');
         let mut out = std::io::stdout().lock();

@@ -17,7 +17,7 @@ use clap::Parser;
 use args::{Cli, Command, Error, ReplayArgs, RunArgs, TraceArgs, Verdict};
 
 fn main() -> ExitCode {
-    match carry_out(Cli::parse()) {
+    match execute(Cli::parse()) {
         Ok(Verdict::Kept) => ExitCode::SUCCESS,
         Ok(Verdict::Violated) => ExitCode::FAILURE,
         Err(error) => {
@@ -30,7 +30,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn carry_out(cli: Cli) -> Result<Verdict, Error> {
+fn execute(cli: Cli) -> Result<Verdict, Error> {
     let mutant = cli.mutant.as_deref();
     if let Some(name) = mutant {
         candidates::arm(name).map_err(Error::Usage)?;

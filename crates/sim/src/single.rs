@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use atoll_sim::batch::{Job, Outcome, Process, Worker, carry_out, describe_outcome, invariants};
+use atoll_sim::batch::{Job, Outcome, Process, Worker, describe_outcome, execute, invariants};
 use atoll_sim::enumerate;
 use atoll_sim::plan::{FailureFile, Plan, Tier};
 use atoll_sim::run::Trace;
@@ -29,7 +29,7 @@ fn run_plan(plan: Plan, trace: Trace) -> Verdict {
     for line in plan.schedule() {
         eprintln!("  {line}");
     }
-    let outcome = carry_out(&Job::Plan(Box::new(plan)), trace);
+    let outcome = execute(&Job::Plan(Box::new(plan)), trace);
     say(&describe_outcome(&outcome));
     judge(&outcome)
 }
@@ -43,7 +43,7 @@ pub(crate) fn shrink(arguments: &ShrinkArgs, mutant: Option<&str>) -> Result<Ver
     let file = FailureFile::load(&arguments.file)?;
     let mut worker = Process::new(commands::launch(arguments.limit, mutant)?);
     let mut violated =
-        |plan: &Plan| invariants(&worker.carry_out(&Job::Plan(Box::new(plan.clone()))));
+        |plan: &Plan| invariants(&worker.execute(&Job::Plan(Box::new(plan.clone()))));
     let Some(target) = violated(&file.plan).into_iter().next() else {
         let path = arguments.file.display();
         return Err(Error::Internal(format!("{path} violates nothing here: nothing to shrink")));

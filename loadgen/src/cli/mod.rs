@@ -37,7 +37,7 @@ pub(crate) fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             };
         }
     };
-    match carry_out(cli.command) {
+    match execute(cli.command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.is_broken_pipe() => ExitCode::SUCCESS,
         Err(error) => {
@@ -47,7 +47,7 @@ pub(crate) fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     }
 }
 
-fn carry_out(command: Command) -> Result<(), Error> {
+fn execute(command: Command) -> Result<(), Error> {
     let runtime = Builder::new_multi_thread()
         .enable_all()
         .on_thread_start(crate::agent::raise_worker)

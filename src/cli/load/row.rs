@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use atoll_protocol::limits::{KEY_BYTES_MAX, RECORD_BYTES_MAX_CEILING};
 use bytes::{Bytes, BytesMut};
 
-use crate::cli::exported::{Lived, Rest};
+use crate::cli::exported::{ExpiringValue, Rest};
 
 /// Longest text of one row, in bytes. The largest record is 1 MiB; JSON may write each of its bytes as six.
 pub(super) const ROW_TEXT_BYTES_MAX: usize = 6 * RECORD_BYTES_MAX_CEILING + 6 * KEY_BYTES_MAX + 64;
@@ -33,7 +33,7 @@ pub(super) struct More {
     /// When the value expires.
     pub(super) expires_at: Option<SystemTime>,
     /// Values that were written concurrently.
-    pub(super) siblings: Vec<Lived>,
+    pub(super) siblings: Vec<ExpiringValue>,
 }
 
 impl Row {

@@ -5,10 +5,10 @@ use std::time::Duration;
 use atoll_client::{Client, Error as ClientError, Topology};
 
 use crate::cli::meter::Meter;
-use crate::operator::{Left, wait_until_known};
+use crate::operator::{MoveBacklog, wait_until_known};
 
 /// Between two looks.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Waits until no partition moves and no keyspace gets other replicas; returns the topology then.
 pub(super) async fn wait(client: &Client, meter: &mut Meter<'_>) -> Result<Topology, ClientError> {
@@ -20,7 +20,7 @@ pub(super) async fn wait(client: &Client, meter: &mut Meter<'_>) -> Result<Topol
             }
             return Ok(topology);
         }
-        meter.show(&Left::of(client, &topology).await);
-        tokio::time::sleep(LOOK_EVERY).await;
+        meter.show(&MoveBacklog::of(client, &topology).await);
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

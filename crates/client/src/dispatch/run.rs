@@ -27,7 +27,7 @@ use super::{Aim, Answer, Dispatcher, Job};
 use crate::cluster::Snapshot;
 use crate::error::{Error, Operation, Outcome};
 use crate::link::{Condition, Link, Peer, Silence};
-use crate::retry::{self, Asked, KeyspaceHere, Trouble, Verdict};
+use crate::retry::{self, Asked, AttemptError, KeyspaceHere, Verdict};
 use crate::routing::{self, Candidate, Reach};
 use crate::runtime;
 
@@ -113,13 +113,13 @@ impl Run<'_> {
             Attempt::TimedOut(silence) => return self.time_out(&link, silence),
             Attempt::NotSent(reason) => {
                 let error = Error::Backlog { node: link.node().clone(), reason };
-                (self.decide(&snapshot, Trouble::NotSent), error)
+                (self.decide(&snapshot, AttemptError::NotSent), error)
             }
             Attempt::Lost(reason) => {
                 let (node, operation) = (link.node().clone(), job.operation);
                 let reason = format!("the connection broke, {reason}");
                 let error = Error::Lost { node, operation, reason };
-                (self.decide(&snapshot, Trouble::NoAnswer), error)
+                (self.decide(&snapshot, AttemptError::NoAnswer), error)
             }
             Attempt::Failed(failure, epoch) => {
                 self.compare(&snapshot, epoch);
@@ -269,10 +269,10 @@ impl Run<'_> {
         if retry::shows_old_view(failure) {
             self.dispatcher.stale.notify_one();
         }
-        self.decide(snapshot, Trouble::Failed(failure))
+        self.decide(snapshot, AttemptError::Failed(failure))
     }
 
-    fn decide(&self, snapshot: &Snapshot, trouble: Trouble<'_>) -> Verdict {
+    fn decide(&self, snapshot: &Snapshot, trouble: AttemptError<'_>) -> Verdict {
         let known = self.job.aim.key().and_then(|key| snapshot.conflict(key.keyspace));
         let keyspace = known.map_or(KeyspaceHere::Unknown, |_| KeyspaceHere::Known);
         retry::decide(trouble, self.job.operation, keyspace)

@@ -10,7 +10,7 @@ use super::name;
 use crate::error::Operation::{Read, Write};
 use crate::retry::KeyspaceHere::{Known, Unknown};
 use crate::retry::Verdict::{OtherDc, OtherNode, Stop};
-use crate::retry::{RetryBudget, Trouble, decide};
+use crate::retry::{AttemptError, RetryBudget, decide};
 
 #[test]
 fn the_table_holds() {
@@ -25,25 +25,25 @@ fn the_table_holds() {
     let internal = Failure::Internal { detail: String::new() };
     let denied = Failure::Denied { operation: String::new(), needed: String::new() };
     let table = [
-        (Trouble::NotSent, OtherNode, OtherNode),
-        (Trouble::NoAnswer, OtherNode, Stop),
-        (Trouble::Failed(&not_serving), OtherNode, OtherNode),
-        (Trouble::Failed(&overloaded), OtherNode, OtherNode),
-        (Trouble::Failed(&storage), OtherNode, OtherNode),
-        (Trouble::Failed(&unavailable), OtherDc, OtherDc),
-        (Trouble::Failed(&Failure::SessionBehind { answered: 2 }), OtherDc, OtherDc),
-        (Trouble::Failed(&deadline), OtherNode, Stop),
-        (Trouble::Failed(&lost), OtherNode, Stop),
-        (Trouble::Failed(&unknown_keyspace), OtherNode, OtherNode),
-        (Trouble::Failed(&Failure::Invalid(Invalid::EmptyKey)), Stop, Stop),
-        (Trouble::Failed(&denied), Stop, Stop),
-        (Trouble::Failed(&internal), Stop, Stop),
+        (AttemptError::NotSent, OtherNode, OtherNode),
+        (AttemptError::NoAnswer, OtherNode, Stop),
+        (AttemptError::Failed(&not_serving), OtherNode, OtherNode),
+        (AttemptError::Failed(&overloaded), OtherNode, OtherNode),
+        (AttemptError::Failed(&storage), OtherNode, OtherNode),
+        (AttemptError::Failed(&unavailable), OtherDc, OtherDc),
+        (AttemptError::Failed(&Failure::SessionBehind { answered: 2 }), OtherDc, OtherDc),
+        (AttemptError::Failed(&deadline), OtherNode, Stop),
+        (AttemptError::Failed(&lost), OtherNode, Stop),
+        (AttemptError::Failed(&unknown_keyspace), OtherNode, OtherNode),
+        (AttemptError::Failed(&Failure::Invalid(Invalid::EmptyKey)), Stop, Stop),
+        (AttemptError::Failed(&denied), Stop, Stop),
+        (AttemptError::Failed(&internal), Stop, Stop),
     ];
     for (trouble, read, write) in table {
         assert_eq!(decide(trouble, Read, Known), read, "{trouble:?}");
         assert_eq!(decide(trouble, Write, Known), write, "{trouble:?}");
     }
-    let unknown_here = Trouble::Failed(&unknown_keyspace);
+    let unknown_here = AttemptError::Failed(&unknown_keyspace);
     assert_eq!(decide(unknown_here, Read, Unknown), Stop);
     assert_eq!(decide(unknown_here, Write, Unknown), Stop);
 }

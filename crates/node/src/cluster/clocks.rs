@@ -12,7 +12,7 @@ use atoll_protocol::time::WallTime;
 use parking_lot::Mutex;
 
 use crate::runtime::env::Env;
-use crate::telemetry::conditions::{Conditions, Trouble};
+use crate::telemetry::conditions::{ConditionKind, Conditions};
 
 /// The clocks of the other nodes, as bases of this process.
 #[derive(Debug, Default)]
@@ -50,7 +50,7 @@ impl Clocks {
         let right = agreed.unwrap_or(own);
         for (name, base) in others.values() {
             if agree(*base, right) {
-                conditions.clear(Trouble::ClockWrong, name.as_str());
+                conditions.clear(ConditionKind::ClockWrong, name.as_str());
                 continue;
             }
             let other = if agreed.is_some() { "that of most nodes" } else { "this node's" };
@@ -58,16 +58,16 @@ impl Clocks {
                 "the clock of {name} is {} {other}; check its time synchronisation",
                 distance(*base, right)
             );
-            conditions.raise(Trouble::ClockWrong, name.as_str(), detail);
+            conditions.raise(ConditionKind::ClockWrong, name.as_str(), detail);
         }
         if agree(own, right) {
-            conditions.clear(Trouble::ClockWrong, "");
+            conditions.clear(ConditionKind::ClockWrong, "");
         } else {
             let detail = format!(
                 "this machine's clock is {} that of most nodes; the node goes by theirs. Check its time synchronisation",
                 distance(own, right)
             );
-            conditions.raise(Trouble::ClockWrong, "", detail);
+            conditions.raise(ConditionKind::ClockWrong, "", detail);
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::runtime::env::Env;
 
 /// What can be wrong. Its name in JSON is its name here, in lower case with dashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Trouble {
+pub enum ConditionKind {
     /// The data directory takes no writes: no space, quota, inodes or open files are left.
     DiskFull,
     /// The data directory lacks what the node had; it is being filled from other replicas, and answers no reads.
@@ -55,7 +55,7 @@ pub struct Conditions {
 }
 
 /// What is wrong, and with what.
-type Key = (Trouble, String);
+type Key = (ConditionKind, String);
 
 #[derive(Debug)]
 struct Raised {
@@ -63,7 +63,7 @@ struct Raised {
     since: MonoTime,
 }
 
-impl Trouble {
+impl ConditionKind {
     /// Its name in JSON.
     pub fn code(self) -> &'static str {
         match self {
@@ -111,7 +111,7 @@ impl Conditions {
     }
 
     /// Says that something is wrong with `subject` (empty: with the node itself). `detail` names the cause and what to do.
-    pub fn raise(&self, trouble: Trouble, subject: &str, detail: impl Into<String>) {
+    pub fn raise(&self, trouble: ConditionKind, subject: &str, detail: impl Into<String>) {
         let detail = cut_reason(detail.into());
         let mut raised = self.raised.lock();
         let since = self.env.mono();
@@ -132,7 +132,7 @@ impl Conditions {
     }
 
     /// Says that it is over; nothing happens if it was not raised.
-    pub fn clear(&self, trouble: Trouble, subject: &str) {
+    pub fn clear(&self, trouble: ConditionKind, subject: &str) {
         let ended = self.raised.lock().remove(&(trouble, subject.to_owned()));
         if let Some(Raised { detail, since }) = ended {
             let lasted = self.env.mono().since(since);
@@ -141,7 +141,7 @@ impl Conditions {
     }
 
     /// Whether `trouble` was raised, for whatever subject.
-    pub fn has(&self, trouble: Trouble) -> bool {
+    pub fn has(&self, trouble: ConditionKind) -> bool {
         self.raised.lock().keys().any(|(raised, _)| *raised == trouble)
     }
 
@@ -170,18 +170,20 @@ mod tests {
     #[tokio::test]
     async fn a_condition_stands_from_the_first_word_to_the_last() {
         let conditions = Conditions::new(RealEnv::create());
-        conditions.raise(Trouble::KeyspaceDefinedTwice, "carts", "two definitions");
-        conditions.raise(Trouble::DiskFull, "", "no space");
-        conditions.raise(Trouble::DiskFull, "", "no inodes");
+        conditions.raise(ConditionKind::KeyspaceDefinedTwice, "carts", "two definitions");
+        conditions.raise(ConditionKind::DiskFull, "", "no space");
+        conditions.raise(ConditionKind::DiskFull, "", "no inodes");
         let told = |conditions: &Conditions| -> Vec<(String, String)> {
             conditions.list().into_iter().map(|one| (one.code, one.detail)).collect()
         };
         let pair = |code: &str, detail: &str| (code.to_owned(), detail.to_owned());
         let renamed = pair("keyspace-defined-twice", "two definitions");
         assert_eq!(told(&conditions), [pair("disk-full", "no inodes"), renamed.clone()]);
-        assert!(conditions.has(Trouble::DiskFull) && !conditions.has(Trouble::ClockWrong));
-        conditions.clear(Trouble::DiskFull, "");
-        conditions.clear(Trouble::DiskFull, "");
+        assert!(
+            conditions.has(ConditionKind::DiskFull) && !conditions.has(ConditionKind::ClockWrong)
+        );
+        conditions.clear(ConditionKind::DiskFull, "");
+        conditions.clear(ConditionKind::DiskFull, "");
         assert_eq!(told(&conditions), [renamed]);
     }
 }

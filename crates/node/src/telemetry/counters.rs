@@ -131,7 +131,7 @@ impl Counters {
     }
 
     /// What a node told of `counter`; `None` if it is older than that.
-    pub fn told(activity: &Activity, counter: Counter) -> Option<u64> {
+    pub fn from_activity(activity: &Activity, counter: Counter) -> Option<u64> {
         activity.counter(COUNTERS.get(counter as usize)?.0)
     }
 

@@ -9,7 +9,7 @@ use crate::telemetry::{DurationHistogram, Durations, Sample, Value};
 
 /// What a client asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Asked {
+pub enum RequestKind {
     /// A get at this level.
     Get(Level),
     /// A put at this level.
@@ -70,10 +70,10 @@ type OfLevels = [[DurationHistogram; RESULTS.len()]; LEVELS.len()];
 
 impl RequestDurations {
     /// Counts a request that took so long, and failed or not.
-    pub fn record(&self, asked: Asked, took: Duration, failure: Option<&Failure>) {
+    pub fn record(&self, asked: RequestKind, took: Duration, failure: Option<&Failure>) {
         let (operation, level) = match asked {
-            Asked::Get(level) => (&self.gets, level),
-            Asked::Put(level) => (&self.puts, level),
+            RequestKind::Get(level) => (&self.gets, level),
+            RequestKind::Put(level) => (&self.puts, level),
         };
         let histogram = operation.get(place_of(level)).and_then(|it| it.get(result_of(failure)));
         if let Some(histogram) = histogram {
@@ -193,13 +193,13 @@ mod tests {
         let durations = RequestDurations::default();
         let millis = Duration::from_millis;
         let refused = crate::request::coordinator::overloaded(Limit::OperationsInflight);
-        durations.record(Asked::Get(Level::One), millis(700), None);
+        durations.record(RequestKind::Get(Level::One), millis(700), None);
         let before = durations.totals(Scope::OwnDatacenter);
         for _ in 0..99 {
-            durations.record(Asked::Get(Level::LocalQuorum), millis(4), None);
+            durations.record(RequestKind::Get(Level::LocalQuorum), millis(4), None);
         }
-        durations.record(Asked::Put(Level::EachQuorum), millis(150), None);
-        durations.record(Asked::Put(Level::LocalQuorum), millis(1), Some(&refused));
+        durations.record(RequestKind::Put(Level::EachQuorum), millis(150), None);
+        durations.record(RequestKind::Put(Level::LocalQuorum), millis(1), Some(&refused));
         let lately = durations.totals(Scope::OwnDatacenter).since(&before);
         assert_eq!((lately.served(), lately.refused, lately.p99()), (100, 1, millis(5)));
         let all = durations.totals(Scope::Everywhere);
@@ -212,8 +212,8 @@ mod tests {
         let unknown =
             Failure::Unknown { level: Level::LocalQuorumPlus(2), dc: None, needed: 3, acked: 2 };
         let took = Duration::from_millis(3);
-        durations.record(Asked::Get(Level::One), took, None);
-        durations.record(Asked::Put(Level::LocalQuorumPlus(2)), took, Some(&unknown));
+        durations.record(RequestKind::Get(Level::One), took, None);
+        durations.record(RequestKind::Put(Level::LocalQuorumPlus(2)), took, Some(&unknown));
         let labels = |sample: &Sample| {
             sample.labels.iter().map(|(_, value)| value.clone()).collect::<Vec<_>>().join(" ")
         };

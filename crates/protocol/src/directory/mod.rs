@@ -6,7 +6,7 @@
 //! 1. On every new connection a node presents its directory ([`Presented`]).
 //! 2. The other one compares that with what it remembers, durably, of the node's directory ([`Remembered::judge`]).
 //! 3. A directory that another node finds [`Outdated`](Verdict::Outdated) answers no reads until it has caught up with the
-//!    other replicas ([`Standing::Filling`]). Then it takes a greater *generation*, which overrules what was remembered.
+//!    other replicas ([`ServingState::Filling`]). Then it takes a greater *generation*, which overrules what was remembered.
 //! 4. Once another directory was let in, the one before it is outdated, too, should it come back.
 //!
 //! Invariants
@@ -27,6 +27,10 @@ use crate::mutants::{Mutant, seeded_bug};
 pub use opening::{Found, Noted, Opening};
 pub use serving::{CaughtUp, Opinion, Source, standing};
 
+/// The released name of [`ServingState`].
+#[deprecated(note = "renamed to `ServingState`")]
+pub type Standing = ServingState;
+
 /// A data directory as its node presents it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Presented {
@@ -35,7 +39,7 @@ pub struct Presented {
     /// The directory and how far it is.
     pub progress: Progress,
     /// Whether its node answers reads.
-    pub standing: Standing,
+    pub standing: ServingState,
     /// Whether it has a past.
     pub origin: Origin,
 }
@@ -55,7 +59,7 @@ pub struct Progress {
 
 /// Whether a node answers reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Standing {
+pub enum ServingState {
     /// Not all other nodes have been asked yet.
     Undecided,
     /// It does.
@@ -63,7 +67,7 @@ pub enum Standing {
     /// It catches up with other replicas first; it takes writes.
     Filling,
     /// Its directory is new, and no other node has said yet whether it had another one before: it takes writes, and answers no
-    /// reads. Nodes that do not know this are told [`Undecided`](Self::Undecided) instead ([`Standing::told`]).
+    /// reads. Nodes that do not know this are told [`Undecided`](Self::Undecided) instead ([`ServingState::told`]).
     Unconfirmed,
 }
 
@@ -76,7 +80,7 @@ pub enum Origin {
     Used,
 }
 
-impl Standing {
+impl ServingState {
     /// As other nodes are told.
     pub fn told(self) -> Self {
         if self == Self::Unconfirmed { Self::Undecided } else { self }

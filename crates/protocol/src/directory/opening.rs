@@ -3,7 +3,7 @@
 //! Metadata and store are written separately, and either can be lost or replaced without the other. The store therefore
 //! holds the id of the directory that it belongs to, and the metadata how far the store was.
 
-use super::{Origin, Standing};
+use super::{Origin, ServingState};
 use crate::ids::DirectoryId;
 use crate::mutants::{Mutant, seeded_bug};
 
@@ -31,7 +31,7 @@ pub struct Noted {
     /// Sequence number that its store had reached.
     pub sequence: u64,
     /// Whether it was being filled.
-    pub standing: Standing,
+    pub standing: ServingState,
 }
 
 /// What a node goes on from.
@@ -42,7 +42,7 @@ pub enum Opening {
     /// It is whole, as far as it can tell by itself.
     Whole {
         /// Whether other replicas have to fill it before it answers reads.
-        standing: Standing,
+        standing: ServingState,
     },
     /// Its store, or its metadata, was lost or replaced: it is another directory from now on.
     Torn {
@@ -58,7 +58,7 @@ impl Found {
         match self.noted {
             None if !self.is_used && is_empty => Opening::Blank,
             None if !self.is_used => Opening::Torn { lost: "the metadata" },
-            None => Opening::Whole { standing: Standing::Undecided },
+            None => Opening::Whole { standing: ServingState::Undecided },
             Some(noted) => {
                 let is_bound = self.bound_to == Some(noted.directory);
                 if (is_bound && self.sequence >= noted.sequence)
@@ -83,17 +83,19 @@ impl Opening {
     }
 
     /// How the node begins: a directory that was being filled goes on with that, one that lost something begins.
-    pub fn standing(self) -> Standing {
+    pub fn standing(self) -> ServingState {
         match self {
-            Self::Whole { standing: Standing::Filling } | Self::Torn { .. } => Standing::Filling,
-            Self::Blank | Self::Whole { .. } => Standing::Undecided,
+            Self::Whole { standing: ServingState::Filling } | Self::Torn { .. } => {
+                ServingState::Filling
+            }
+            Self::Blank | Self::Whole { .. } => ServingState::Undecided,
         }
     }
 
     /// What is stored until the others have spoken: a directory that begins may be one that was emptied.
-    pub fn stored(self) -> Standing {
+    pub fn stored(self) -> ServingState {
         match self {
-            Self::Blank | Self::Torn { .. } => Standing::Unconfirmed,
+            Self::Blank | Self::Torn { .. } => ServingState::Unconfirmed,
             Self::Whole { standing } => standing,
         }
     }
@@ -105,7 +107,7 @@ mod tests {
 
     const HERE: DirectoryId = DirectoryId(7);
 
-    fn noted(sequence: u64, standing: Standing) -> Option<Noted> {
+    fn noted(sequence: u64, standing: ServingState) -> Option<Noted> {
         Some(Noted { directory: HERE, sequence, standing })
     }
 
@@ -115,15 +117,15 @@ mod tests {
             let opening = Found { noted, is_used, bound_to, sequence }.judge();
             (opening.origin(), opening.standing())
         };
-        let serving = noted(90, Standing::Serving);
-        let begins = (Origin::Used, Standing::Undecided);
-        let fills = (Origin::Used, Standing::Filling);
+        let serving = noted(90, ServingState::Serving);
+        let begins = (Origin::Used, ServingState::Undecided);
+        let fills = (Origin::Used, ServingState::Filling);
         for (what, got, wanted) in [
-            ("new", found(None, false, None, 0), (Origin::Blank, Standing::Undecided)),
+            ("new", found(None, false, None, 0), (Origin::Blank, ServingState::Undecided)),
             (
                 "new, and ended in the midst of its first start",
                 found(None, false, Some(HERE), 1),
-                (Origin::Blank, Standing::Undecided),
+                (Origin::Blank, ServingState::Undecided),
             ),
             ("of a version without ids", found(None, true, None, 500), begins),
             ("metadata lost", found(None, false, Some(HERE), 500), fills),
@@ -134,7 +136,7 @@ mod tests {
             ("older store", found(serving, true, Some(HERE), 89), fills),
             (
                 "restarted while it was being filled",
-                found(noted(90, Standing::Filling), true, Some(HERE), 95),
+                found(noted(90, ServingState::Filling), true, Some(HERE), 95),
                 fills,
             ),
         ] {

@@ -7,7 +7,7 @@
 //!    has acknowledged is at one of these.
 //! 3. Where so many complete owners do not exist, all owners have to be asked; nothing more can be known then.
 
-use super::{Standing, Verdict};
+use super::{ServingState, Verdict};
 use crate::ids::DcIndex;
 use crate::mutants::{Mutant, seeded_bug};
 
@@ -26,23 +26,24 @@ pub enum Opinion {
 
 /// Whether a node answers reads, given what the others say of its directory. `now` is what it does so far, and `stored` what its
 /// data directory says.
-pub fn standing(now: Standing, stored: Standing, opinions: &[Opinion]) -> Standing {
+pub fn standing(now: ServingState, stored: ServingState, opinions: &[Opinion]) -> ServingState {
     let is_outdated = |opinion: &Opinion| {
         matches!(opinion, Opinion::Said(Verdict::Outdated { .. } | Verdict::Rival))
     };
     if opinions.iter().any(is_outdated) {
-        return Standing::Filling;
+        return ServingState::Filling;
     }
-    if matches!(now, Standing::Serving | Standing::Filling) || opinions.contains(&Opinion::Expected)
+    if matches!(now, ServingState::Serving | ServingState::Filling)
+        || opinions.contains(&Opinion::Expected)
     {
         return now;
     }
     let is_alone =
         !opinions.is_empty() && opinions.iter().all(|opinion| *opinion == Opinion::Unreachable);
-    if is_alone && stored == Standing::Unconfirmed && !seeded_bug(Mutant::LoneDirectoryServes) {
-        return Standing::Unconfirmed;
+    if is_alone && stored == ServingState::Unconfirmed && !seeded_bug(Mutant::LoneDirectoryServes) {
+        return ServingState::Unconfirmed;
     }
-    Standing::Serving
+    ServingState::Serving
 }
 
 /// Another owner of a partition, to a node that catches up.
@@ -51,7 +52,7 @@ pub struct Source {
     /// Its datacenter.
     pub dc: DcIndex,
     /// Whether it answers reads itself.
-    pub standing: Standing,
+    pub standing: ServingState,
     /// Whether the node has caught up with it.
     pub is_repaired: bool,
 }
@@ -92,11 +93,11 @@ impl CaughtUp {
 impl Source {
     /// An owner in `dc` that is gone for good. It is not waited for, but what it has acknowledged must come from others.
     pub fn lost(dc: DcIndex) -> Self {
-        Self { dc, standing: Standing::Filling, is_repaired: true }
+        Self { dc, standing: ServingState::Filling, is_repaired: true }
     }
 
     fn is_complete(&self) -> bool {
-        self.is_repaired && self.standing == Standing::Serving
+        self.is_repaired && self.standing == ServingState::Serving
     }
 }
 
@@ -106,7 +107,7 @@ mod tests {
 
     #[test]
     fn a_started_node_serves_once_no_other_objects() {
-        use Standing::{Filling, Serving, Unconfirmed, Undecided};
+        use ServingState::{Filling, Serving, Unconfirmed, Undecided};
         let outdated = Opinion::Said(Verdict::Outdated { generation: 1 });
         let (fine, new) = (Opinion::Said(Verdict::Confirmed), Opinion::Said(Verdict::Unknown));
         let away = Opinion::Unreachable;
@@ -136,12 +137,12 @@ mod tests {
         }
     }
 
-    fn caught_up(dc: u8, standing: Standing) -> Source {
+    fn caught_up(dc: u8, standing: ServingState) -> Source {
         Source { dc: DcIndex(dc), standing, is_repaired: true }
     }
 
     fn unmended(dc: u8) -> Source {
-        Source { dc: DcIndex(dc), standing: Standing::Serving, is_repaired: false }
+        Source { dc: DcIndex(dc), standing: ServingState::Serving, is_repaired: false }
     }
 
     /// Each row: other owners as `+` caught up with and complete, `~` caught up with but being filled itself, `-` neither; those of the
@@ -167,8 +168,8 @@ mod tests {
         ] {
             let parse = |text: &str, dc| -> Vec<Source> {
                 let one = |mark| match mark {
-                    '+' => caught_up(dc, Standing::Serving),
-                    '~' => caught_up(dc, Standing::Filling),
+                    '+' => caught_up(dc, ServingState::Serving),
+                    '~' => caught_up(dc, ServingState::Filling),
                     _ => unmended(dc),
                 };
                 text.chars().map(one).collect()
@@ -185,7 +186,7 @@ mod tests {
             let (quorum, others) = (factor / 2 + 1, factor - 1);
             for asked in 0_u32..1 << others {
                 let source = |at| match asked >> at & 1 {
-                    1 => caught_up(0, Standing::Serving),
+                    1 => caught_up(0, ServingState::Serving),
                     _ => unmended(0),
                 };
                 let sources: Vec<Source> = (0..others).map(source).collect();

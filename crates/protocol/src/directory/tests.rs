@@ -5,7 +5,7 @@ fn progress(directory: u64, starts: u64, boot: u64, sequence: u64) -> Progress {
 }
 
 fn presented(generation: u64, progress: Progress) -> Presented {
-    Presented { generation, progress, standing: Standing::Undecided, origin: Origin::Used }
+    Presented { generation, progress, standing: ServingState::Undecided, origin: Origin::Used }
 }
 
 fn remembered(generation: u64, progress: Progress) -> Remembered {

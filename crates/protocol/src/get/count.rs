@@ -7,7 +7,7 @@ use crate::quorum::Tally;
 
 impl GetMachine {
     /// The replicas on which an answer given now would stand.
-    pub(super) fn standing(&self) -> Tally {
+    pub(super) fn counted_replicas(&self) -> Tally {
         let digest = self.digest;
         if self.plan.spec.demands_write_back() || self.extended_before.is_some() {
             let hedged = self.hedge.has_fired && seeded_bug(Mutant::OverdueReadCounts);
@@ -19,7 +19,7 @@ impl GetMachine {
     }
 
     pub(super) fn stands(&self) -> bool {
-        self.plan.spec.shortfall(&self.standing()).is_none()
+        self.plan.spec.shortfall(&self.counted_replicas()).is_none()
     }
 
     pub(super) fn tally(&self, counts: impl Fn(&ReplicaState) -> bool) -> Tally {

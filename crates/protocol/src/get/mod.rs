@@ -273,14 +273,14 @@ impl GetMachine {
         if has_answers && self.is_behind() {
             return self.seek(now, answered.acked_total(), out);
         }
-        let standing = self.standing();
-        match self.plan.spec.shortfall(&standing) {
+        let counted = self.counted_replicas();
+        match self.plan.spec.shortfall(&counted) {
             None => self.finish(Ok(self.outcome(&answered)), out),
             Some(short) if now >= self.plan.deadline => {
                 self.finish(Err(GetError::Deadline(short)), out);
             }
             Some(_) => {
-                self.read_all_if_late(now, &standing, out);
+                self.read_all_if_late(now, &counted, out);
                 self.ask_more(out);
             }
         }

@@ -91,11 +91,11 @@ impl GetMachine {
         }
     }
 
-    /// Reads every idle replica that would add to `standing`, once the get is late.
+    /// Reads every idle replica that would add to `counted`, once the get is late.
     pub(super) fn read_all_if_late(
         &mut self,
         now: MonoTime,
-        standing: &Tally,
+        counted: &Tally,
         out: &mut Vec<GetEffect>,
     ) {
         if now < self.read_all_at || seeded_bug(Mutant::GetSpeculatesOnce) {
@@ -103,7 +103,7 @@ impl GetMachine {
         }
         let slots = self.plan.replicas.iter().zip(&self.states).enumerate();
         let helpful = slots.filter(|(_, (replica, state))| {
-            **state == ReplicaState::Idle && self.plan.spec.wants(standing, *replica)
+            **state == ReplicaState::Idle && self.plan.spec.wants(counted, *replica)
         });
         for index in helpful.map(|(index, _)| index).collect::<Vec<_>>() {
             self.read(index, ReadReason::Late, out);

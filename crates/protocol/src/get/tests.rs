@@ -295,16 +295,12 @@ impl World {
         assert_eq!(*joined, self.replied, "the answer is the join of all replies");
         let nodes = self.cluster.replicas.iter().map(|replica| replica.node);
         let holders = nodes.filter(|node| self.held[usize::from(node.0)] == *joined);
-        let standing = if matches!(self.level, Level::One | Level::LocalOne) {
+        let counted = if matches!(self.level, Level::One | Level::LocalOne) {
             self.cluster.acks(self.replied_by.iter().copied())
         } else {
             self.cluster.acks(holders)
         };
-        assert!(
-            is_met(self.level, &self.cluster.counts(), self.local, &standing),
-            "{}",
-            self.level
-        );
+        assert!(is_met(self.level, &self.cluster.counts(), self.local, &counted), "{}", self.level);
         assert!(usize::from(outcome.answered) <= self.replied_by.len());
         assert!(usize::from(outcome.stale) <= self.replied_by.len());
     }
@@ -480,8 +476,8 @@ fn a_quorum_get_sees_every_quorum_put() {
             if world.finishes == 1 && world.failures <= 1 && !world.machine.joined().is_empty() {
                 assert_eq!(text(world.machine.joined()), "{a}");
             }
-            let standing = world.held.iter().filter(|held| text(held) == "{a}").count();
-            assert!(standing >= 2);
+            let counted = world.held.iter().filter(|held| text(held) == "{a}").count();
+            assert!(counted >= 2);
             world.end();
         }
     }

@@ -14,8 +14,8 @@ use crate::time::MonoTime;
 
 /// The stand-ins of one put, by the slot of the replica in the plan.
 #[derive(Debug, Default)]
-pub(super) struct StandIns {
-    slots: Vec<Option<StandIn>>,
+pub(super) struct Fallbacks {
+    slots: Vec<Option<Fallback>>,
     /// Fallbacks that have not been used, with their datacenters.
     left: Vec<(NodeIndex, DcIndex)>,
     dcs: Vec<DcIndex>,
@@ -24,19 +24,19 @@ pub(super) struct StandIns {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct StandIn {
+struct Fallback {
     node: NodeIndex,
-    state: StandInState,
+    state: FallbackState,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum StandInState {
+enum FallbackState {
     Waiting,
     Acked,
     Failed,
 }
 
-impl StandIns {
+impl Fallbacks {
     /// None yet. A put without fallbacks has no slots, and allocates nothing.
     pub(super) fn new(plan: &PutPlan) -> Self {
         if plan.fallbacks.is_empty() {
@@ -55,7 +55,7 @@ impl StandIns {
         let dc = *self.dcs.get(slot).filter(|_| self.paired.get(slot) == Some(&false))?;
         let next = self.left.iter().position(|(_, of)| *of == dc)?;
         let (node, _) = self.left.remove(next);
-        *self.slots.get_mut(slot)? = Some(StandIn { node, state: StandInState::Waiting });
+        *self.slots.get_mut(slot)? = Some(Fallback { node, state: FallbackState::Waiting });
         debug_assert!(self.are_distinct(), "no node stands in twice");
         Some(node)
     }
@@ -69,26 +69,26 @@ impl StandIns {
     pub(super) fn ack(&mut self, from: NodeIndex, replicas: &[ReplicaState]) -> Option<usize> {
         let slot = self.slot_of(from)?;
         let stand_in = self.slots.get_mut(slot)?.as_mut()?;
-        if stand_in.state != StandInState::Waiting {
+        if stand_in.state != FallbackState::Waiting {
             return None;
         }
         if replicas.get(slot) == Some(&ReplicaState::Acked) {
             // Too late: it is kept all the same, and handed over as what is known already.
-            stand_in.state = StandInState::Failed;
+            stand_in.state = FallbackState::Failed;
             return None;
         }
-        stand_in.state = StandInState::Acked;
+        stand_in.state = FallbackState::Acked;
         debug_assert!(self.has_acked(slot), "it counts once, here");
         Some(slot)
     }
 
-    fn state(&self, slot: usize) -> Option<StandInState> {
+    fn state(&self, slot: usize) -> Option<FallbackState> {
         Some(self.slots.get(slot)?.as_ref()?.state)
     }
 
     /// Whether the stand-in of `slot` has acknowledged.
     pub(super) fn has_acked(&self, slot: usize) -> bool {
-        self.state(slot) == Some(StandInState::Acked)
+        self.state(slot) == Some(FallbackState::Acked)
     }
 
     /// How many have.
@@ -107,8 +107,10 @@ impl StandIns {
 impl PutMachine {
     /// The replica of `slot` will not answer: a fallback stands in for it, or does so already, or it counts as failed.
     pub(super) fn stand_in_or_fail(&mut self, slot: usize, out: &mut Vec<PutEffect>) {
-        let is_covered =
-            matches!(self.stand_ins.state(slot), Some(StandInState::Waiting | StandInState::Acked));
+        let is_covered = matches!(
+            self.fallbacks.state(slot),
+            Some(FallbackState::Waiting | FallbackState::Acked)
+        );
         if is_covered || self.stage != Stage::Pending || self.stand_in(slot, out) {
             return;
         }
@@ -120,12 +122,12 @@ impl PutMachine {
     }
 
     pub(super) fn on_stand_in_failed(&mut self, from: NodeIndex, out: &mut Vec<PutEffect>) {
-        let Some(slot) = self.stand_ins.slot_of(from) else { return };
-        if self.stand_ins.state(slot) != Some(StandInState::Waiting) {
+        let Some(slot) = self.fallbacks.slot_of(from) else { return };
+        if self.fallbacks.state(slot) != Some(FallbackState::Waiting) {
             return;
         }
-        if let Some(Some(stand_in)) = self.stand_ins.slots.get_mut(slot) {
-            stand_in.state = StandInState::Failed;
+        if let Some(Some(stand_in)) = self.fallbacks.slots.get_mut(slot) {
+            stand_in.state = FallbackState::Failed;
         }
         if self.states.get(slot) == Some(&ReplicaState::Failed) {
             self.stand_in_or_fail(slot, out);
@@ -142,7 +144,7 @@ impl PutMachine {
             let is_other =
                 self.plan.replicas.get(slot).is_some_and(|r| r.node != self.plan.coordinator);
             let is_waiting = self.states.get(slot) == Some(&ReplicaState::Waiting);
-            if is_other && is_waiting && self.stand_ins.state(slot).is_none() {
+            if is_other && is_waiting && self.fallbacks.state(slot).is_none() {
                 self.stand_in(slot, out);
             }
         }
@@ -151,7 +153,7 @@ impl PutMachine {
     /// Has the next fallback stand in for `slot`; false if there is none.
     fn stand_in(&mut self, slot: usize, out: &mut Vec<PutEffect>) -> bool {
         let owner = self.plan.replicas.get(slot).map(|replica| replica.node);
-        let (Some(owner), Some(to)) = (owner, self.stand_ins.assign(slot)) else { return false };
+        let (Some(owner), Some(to)) = (owner, self.fallbacks.assign(slot)) else { return false };
         assert!(owner != to, "a node does not stand in for itself");
         debug_assert!(self.position(to).is_none(), "a fallback is no replica of the key");
         out.push(PutEffect::Hold { to, owner });

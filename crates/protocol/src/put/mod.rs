@@ -40,7 +40,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::quorum::{Tally, Verdict};
 use crate::time::MonoTime;
 
-use fallbacks::StandIns;
+use fallbacks::Fallbacks;
 
 pub use interface::{Liveness, Miss, PutEffect, PutError, PutInput, PutOutcome, PutPlan, Replica};
 pub(crate) use interface::{count_replicas, down};
@@ -68,7 +68,7 @@ enum Stage {
 pub struct PutMachine {
     plan: PutPlan,
     states: Vec<ReplicaState>,
-    stand_ins: StandIns,
+    fallbacks: Fallbacks,
     tally: Tally,
     rerelay_at: Option<MonoTime>,
     /// When fallbacks stand in for replicas that have not answered.
@@ -93,9 +93,9 @@ impl PutMachine {
         assert!(is_alive, "a coordinator can reach its own replica");
         debug_assert!(plan.is_consistent(), "the spec was made from these replicas");
         let mut alive = Tally::new(&plan.spec);
-        let mut stand_ins = StandIns::new(&plan);
+        let mut fallbacks = Fallbacks::new(&plan);
         for (slot, replica) in down(&plan.replicas) {
-            if stand_ins.assign(slot).is_none() {
+            if fallbacks.assign(slot).is_none() {
                 alive.fail(replica);
             }
         }
@@ -105,7 +105,7 @@ impl PutMachine {
         let tally = Tally::new(&plan.spec);
         let states = vec![ReplicaState::Waiting; plan.replicas.len()];
         Ok(Self {
-            stand_ins: StandIns::new(&plan),
+            fallbacks: Fallbacks::new(&plan),
             plan,
             states,
             tally,
@@ -129,7 +129,7 @@ impl PutMachine {
                 self.on_acked(from)
             }
             PutInput::Failed { from } | PutInput::Refused { from }
-                if self.stand_ins.slot_of(from).is_some() =>
+                if self.fallbacks.slot_of(from).is_some() =>
             {
                 self.on_stand_in_failed(from, out)
             }
@@ -238,7 +238,7 @@ impl PutMachine {
 
     fn on_acked(&mut self, from: NodeIndex) {
         let Some(index) = self.position(from) else {
-            let slot = self.stand_ins.ack(from, &self.states);
+            let slot = self.fallbacks.ack(from, &self.states);
             if let Some(replica) = slot.and_then(|slot| self.plan.replicas.get(slot)) {
                 self.tally.ack(replica);
             }
@@ -253,7 +253,7 @@ impl PutMachine {
             *state = ReplicaState::Acked;
             let replica = self.plan.replicas.get(index);
             // One copy counts for a replica: its own, or the one that is kept for it.
-            let counts = !self.stand_ins.has_acked(index) && self.completes_pair(index);
+            let counts = !self.fallbacks.has_acked(index) && self.completes_pair(index);
             if let Some(replica) = replica.filter(|_| counts) {
                 self.tally.ack(replica);
             }
@@ -288,7 +288,7 @@ impl PutMachine {
         let Some(state) = self.states.get_mut(index) else { return };
         let is_counted = *state == ReplicaState::Acked
             && self.stage == Stage::Pending
-            && !self.stand_ins.has_acked(index);
+            && !self.fallbacks.has_acked(index);
         if is_counted && !seeded_bug(Mutant::ReplacedAckCounts) {
             *state = ReplicaState::Failed;
             let partner = self.state_of_partner(index);
@@ -314,7 +314,7 @@ impl PutMachine {
         }
         let answer = match spec.failed_clause(&self.tally) {
             None => {
-                let held = self.stand_ins.acked();
+                let held = self.fallbacks.acked();
                 debug_assert!(held <= self.tally.acked_total(), "fallbacks count among all");
                 Ok(PutOutcome { acked: self.tally.acked_total() - held, held })
             }

@@ -70,11 +70,15 @@ pub use file::{DcEntry, LinkEntry, NodeEntry, TopologyFile};
 pub use intents::{InternalEdit, Loss};
 pub use keyspaces::{Dropped, KeyspaceEdit, Right};
 pub use member::{DirectoryVersion, Member};
-pub use owners::{Handover, Move, Place};
+pub use owners::{DcPartition, Handover, Move};
 pub use problem::{Problem, Problems};
 pub use raw::TopologyInvalid;
 pub use scaling::Provided;
 pub use tables::Placement;
+
+/// The released name of [`DcPartition`].
+#[deprecated(note = "renamed to `DcPartition`")]
+pub type Place = DcPartition;
 
 /// Highest capacity of a node in hundredths: 1 000.00.
 pub const CAPACITY_MAX: u32 = 100_000;

@@ -108,7 +108,7 @@ impl Display for RunFailure {
 pub type Verdict = Result<Outcome, RunFailure>;
 
 /// Carries out `job` in this process.
-pub fn carry_out(job: &Job, trace: Trace) -> Outcome {
+pub fn execute(job: &Job, trace: Trace) -> Outcome {
     let before = candidates::reached();
     let report = run(&job.plan(), trace);
     let mutant_reached = candidates::reached().saturating_sub(before);

@@ -38,7 +38,7 @@ use agenda::{Agenda, Turn};
 
 pub use agenda::Repeat;
 pub use describe::{describe_failure, describe_outcome, invariants, invariants_of_failure};
-pub use job::{Job, Outcome, RunFailure, Verdict, ViolationText, carry_out};
+pub use job::{Job, Outcome, RunFailure, Verdict, ViolationText, execute};
 pub use situations::{KNOWN, KNOWN_FAULTS};
 pub use summary::Summary;
 pub use worker::{Launch, Process, Worker};
@@ -197,7 +197,7 @@ fn serve_turns<W: Worker>(
             [] => Job::Seed { seed, tier },
             needs => Job::Plan(Box::new(Plan::draw_with(seed, tier, needs))),
         };
-        let verdict = thread.worker.carry_out(&job);
+        let verdict = thread.worker.execute(&job);
         let took = elapsed().saturating_sub(began);
         let process = thread.worker.process();
         debug_assert_ne!(turn.avoid, Some(process), "a second run needs another process");

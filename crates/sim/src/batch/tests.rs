@@ -17,7 +17,7 @@ struct Fake<F> {
 static PROCESSES: AtomicU64 = AtomicU64::new(1);
 
 impl<F: FnMut(u64, u64) -> Verdict> Worker for Fake<F> {
-    fn carry_out(&mut self, job: &Job) -> Verdict {
+    fn execute(&mut self, job: &Job) -> Verdict {
         if self.process == 0 {
             self.process = PROCESSES.fetch_add(1, Ordering::Relaxed);
         }

@@ -21,7 +21,7 @@ const SAID_BYTES_MAX: usize = 8 * 1_024;
 /// Carries out jobs, each in some process.
 pub trait Worker {
     /// Carries out `job`.
-    fn carry_out(&mut self, job: &Job) -> Verdict;
+    fn execute(&mut self, job: &Job) -> Verdict;
 
     /// The number of the process that carried out the last job; no two processes share one.
     fn process(&self) -> u64;
@@ -97,7 +97,7 @@ impl Process {
 }
 
 impl Worker for Process {
-    fn carry_out(&mut self, job: &Job) -> Verdict {
+    fn execute(&mut self, job: &Job) -> Verdict {
         let mut live = match self.live.take().map_or_else(|| self.start(), Ok) {
             Ok(live) => live,
             Err(error) => {
@@ -195,35 +195,35 @@ mod tests {
         let outcome = Outcome { trace_hash: 17, ..Outcome::default() };
         let answer = serde_json::to_string(&outcome).unwrap();
         let mut worker = shell(&format!("while read job; do echo '{answer}'; done"));
-        assert_eq!(worker.carry_out(&JOB), Ok(outcome.clone()));
+        assert_eq!(worker.execute(&JOB), Ok(outcome.clone()));
         let process = worker.process();
-        assert_eq!(worker.carry_out(&JOB), Ok(outcome.clone()));
+        assert_eq!(worker.execute(&JOB), Ok(outcome.clone()));
         assert_eq!(worker.process(), process);
         worker.renew();
-        assert_eq!(worker.carry_out(&JOB), Ok(outcome));
+        assert_eq!(worker.execute(&JOB), Ok(outcome));
         assert_ne!(worker.process(), process);
     }
 
     #[test]
     fn death_is_told_with_its_last_words_and_a_new_process_follows() {
         let mut worker = shell("read job; echo 'no way' >&2; exit 101");
-        let verdict = worker.carry_out(&JOB);
+        let verdict = worker.execute(&JOB);
         let Err(RunFailure::Died { how, said }) = verdict else { panic!("{verdict:?}") };
         assert!(how.contains("101") && said.contains("no way"), "{how}: {said}");
         let process = worker.process();
-        assert!(matches!(worker.carry_out(&JOB), Err(RunFailure::Died { .. })));
+        assert!(matches!(worker.execute(&JOB), Err(RunFailure::Died { .. })));
         assert_ne!(worker.process(), process);
     }
 
     #[test]
     fn a_run_without_end_is_ended() {
         let mut worker = shell("read job; exec sleep 60");
-        assert!(matches!(worker.carry_out(&JOB), Err(RunFailure::Hung { .. })));
+        assert!(matches!(worker.execute(&JOB), Err(RunFailure::Hung { .. })));
     }
 
     #[test]
     fn what_is_no_outcome_is_no_success() {
         let mut worker = shell("read job; echo hello; read job");
-        assert!(matches!(worker.carry_out(&JOB), Err(RunFailure::Died { .. })));
+        assert!(matches!(worker.execute(&JOB), Err(RunFailure::Died { .. })));
     }
 }

@@ -35,7 +35,7 @@ const JUST_HEARD: Duration = Duration::from_millis(200);
 
 /// What the checker must know of a run.
 #[derive(Clone, Debug)]
-pub struct Terms {
+pub struct RunParams {
     /// The shortest deadline of any client.
     pub deadline: Duration,
     /// Between two datacenters.
@@ -45,20 +45,20 @@ pub struct Terms {
 }
 
 /// Requests that failed although their level could be met.
-pub fn unavailable(history: &History, terms: &Terms) -> Vec<Violation> {
+pub fn unavailable(history: &History, params: &RunParams) -> Vec<Violation> {
     let ops = history.ops.iter().enumerate().map(|(at, op)| (Some(OpId(at)), op));
     let all = ops.chain(history.failed_pages.iter().map(|page| (None, page)));
     let violation = |(id, op): (Option<OpId>, &Op)| {
         let key = history.keys.get(op.key.0)?;
-        let invariant = if is_wrongly_denied(history, terms, op) {
+        let invariant = if is_wrongly_denied(history, params, op) {
             promise::DENIED
         } else {
             // A page needs the replicas of every partition.
             let replicas: Vec<_> = key
                 .all_owners()
-                .chain(terms.founders.iter().copied().filter(|_| id.is_none()))
+                .chain(params.founders.iter().copied().filter(|_| id.is_none()))
                 .collect();
-            let has_time = terms.deadline >= terms.round_trip * ROUND_TRIPS + LOCAL_WORK;
+            let has_time = params.deadline >= params.round_trip * ROUND_TRIPS + LOCAL_WORK;
             (has_time
                 && has_failed(op)
                 && !may_be_late_touch(history, op)
@@ -93,13 +93,13 @@ fn may_be_late_touch(history: &History, op: &Op) -> bool {
 }
 
 /// Clients do not retry "unknown keyspace". A node may say so only if other nodes have lost the definition, too.
-fn is_wrongly_denied(history: &History, terms: &Terms, op: &Op) -> bool {
+fn is_wrongly_denied(history: &History, params: &RunParams, op: &Op) -> bool {
     let only_it_forgot = history
         .forgettings
         .iter()
         .all(|lost| lost.node == op.node && lost.how == LossKind::Replaced);
     matches!(op.outcome, Outcome::Failed(Failure::Invalid(Invalid::UnknownKeyspace { .. })))
-        && terms.founders.len() > 1
+        && params.founders.len() > 1
         && only_it_forgot
 }
 

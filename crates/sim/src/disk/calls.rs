@@ -76,7 +76,7 @@ impl Disk for SimDisk {
             if is_directory(state, path) {
                 return Ok(0);
             }
-            if state.faults.space != Space::Room {
+            if state.faults.space != Space::Available {
                 return Err(state.full());
             }
             let mut dir = path;
@@ -268,7 +268,7 @@ fn create(state: &mut State, path: &str) -> io::Result<FileNumber> {
     if is_directory(state, path) {
         return Err(io::ErrorKind::IsADirectory.into());
     }
-    if state.faults.space != Space::Room {
+    if state.faults.space != Space::Available {
         return Err(state.full());
     }
     Ok(state.volume.create(path.into()))

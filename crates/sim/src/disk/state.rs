@@ -48,7 +48,7 @@ pub struct DiskFaults {
 pub enum Space {
     /// As much as its capacity says.
     #[default]
-    Room,
+    Available,
     /// None, and it says so.
     Full,
     /// None, but its free bytes do not show it, and a write may fit in part: another process fills it.
@@ -213,7 +213,7 @@ impl State {
     pub(super) fn set_len(&mut self, file: FileNumber, len: u64) -> io::Result<u64> {
         self.may_fail(self.faults.write_per_mille, "disk write error")?;
         let now = self.length(file);
-        if len > now && (self.faults.space != Space::Room || len - now > self.free_bytes()) {
+        if len > now && (self.faults.space != Space::Available || len - now > self.free_bytes()) {
             return Err(self.full());
         }
         if let Some(inode) = self.volume.file_mut(file) {
@@ -283,7 +283,7 @@ impl State {
         {
             return Ok(1 + self.prng.index(length - 1));
         }
-        if self.faults.space != Space::Room {
+        if self.faults.space != Space::Available {
             return Err(self.full());
         }
         let limit = self.length(file).saturating_add(self.free_bytes());

@@ -26,7 +26,7 @@ pub struct FaultId(pub u64);
 
 /// What is done to the directions from any of `from` to any of `to`.
 #[derive(Clone, Debug)]
-pub struct Trouble {
+pub struct Impairment {
     /// Senders.
     pub from: Vec<ProcessId>,
     /// Receivers.
@@ -70,7 +70,7 @@ pub(super) struct Conditions {
     /// Datacenter of each process.
     dcs: Vec<usize>,
     rtt: Duration,
-    troubles: BTreeMap<FaultId, Trouble>,
+    troubles: BTreeMap<FaultId, Impairment>,
     prng: BTreeMap<(usize, usize), Prng>,
     /// When a throttled direction has sent what it was given, in nanoseconds.
     busy_until: BTreeMap<(usize, usize), u64>,
@@ -90,7 +90,7 @@ impl Conditions {
         }
     }
 
-    pub(super) fn set(&mut self, id: FaultId, trouble: Trouble) {
+    pub(super) fn set(&mut self, id: FaultId, trouble: Impairment) {
         self.troubles.insert(id, trouble);
     }
 
@@ -180,7 +180,7 @@ impl Conditions {
 
     fn effects(&self, from: ProcessId, to: ProcessId) -> impl Iterator<Item = Effect> + '_ {
         let concerns =
-            move |trouble: &&Trouble| trouble.from.contains(&from) && trouble.to.contains(&to);
+            move |trouble: &&Impairment| trouble.from.contains(&from) && trouble.to.contains(&to);
         self.troubles.values().filter(concerns).map(|trouble| trouble.effect)
     }
 
@@ -199,7 +199,7 @@ impl Conditions {
 
 #[cfg(test)]
 mod tests {
-    use super::{Conditions, Delivery, Effect, FaultId, Trouble};
+    use super::{Conditions, Delivery, Effect, FaultId, Impairment};
     use crate::exec::ProcessId;
     use std::time::Duration;
 
@@ -210,8 +210,8 @@ mod tests {
         Conditions::new(3, vec![0, 1], Duration::from_millis(80))
     }
 
-    fn trouble(effect: Effect) -> Trouble {
-        Trouble { from: vec![A], to: vec![B], effect }
+    fn trouble(effect: Effect) -> Impairment {
+        Impairment { from: vec![A], to: vec![B], effect }
     }
 
     #[test]

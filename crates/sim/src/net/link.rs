@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use atoll_node::cluster::net::{Link, LinkClose, Protocol, Room, SendFailure, takes};
+use atoll_node::cluster::net::{Link, LinkClose, OutboxCapacity, Protocol, SendFailure, takes};
 use atoll_node::runtime::env::BoxFuture;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Identity;
@@ -212,7 +212,7 @@ impl Link for SimLink {
     fn send(&self, frame: Frame) -> Result<(), SendFailure> {
         let slots = self.net.shared.outbox_frames;
         self.speak(|here| {
-            let room = Room { free: slots.saturating_sub(here.flying), slots };
+            let room = OutboxCapacity { free: slots.saturating_sub(here.flying), slots };
             if room.free == 0 || (self.protocol == Protocol::Peer && !takes(room, &frame)) {
                 return Err(SendFailure::Full);
             }
@@ -223,12 +223,12 @@ impl Link for SimLink {
         Ok(())
     }
 
-    fn room(&self) -> Room {
+    fn room(&self) -> OutboxCapacity {
         let slots = self.net.shared.outbox_frames;
         let mut state = self.net.shared.state.lock();
         let pair = state.pairs.get_mut(&self.end.pair);
         let flying = pair.map_or(0, |pair| pair.ends_from(self.end.side).0.flying);
-        Room { free: slots.saturating_sub(flying), slots }
+        OutboxCapacity { free: slots.saturating_sub(flying), slots }
     }
 
     fn wait_for_slots(&self, frames: usize) -> BoxFuture<'_, ()> {

@@ -30,7 +30,7 @@ use parking_lot::Mutex;
 
 use crate::exec::{Exec, Owner, ProcessId};
 
-pub use conditions::{Effect, FaultId, Trouble};
+pub use conditions::{Effect, FaultId, Impairment};
 pub use dial::NodeTransport;
 
 use conditions::{Conditions, Delivery};
@@ -113,7 +113,7 @@ impl Net {
     }
 
     /// Puts a fault in force.
-    pub fn set(&self, id: FaultId, trouble: Trouble) {
+    pub fn set(&self, id: FaultId, trouble: Impairment) {
         self.shared.conditions.lock().set(id, trouble);
     }
 

@@ -13,7 +13,7 @@ use atoll_protocol::wire::{self, Envelope, Gossip, PeerNotice};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::{Effect, FaultId, Net, Trouble};
+use super::{Effect, FaultId, Impairment, Net};
 use crate::exec::{ClockSetting, Exec, Owner, ProcessId, Trace};
 
 fn identity(node: &str) -> Identity {
@@ -100,7 +100,7 @@ impl World {
 
     fn cut(&self) {
         let (from, to) = (vec![ProcessId(0)], vec![ProcessId(1)]);
-        self.net.set(FaultId(1), Trouble { from, to, effect: Effect::Cut });
+        self.net.set(FaultId(1), Impairment { from, to, effect: Effect::Cut });
     }
 }
 

@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use atoll_node::runtime::env::Env;
-use atoll_node::server::node::Beginning;
+use atoll_node::server::node::StartState;
 use atoll_node::store::replica::StoredKey;
 use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::record::Record;
@@ -212,7 +212,7 @@ impl Recorder {
     }
 
     /// Checks that a life which goes on under an old incarnation goes on above every counter that was ever seen of it.
-    pub fn check_counters(&self, node: NodeIndex, beginning: &Beginning) {
+    pub fn check_counters(&self, node: NodeIndex, beginning: &StartState) {
         // A new incarnation has none; that of the last clean stop goes on once all other nodes have confirmed it.
         let Some((incarnation, minted)) = &beginning.directory.resumable else { return };
         let is_of = |dot: &Dot| dot.incarnation == *incarnation;

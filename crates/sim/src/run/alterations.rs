@@ -32,7 +32,7 @@ const LIMITS: [u32; 2] = [1_000, 2_000];
 const KEEP: Duration = Duration::from_hours(24 * 365 * 100);
 
 /// Pause before a request is repeated.
-const AGAIN_AFTER: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Shared with the administrator, if the run has one.
 pub(super) type Altered = Option<Arc<Mutex<Stage>>>;
@@ -116,7 +116,7 @@ pub(super) fn alter_keyspaces(world: &World, span: Duration) -> Altered {
             }
         }
         while *shared.lock() == Stage::UnderFaults {
-            env.sleep(AGAIN_AFTER).await;
+            env.sleep(RETRY_DELAY).await;
         }
         alterer.check_erased().await;
         alterer.check_kept().await;
@@ -156,7 +156,7 @@ impl Alterer {
     async fn create(&mut self, keyspace: &Keyspace) {
         self.ask_any(&creation(keyspace)).await;
         while !matches!(self.look(&keyspace.name).await, Some((_, false))) {
-            self.admin.env.sleep(AGAIN_AFTER).await;
+            self.admin.env.sleep(RETRY_DELAY).await;
             self.ask_any(&creation(keyspace)).await;
         }
     }
@@ -222,7 +222,7 @@ impl Alterer {
                 // The first attempt may have failed, or gone by a clock that is ahead. So each node gets its turn.
                 self.drop_for_good_at(attempts % self.nodes).await;
                 attempts += 1;
-                env.sleep(4 * AGAIN_AFTER).await;
+                env.sleep(4 * RETRY_DELAY).await;
             }
             self.recorder.reach("keyspace erased");
         }
@@ -243,7 +243,7 @@ impl Alterer {
     async fn check_kept(&mut self) {
         let name = self.kept.name.clone();
         // Gossip brings the last change to all nodes.
-        self.admin.env.sleep(10 * AGAIN_AFTER).await;
+        self.admin.env.sleep(10 * RETRY_DELAY).await;
         for _ in 0..self.nodes {
             let Some((found, is_dropped)) = self.look(&name).await else { continue };
             let limit = found.record_bytes_max;
@@ -262,7 +262,7 @@ impl Alterer {
                     return self.recorder.find(INVARIANT, format!("`{name}` has lost {key:?}"));
                 }
                 self.restore().await;
-                self.admin.env.sleep(AGAIN_AFTER).await;
+                self.admin.env.sleep(RETRY_DELAY).await;
             }
         }
     }

@@ -28,7 +28,7 @@ use crate::world::{Newcomer, World};
 const PAUSE_MS_MAX: u64 = 2_000;
 
 /// Pause before a node is asked again.
-pub(super) const AGAIN_AFTER: Duration = Duration::from_millis(300);
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(300);
 
 /// Time in which a change that was given up is made after all, or never: a voter waits for five seconds after a start, and for two
 /// looks, before it proposes what it has accepted.
@@ -142,7 +142,7 @@ fn bring_newcomers(world: &World, control: &Control, changes: &Changes) {
             if control.is_over() {
                 return;
             }
-            admin.env.sleep(AGAIN_AFTER).await;
+            admin.env.sleep(RETRY_DELAY).await;
         }
         tell(Fate::There);
         joins.iter().for_each(|join| join());
@@ -181,7 +181,7 @@ async fn ask_newcomers(
         if let Some((Reply::Get { .. }, _)) = admin.ask(process.0, &get, Bytes::new()).await {
             recorder.reach("node that joined answered");
             for _ in 0..ATTEMPTS {
-                admin.env.sleep(AGAIN_AFTER).await;
+                admin.env.sleep(RETRY_DELAY).await;
                 if let Some((Reply::Page { .. }, _)) =
                     admin.ask(process.0, &scan, Bytes::new()).await
                 {
@@ -191,7 +191,7 @@ async fn ask_newcomers(
             }
             silent.pop();
         } else {
-            admin.env.sleep(AGAIN_AFTER).await;
+            admin.env.sleep(RETRY_DELAY).await;
         }
     }
 }
@@ -206,7 +206,7 @@ impl Admin {
     /// Asks the first node until the changes are made.
     pub(super) async fn insist(&mut self, edits: Vec<Edit>, recorder: &Recorder) {
         while self.change(0, edits.clone(), recorder).await.is_err() {
-            self.env.sleep(AGAIN_AFTER).await;
+            self.env.sleep(RETRY_DELAY).await;
         }
     }
 

@@ -26,7 +26,7 @@ use crate::world::World;
 const PAUSE_MS_MAX: u64 = 4_000;
 
 /// Between two looks at what nodes store.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Has an administrator make `count` changes.
 pub(super) fn change_factors(world: &World, control: &Control, count: u32) {
@@ -133,6 +133,6 @@ pub(super) fn check_dropped(world: &mut World, keys: &[KeyId]) {
             let detail = format!("node {} still stores key {}, which others own", node.0, key.0);
             return world.recorder.find("I16 what others own is dropped", detail);
         }
-        world.run_until(now.after(LOOK_EVERY), |_| false);
+        world.run_until(now.after(POLL_INTERVAL), |_| false);
     }
 }

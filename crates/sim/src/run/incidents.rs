@@ -14,7 +14,7 @@ use atoll_protocol::topology::Edit;
 use atoll_protocol::wire::{GetRequest, Reply, Request};
 use bytes::Bytes;
 
-use super::epochs::AGAIN_AFTER;
+use super::epochs::RETRY_DELAY;
 use super::phases::LWW;
 use super::recovery::{Doing, Operator, wait_for, wait_until_settled};
 use crate::history::LossKind;
@@ -173,7 +173,7 @@ fn shrink(world: &mut World) -> bool {
     let doing = Operator::start(world, 1, async move |mut operator| {
         for change in changes {
             operator.insist(&change).await;
-            operator.admin.env.sleep(AGAIN_AFTER).await;
+            operator.admin.env.sleep(RETRY_DELAY).await;
         }
     });
     let is_over = wait_for(world, &doing) && wait_until_settled(world);

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::admin::Admin;
-use super::epochs::{AGAIN_AFTER, Changes, Fate};
+use super::epochs::{Changes, Fate, RETRY_DELAY};
 use super::recovery::has_majority;
 use super::visitor::PATIENCE;
 use crate::clients::Control;
@@ -179,7 +179,7 @@ impl Replacer {
             adds.chain(names.iter().cloned().map(|node| Edit::Lose { node })).collect();
         let mut was_forced = false;
         while self.change(edits.clone()).await.is_none() {
-            self.admin.env.sleep(AGAIN_AFTER).await;
+            self.admin.env.sleep(RETRY_DELAY).await;
             let Some(topology) = self.change(Vec::new()).await else { continue };
             *self.waits_for.lock() = Some(format!("the voters of epoch {}", topology.epoch()));
             if has_majority(&topology, &names) {
@@ -262,7 +262,7 @@ fn add_again(world: &mut World, lost: &[Lost]) {
     let work = async move {
         let edits: Vec<Edit> = replacer.lost.iter().map(|lost| lost.add_again.clone()).collect();
         while told.lock().is_none() {
-            replacer.admin.env.sleep(AGAIN_AFTER).await;
+            replacer.admin.env.sleep(RETRY_DELAY).await;
             let changed = replacer.change(edits.clone()).await;
             *told.lock() = changed.map(Arc::new);
         }

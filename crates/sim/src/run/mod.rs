@@ -30,7 +30,7 @@ use std::time::Duration;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 
 use crate::check;
-use crate::check::available::Terms;
+use crate::check::available::RunParams;
 use crate::history::{History, Violation};
 use crate::plan::{Incident, Knobs, Plan};
 use crate::world::World;
@@ -63,7 +63,7 @@ pub fn run(plan: &Plan, trace: Trace) -> Report {
         Err(error) => return refused(error),
     };
     let founders = world.members();
-    phases::carry_out(&mut world);
+    phases::execute(&mut world);
     world.note_incarnations();
     let (history, situations, operations) = {
         let state = world.recorder.state();
@@ -90,10 +90,10 @@ pub fn run(plan: &Plan, trace: Trace) -> Report {
     report
 }
 
-fn terms(plan: &Plan, founders: Vec<(NodeIndex, DcIndex)>) -> Terms {
+fn terms(plan: &Plan, founders: Vec<(NodeIndex, DcIndex)>) -> RunParams {
     let rtt_ms = if plan.shape.dcs.len() > 1 { plan.shape.rtt_ms } else { 0 };
     let deadline = Duration::from_millis(plan.workload.deadline_ms).min(visitor::READ_DEADLINE);
-    Terms { deadline, round_trip: Duration::from_millis(rtt_ms), founders }
+    RunParams { deadline, round_trip: Duration::from_millis(rtt_ms), founders }
 }
 
 /// The report of a plan that makes no world.

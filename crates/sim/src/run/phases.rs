@@ -22,7 +22,7 @@ use crate::history::{Final, Key, KeyId, Outcome};
 use crate::world::World;
 
 use super::alterations::{Altered, alter_keyspaces, check_altered};
-use super::epochs::{AGAIN_AFTER, Changes, change_topology, check_topology};
+use super::epochs::{Changes, RETRY_DELAY, change_topology, check_topology};
 use super::factors::{change_factors, check_dropped, check_factors};
 use super::keyspaces::{Deeds, check_keyspaces, create_keyspaces};
 use super::losses::{Losses, check_losses, lose_machines};
@@ -54,7 +54,7 @@ struct Done {
 }
 
 /// Everything from the first start to the last read.
-pub(super) fn carry_out(world: &mut World) {
+pub(super) fn execute(world: &mut World) {
     world.boot_all();
     let Some(keys) = warm_up(world) else {
         return world.recorder.find("liveness", "the cluster did not come up".to_owned());
@@ -100,7 +100,7 @@ fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
             if needs_lww && let Ok(name) = Name::new(LWW) {
                 while client.create_keyspace(name.clone(), Conflict::Lww, grouping).await.is_none()
                 {
-                    client.env.sleep(AGAIN_AFTER).await;
+                    client.env.sleep(RETRY_DELAY).await;
                 }
             }
             *found.lock() = client.cluster(0).await;

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::admin::Admin;
-use super::epochs::AGAIN_AFTER;
+use super::epochs::RETRY_DELAY;
 use super::visitor::PATIENCE;
 use crate::exec::Owner;
 use crate::record::Recorder;
@@ -80,7 +80,7 @@ impl Operator {
     /// Gives a command until it is accepted.
     pub(super) async fn insist(&mut self, change: &Change) {
         while self.command(change).await.is_err() {
-            self.admin.env.sleep(AGAIN_AFTER).await;
+            self.admin.env.sleep(RETRY_DELAY).await;
         }
     }
 
@@ -93,7 +93,7 @@ impl Operator {
                 Some(Reason::Undecided) => self.force_if_needed(lost).await,
                 _ => {}
             }
-            self.admin.env.sleep(AGAIN_AFTER).await;
+            self.admin.env.sleep(RETRY_DELAY).await;
         }
         if removal == Removal::LostWithData {
             self.recorder.reach("loss of data accepted");
@@ -167,7 +167,7 @@ pub(super) fn wait_until_settled(world: &mut World) -> bool {
             world.recorder.find(RECOVERABLE, left);
             return false;
         }
-        world.run_until(now.after(AGAIN_AFTER), |_| false);
+        world.run_until(now.after(RETRY_DELAY), |_| false);
     }
 }
 
@@ -192,13 +192,13 @@ pub(super) fn check_health(world: &mut World) {
         if has_losses {
             while operator.troubles().await.is_empty() {
                 *operator.doing.lock() = Some("waiting for a node to report the loss".to_owned());
-                operator.admin.env.sleep(AGAIN_AFTER).await;
+                operator.admin.env.sleep(RETRY_DELAY).await;
             }
             operator.insist(&Change::AcknowledgeLoss).await;
         }
         while let troubles @ [_, ..] = operator.troubles().await.as_slice() {
             *operator.doing.lock() = Some(troubles.join("; "));
-            operator.admin.env.sleep(AGAIN_AFTER).await;
+            operator.admin.env.sleep(RETRY_DELAY).await;
         }
     });
     wait_for(world, &doing);

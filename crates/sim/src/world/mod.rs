@@ -331,11 +331,11 @@ impl World {
         loop {
             let command = self.commands.lock().pop_front();
             let Some(command) = command else { return };
-            self.carry_out(command);
+            self.execute(command);
         }
     }
 
-    fn carry_out(&mut self, command: Command) {
+    fn execute(&mut self, command: Command) {
         match command {
             Command::Boot(node) => self.boot(node),
             Command::Stopped { node, result } => self.on_stopped(node, result),

@@ -6,7 +6,7 @@ use super::member::{DiskHealth, Member, Stop};
 use super::{Command, World};
 use crate::disk::{DiskFaults, Loss, Space};
 use crate::exec::ProcessId;
-use crate::net::{Effect, FaultId, Trouble};
+use crate::net::{Effect, FaultId, Impairment};
 use crate::plan::{DiskCalls, FaultKind};
 
 impl World {
@@ -238,7 +238,7 @@ impl World {
     fn trouble(&self, number: usize, from: &[u16], to: &[u16], effect: Effect) {
         let processes =
             |nodes: &[u16]| nodes.iter().map(|node| ProcessId(usize::from(*node))).collect();
-        let trouble = Trouble { from: processes(from), to: processes(to), effect };
+        let trouble = Impairment { from: processes(from), to: processes(to), effect };
         self.net.set(FaultId(number as u64), trouble);
     }
 

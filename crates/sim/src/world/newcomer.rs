@@ -14,10 +14,10 @@ use super::member::Member;
 use super::{Command, World};
 use crate::disk::{Loss, SimDisk};
 use crate::exec::{ClockSetting, ProcessId};
-use crate::net::{Effect, FaultId, Net, Trouble};
+use crate::net::{Effect, FaultId, Impairment, Net};
 
 /// Pause before a node that cannot start yet is started again.
-const AGAIN_AFTER: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Longest delay of a slow link: less than the second from which a node counts as silent.
 const SLOW_LINK: Duration = Duration::from_millis(600);
@@ -69,8 +69,11 @@ impl World {
             jitter: SLOW_LINK,
             bytes_per_second: 0,
         };
-        let trouble =
-            Trouble { from: founders.into_iter().collect(), to: [newcomer.process].into(), effect };
+        let trouble = Impairment {
+            from: founders.into_iter().collect(),
+            to: [newcomer.process].into(),
+            effect,
+        };
         self.net.set(FaultId(u64::MAX - newcomer.process.0 as u64), trouble);
     }
 
@@ -88,7 +91,7 @@ impl World {
             here.next().map(|(index, node)| ((index, node.dc), node.name.clone()))
         });
         let Some(((own, name), topology)) = own.zip(newest) else {
-            return self.later(AGAIN_AFTER, Command::Join(process));
+            return self.later(RETRY_DELAY, Command::Join(process));
         };
         self.topology = topology;
         let prng = Prng::stream(self.plan.seed, &format!("disk/{name}"));

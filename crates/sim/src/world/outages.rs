@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use atoll_protocol::directory::Standing;
+use atoll_protocol::directory::ServingState;
 
 use super::World;
 use super::member::{Member, Stop};
@@ -51,7 +51,7 @@ impl World {
     pub(super) fn sample_outages(&self, next: Duration) {
         let is_serving = |member: &Member| {
             let serves = member.life.as_ref().is_some_and(|(_, node)| {
-                node.replica().standing() == Standing::Serving
+                node.replica().standing() == ServingState::Serving
                     && !node.replica().is_refusing()
                     && !node.is_removed()
             });

@@ -13,7 +13,7 @@ use atoll_node::runtime::env::Env;
 use atoll_node::runtime::throttle::RateLimit;
 use atoll_node::server::config::Durability;
 use atoll_node::server::node::{
-    Beginning, Claim, Data, DataDisks, Node, NodeParts, Pacing, StartError,
+    Claim, Data, DataDisks, Node, NodeParts, Pacing, StartError, StartState,
 };
 use atoll_node::store::meta::{Meta, MetaError};
 use atoll_node::telemetry::{TraceSettings, Tracer};
@@ -92,7 +92,7 @@ impl World {
     pub(super) fn run_node(
         &self,
         (own, env): ((NodeIndex, DcIndex), &Env),
-        (data, life): (Data, Beginning),
+        (data, life): (Data, StartState),
         transport: Arc<dyn Transport>,
     ) -> Node {
         let knobs = &self.plan.knobs;

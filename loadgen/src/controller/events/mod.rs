@@ -50,7 +50,7 @@ pub(super) fn start(orders: Vec<EventOrder>, zero: Instant) -> Events {
     for order in orders {
         let (done, give_up) = (Arc::clone(&done), give_up.clone());
         tasks.spawn(async move {
-            let event = carry_out(order, zero, give_up).await;
+            let event = execute(order, zero, give_up).await;
             let done: &Mutex<Vec<Event>> = &done;
             done.lock().push(event);
         });
@@ -72,7 +72,7 @@ impl Events {
     }
 }
 
-async fn carry_out(order: EventOrder, zero: Instant, give_up: CancellationToken) -> Event {
+async fn execute(order: EventOrder, zero: Instant, give_up: CancellationToken) -> Event {
     let since = |at: Instant| {
         let ahead = at.saturating_duration_since(zero).as_secs_f64();
         ahead - zero.saturating_duration_since(at).as_secs_f64()

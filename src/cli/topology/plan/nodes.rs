@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use atoll_client::{Activity, Client, Error as ClientError, NodeState};
-use atoll_node::runtime::disk::Room;
+use atoll_node::runtime::disk::DiskSpace;
 use atoll_node::telemetry::counters::{
     Counter, Counters, HAS_REQUESTS, REQUESTS_LOAD, TIMED_REQUESTS,
 };
@@ -42,7 +42,7 @@ pub(super) struct Measured {
     /// Bytes of records, without those that a compaction will remove.
     pub(super) data: u64,
     /// Where they are; `None` if the node does not say.
-    pub(super) room: Option<Room>,
+    pub(super) room: Option<DiskSpace>,
     /// How fast it copied.
     pub(super) rates: Rates,
     /// Whether it has so many requests now that copying rests for them.
@@ -108,7 +108,7 @@ pub(super) async fn measure(client: &Client) -> Result<BTreeMap<Name, Measured>,
     }
     for report in client.activity().await? {
         if let (Some(node), Ok(activity)) = (nodes.get_mut(&report.node), report.told) {
-            node.room = Room::told(&activity);
+            node.room = DiskSpace::from_activity(&activity);
             node.rates = rates(&activity);
             node.has_requests = activity.counter(HAS_REQUESTS) == Some(1);
             node.timed_requests = activity.counter(TIMED_REQUESTS);
@@ -120,8 +120,9 @@ pub(super) async fn measure(client: &Client) -> Result<BTreeMap<Name, Measured>,
 
 fn rates(activity: &Activity) -> Rates {
     let rate = |bytes, time| {
-        let bytes = Counters::told(activity, bytes).filter(|bytes| *bytes >= COPIED_MIN)?;
-        let millis = Counters::told(activity, time)?;
+        let bytes =
+            Counters::from_activity(activity, bytes).filter(|bytes| *bytes >= COPIED_MIN)?;
+        let millis = Counters::from_activity(activity, time)?;
         u64::try_from(u128::from(bytes) * 1_000 / u128::from(millis.max(1))).ok()
     };
     Rates {

@@ -116,10 +116,10 @@ impl Cluster {
         let mut effects = Vec::new();
         here.detector.guard(now);
         here.detector.handle(now, input, &mut effects);
-        self.carry_out(node, effects);
+        self.execute(node, effects);
     }
 
-    fn carry_out(&mut self, node: NodeIndex, effects: Vec<Effect>) {
+    fn execute(&mut self, node: NodeIndex, effects: Vec<Effect>) {
         for effect in effects {
             let here = self.nodes.get_mut(&node).unwrap();
             match effect {
@@ -162,7 +162,7 @@ impl Cluster {
                 };
                 here.detector.wake(now, last_contact, &mut effects);
             }
-            self.carry_out(node, effects);
+            self.execute(node, effects);
             if (self.steps + u64::from(node.0)).is_multiple_of(GOSSIP_STEPS) {
                 self.gossip(node);
             }

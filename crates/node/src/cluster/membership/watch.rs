@@ -98,7 +98,7 @@ impl Membership {
             if detector.wake_at() <= now {
                 detector.wake(now, |node| self.peers.last_contact(node), &mut effects);
             }
-            effects.into_iter().for_each(|effect| self.carry_out(effect));
+            effects.into_iter().for_each(|effect| self.execute(effect));
         }
     }
 
@@ -109,7 +109,7 @@ impl Membership {
         OwnPlace { own: self.cluster.own(), dcs }
     }
 
-    fn carry_out(&self, effect: Effect) {
+    fn execute(&self, effect: Effect) {
         match effect {
             Effect::Send { to, datagram } => self.peers.send_datagram(to, datagram),
             Effect::SetHealth { node, health } => {

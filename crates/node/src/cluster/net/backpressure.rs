@@ -11,11 +11,11 @@ use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wire::Kind;
 
-use super::Room;
+use super::OutboxCapacity;
 use super::peers::Peers;
 
 /// Whether an outbox to a peer, with this room, takes `frame`.
-pub fn takes(room: Room, frame: &Frame) -> bool {
+pub fn takes(room: OutboxCapacity, frame: &Frame) -> bool {
     let is_work = match Kind::from_byte(frame.kind) {
         Some(Kind::PeerRequest) => true,
         // Notices with a record ask for a write; the others are acknowledgements, gossip and cancelled reads.
@@ -60,8 +60,12 @@ mod tests {
             (frame(&applied, ""), true),
         ];
         for (frame, is_answer) in rows {
-            assert!(takes(Room { free: 26, slots: 100 }, &frame));
-            assert_eq!(takes(Room { free: 25, slots: 100 }, &frame), is_answer, "{frame:?}");
+            assert!(takes(OutboxCapacity { free: 26, slots: 100 }, &frame));
+            assert_eq!(
+                takes(OutboxCapacity { free: 25, slots: 100 }, &frame),
+                is_answer,
+                "{frame:?}"
+            );
         }
     }
 }

@@ -22,10 +22,10 @@ use super::rpc::CallError;
 use super::{LinkClose, LinkId, PeerLink};
 
 /// Longest wait for the older process: some round trips of 200 ms, and a busy machine.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Pause between two looks at a trial that another task has begun.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Whether a process may be connected as the node that it claims to be.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,7 +87,7 @@ impl Peers {
             match self.contest(link, boot) {
                 Contest::None => return Admission::Admitted,
                 Contest::With(older) => return self.settle(&older, link).await,
-                Contest::UnderWay => self.env.sleep(LOOK_EVERY).await,
+                Contest::UnderWay => self.env.sleep(POLL_INTERVAL).await,
             }
         }
     }
@@ -114,7 +114,7 @@ impl Peers {
 
     /// Asks the older process whether it lives.
     async fn settle(&self, older: &PeerLink, newer: &PeerLink) -> Admission {
-        let deadline = self.env.mono().after(ANSWER_MAX);
+        let deadline = self.env.mono().after(REPLY_TIMEOUT);
         let lives = self.ask_on(older, &PeerRequest::Status, deadline).await.is_ok();
         let slot = &self.slots[newer.peer];
         let mut state = slot.state.lock();

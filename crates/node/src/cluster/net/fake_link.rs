@@ -14,7 +14,7 @@ use super::{Link, LinkClose, PathStatistics, Protocol, SendFailure};
 use crate::runtime::env::BoxFuture;
 
 /// A link of a peer that never says anything.
-pub(crate) struct Notebook {
+pub(crate) struct FakeLink {
     identity: Identity,
     /// What it was given.
     pub(crate) sent: Mutex<Vec<Frame>>,
@@ -22,7 +22,7 @@ pub(crate) struct Notebook {
     pub(crate) is_outdated: AtomicBool,
 }
 
-impl Notebook {
+impl FakeLink {
     pub(crate) fn create() -> Arc<Self> {
         let name = |text| Name::new(text).expect("it is a name");
         let role = Role::Client { name: name("anybody") };
@@ -31,7 +31,7 @@ impl Notebook {
     }
 }
 
-impl Link for Notebook {
+impl Link for FakeLink {
     fn identity(&self) -> &Identity {
         &self.identity
     }

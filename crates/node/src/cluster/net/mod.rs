@@ -46,7 +46,7 @@ use bytes::Bytes;
 use crate::runtime::env::BoxFuture;
 
 pub use backpressure::takes;
-pub use clients::{ClientLink, Question, RequestPlace};
+pub use clients::{ClientLink, Question, RequestPermit};
 pub use duplicate_node::Admission;
 pub use faults::{EmulatedLinks, FaultPolicy, Faults, Peer as EmulatedPeer};
 pub use health::{Greeting, LastContact, PeerHealth};
@@ -90,8 +90,8 @@ pub trait Link: Send + Sync + 'static {
         Box::pin(std::future::ready(self.send(frame)))
     }
     /// What the outbox has room for.
-    fn room(&self) -> Room {
-        Room::UNKNOWN
+    fn room(&self) -> OutboxCapacity {
+        OutboxCapacity::UNKNOWN
     }
     /// Waits until so many frames have a slot in the outbox, or the link is closed. For one caller at a time.
     fn wait_for_slots(&self, _frames: usize) -> BoxFuture<'_, ()> {
@@ -179,14 +179,14 @@ pub enum SendFailure {
 
 /// Slots of an outbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Room {
+pub struct OutboxCapacity {
     /// Small frames that can be sent before it is full.
     pub free: usize,
     /// Slots that there are.
     pub slots: usize,
 }
 
-impl Room {
+impl OutboxCapacity {
     /// That of a link that does not tell.
     pub const UNKNOWN: Self = Self { free: 1 << 20, slots: 1 << 20 };
 }

@@ -385,17 +385,17 @@ impl Slot {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::net::fake_link::Notebook;
+    use crate::cluster::net::fake_link::FakeLink;
     use crate::runtime::env::RealEnv;
 
     #[tokio::test]
     async fn a_second_link_that_was_never_used_loses_no_request() {
         let (peers, peer) = (Peers::new(RealEnv::create(), Arc::default(), 2, || 0), NodeIndex(1));
-        let used = peers.adopt(peer, Notebook::create());
+        let used = peers.adopt(peer, FakeLink::create());
         peers.learn_boot(peer, used, 7);
-        let unused = peers.adopt(peer, Notebook::create());
+        let unused = peers.adopt(peer, FakeLink::create());
         assert_eq!(peers.drop_link(peer, unused, "closed"), AfterDrop::Unused);
-        peers.adopt(peer, Notebook::create());
+        peers.adopt(peer, FakeLink::create());
         assert_eq!(peers.drop_link(peer, used, "closed"), AfterDrop::StillConnected);
     }
 }

@@ -15,7 +15,8 @@ use bytes::Bytes;
 
 use super::names::Names;
 use super::{
-    ConnectFailure, Link, LinkClose, PeerAddress, Protocol, Room, SendFailure, Transport, room,
+    ConnectFailure, Link, LinkClose, OutboxCapacity, PeerAddress, Protocol, SendFailure, Transport,
+    backpressure,
 };
 use crate::runtime::env::BoxFuture;
 
@@ -126,9 +127,9 @@ impl Link for QuicLink {
         Box::pin(async move { self.connection.send_wait(frame).await.map_err(failure) })
     }
 
-    fn room(&self) -> Room {
+    fn room(&self) -> OutboxCapacity {
         let (free, slots) = self.connection.slots();
-        Room { free, slots }
+        OutboxCapacity { free, slots }
     }
 
     fn wait_for_slots(&self, frames: usize) -> BoxFuture<'_, ()> {

@@ -61,7 +61,7 @@ impl Peers {
 
     /// What a peer answers to `request`, as `read` understands it, or in words why it does not; these are within the bound of the
     /// wire.
-    pub async fn told<T>(
+    pub async fn query<T>(
         &self,
         to: NodeIndex,
         request: &PeerRequest,

@@ -22,7 +22,7 @@ pub struct View {
     /// Those that clients reach, as they are now.
     pub in_use: KeyspaceMap,
     pub(super) placement: Placement,
-    sets: BTreeMap<KeyspaceId, PlacementGroup>,
+    groups: BTreeMap<KeyspaceId, PlacementGroup>,
     sets_digest: u64,
     /// How often the placement groups have changed since this process started.
     regroupings: u64,
@@ -36,18 +36,18 @@ impl View {
             let (now, next) = (keyspace.pairs(&topology), keyspace.next_pairs(&topology));
             (keyspace.id, PlacementGroup::of_change(now, next))
         };
-        let sets: BTreeMap<_, _> = keyspaces.iter().map(sets_of).collect();
-        let all = sets.iter().flat_map(|(id, sets)| [id.0, sets.0]);
+        let groups: BTreeMap<_, _> = keyspaces.iter().map(sets_of).collect();
+        let all = groups.iter().flat_map(|(id, group)| [id.0, group.0]);
         let bytes: Vec<u8> = all.flat_map(u64::to_le_bytes).collect();
         let sets_digest = xxh3_64(&bytes) ^ keyspaces.digest();
         let in_use = keyspaces.as_changed(&topology);
-        Self { topology, keyspaces, in_use, placement, sets, sets_digest, regroupings: 0 }
+        Self { topology, keyspaces, in_use, placement, groups, sets_digest, regroupings: 0 }
     }
 
     /// The view that follows this one. Cost: computes every placement.
     pub(super) fn followed_by(&self, topology: Arc<Topology>, keyspaces: KeyspaceMap) -> Self {
         let next = Self::new(topology, keyspaces);
-        Self { regroupings: self.regroupings + u64::from(next.sets != self.sets), ..next }
+        Self { regroupings: self.regroupings + u64::from(next.groups != self.groups), ..next }
     }
 
     /// The same keyspaces on another topology. Cost: computes every placement if other nodes hold data than before.
@@ -63,7 +63,7 @@ impl View {
             topology,
             keyspaces: self.keyspaces.clone(),
             placement: self.placement.clone(),
-            sets: self.sets.clone(),
+            groups: self.groups.clone(),
             sets_digest: self.sets_digest,
             regroupings: self.regroupings,
         }
@@ -86,12 +86,12 @@ impl View {
 
     /// Which nodes replicate `keyspace`, as a number that keyspaces with the same replicas share.
     pub fn replica_sets(&self, keyspace: &Keyspace) -> PlacementGroup {
-        self.sets.get(&keyspace.id).copied().unwrap_or(PlacementGroup(0))
+        self.groups.get(&keyspace.id).copied().unwrap_or(PlacementGroup(0))
     }
 
     /// The same of a keyspace id; `None` if there is no such keyspace.
     pub fn replica_sets_by_id(&self, keyspace: KeyspaceId) -> Option<PlacementGroup> {
-        self.sets.get(&keyspace).copied()
+        self.groups.get(&keyspace).copied()
     }
 
     /// Hash of the keyspaces and their replica sets: what a Merkle tree covers depends on both.
@@ -116,12 +116,12 @@ impl View {
     /// One keyspace for each of the different replica sets: where all of them are placed.
     pub fn representatives(&self) -> impl Iterator<Item = (PlacementGroup, &Arc<Keyspace>)> {
         let by_sets = self.keyspaces_by_sets().into_iter();
-        by_sets.filter_map(|(sets, keyspaces)| Some((sets, *keyspaces.first()?)))
+        by_sets.filter_map(|(group, keyspaces)| Some((group, *keyspaces.first()?)))
     }
 
     /// The keyspaces with these replica sets.
-    pub fn keyspaces_of(&self, sets: PlacementGroup) -> Vec<KeyspaceId> {
-        let of = self.keyspaces.iter().filter(|keyspace| self.replica_sets(keyspace) == sets);
+    pub fn keyspaces_of(&self, group: PlacementGroup) -> Vec<KeyspaceId> {
+        let of = self.keyspaces.iter().filter(|keyspace| self.replica_sets(keyspace) == group);
         of.map(|keyspace| keyspace.id).collect()
     }
 

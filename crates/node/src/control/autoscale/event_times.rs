@@ -13,11 +13,11 @@ use atoll_protocol::time::{MonoTime, WallTime};
 
 /// The events of a datacenter, each with its moment.
 #[derive(Default)]
-pub(super) struct Moments {
+pub(super) struct EventTimes {
     known: Option<Vec<(ScaleEvent, MonoTime)>>,
 }
 
-impl Moments {
+impl EventTimes {
     /// Takes note of what happened; it is `now` by the clock that never jumps, and `wall` by that of the wall.
     pub(super) fn note(&mut self, events: &[ScaleEvent], now: MonoTime, wall: WallTime) {
         let is_watching = self.known.is_some();
@@ -51,7 +51,7 @@ mod tests {
 
     #[test]
     fn a_wrong_clock_holds_nothing_up_for_longer_than_a_right_one() {
-        let mut moments = Moments::default();
+        let mut moments = EventTimes::default();
         let second = |second| MonoTime::ZERO.after(Duration::from_secs(second));
         let wall = |second: u64| WallTime::from_micros(second * 1_000_000);
         let mut noted = |events: &[ScaleEvent], now, at| {

@@ -15,7 +15,7 @@ use atoll_protocol::time::MonoTime;
 use parking_lot::Mutex;
 
 use crate::deps::Deps;
-use crate::runtime::disk::Room;
+use crate::runtime::disk::DiskSpace;
 use crate::telemetry::counters::Counter;
 use crate::telemetry::request_latency::{RequestDurations, RequestTotals, Scope};
 
@@ -96,7 +96,7 @@ impl LoadMeter {
         let replica = self.deps.replica.clone();
         let stored = self.deps.env.blocking(move || replica.statistics()).await;
         let data = stored.table_bytes + stored.value_file_bytes;
-        let free = self.data_dir.as_deref().and_then(Room::of).map(|room| room.free);
+        let free = self.data_dir.as_deref().and_then(DiskSpace::of).map(|room| room.free);
         let disk = free.and_then(|free| (data * 1_000).checked_div(data + free));
         Signals { data, disk: disk.unwrap_or(0), ..self.measure() }
     }

@@ -15,7 +15,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 
 /// Between two looks at the topology.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Between two calls of the command while a server is to start or to end, or after it has failed.
 const CALL_EVERY: Duration = Duration::from_secs(5);
@@ -24,7 +24,7 @@ const CALL_EVERY: Duration = Duration::from_secs(5);
 const CALL_WHEN_QUIET: Duration = Duration::from_mins(5);
 
 /// Longest wait for a node that leaves.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Has servers started and ended.
 pub(super) struct Supplier {
@@ -50,7 +50,7 @@ impl Supplier {
         let is_quiet = is_settled(agreed) && self.scaling.inner.trouble.lock().is_none();
         let every = if is_quiet { CALL_WHEN_QUIET } else { CALL_EVERY };
         let env = &self.scaling.inner.deps.env;
-        let pause = agreed.rules.hastened(every).max(LOOK_EVERY);
+        let pause = agreed.rules.hastened(every).max(POLL_INTERVAL);
         if self.called.is_some_and(|called| env.mono().since(called) < pause) {
             return;
         }
@@ -71,7 +71,7 @@ impl Supplier {
             _ => None,
         });
         let Some((leaver, _)) = leaver else { return false };
-        let waiting = self.scaling.inner.handoff.waiting_at(leaver, ANSWER_MAX).await;
+        let waiting = self.scaling.inner.handoff.waiting_at(leaver, REPLY_TIMEOUT).await;
         waiting.is_ok_and(|waiting| !due_before_leaving(topology, leaver, &waiting).is_empty())
     }
 }
@@ -84,7 +84,7 @@ impl Worker for Supplier {
         let agreed = self.scaling.agreed(&topology);
         let (Some(dc), Some(agreed), Some(0)) = (dc, agreed, self.scaling.rank(&topology)) else {
             (self.called, self.told) = (None, None);
-            return Next::Wait(LOOK_EVERY);
+            return Next::Wait(POLL_INTERVAL);
         };
         report
             .pending(agreed.servers.iter().filter(|of| of.stage == Stage::Ordered).count() as u64);
@@ -113,7 +113,7 @@ impl Worker for Supplier {
                 }
             }
         }
-        Next::Wait(LOOK_EVERY)
+        Next::Wait(POLL_INTERVAL)
     }
 }
 

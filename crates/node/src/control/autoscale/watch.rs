@@ -12,13 +12,13 @@ use atoll_protocol::topology::{Edit, Topology};
 use atoll_protocol::wire::{PeerReply, PeerRequest, ScaleReply, ScaleRequest, ScalingStatus};
 use futures_util::future::join_all;
 
-use super::event_times::Moments;
+use super::event_times::EventTimes;
 use super::{Scaling, WATCHERS};
 use crate::cluster::state::View;
 use crate::runtime::workers::{Next, Report, Worker};
 
 /// Between two looks at the nodes.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The same however hasty the rules are: nodes measure a second at least.
 const LOOK_EVERY_LEAST: Duration = Duration::from_secs(1);
@@ -27,7 +27,7 @@ const LOOK_EVERY_LEAST: Duration = Duration::from_secs(1);
 const LOOK_FOR_RULES: Duration = Duration::from_secs(1);
 
 /// Longest wait for a node's answer.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The first moment is that long after nothing, so that changes before the start of this process have their moments, too.
 const PAST: Duration = Duration::from_hours(48);
@@ -38,18 +38,18 @@ pub(super) struct Watcher {
     /// By the rules that stand beside it: with others, spans are longer or shorter.
     history: Option<(u32, History)>,
     /// When servers came and left.
-    moments: Moments,
+    moments: EventTimes,
 }
 
 impl Watcher {
     pub(super) fn new(scaling: Scaling) -> Self {
-        Self { scaling, history: None, moments: Moments::default() }
+        Self { scaling, history: None, moments: EventTimes::default() }
     }
 
     /// How busy the nodes of this datacenter are that say so.
     async fn ask(&self, topology: &Topology) -> BTreeMap<NodeIndex, Signals> {
         let deps = &self.scaling.inner.deps;
-        let (own, until) = (deps.cluster.own(), deps.env.mono().after(ANSWER_MAX));
+        let (own, until) = (deps.cluster.own(), deps.env.mono().after(REPLY_TIMEOUT));
         let read = |reply| match reply {
             PeerReply::Scale(ScaleReply::Signals(signals)) => Some(signals),
             _ => None,
@@ -59,7 +59,7 @@ impl Watcher {
                 return Some((node, self.scaling.signals().await));
             }
             let request = PeerRequest::Scale(ScaleRequest::Signals);
-            let told = deps.peers.told(node, &request, until, read).await;
+            let told = deps.peers.query(node, &request, until, read).await;
             told.ok().map(|signals| (node, signals))
         });
         join_all(asked).await.into_iter().flatten().collect()
@@ -119,13 +119,13 @@ impl Worker for Watcher {
         let topology = &view.topology;
         let rank = self.scaling.rank(topology).filter(|rank| *rank < WATCHERS);
         let (Some(agreed), Some(rank)) = (self.scaling.agreed(topology), rank) else {
-            (self.history, self.moments) = (None, Moments::default());
+            (self.history, self.moments) = (None, EventTimes::default());
             *self.scaling.inner.status.lock() = None;
             return Next::Wait(LOOK_FOR_RULES);
         };
         let told = self.ask(topology).await;
         let (group, decision) = self.decide(&view, agreed, &told);
-        let pause = Next::Wait(agreed.rules.hastened(LOOK_EVERY).max(LOOK_EVERY_LEAST));
+        let pause = Next::Wait(agreed.rules.hastened(POLL_INTERVAL).max(LOOK_EVERY_LEAST));
         let dc = topology.dc(deps.cluster.own_dc()).map(|dc| dc.name.clone());
         let (Some(dc), 0) = (dc, rank) else {
             *self.scaling.inner.status.lock() = None;

@@ -14,7 +14,7 @@ use crate::control::topology::ChangeError;
 use crate::healing::handoff::due_before_leaving;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
-use crate::telemetry::conditions::Trouble;
+use crate::telemetry::conditions::ConditionKind;
 
 /// How often due steps are looked for: little beside the seconds that a move takes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -55,7 +55,7 @@ impl Changes {
     pub fn report_losses(&self) {
         let (view, conditions) = (self.deps.cluster.view(), &self.deps.conditions);
         let Some((last, earlier)) = view.topology.losses().split_last() else {
-            return conditions.clear(Trouble::DataLost, "");
+            return conditions.clear(ConditionKind::DataLost, "");
         };
         let earlier = if earlier.is_empty() {
             String::new()
@@ -66,7 +66,7 @@ impl Changes {
             "data is lost{earlier}; restore it from a copy if it matters, and run `atoll topology acknowledge-loss`: {}",
             describe_loss(last, &view.topology, &view.keyspaces)
         );
-        conditions.raise(Trouble::DataLost, "", detail);
+        conditions.raise(ConditionKind::DataLost, "", detail);
     }
 
     /// Ends what is shrinking, and removes `departing` nodes that have neither data nor hints, as far as that is due.

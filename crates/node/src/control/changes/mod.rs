@@ -45,7 +45,7 @@ impl Changes {
     ///
     /// # Errors
     /// [`ChangeError`].
-    pub async fn carry_out(
+    pub async fn execute(
         &self,
         change: &Change,
         deadline: MonoTime,

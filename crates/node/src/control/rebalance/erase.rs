@@ -10,7 +10,7 @@ use super::Moves;
 use crate::runtime::workers::{Next, Report, Worker};
 
 /// Between two looks.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Longest wait for the voters.
 const DECISION_MAX: Duration = Duration::from_secs(5);
@@ -38,7 +38,7 @@ impl Worker for Eraser {
             .map(|(keyspace, _)| Edit::Keyspace { keyspace, edit: KeyspaceEdit::Erase })
             .collect();
         if edits.is_empty() || !self.moves.inner.deps.is_first_live_voter(&topology) {
-            return Next::Wait(LOOK_EVERY);
+            return Next::Wait(POLL_INTERVAL);
         }
         // Not if it was restored meanwhile, or is to be kept longer.
         let deadline = self.moves.inner.deps.env.mono().after(DECISION_MAX);
@@ -46,6 +46,6 @@ impl Worker for Eraser {
         if let Err(error) = erased.await {
             report.error(format!("a dropped keyspace is not erased yet: {error}"));
         }
-        Next::Wait(LOOK_EVERY)
+        Next::Wait(POLL_INTERVAL)
     }
 }

@@ -35,7 +35,7 @@ mod voters;
 
 use std::sync::Arc;
 
-use atoll_protocol::directory::Standing;
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wire::{MoveProgress, MoveReply, MoveRequest};
 
@@ -140,7 +140,7 @@ impl Moves {
 
     /// How far this node is with what it takes over. While it has just started and answers no reads, it takes nothing over.
     fn progress(&self) -> MoveProgress {
-        if self.inner.deps.replica.standing() == Standing::Undecided {
+        if self.inner.deps.replica.standing() == ServingState::Undecided {
             return MoveProgress::default();
         }
         self.inner.taken_over.progress(&self.inner.deps.cluster)

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::{Edit, Place, Topology};
+use atoll_protocol::topology::{DcPartition, Edit, Topology};
 use atoll_protocol::wire::{MoveProgress, MoveReply, MoveRequest};
 
 use super::Moves;
@@ -14,7 +14,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 
 /// Between two looks.
-pub(super) const LOOK_EVERY: Duration = Duration::from_secs(1);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Partitions that are joint at once: for these, requests ask one replica more, and one that is down costs more.
 const JOINT_MAX: usize = 256;
@@ -33,7 +33,7 @@ pub(super) struct Mover {
 #[derive(Default)]
 pub(super) struct StepPlanner {
     /// When this node first saw each joint partition.
-    seen: BTreeMap<(Place, Epoch), MonoTime>,
+    seen: BTreeMap<(DcPartition, Epoch), MonoTime>,
 }
 
 impl Mover {
@@ -48,7 +48,7 @@ impl StepPlanner {
         &mut self,
         topology: &Topology,
         told: &BTreeMap<NodeIndex, MoveProgress>,
-        is_missing: impl Fn(NodeIndex, Place) -> bool,
+        is_missing: impl Fn(NodeIndex, DcPartition) -> bool,
         now: MonoTime,
     ) -> Vec<Edit> {
         let (mut join, mut settle, mut take_back) = (Vec::new(), Vec::new(), Vec::new());
@@ -96,7 +96,7 @@ impl StepPlanner {
 
 /// Whether a move of `place` needs `node`: it comes, or it replicates a keyspace there. Owners are written down for replication
 /// factors that no keyspace has, too, and a node that has never started can be one of those.
-pub(super) fn is_needed(view: &View, node: NodeIndex, place: Place) -> bool {
+pub(super) fn is_needed(view: &View, node: NodeIndex, place: DcPartition) -> bool {
     let replicas = view.keyspaces.iter().flat_map(|of| view.replicas(of, place.1).nodes);
     replicas.map(|(replica, _)| replica).chain(view.topology.newcomers(place)).any(|of| of == node)
         || seeded_bug(Mutant::UnusedOwnerAwaited)
@@ -108,7 +108,7 @@ impl Worker for Mover {
         let topology = view.topology.clone();
         report.pending(topology.moves().len() as u64);
         if topology.moves().len() == 0 || !self.moves.inner.deps.is_first_live_voter(&topology) {
-            return Next::Wait(LOOK_EVERY);
+            return Next::Wait(POLL_INTERVAL);
         }
         let newcomers: BTreeSet<NodeIndex> =
             topology.moves().flat_map(|(place, _)| topology.newcomers(place)).collect();
@@ -124,6 +124,6 @@ impl Worker for Mover {
         if let Err(error) = self.moves.decide(edits).await {
             report.error(format!("the next step of a move is not decided: {error}"));
         }
-        Next::Wait(LOOK_EVERY)
+        Next::Wait(POLL_INTERVAL)
     }
 }

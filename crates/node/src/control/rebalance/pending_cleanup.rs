@@ -22,14 +22,14 @@ pub(super) type Owned = BTreeMap<KeyspaceId, Arc<BTreeSet<Partition>>>;
 
 /// Partitions in which something may have to be dropped.
 #[derive(Default)]
-pub(super) struct Leftovers {
+pub(super) struct PendingCleanup {
     /// What was owned at the last look.
     owned: Owned,
     /// Since when others own something in each.
     since: BTreeMap<Partition, MonoTime>,
 }
 
-impl Leftovers {
+impl PendingCleanup {
     /// Notes what is owned now. In the partitions `received` records of any keyspace may have been stored since the last look.
     pub(super) fn note(&mut self, owned: Owned, received: &BTreeSet<Partition>, now: MonoTime) {
         let is_lost = |of: &Partition| owned.values().any(|partitions| !partitions.contains(of));
@@ -99,7 +99,7 @@ mod tests {
         received: &[u32],
     ) -> (Vec<Partition>, Vec<Partition>) {
         let at = |seconds| MonoTime::ZERO.after(Duration::from_secs(seconds));
-        let mut leftovers = Leftovers::default();
+        let mut leftovers = PendingCleanup::default();
         for ((of_a, of_b), seconds) in looks.into_iter().zip([0, 5, 8]) {
             let received = if seconds == 5 { partitions(received) } else { Vec::new() };
             leftovers.note(owned(of_a, of_b), &received.into_iter().collect(), at(seconds));
@@ -110,7 +110,7 @@ mod tests {
     #[test]
     fn the_wait_for_more_partitions_is_bounded() {
         let at = |seconds| MonoTime::ZERO.after(Duration::from_secs(seconds));
-        let mut leftovers = Leftovers::default();
+        let mut leftovers = PendingCleanup::default();
         leftovers.note(owned(&[1, 2], &[1, 2]), &BTreeSet::new(), at(0));
         leftovers.note(owned(&[2], &[2]), &BTreeSet::new(), at(10));
         assert_eq!([39, 40].map(|now| leftovers.may_wait(at(now))), [true, false], "none follows");

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use atoll_protocol::directory::{CaughtUp, Source, Standing};
+use atoll_protocol::directory::{CaughtUp, ServingState, Source};
 use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::token::Partition;
@@ -62,7 +62,7 @@ impl IncomingTree {
                 // Whatever a quorum has acknowledged is at one of these.
                 let source = |&(node, dc): &(NodeIndex, DcIndex)| Source {
                     dc,
-                    standing: Standing::Serving,
+                    standing: ServingState::Serving,
                     is_repaired: is_copied_from(node),
                 };
                 let sources = left.iter().map(source).chain(lost.iter().copied().map(Source::lost));
@@ -81,7 +81,7 @@ pub(super) fn incoming(cluster: &Cluster) -> Vec<Incoming> {
             continue;
         }
         let mut trees = Vec::new();
-        for (sets, keyspace) in view.representatives() {
+        for (group, keyspace) in view.representatives() {
             let handovers = view.topology.handovers(place, factor_in(&view, keyspace, dc));
             let Some(handover) = handovers.iter().find(|handover| handover.to == own) else {
                 continue;
@@ -96,7 +96,10 @@ pub(super) fn incoming(cluster: &Cluster) -> Vec<Incoming> {
                     From::Others { left, lost: lost.into_iter().map(|(_, dc)| dc).collect() }
                 }
             };
-            trees.push(IncomingTree { tree: MerkleTreeId { sets, partition: place.1 }, from });
+            trees.push(IncomingTree {
+                tree: MerkleTreeId { sets: group, partition: place.1 },
+                from,
+            });
         }
         incoming.push(Incoming { partition: place.1, joint: next.joint(), trees });
     }

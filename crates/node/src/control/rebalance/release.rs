@@ -19,29 +19,29 @@ use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::token::Partition;
 
 use super::Moves;
-use super::pending_cleanup::{Leftovers, Owned};
+use super::pending_cleanup::{Owned, PendingCleanup};
 use super::plan::factor_in;
 use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::store::replica::{Replica, ReplicaError};
-use crate::telemetry::conditions::Trouble;
+use crate::telemetry::conditions::ConditionKind;
 
 /// Between two looks.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Drops what is not this node's any more.
 pub(super) struct Releaser {
     moves: Moves,
-    leftovers: Leftovers,
+    leftovers: PendingCleanup,
     /// The topology and the replica sets that were looked at last.
     seen: Option<(Epoch, u64)>,
 }
 
 impl Releaser {
     pub(super) fn new(moves: Moves) -> Self {
-        Self { moves, leftovers: Leftovers::default(), seen: None }
+        Self { moves, leftovers: PendingCleanup::default(), seen: None }
     }
 
     /// Notes what this node has lost since the last look.
@@ -76,7 +76,7 @@ impl Releaser {
     /// Drops some of it; whether there was anything to drop.
     async fn drop_some(&mut self, view: &View) -> Result<bool, String> {
         let Deps { env, replica, conditions, .. } = &self.moves.inner.deps;
-        let has_room = !conditions.has(Trouble::DiskFull);
+        let has_room = !conditions.has(ConditionKind::DiskFull);
         if has_room && self.leftovers.may_wait(env.mono()) && self.moves.is_handing_over(view) {
             return Ok(false);
         }
@@ -109,7 +109,7 @@ impl Worker for Releaser {
     async fn step(&mut self, report: &Report) -> Next {
         let view = self.moves.inner.deps.cluster.view();
         if !view.topology.has_moved() {
-            return Next::Wait(LOOK_EVERY);
+            return Next::Wait(POLL_INTERVAL);
         }
         let dropped = match self.look(&view).await {
             Ok(()) => self.drop_some(&view).await,
@@ -118,10 +118,10 @@ impl Worker for Releaser {
         report.pending(self.leftovers.len() as u64);
         match dropped {
             Ok(true) => Next::Step,
-            Ok(false) => Next::Wait(LOOK_EVERY),
+            Ok(false) => Next::Wait(POLL_INTERVAL),
             Err(error) => {
                 report.error(format!("records that other nodes own are not dropped yet: {error}"));
-                Next::Wait(LOOK_EVERY)
+                Next::Wait(POLL_INTERVAL)
             }
         }
     }
@@ -131,10 +131,10 @@ impl Moves {
     /// What this node owns, or takes over.
     fn owned(&self, view: &View) -> Owned {
         let mut by_sets = BTreeMap::new();
-        for (sets, keyspace) in view.representatives() {
+        for (group, keyspace) in view.representatives() {
             let is_owned = |of: &Partition| self.owns(view, keyspace, *of);
             let owned: BTreeSet<_> = view.topology.partitions().iter().filter(is_owned).collect();
-            by_sets.insert(sets, Arc::new(owned));
+            by_sets.insert(group, Arc::new(owned));
         }
         let of_keyspace = |keyspace: &Arc<Keyspace>| {
             Some((keyspace.id, by_sets.get(&view.replica_sets(keyspace))?.clone()))

@@ -2,7 +2,7 @@
 //!
 //! The successor of a lost owner has all other owners do so, in other datacenters too.
 
-use atoll_protocol::directory::Standing;
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Move;
@@ -15,7 +15,7 @@ use crate::mutants::{Mutant, seeded_bug};
 /// accepted before. A node that may lack records seals none.
 pub(super) async fn seal(deps: &Deps, partitions: Vec<(Partition, Epoch)>) -> Vec<Partition> {
     let Deps { cluster, replica, .. } = deps;
-    if replica.standing() != Standing::Serving && !seeded_bug(Mutant::EmptySource) {
+    if replica.standing() != ServingState::Serving && !seeded_bug(Mutant::EmptySource) {
         return Vec::new();
     }
     let view = cluster.view();

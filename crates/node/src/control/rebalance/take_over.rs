@@ -19,7 +19,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 
 /// Between two looks.
-pub(super) const LOOK_EVERY: Duration = Duration::from_secs(1);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Partitions copied from one node before there is another look at the topology.
 pub(super) const COPIED_AT_ONCE: usize = 16;
@@ -105,7 +105,7 @@ impl Worker for Copier {
         report.pending(left.values().map(|trees| trees.len() as u64).sum());
         let (view, dc) = (inner.deps.cluster.view(), inner.deps.cluster.own_dc());
         if view.topology.is_paused() {
-            return Next::Wait(LOOK_EVERY);
+            return Next::Wait(POLL_INTERVAL);
         }
         let is_here = |node| view.topology.node(node).is_some_and(|node| node.dc == dc);
         near_first(&mut left, |node| is_here(node) && self.moves.inner.deps.lives(node));
@@ -121,7 +121,7 @@ impl Worker for Copier {
             true => COPIED_AT_ONCE.min(self.at_once * 2),
             false => self.at_once.div_ceil(2),
         };
-        if has_copied { Next::Step } else { Next::Wait(LOOK_EVERY) }
+        if has_copied { Next::Step } else { Next::Wait(POLL_INTERVAL) }
     }
 }
 
@@ -156,7 +156,7 @@ impl Worker for Finisher {
         if !joint.is_empty() {
             self.moves.finish(joint).await;
         }
-        Next::Wait(LOOK_EVERY / 4)
+        Next::Wait(POLL_INTERVAL / 4)
     }
 }
 

@@ -10,7 +10,7 @@ use atoll_protocol::purge::PurgeFrontier;
 use atoll_protocol::record::{Cell, CellBody, Record};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
-use atoll_protocol::topology::{Addresses, Edit, Place, Topology, TopologyFile};
+use atoll_protocol::topology::{Addresses, DcPartition, Edit, Topology, TopologyFile};
 use atoll_protocol::version::{Context, Dot, Timestamp};
 use atoll_protocol::wire::{Purged, RepairRequest};
 use bytes::Bytes;
@@ -27,7 +27,7 @@ use crate::store::replica::StoredKey;
 const NEWCOMER: NodeIndex = NodeIndex(3);
 
 /// The topology in which a partition is being copied, the one in which it is joint, and that partition.
-fn joining() -> (Topology, Topology, Place) {
+fn joining() -> (Topology, Topology, DcPartition) {
     let text = include_str!("../../../../../topology/single-dc.toml");
     let founded = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
     let [node, dc, rack] = ["eu-4", "eu", "a"].map(|name| name.parse().unwrap());
@@ -125,11 +125,11 @@ async fn only_an_owner_that_has_everything_seals() {
     let asked = vec![(partition, joint.epoch())];
     assert_eq!(seal(&deps, asked.clone()).await, [], "it does not know that epoch yet");
     deps.cluster.change_topology(joint).unwrap();
-    for standing in [Standing::Undecided, Standing::Unconfirmed, Standing::Filling] {
+    for standing in [ServingState::Undecided, ServingState::Unconfirmed, ServingState::Filling] {
         deps.replica.set_standing(standing);
         assert_eq!(seal(&deps, asked.clone()).await, [], "{standing:?}");
     }
-    deps.replica.set_standing(Standing::Serving);
+    deps.replica.set_standing(ServingState::Serving);
     assert_eq!(seal(&deps, asked).await, [partition]);
 }
 

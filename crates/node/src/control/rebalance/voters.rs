@@ -14,7 +14,7 @@ use crate::control::topology::ChangeError;
 use crate::deps::Deps;
 
 /// Longest wait for the nodes that take something over, and for the voters.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Moves {
     /// What `node`, which may be this one, answers, as `read` understands it, or in words why it does not.
@@ -35,7 +35,7 @@ impl Moves {
             PeerReply::Moves(reply) => read(reply),
             _ => None,
         };
-        peers.told(node, &request, until, read).await
+        peers.query(node, &request, until, read).await
     }
 
     /// The same of several nodes, without those that do not answer.
@@ -45,7 +45,7 @@ impl Moves {
         request: &MoveRequest,
         read: impl Fn(MoveReply) -> Option<T>,
     ) -> BTreeMap<NodeIndex, T> {
-        let until = self.inner.deps.env.mono().after(ANSWER_MAX);
+        let until = self.inner.deps.env.mono().after(REPLY_TIMEOUT);
         let asked = nodes.into_iter().map(async |node| {
             let told = self.ask(node, request, until, &read).await;
             told.ok().map(|told| (node, told))
@@ -58,7 +58,7 @@ impl Moves {
         if edits.is_empty() {
             return Ok(());
         }
-        let until = self.inner.deps.env.mono().after(ANSWER_MAX);
+        let until = self.inner.deps.env.mono().after(REPLY_TIMEOUT);
         self.inner.epochs.change(edits, until).await.map(drop)
     }
 }

@@ -34,7 +34,7 @@ use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::healing::data_dir::Directory;
 use crate::store::meta::MetaError;
-use crate::telemetry::conditions::Trouble;
+use crate::telemetry::conditions::ConditionKind;
 
 use follow::Follower;
 
@@ -93,7 +93,7 @@ impl Epochs {
             tracing::info!(%epoch, "the topology has changed");
         }
         if !view.topology.has(cluster.own()) {
-            conditions.raise(Trouble::Removed, "", REMOVED);
+            conditions.raise(ConditionKind::Removed, "", REMOVED);
         }
         Ok(view)
     }
@@ -102,7 +102,7 @@ impl Epochs {
     pub fn hear_of_close(&self, reason: &str) {
         let Deps { cluster, conditions, .. } = &self.inner.deps;
         if cluster.hear_of_removal(reason) {
-            conditions.raise(Trouble::Removed, "", REMOVED);
+            conditions.raise(ConditionKind::Removed, "", REMOVED);
         }
     }
 }

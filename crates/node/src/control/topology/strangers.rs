@@ -16,7 +16,7 @@ use super::Epochs;
 use crate::cluster::net::Link;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::telemetry::conditions::Trouble;
+use crate::telemetry::conditions::ConditionKind;
 
 /// Longest wait for the caller's first frame and its topology: two round trips of 300 ms, and the time to send some megabytes.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,7 +37,7 @@ impl Epochs {
         let own = cluster.view().topology.clone();
         let name = |topology: &Topology| topology.node(cluster.own()).map(|node| node.name.clone());
         if name(&later) != name(&own) || later.partitions() != own.partitions() {
-            conditions.raise(Trouble::Removed, "", OTHER_FILE);
+            conditions.raise(ConditionKind::Removed, "", OTHER_FILE);
             return cluster.note_foreign(later.epoch());
         }
         let named = later.member(cluster.own()).directory;

@@ -1,7 +1,7 @@
 //! This node as a voter.
 
 use atoll_protocol::ballot::{BallotReply, BallotRequest, Parent, Vote};
-use atoll_protocol::directory::Standing;
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::topology::Topology;
 
@@ -40,7 +40,7 @@ impl Epochs {
         let is_own = known.is_none_or(|directory| directory == self.inner.directory.own());
         topology.voters().contains(&cluster.own())
             && is_own
-            && replica.standing() == Standing::Serving
+            && replica.standing() == ServingState::Serving
     }
 }
 

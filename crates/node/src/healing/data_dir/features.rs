@@ -7,7 +7,7 @@ use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::topology::Edit;
 use atoll_protocol::wire::{Feature, Features, PeerReply, PeerRequest};
 
-use super::{ANSWER_MAX, Directory};
+use super::{Directory, REPLY_TIMEOUT};
 use crate::mutants::{Mutant, seeded_bug};
 
 impl Directory {
@@ -71,7 +71,7 @@ impl Directory {
         };
         let told = deps
             .peers
-            .told(peer, &PeerRequest::Features, deps.env.mono().after(ANSWER_MAX), read)
+            .query(peer, &PeerRequest::Features, deps.env.mono().after(REPLY_TIMEOUT), read)
             .await;
         let topology = deps.cluster.view().topology.clone();
         for (node, features) in

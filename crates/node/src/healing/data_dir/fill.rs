@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use atoll_protocol::directory::{CaughtUp, Opinion, Source, Standing, Verdict};
+use atoll_protocol::directory::{CaughtUp, Opinion, ServingState, Source, Verdict};
 use atoll_protocol::ids::{Incarnation, NodeIndex};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -22,7 +22,7 @@ use futures_util::stream::FuturesUnordered;
 use super::Directory;
 use crate::healing::repair::{MerkleTreeId, OwnedTree, Urgency};
 use crate::store::meta::{Meta, MetaError};
-use crate::telemetry::conditions::Trouble;
+use crate::telemetry::conditions::ConditionKind;
 
 /// Longest time for which a put may be under way: the longest budget of a request.
 const PUT_MAX: Duration = Duration::from_secs(60);
@@ -31,7 +31,7 @@ const PUT_MAX: Duration = Duration::from_secs(60);
 const PASSES: u8 = 2;
 
 /// Pause before what is not complete is tried again.
-const AGAIN_AFTER: Duration = Duration::from_millis(300);
+const RETRY_DELAY: Duration = Duration::from_millis(300);
 
 /// Pause between two questions whether another process still runs as this node.
 const RIVAL_ASKED_EVERY: Duration = Duration::from_secs(5);
@@ -61,7 +61,7 @@ impl Directory {
                 }
             }
             let deps = &self.inner.deps;
-            let again = deps.env.mono().after(deps.env.jitter(AGAIN_AFTER));
+            let again = deps.env.mono().after(deps.env.jitter(RETRY_DELAY));
             // Only a wake-up.
             let _ = deps.env.until(again, self.inner.changed.notified()).await;
         }
@@ -72,7 +72,7 @@ impl Directory {
         self.tell_filling();
         // Also where the directory says that it was being filled: it may be a copy from then.
         let generation = self.inner.own.lock().directory.generation;
-        self.store(Standing::Filling, generation).await;
+        self.store(ServingState::Filling, generation).await;
         let of = deps.replica.frontiers().in_partitions(|_| true);
         deps.replica.frontiers().forget(&of);
         self.until_stored(move |meta| meta.forget_frontiers(&of)).await;
@@ -144,7 +144,7 @@ impl Directory {
             };
             let sources: Vec<Source> = others.into_iter().map(source).collect();
             // A node that has just started may turn out to be complete: it is waited for.
-            let is_undecided = sources.iter().any(|of| of.standing == Standing::Undecided);
+            let is_undecided = sources.iter().any(|of| of.standing == ServingState::Undecided);
             match CaughtUp::of(own_dc, &sources) {
                 CaughtUp::AsFarAsPossible if is_undecided => CaughtUp::No,
                 reached => reached,
@@ -166,15 +166,15 @@ impl Directory {
                 _ => None,
             });
         let own = self.inner.own.lock().directory.generation;
-        self.store(Standing::Serving, told.fold(own + 1, u64::max)).await;
+        self.store(ServingState::Serving, told.fold(own + 1, u64::max)).await;
         self.inner.others.expect_opinions();
-        deps.replica.set_standing(Standing::Serving);
-        deps.conditions.clear(Trouble::Filling, "");
+        deps.replica.set_standing(ServingState::Serving);
+        deps.conditions.clear(ConditionKind::Filling, "");
         if progress.reached == CaughtUp::AsFarAsPossible {
             let detail = "the data directory was filled again where too few other replicas were complete. Writes that only \
                           lost or replaced directories had acknowledged may be missing: restore them from elsewhere if they \
                           matter. This line goes with the next restart";
-            deps.conditions.raise(Trouble::DataMayBeLost, "", detail);
+            deps.conditions.raise(ConditionKind::DataMayBeLost, "", detail);
         }
     }
 
@@ -184,10 +184,10 @@ impl Directory {
              it has caught up with the other replicas: {} of {} partitions have",
             progress.done, progress.partitions
         );
-        self.inner.deps.conditions.raise(Trouble::Filling, "", detail);
+        self.inner.deps.conditions.raise(ConditionKind::Filling, "", detail);
     }
 
-    async fn store(&self, standing: Standing, generation: u64) {
+    async fn store(&self, standing: ServingState, generation: u64) {
         let mut directory = self.inner.own.lock().directory;
         (directory.standing, directory.generation) = (standing, generation);
         self.until_stored(move |meta| meta.store_directory(&directory)).await;
@@ -200,7 +200,7 @@ impl Directory {
         change: impl Fn(&Meta) -> Result<(), MetaError> + Clone + Send + 'static,
     ) {
         while !self.has_stored(change.clone()).await {
-            self.inner.deps.env.sleep(AGAIN_AFTER).await;
+            self.inner.deps.env.sleep(RETRY_DELAY).await;
         }
     }
 

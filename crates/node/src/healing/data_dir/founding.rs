@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use atoll_protocol::directory::Standing;
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::DirectoryVersion;
 
@@ -30,10 +30,10 @@ pub(super) enum Hold {
 
 impl Hold {
     /// The hold of a node whose data directory is stored as `stored`.
-    pub(super) fn at_start(deps: &Deps, stored: Standing) -> Self {
+    pub(super) fn at_start(deps: &Deps, stored: ServingState) -> Self {
         let is_alone = deps.cluster.view().topology.nodes().len() == 1;
         match is_alone
-            && stored == Standing::Unconfirmed
+            && stored == ServingState::Unconfirmed
             && !seeded_bug(Mutant::FounderServesAtOnce)
         {
             true => Self::Founding(deps.env.mono().after(FOUNDING_WAIT)),
@@ -54,7 +54,7 @@ impl Directory {
     /// Whether this node does not know yet which cluster it belongs to. It then takes no writes either.
     pub fn is_on_hold(&self) -> bool {
         let deps = &self.inner.deps;
-        deps.replica.standing() == Standing::Undecided
+        deps.replica.standing() == ServingState::Undecided
             && self.inner.hold.lock().is_active(deps.env.mono())
     }
 
@@ -67,7 +67,7 @@ impl Directory {
         let (replica, own) = (&self.inner.deps.replica, self.own());
         let is_outdated =
             named.is_some_and(|named| named.id != own.id && named.generation >= own.generation);
-        if !is_outdated || replica.standing() == Standing::Filling {
+        if !is_outdated || replica.standing() == ServingState::Filling {
             let installed = install.await;
             let mut hold = self.inner.hold.lock();
             if installed.is_ok() && matches!(*hold, Hold::Founding(_)) {
@@ -78,11 +78,11 @@ impl Directory {
         {
             let mut hold = self.inner.hold.lock();
             *hold = Hold::Rejoining;
-            replica.set_standing(Standing::Undecided);
+            replica.set_standing(ServingState::Undecided);
         }
         // After a crash from here on, the node waits for the verdict of another one. After a failure the hold lasts until the next call.
         let mut directory = self.inner.own.lock().directory;
-        directory.standing = Standing::Unconfirmed;
+        directory.standing = ServingState::Unconfirmed;
         if !self.has_stored(move |meta| meta.store_directory(&directory)).await {
             return None;
         }
@@ -92,7 +92,7 @@ impl Directory {
             tracing::warn!(
                 "the cluster exists already, and this node had another data directory in it: rejoining"
             );
-            replica.set_standing(Standing::Filling);
+            replica.set_standing(ServingState::Filling);
             *hold = Hold::None;
             self.inner.changed.notify_one();
         }

@@ -1,14 +1,14 @@
 //! Presents this node's data directory to the others, and takes their verdicts.
 
-use atoll_protocol::directory::{Opinion, Presented, Progress, Standing, Verdict};
+use atoll_protocol::directory::{Opinion, Presented, Progress, ServingState, Verdict};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Failure, Features, Introduction, PeerReply, PeerRequest};
 use bytes::Bytes;
 
-use super::{ANSWER_MAX, CLOCK_DELAY_MAX, Directory, Own};
+use super::{CLOCK_DELAY_MAX, Directory, Own, REPLY_TIMEOUT};
 use crate::cluster::net::{CallError, PeerLink};
-use crate::telemetry::conditions::Trouble;
+use crate::telemetry::conditions::ConditionKind;
 
 impl Directory {
     /// Presents this node on a new connection, and takes the verdict.
@@ -16,7 +16,7 @@ impl Directory {
         while !to.link.is_closed() {
             let request = PeerRequest::Introduce(self.introduction());
             let asked = self.inner.deps.env.mono();
-            let deadline = asked.after(ANSWER_MAX);
+            let deadline = asked.after(REPLY_TIMEOUT);
             match self.inner.deps.peers.ask_on(to, &request, deadline).await {
                 Ok(answered) => {
                     self.take_reply(to.peer, asked, answered.reply).await;
@@ -57,7 +57,7 @@ impl Directory {
                     let detail = "another process is connected to the other nodes as this one; this one is turned away. \
                                   Stop one of them, or give it a name, a certificate and an empty data directory of its own";
                     self.inner.own.lock().claimed = Some(self.inner.deps.env.mono());
-                    self.inner.deps.conditions.raise(Trouble::ClaimedTwice, "", detail);
+                    self.inner.deps.conditions.raise(ConditionKind::ClaimedTwice, "", detail);
                 }
             }
             // A node of a version without introductions: it remembers no directories.
@@ -65,7 +65,7 @@ impl Directory {
                 if matches!(reply, PeerReply::Failed(Failure::Invalid(_))) {
                     self.inner.others.forget_features(from);
                 }
-                self.inner.others.take_opinion(from, Opinion::None, Standing::Serving);
+                self.inner.others.take_opinion(from, Opinion::None, ServingState::Serving);
             }
         }
         self.note_features();
@@ -80,7 +80,7 @@ impl Directory {
         let asked = others.map(async |node| {
             let request = PeerRequest::Introduce(self.introduction());
             let asked = deps.env.mono();
-            let deadline = asked.after(ANSWER_MAX);
+            let deadline = asked.after(REPLY_TIMEOUT);
             // Who is away is told on the next connection.
             if let Ok((reply, _)) = deps.peers.call(node, &request, Bytes::new(), deadline).await {
                 self.take_reply(node, asked, reply).await;

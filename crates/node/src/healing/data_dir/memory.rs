@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use atoll_protocol::directory::{Memory, Opinion, Remembered, Standing, Verdict};
+use atoll_protocol::directory::{Memory, Opinion, Remembered, ServingState, Verdict};
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::topology::DirectoryVersion;
 use atoll_protocol::wire::{Features, Introduction};
@@ -36,7 +36,7 @@ struct Other {
     /// What it says of this node's directory.
     opinion: Opinion,
     /// Whether it answers reads.
-    standing: Standing,
+    standing: ServingState,
     /// Whether it has counted this process's directory in place of an earlier one.
     has_met: bool,
     /// The process that was judged last. Its directory is not remembered while it is being filled.
@@ -64,7 +64,7 @@ impl Directory {
         } else {
             self.inner.others.standing(node)
         };
-        standing == Standing::Serving
+        standing == ServingState::Serving
     }
 
     /// Whether another node has ever said who it is.
@@ -88,7 +88,7 @@ impl Others {
                 known: known.unwrap_or(KnownNode { directory: None, features }),
                 reported: None,
                 opinion: Opinion::Expected,
-                standing: Standing::Serving,
+                standing: ServingState::Serving,
                 has_met: false,
                 judged: None,
             })
@@ -103,7 +103,7 @@ impl Others {
     }
 
     /// Whether each of them answers reads.
-    pub(super) fn standing(&self, node: NodeIndex) -> Standing {
+    pub(super) fn standing(&self, node: NodeIndex) -> ServingState {
         self.nodes[node].lock().standing
     }
 
@@ -115,7 +115,7 @@ impl Others {
     }
 
     /// Notes what `from` says.
-    pub(super) fn take_opinion(&self, from: NodeIndex, opinion: Opinion, standing: Standing) {
+    pub(super) fn take_opinion(&self, from: NodeIndex, opinion: Opinion, standing: ServingState) {
         let mut other = self.nodes[from].lock();
         other.opinion = opinion;
         other.standing = standing;

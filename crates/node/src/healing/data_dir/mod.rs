@@ -28,7 +28,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::directory::{Opinion, Origin, Standing, Verdict, standing};
+use atoll_protocol::directory::{Opinion, Origin, ServingState, Verdict, standing};
 use atoll_protocol::ids::{Incarnation, Name, NodeIndex};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partition;
@@ -42,14 +42,14 @@ use crate::deps::Deps;
 use crate::healing::repair::Repair;
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::store::meta::{KnownNode, OwnDirectory};
-use crate::telemetry::conditions::Trouble;
+use crate::telemetry::conditions::ConditionKind;
 
 pub use founding::FOUNDING_WAIT;
 use founding::Hold;
 use memory::Others;
 
 /// Longest wait for a verdict: it is stored first, by a disk that may be busy.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Pause between two looks while the node waits for verdicts, and afterwards.
 const LOOK_UNDECIDED: Duration = Duration::from_millis(50);
@@ -70,7 +70,7 @@ pub struct Opened {
     /// What is stored of it, with this start counted.
     pub directory: OwnDirectory,
     /// Whether reads are answered until the others have spoken.
-    pub standing: Standing,
+    pub standing: ServingState,
     /// Where it comes from.
     pub origin: Origin,
     /// The incarnation of the last clean stop, with what was minted under it: it goes on once the directory is confirmed.
@@ -117,7 +117,7 @@ struct Own {
 struct Watcher {
     directory: Directory,
     /// What the others were told last.
-    told: Option<(Standing, u64)>,
+    told: Option<(ServingState, u64)>,
     told_at: MonoTime,
     /// When what is known of the others was last stored.
     flushed_at: MonoTime,
@@ -130,7 +130,7 @@ impl Worker for Watcher {
         directory.look();
         directory.store_confirmed().await;
         directory.resume().await;
-        if deps.replica.standing() == Standing::Filling {
+        if deps.replica.standing() == ServingState::Filling {
             directory.fill().await;
         }
         let now = (deps.replica.standing(), directory.inner.own.lock().directory.generation);
@@ -140,7 +140,7 @@ impl Worker for Watcher {
             (self.told, self.told_at) = (Some(now), deps.env.mono());
         }
         directory.inner.clocks.look(&deps.env, &deps.conditions);
-        if deps.replica.standing() == Standing::Undecided {
+        if deps.replica.standing() == ServingState::Undecided {
             return Next::Wait(LOOK_UNDECIDED);
         }
         if deps.env.mono().since(self.flushed_at) >= LOOK_SETTLED {
@@ -218,7 +218,7 @@ impl Directory {
             "another process, at {by}, runs as this node; it was turned away. Stop it, or give it a name, a certificate and \
              an empty data directory of its own"
         );
-        deps.conditions.raise(Trouble::ClaimedTwice, "", detail);
+        deps.conditions.raise(ConditionKind::ClaimedTwice, "", detail);
     }
 
     /// Stores what is known of the others by now. Blocks on disk.
@@ -249,19 +249,21 @@ impl Directory {
             return;
         }
         match next {
-            Standing::Filling => {
+            ServingState::Filling => {
                 self.tell_filling();
                 tracing::warn!(
                     "other nodes know more of this node than its data directory holds: it is filled from them"
                 );
             }
-            Standing::Unconfirmed => {
+            ServingState::Unconfirmed => {
                 let detail = "the data directory is new, and no other node can be reached that could tell whether this node had \
                               another one before. It takes writes, and answers reads once it is connected to another node. In a \
                               new cluster, start a second node";
-                deps.conditions.raise(Trouble::Filling, "", detail);
+                deps.conditions.raise(ConditionKind::Filling, "", detail);
             }
-            Standing::Undecided | Standing::Serving => deps.conditions.clear(Trouble::Filling, ""),
+            ServingState::Undecided | ServingState::Serving => {
+                deps.conditions.clear(ConditionKind::Filling, "")
+            }
         }
         // What is being filled is stored as such before it is filled (`fill.rs`); a crash until then is judged again.
         deps.replica.set_standing(next);
@@ -282,11 +284,11 @@ impl Directory {
     /// Stores that the others know of no earlier directory: later starts need not reach another node.
     async fn store_confirmed(&self) {
         let mut directory = self.inner.own.lock().directory;
-        let is_serving = self.inner.deps.replica.standing() == Standing::Serving;
-        if !is_serving || directory.standing != Standing::Unconfirmed {
+        let is_serving = self.inner.deps.replica.standing() == ServingState::Serving;
+        if !is_serving || directory.standing != ServingState::Unconfirmed {
             return;
         }
-        directory.standing = Standing::Serving;
+        directory.standing = ServingState::Serving;
         // A full disk passes, and the next look tries again.
         if self.has_stored(move |meta| meta.store_directory(&directory)).await {
             self.inner.own.lock().directory = directory;
@@ -299,7 +301,7 @@ impl Directory {
         let opinions = self.opinions();
         let is_confirmed = !opinions.is_empty()
             && opinions.iter().all(|opinion| *opinion == Opinion::Said(Verdict::Confirmed))
-            && deps.replica.standing() == Standing::Serving;
+            && deps.replica.standing() == ServingState::Serving;
         if !is_confirmed {
             return;
         }
@@ -336,7 +338,7 @@ impl Directory {
         let mut own = self.inner.own.lock();
         if own.claimed.is_some_and(|at| deps.env.mono().since(at) > CLAIM_MAX) {
             own.claimed = None;
-            deps.conditions.clear(Trouble::ClaimedTwice, "");
+            deps.conditions.clear(ConditionKind::ClaimedTwice, "");
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::healing::repair::RepairPacing;
 
 /// One that serves, and remembers no other node.
 pub(crate) fn serving(deps: &Deps) -> Directory {
-    let standing = Standing::Serving;
+    let standing = ServingState::Serving;
     let (id, memory) = (DirectoryId(1), Memory::Complete);
     let opened = Opened {
         directory: OwnDirectory { id, generation: 0, starts: 1, sequence: 0, standing, memory },

@@ -25,11 +25,11 @@ use tokio::sync::oneshot;
 use super::backlog::Backlog;
 use super::store::{Hint, age};
 use super::writer::{Change, HintEnd};
-use super::{Handoff, LOOK_EVERY};
+use super::{Handoff, POLL_INTERVAL};
 use crate::healing::repair::RecordBatch;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
-use crate::store::replica::{Reach, ReplicaError, StoredKey};
+use crate::store::replica::{ReadSource, ReplicaError, StoredKey};
 
 /// How long a record that was just missed may still be on its way.
 const STRAGGLE: Duration = Duration::from_millis(500);
@@ -144,7 +144,7 @@ impl Worker for Deliverer {
             if backlog.waiting().hints > 0 {
                 self.handoff.pass_on_oldest(target).await;
             }
-            return Next::Wait(inner.env.jitter(LOOK_EVERY));
+            return Next::Wait(inner.env.jitter(POLL_INTERVAL));
         }
         let delivered = self.handoff.deliver_page(target).await;
         report.pending(backlog.waiting().hints);
@@ -187,7 +187,7 @@ impl Handoff {
             let Some(page) = self.oldest(target).await else { return };
             let expired: Arc<[Hint]> = page.into_iter().filter(|hint| is_old(hint.since)).collect();
             backlog.note_oldest(expired.first().map(|hint| hint.since));
-            expired.iter().for_each(|hint| self.owe(target, &hint.key));
+            expired.iter().for_each(|hint| self.schedule_repair(target, &hint.key));
             if expired.is_empty() || !self.begin(target, &expired).await {
                 return;
             }
@@ -292,7 +292,7 @@ impl Handoff {
                 match self.record_for(target, &hint.key) {
                     Ok(Some(record)) if record.len() >= PIECE_BYTES_MIN => {
                         // It moves in pieces, which hints do not have.
-                        self.owe(target, &hint.key);
+                        self.schedule_repair(target, &hint.key);
                         HintEnd::Expired
                     }
                     Ok(Some(record)) => {
@@ -321,7 +321,7 @@ impl Handoff {
         let entry = entry.map_err(|error| ReplicaError::Storage(error.to_string()))?;
         match entry {
             Some(entry) if !entry.record.is_empty() => Ok(Some(entry.record)),
-            _ => self.inner.replica.read_encoded(key, Reach::Disk),
+            _ => self.inner.replica.read_encoded(key, ReadSource::Disk),
         }
     }
 

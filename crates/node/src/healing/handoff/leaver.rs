@@ -47,7 +47,10 @@ impl Handoff {
             PeerReply::Hints(status) => Some(status.waiting),
             _ => None,
         };
-        self.inner.peers.told(holder, &PeerRequest::Hints(HintsCommand::List), deadline, read).await
+        self.inner
+            .peers
+            .query(holder, &PeerRequest::Hints(HintsCommand::List), deadline, read)
+            .await
     }
 }
 

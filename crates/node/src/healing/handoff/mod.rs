@@ -68,7 +68,7 @@ use writer::{Change, HintWriter};
 pub use store::HintStore;
 
 /// Longest wait of a worker, so that it notices what it is not told.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Changes that wait for the writer: at 40 bytes each a few hundred KiB, and some seconds of misses.
 const CHANGES_MAX: usize = 16_384;
@@ -141,7 +141,7 @@ impl Handoff {
         let change = Change::Add { target, key: key.clone() };
         if self.inner.changes.try_send(change).is_err() {
             self.inner.counters.increment(Counter::HintsOverflowed);
-            self.owe(target, key);
+            self.schedule_repair(target, key);
         }
     }
 
@@ -171,14 +171,14 @@ impl Handoff {
 
     /// Has `target` compared with this node where `key` is, without a hint. Only replicas of the key have something to
     /// compare: what a fallback kept is left to them.
-    pub fn owe(&self, target: NodeIndex, key: &StoredKey) {
+    pub fn schedule_repair(&self, target: NodeIndex, key: &StoredKey) {
         if !self.replicates(self.inner.cluster.own(), key) {
             return;
         }
-        let sets = StoredKey::keyspace_in(key.as_bytes())
+        let group = StoredKey::keyspace_in(key.as_bytes())
             .and_then(|keyspace| self.inner.cluster.view().replica_sets_by_id(keyspace));
-        if let Some(sets) = sets {
-            self.inner.repair.compare_soon(target, sets, self.partition(key));
+        if let Some(group) = group {
+            self.inner.repair.compare_soon(target, group, self.partition(key));
         }
     }
 

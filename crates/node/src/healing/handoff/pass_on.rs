@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::store::Hint;
 use super::writer::HintEnd;
-use super::{Handoff, LOOK_EVERY};
+use super::{Handoff, POLL_INTERVAL};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::store::replica::StoredKey;
@@ -32,7 +32,7 @@ impl Worker for RemovedTargets {
             handoff.expire(*target, backlog).await;
         }
         report.pending(waiting());
-        if waiting() < before { Next::Step } else { Next::Wait(LOOK_EVERY) }
+        if waiting() < before { Next::Step } else { Next::Wait(POLL_INTERVAL) }
     }
 }
 

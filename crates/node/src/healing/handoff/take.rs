@@ -21,7 +21,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::Handoff;
-use crate::store::replica::{Reach, StoredKey};
+use crate::store::replica::{ReadSource, StoredKey};
 
 /// Deliveries that a node joins at once: more would crowd out its requests.
 pub(super) const TAKEN_AT_ONCE: usize = 2;
@@ -112,7 +112,7 @@ impl Handoff {
             if self.has_handed_over(&key) {
                 return Ok(HandoffReply::Busy);
             }
-            let held = inner.replica.read_encoded(&key, Reach::Disk);
+            let held = inner.replica.read_encoded(&key, ReadSource::Disk);
             let held = held.map_err(|error| Failure::Storage { detail: error.to_string() })?;
             if held.is_some_and(|record| record_digest(&record) == *digest) {
                 continue;

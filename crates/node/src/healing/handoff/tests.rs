@@ -16,7 +16,7 @@ use super::*;
 use crate::deps::{self, tests::disk_of};
 use crate::healing::repair::RepairPacing;
 use crate::runtime::tasks::Tasks;
-use crate::store::replica::Reach;
+use crate::store::replica::ReadSource;
 
 const TARGET: NodeIndex = NodeIndex(1);
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -325,7 +325,7 @@ async fn what_is_kept_for_an_earlier_owner_goes_to_the_present_ones() {
     }
     lab.written().await;
     for number in &left {
-        let own = replica.read_encoded(&key(*number), Reach::Disk).unwrap();
+        let own = replica.read_encoded(&key(*number), ReadSource::Disk).unwrap();
         assert_eq!(own, Some(record("kept")), "this node owns it");
     }
     assert_eq!(backlogs.of(NodeIndex(2)).waiting().hints, left.len() as u64, "so does the other");

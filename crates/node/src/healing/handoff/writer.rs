@@ -19,7 +19,7 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
 use super::store::{self, Entry, Hint};
-use super::{Handoff, LOOK_EVERY};
+use super::{Handoff, POLL_INTERVAL};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Ending, Next, Report, Worker};
 use crate::store::replica::StoredKey;
@@ -120,7 +120,7 @@ impl Worker for HintWriter {
         }
         report.pending(self.queue.len() as u64);
         if self.changes.is_empty() {
-            return Next::Wait(LOOK_EVERY);
+            return Next::Wait(POLL_INTERVAL);
         }
         let changes = std::mem::take(&mut self.changes);
         let (handoff, in_flight) = (self.handoff.clone(), std::mem::take(&mut self.in_flight));
@@ -295,7 +295,7 @@ impl Handoff {
             }
         }
         self.inner.counters.add(Counter::HintsOverflowed, overflowed.len() as u64);
-        overflowed.into_iter().for_each(|(target, key)| self.owe(target, &key));
+        overflowed.into_iter().for_each(|(target, key)| self.schedule_repair(target, &key));
         for waiter in waiters {
             // The receiver may be gone.
             let _ = waiter.send(());

@@ -92,7 +92,7 @@ struct Inner {
 
 /// The keyspaces that have the same replica sets.
 struct Family {
-    sets: PlacementGroup,
+    group: PlacementGroup,
     keyspaces: Vec<KeyspaceId>,
     /// The partitions that this node leads.
     led: BTreeSet<Partition>,
@@ -175,7 +175,7 @@ impl Purge {
             PeerReply::Purge(reply) => Some(reply),
             _ => None,
         };
-        self.deps().peers.told(node, &request, deadline, read).await
+        self.deps().peers.query(node, &request, deadline, read).await
     }
 }
 
@@ -200,9 +200,9 @@ impl Worker for Purge {
 impl Family {
     /// Those of `view`, and what `own` leads of them: the owners of a partition take turns.
     fn all(view: &View, own: NodeIndex) -> Vec<Self> {
-        let family = |(sets, keyspaces): (PlacementGroup, Vec<&Arc<Keyspace>>)| {
+        let family = |(group, keyspaces): (PlacementGroup, Vec<&Arc<Keyspace>>)| {
             let keyspaces = keyspaces.into_iter().map(|keyspace| keyspace.id).collect();
-            let mut family = Self { sets, keyspaces, led: BTreeSet::new() };
+            let mut family = Self { group, keyspaces, led: BTreeSet::new() };
             let leads = |partition: &Partition| {
                 let mut owners = owners_of(view, &family, *partition);
                 owners.sort_unstable();
@@ -217,7 +217,7 @@ impl Family {
 
     /// What of a partition is this family's, if this node leads it.
     fn tree(&self, partition: Partition) -> Option<MerkleTreeId> {
-        self.led.contains(&partition).then_some(MerkleTreeId { sets: self.sets, partition })
+        self.led.contains(&partition).then_some(MerkleTreeId { sets: self.group, partition })
     }
 }
 

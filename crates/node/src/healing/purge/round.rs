@@ -80,7 +80,7 @@ impl Purge {
         let since = self.deps().env.mono();
         frontiers.retain(|partition, _| round.left.contains(partition));
         for (partition, frontier) in frontiers {
-            let tree = MerkleTreeId { sets: family.sets, partition };
+            let tree = MerkleTreeId { sets: family.group, partition };
             self.inner.ledger.lock().set_agreed(tree, Some(Agreed { frontier, since }));
         }
     }
@@ -99,7 +99,7 @@ impl Purge {
         round.left.retain(|partition| {
             let is_meant = is_meant(*partition);
             if is_meant {
-                let tree = MerkleTreeId { sets: round.family.sets, partition: *partition };
+                let tree = MerkleTreeId { sets: round.family.group, partition: *partition };
                 let obstacle = Obstacle { node: name.clone(), reason: reason.to_owned() };
                 ledger.block(tree, obstacle, now);
             }
@@ -196,7 +196,7 @@ impl Purge {
     async fn repair_all(&self, round: &mut Round<'_>) {
         let own = self.deps().cluster.own();
         for (owner, partitions) in round.by_owner().into_iter().filter(|(owner, _)| *owner != own) {
-            let failed = self.inner.repair.reconcile(owner, round.family.sets, partitions).await;
+            let failed = self.inner.repair.reconcile(owner, round.family.group, partitions).await;
             for (partition, reason) in failed {
                 if seeded_bug(Mutant::PurgeWhileAway) {
                     continue;
@@ -254,7 +254,7 @@ impl Purge {
         for (cut, minted) in &cuts {
             frontier.raise(cut.incarnation, *minted);
         }
-        let tree = MerkleTreeId { sets: round.family.sets, partition };
+        let tree = MerkleTreeId { sets: round.family.group, partition };
         let minted_under = |of| cuts.iter().find(|(cut, _)| is_of_life(of, cut.incarnation));
         for (incarnation, named) in self.inner.ledger.lock().dead(&tree).actors {
             let minted = minted_under(incarnation).map(|(_, minted)| *minted);

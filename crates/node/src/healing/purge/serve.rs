@@ -18,7 +18,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::{CHANGED, MOVING, Purge, is_moving};
-use crate::store::replica::{Reach, StoredKey};
+use crate::store::replica::{ReadSource, StoredKey};
 
 impl Purge {
     /// Answers the leader of a partition, whose topology has the epoch `planned`.
@@ -41,7 +41,7 @@ impl Purge {
         }
         let (env, replica) = (&self.deps().env, &self.deps().replica);
         // It may hold what the others have purged, and lack what they have not.
-        replica.check_standing(Reach::Disk).map_err(|error| error.to_string())?;
+        replica.check_standing(ReadSource::Disk).map_err(|error| error.to_string())?;
         let id = env.random_u64();
         // From here on it is noted what is minted; the clock is read afterwards.
         replica.frontiers().begin_cut(id, partitions);

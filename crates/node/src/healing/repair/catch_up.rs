@@ -3,7 +3,7 @@
 
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 
-use super::error::Trouble;
+use super::error::RepairError;
 use super::pace::Urgency;
 use super::plan::MerkleTreeId;
 use super::rounds::STEP_PARTITIONS;
@@ -24,13 +24,13 @@ impl Initiator {
     pub(super) fn owned_trees(&self) -> Vec<OwnedTree> {
         let (view, own) = (self.cluster.view(), self.cluster.own());
         let mut owned = Vec::new();
-        for (sets, keyspace) in view.representatives() {
+        for (group, keyspace) in view.representatives() {
             for partition in view.topology.partitions().iter() {
                 let mut others = view.replicas(keyspace, partition).nodes.into_vec();
                 let count = others.len();
                 others.retain(|(node, _)| *node != own);
                 if others.len() < count {
-                    owned.push(OwnedTree { tree: MerkleTreeId { sets, partition }, others });
+                    owned.push(OwnedTree { tree: MerkleTreeId { sets: group, partition }, others });
                 }
             }
         }
@@ -46,11 +46,11 @@ impl Initiator {
         urgency: Urgency,
     ) -> Vec<MerkleTreeId> {
         let mut done = Vec::new();
-        for group in trees.chunk_by(|left, right| left.sets == right.sets) {
-            for step in group.chunks(STEP_PARTITIONS) {
+        for same_group in trees.chunk_by(|left, right| left.sets == right.sets) {
+            for step in same_group.chunks(STEP_PARTITIONS) {
                 match self.catch_up_step(peer, step, urgency).await {
                     Ok(repaired) => done.extend(repaired),
-                    Err(Trouble::Gone) => return done,
+                    Err(RepairError::Gone) => return done,
                     Err(trouble) => tracing::debug!(?peer, ?trouble, "not caught up yet"),
                 }
             }
@@ -63,18 +63,18 @@ impl Initiator {
         peer: NodeIndex,
         step: &[MerkleTreeId],
         urgency: Urgency,
-    ) -> Result<Vec<MerkleTreeId>, Trouble> {
-        let Some(sets) = step.first().map(|tree| tree.sets) else { return Ok(Vec::new()) };
+    ) -> Result<Vec<MerkleTreeId>, RepairError> {
+        let Some(group) = step.first().map(|tree| tree.sets) else { return Ok(Vec::new()) };
         let partitions: Vec<_> = step.iter().map(|tree| tree.partition).collect();
-        let scope = self.open_scope(peer, sets, partitions.clone()).await?;
-        let compared = self.differing(peer, sets, partitions).await?;
+        let scope = self.open_scope(peer, group, partitions.clone()).await?;
+        let compared = self.differing(peer, group, partitions).await?;
         let mut equal = compared.equal;
         for partition in compared.differing {
             self.counters.increment(Counter::PartitionsDiffered);
             let pace = self.step(peer);
-            match self.repair_soon(peer, MerkleTreeId { sets, partition }, urgency).await {
+            match self.repair_soon(peer, MerkleTreeId { sets: group, partition }, urgency).await {
                 Ok(()) => equal.push(partition),
-                Err(Trouble::Gone) => return Err(Trouble::Gone),
+                Err(RepairError::Gone) => return Err(RepairError::Gone),
                 Err(trouble) => tracing::debug!(?peer, ?trouble, "not repaired yet"),
             }
             if urgency == Urgency::Paced {
@@ -82,6 +82,6 @@ impl Initiator {
             }
         }
         let valid = self.close_scope(scope, equal).await?;
-        Ok(valid.into_iter().map(|partition| MerkleTreeId { sets, partition }).collect())
+        Ok(valid.into_iter().map(|partition| MerkleTreeId { sets: group, partition }).collect())
     }
 }

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 
-use super::error::{Trouble, malformed, unexpected};
+use super::error::{RepairError, malformed, unexpected};
 use super::plan::MerkleTreeId;
 use super::purged::Repaired;
 use super::records::{RecordBatch, split};
@@ -131,13 +131,13 @@ impl Divergences {
         let name = view.node_name(peer).map_or("?", Name::as_str);
         let count = trees.values().filter(|divergence| divergence.repairs >= REPAIRS).count();
         if count == 0 {
-            return self.conditions.clear(conditions::Trouble::ReplicasDiffer, name);
+            return self.conditions.clear(conditions::ConditionKind::ReplicasDiffer, name);
         }
         let detail = format!(
             "this node and {name} still differ after {REPAIRS} repairs (partitions: {count}): one holds live values that the other \
              refuses as purged. The log names keys. Run `atoll repair restore` to keep the values, or delete the keys"
         );
-        self.conditions.raise(conditions::Trouble::ReplicasDiffer, name, detail);
+        self.conditions.raise(conditions::ConditionKind::ReplicasDiffer, name, detail);
     }
 }
 
@@ -147,7 +147,7 @@ impl Initiator {
         &self,
         peer: NodeIndex,
         tree: MerkleTreeId,
-    ) -> Result<Convergence, Trouble> {
+    ) -> Result<Convergence, RepairError> {
         let Repaired { mut ours, mut theirs, .. } = self.repair_tree(peer, tree).await?;
         if self.divergences.is_to_restore(peer, tree) {
             self.restore(peer, &ours, &theirs).await?;
@@ -178,7 +178,7 @@ impl Initiator {
         peer: NodeIndex,
         mut ours: &[Purged],
         mut theirs: &[Purged],
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RepairError> {
         while !ours.is_empty() {
             let page = self.live_page(peer, &mut ours).await?;
             self.local.restore(page.into_iter().map(|of| (of.key, of.record)).collect()).await?;
@@ -201,12 +201,12 @@ impl Initiator {
         &self,
         holder: NodeIndex,
         refused: &mut &[Purged],
-    ) -> Result<Vec<RefusedRecord>, Trouble> {
+    ) -> Result<Vec<RefusedRecord>, RepairError> {
         let mut keys: Vec<Bytes> =
             refused.iter().take(RECORDS_MAX).map(|of| of.key.clone()).collect();
         let (lengths, payload) = if holder == self.cluster.own() {
             let read = self.local.records(keys.clone()).await;
-            read.map_err(|failure| Trouble::Failed(failure.to_string()))?
+            read.map_err(|failure| RepairError::Failed(failure.to_string()))?
         } else {
             match self
                 .ask(holder, RepairRequest::Fetch { keys: keys.clone() }, Bytes::new())
@@ -234,10 +234,10 @@ impl Initiator {
 
 impl LocalReplica {
     /// Joins records, with their stored keys, into ours in spite of the purge frontiers.
-    pub(super) async fn restore(&self, records: Vec<(Bytes, Bytes)>) -> Result<(), Trouble> {
+    pub(super) async fn restore(&self, records: Vec<(Bytes, Bytes)>) -> Result<(), RepairError> {
         let restores = records.into_iter().map(async |(key, record)| {
             let key = StoredKey::parse(key).ok_or_else(malformed)?;
-            Ok::<_, Trouble>(self.replica.restore(key, record).await?)
+            Ok::<_, RepairError>(self.replica.restore(key, record).await?)
         });
         try_join_all(restores).await.map(drop)
     }

@@ -6,7 +6,7 @@ use crate::store::replica::ReplicaError;
 
 /// Why a comparison came to nothing.
 #[derive(Debug)]
-pub(super) enum Trouble {
+pub(super) enum RepairError {
     /// The partition is being repaired with another node, or the two nodes have different placement groups for now.
     Busy,
     /// The connection is gone.
@@ -17,28 +17,30 @@ pub(super) enum Trouble {
     Failed(String),
 }
 
-impl From<ReplicaError> for Trouble {
+impl From<ReplicaError> for RepairError {
     fn from(error: ReplicaError) -> Self {
         Self::Failed(error.to_string())
     }
 }
 
 /// What a peer is told of it.
-pub(super) fn failure(trouble: Trouble) -> Failure {
+pub(super) fn failure(trouble: RepairError) -> Failure {
     match trouble {
-        Trouble::Failed(detail) | Trouble::Refused(detail) => Failure::Storage { detail },
-        Trouble::Busy | Trouble::Gone => Failure::Internal { detail: format!("{trouble:?}") },
+        RepairError::Failed(detail) | RepairError::Refused(detail) => Failure::Storage { detail },
+        RepairError::Busy | RepairError::Gone => {
+            Failure::Internal { detail: format!("{trouble:?}") }
+        }
     }
 }
 
 /// The peer does not keep to the protocol.
-pub(super) fn unexpected() -> Trouble {
-    Trouble::Failed("the peer's answer does not fit the question".to_owned())
+pub(super) fn unexpected() -> RepairError {
+    RepairError::Failed("the peer's answer does not fit the question".to_owned())
 }
 
 /// The same of a message with records.
-pub(super) fn malformed() -> Trouble {
-    Trouble::Failed("the peer's records do not match their lengths".to_owned())
+pub(super) fn malformed() -> RepairError {
+    RepairError::Failed("the peer's records do not match their lengths".to_owned())
 }
 
 /// A request that is refused for what is in it.

@@ -21,7 +21,7 @@ use bytes::Bytes;
 
 use super::RecordBatch;
 use super::claims::Side;
-use super::error::{Trouble, malformed, unexpected};
+use super::error::{RepairError, malformed, unexpected};
 use super::pages::{TransferPlan, cut, transfer};
 use super::plan::MerkleTreeId;
 use super::purged::Repaired;
@@ -30,7 +30,7 @@ use super::records::{Joined, split};
 use super::state::Initiator;
 use crate::cluster::net::CallError;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::store::replica::{Reach, ReplicaError, StoredKey};
+use crate::store::replica::{ReadSource, ReplicaError, StoredKey};
 use crate::telemetry::counters::Counter;
 
 /// Longest wait for one answer: the slowest reads a page from a busy disk, far away.
@@ -49,10 +49,10 @@ impl Initiator {
     pub(super) async fn differing(
         &self,
         peer: NodeIndex,
-        sets: PlacementGroup,
+        group: PlacementGroup,
         partitions: Vec<Partition>,
-    ) -> Result<Compared, Trouble> {
-        let request = RepairRequest::Roots { sets, partitions: partitions.clone() };
+    ) -> Result<Compared, RepairError> {
+        let request = RepairRequest::Roots { sets: group, partitions: partitions.clone() };
         let reply = self.ask(peer, request, Bytes::new()).await?.0;
         let RepairReply::Roots { roots: theirs, frontiers, .. } = reply else {
             return Err(unexpected());
@@ -61,8 +61,8 @@ impl Initiator {
             return Err(unexpected());
         }
         self.counters.add(Counter::PartitionsCompared, partitions.len() as u64);
-        let ours = self.local.roots(sets, partitions.clone()).await?;
-        let frontiers_differ = self.local.frontiers_digest(sets, &partitions) != frontiers;
+        let ours = self.local.roots(group, partitions.clone()).await?;
+        let frontiers_differ = self.local.frontiers_digest(group, &partitions) != frontiers;
         let pairs = partitions.into_iter().zip(ours.into_iter().zip(theirs));
         let (differing, equal): (Vec<_>, Vec<_>) =
             pairs.partition(|(_, (our, their))| our != their);
@@ -77,7 +77,7 @@ impl Initiator {
         &self,
         peer: NodeIndex,
         tree: MerkleTreeId,
-    ) -> Result<Repaired, Trouble> {
+    ) -> Result<Repaired, RepairError> {
         self.claimed(peer, tree.partition, self.repair_claimed(peer, tree)).await
     }
 
@@ -86,15 +86,15 @@ impl Initiator {
         &self,
         peer: NodeIndex,
         partition: Partition,
-        work: impl Future<Output = Result<T, Trouble>>,
-    ) -> Result<T, Trouble> {
+        work: impl Future<Output = Result<T, RepairError>>,
+    ) -> Result<T, RepairError> {
         let claim = (peer, Side::Initiator);
         if !self.claims.claim(partition, claim, self.env.mono()) {
-            return Err(Trouble::Busy);
+            return Err(RepairError::Busy);
         }
         let done = work.await;
         self.claims.release(partition, claim);
-        if !matches!(done, Err(Trouble::Busy | Trouble::Gone)) {
+        if !matches!(done, Err(RepairError::Busy | RepairError::Gone)) {
             // Otherwise the peer's claim ends by itself.
             let _ = self.ask(peer, RepairRequest::Done { partition }, Bytes::new()).await;
         }
@@ -105,7 +105,7 @@ impl Initiator {
         &self,
         peer: NodeIndex,
         tree: MerkleTreeId,
-    ) -> Result<Repaired, Trouble> {
+    ) -> Result<Repaired, RepairError> {
         let repaired = self.repair_difference(peer, tree).await?;
         if !repaired.has_purged() {
             return Ok(repaired);
@@ -121,16 +121,16 @@ impl Initiator {
         &self,
         peer: NodeIndex,
         tree: MerkleTreeId,
-    ) -> Result<Repaired, Trouble> {
-        let MerkleTreeId { sets, partition } = tree;
-        let request = RepairRequest::Leaves { sets, partition };
+    ) -> Result<Repaired, RepairError> {
+        let MerkleTreeId { sets: group, partition } = tree;
+        let request = RepairRequest::Leaves { sets: group, partition };
         let reply = self.ask(peer, request, Bytes::new()).await?.0;
         let RepairReply::Leaves { leaves: theirs, .. } = reply else {
             return Err(unexpected());
         };
         let mut repaired = Repaired::default();
         let theirs = Tree::from_leaves(&theirs).ok_or_else(unexpected)?;
-        let ours = self.local.tree(sets, partition).await?;
+        let ours = self.local.tree(group, partition).await?;
         let is_empty = |leaf: &Leaf| ours.leaves().get(usize::from(leaf.0)) == Some(&0);
         let (lacking, differing) = ours.differing(&theirs).partition::<Vec<_>, _>(is_empty);
         self.fetch_everything((peer, tree), lacking, None, &mut repaired).await?;
@@ -144,18 +144,19 @@ impl Initiator {
     /// Fetches all that `leaves` hold there, because they hold nothing here, or of all `wanted`.
     pub(super) async fn fetch_everything(
         &self,
-        (peer, MerkleTreeId { sets, partition }): (NodeIndex, MerkleTreeId),
+        (peer, MerkleTreeId { sets: group, partition }): (NodeIndex, MerkleTreeId),
         leaves: Vec<Leaf>,
         wanted: Option<&[KeyRange]>,
         repaired: &mut Repaired,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RepairError> {
         let mut after: Option<Bytes> = None;
         while !leaves.is_empty() {
             let step = self.step(peer);
             let now = self.env.mono();
             self.claims.claim(partition, (peer, Side::Initiator), now);
             let (asked, from) = (leaves.clone(), after.clone());
-            let request = RepairRequest::Everything { sets, partition, leaves: asked, after: from };
+            let request =
+                RepairRequest::Everything { sets: group, partition, leaves: asked, after: from };
             let (reply, payload) = self.ask(peer, request, Bytes::new()).await?;
             let RepairReply::Everything { keys, lengths, more } = reply else {
                 return Err(unexpected());
@@ -182,24 +183,25 @@ impl Initiator {
     /// Compares `leaves` key by key and repairs what differs, both ways.
     async fn repair_leaves(
         &self,
-        (peer, MerkleTreeId { sets, partition }): (NodeIndex, MerkleTreeId),
+        (peer, MerkleTreeId { sets: group, partition }): (NodeIndex, MerkleTreeId),
         leaves: Vec<Leaf>,
         repaired: &mut Repaired,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RepairError> {
         let mut after: Option<Bytes> = None;
         while !leaves.is_empty() {
             let step = self.step(peer);
             let now = self.env.mono();
             self.claims.claim(partition, (peer, Side::Initiator), now);
             let (wanted, from) = (leaves.clone(), after.clone());
-            let request = RepairRequest::Holdings { sets, partition, leaves: wanted, after: from };
+            let request =
+                RepairRequest::Holdings { sets: group, partition, leaves: wanted, after: from };
             let (reply, _) = self.ask(peer, request, Bytes::new()).await?;
             let RepairReply::Holdings { holdings: mut theirs, more: more_theirs } = reply else {
                 return Err(unexpected());
             };
             let (wanted, from) = (leaves.clone(), after.clone());
             let page =
-                self.local.holdings((sets, partition), wanted, from, HOLDINGS_BYTES_MAX).await?;
+                self.local.holdings((group, partition), wanted, from, HOLDINGS_BYTES_MAX).await?;
             let (mut ours, more_ours) = page;
             after = cut((&mut ours, more_ours), (&mut theirs, more_theirs));
             let TransferPlan { fetch, send } = transfer(&ours, &theirs)?;
@@ -222,7 +224,7 @@ impl Initiator {
         came: Vec<(Bytes, usize)>,
         joined: Joined,
         repaired: &mut Repaired,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RepairError> {
         self.fetch_rest(peer, came).await?;
         let kept = joined.records - joined.purged.len();
         self.counters.add(Counter::RecordsFetched, kept as u64);
@@ -237,7 +239,7 @@ impl Initiator {
         peer: NodeIndex,
         keys: Vec<Bytes>,
         repaired: &mut Repaired,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RepairError> {
         for keys in keys.chunks(RECORDS_MAX) {
             let mut left = keys;
             while !left.is_empty() {
@@ -264,7 +266,7 @@ impl Initiator {
         peer: NodeIndex,
         keys: Vec<(Bytes, Option<u64>)>,
         repaired: &mut Repaired,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RepairError> {
         let mut keys = keys.into_iter().peekable();
         while keys.peek().is_some() {
             let replica = self.local.replica.clone();
@@ -279,7 +281,7 @@ impl Initiator {
                         let stored = StoredKey::parse(key.clone()).ok_or_else(|| {
                             ReplicaError::Storage("a stored key is malformed".to_owned())
                         })?;
-                        let record = replica.read_encoded(&stored, Reach::Disk)?;
+                        let record = replica.read_encoded(&stored, ReadSource::Disk)?;
                         let lacks = |record: &Bytes| Some(record_digest(record)) != *theirs;
                         match record.filter(lacks) {
                             Some(record) if record.len() > PIECE_BYTES_MAX => {
@@ -317,15 +319,15 @@ impl Initiator {
         peer: NodeIndex,
         request: RepairRequest,
         payload: Bytes,
-    ) -> Result<(RepairReply, Bytes), Trouble> {
+    ) -> Result<(RepairReply, Bytes), RepairError> {
         let began = self.env.mono();
         let (request, deadline) = (PeerRequest::Tree(request), began.after(CALL_DEADLINE));
         let answered = self.peers.call_counted(peer, &request, payload, deadline).await;
         self.note_answer(peer, &request, began);
         let answered = match answered {
             Ok(answered) => answered,
-            Err(CallError::NotSent | CallError::Lost) => return Err(Trouble::Gone),
-            Err(error) => return Err(Trouble::Failed(error.to_string())),
+            Err(CallError::NotSent | CallError::Lost) => return Err(RepairError::Gone),
+            Err(error) => return Err(RepairError::Failed(error.to_string())),
         };
         self.counters.add(Counter::RepairBytes, answered.wire_bytes as u64);
         if self.cluster.view().topology.node(peer).is_some_and(|of| of.dc != self.cluster.own_dc())
@@ -333,12 +335,14 @@ impl Initiator {
             self.counters.add(Counter::RepairBytesFar, answered.wire_bytes as u64);
         }
         match answered.reply {
-            PeerReply::Tree(RepairReply::Busy) => Err(Trouble::Busy),
+            PeerReply::Tree(RepairReply::Busy) => Err(RepairError::Busy),
             PeerReply::Tree(reply) => Ok((reply, answered.payload)),
             PeerReply::Failed(Failure::Invalid(invalid)) => {
-                Err(Trouble::Refused(format!("the peer says: {invalid}")))
+                Err(RepairError::Refused(format!("the peer says: {invalid}")))
             }
-            PeerReply::Failed(failure) => Err(Trouble::Failed(format!("the peer says: {failure}"))),
+            PeerReply::Failed(failure) => {
+                Err(RepairError::Failed(format!("the peer says: {failure}")))
+            }
             _ => Err(unexpected()),
         }
     }

@@ -21,7 +21,7 @@ use atoll_protocol::token::{Partition, Partitions};
 use atoll_storage::KeyRange;
 use bytes::Bytes;
 
-use super::error::Trouble;
+use super::error::RepairError;
 use super::plan::MerkleTreeId;
 use super::purged::Repaired;
 use super::ranges::{partitions_of, tokens_of_keys};
@@ -73,13 +73,15 @@ impl Initiator {
         }
         match self.gather_planned(plan, ranges).await {
             Ok(records) => Gathered::Complete(records),
-            Err(Trouble::Busy) => Gathered::Busy,
-            Err(Trouble::Gone) => Gathered::Missing("a connection was lost".to_owned()),
-            Err(Trouble::Failed(detail) | Trouble::Refused(detail)) => Gathered::Missing(detail),
+            Err(RepairError::Busy) => Gathered::Busy,
+            Err(RepairError::Gone) => Gathered::Missing("a connection was lost".to_owned()),
+            Err(RepairError::Failed(detail) | RepairError::Refused(detail)) => {
+                Gathered::Missing(detail)
+            }
         }
     }
 
-    async fn gather_planned(&self, plan: Plan, ranges: &[KeyRange]) -> Result<usize, Trouble> {
+    async fn gather_planned(&self, plan: Plan, ranges: &[KeyRange]) -> Result<usize, RepairError> {
         let mut repaired = Repaired::default();
         for (peer, keys) in plan.keys {
             self.fetch(peer, keys, &mut repaired).await?;
@@ -119,10 +121,10 @@ impl Plan {
 
     fn add_range(&mut self, view: &View, own: NodeIndex, range: &KeyRange) {
         let partitions = view.topology.partitions();
-        for (sets, keyspace) in view.representatives() {
+        for (group, keyspace) in view.representatives() {
             for partition in partitions_of(partitions, range) {
                 let nodes = view.replicas(keyspace, partition).nodes;
-                let tree = MerkleTreeId { sets, partition };
+                let tree = MerkleTreeId { sets: group, partition };
                 for peer in self.others(own, &nodes) {
                     let leaves = leaves_of(partitions, partition, range);
                     self.leaves.entry((peer, tree)).or_default().extend(leaves);

@@ -11,11 +11,11 @@ use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{Failure, RECORDS_BYTES_MAX};
 use bytes::Bytes;
 
-use super::error::{Trouble, failure, invalid};
+use super::error::{RepairError, failure, invalid};
 use super::ranges::{runs_of, sets_of, tokens_of};
 use super::state::LocalReplica;
 use crate::cluster::state::View;
-use crate::store::replica::{Reach, Replica, ReplicaError, StoredKey};
+use crate::store::replica::{ReadSource, Replica, ReplicaError, StoredKey};
 
 impl LocalReplica {
     /// Our records of the first of `keys`, as many as fit: their lengths, and all of them one behind the other.
@@ -31,9 +31,10 @@ impl LocalReplica {
                     if payload.len() >= RECORDS_BYTES_MAX {
                         break;
                     }
-                    let record = replica.read_encoded(&key, Reach::Disk);
-                    let record =
-                        record.map_err(|error| failure(Trouble::from(error)))?.unwrap_or_default();
+                    let record = replica.read_encoded(&key, ReadSource::Disk);
+                    let record = record
+                        .map_err(|error| failure(RepairError::from(error)))?
+                        .unwrap_or_default();
                     let record = first_piece(record)?;
                     if !payload.is_empty() && payload.len() + record.len() > PAYLOAD_BYTES_MAX {
                         break;
@@ -48,48 +49,48 @@ impl LocalReplica {
 
     pub(super) async fn roots(
         self: &Arc<Self>,
-        sets: PlacementGroup,
+        group: PlacementGroup,
         partitions: Vec<Partition>,
-    ) -> Result<Vec<u64>, Trouble> {
+    ) -> Result<Vec<u64>, RepairError> {
         let local = self.clone();
         let job = move || {
             let view = local.cluster.view();
-            partitions.into_iter().map(|p| Ok(local.tree_of(&view, sets, p)?.root())).collect()
+            partitions.into_iter().map(|p| Ok(local.tree_of(&view, group, p)?.root())).collect()
         };
         self.env.background(job).await
     }
 
     pub(super) async fn tree(
         self: &Arc<Self>,
-        sets: PlacementGroup,
+        group: PlacementGroup,
         partition: Partition,
-    ) -> Result<Tree, Trouble> {
+    ) -> Result<Tree, RepairError> {
         let local = self.clone();
-        let job = move || local.tree_of(&local.cluster.view(), sets, partition);
+        let job = move || local.tree_of(&local.cluster.view(), group, partition);
         self.env.background(job).await
     }
 
     fn tree_of(
         &self,
         view: &View,
-        sets: PlacementGroup,
+        group: PlacementGroup,
         partition: Partition,
-    ) -> Result<Tree, Trouble> {
-        let tree = self.trees.tree((view, &self.replica), sets, partition);
-        Ok(tree.ok_or_else(|| Trouble::Failed(format!("there is no partition {partition}")))??)
+    ) -> Result<Tree, RepairError> {
+        let tree = self.trees.tree((view, &self.replica), group, partition);
+        Ok(tree.ok_or_else(|| RepairError::Failed(format!("there is no partition {partition}")))??)
     }
 
     /// A page of keys and digests of `leaves`, above `after`; and whether there are more.
     pub(super) async fn holdings(
         &self,
-        (sets, partition): (PlacementGroup, Partition),
+        (group, partition): (PlacementGroup, Partition),
         leaves: Vec<Leaf>,
         after: Option<Bytes>,
         bytes_max: usize,
-    ) -> Result<(Vec<Holding>, bool), Trouble> {
+    ) -> Result<(Vec<Holding>, bool), RepairError> {
         let (view, replica) = (self.cluster.view(), self.replica.clone());
         let job = move || {
-            page((&view, &replica), (sets, partition), &leaves, (after.as_deref(), bytes_max))
+            page((&view, &replica), (group, partition), &leaves, (after.as_deref(), bytes_max))
         };
         Ok(self.env.background(job).await?)
     }
@@ -107,7 +108,7 @@ fn first_piece(record: Bytes) -> Result<Bytes, Failure> {
 
 fn page(
     (view, replica): (&View, &Replica),
-    (sets, partition): (PlacementGroup, Partition),
+    (group, partition): (PlacementGroup, Partition),
     leaves: &[Leaf],
     (after, bytes_max): (Option<&[u8]>, usize),
 ) -> Result<(Vec<Holding>, bool), ReplicaError> {
@@ -123,7 +124,7 @@ fn page(
         loop {
             let (found, more) = replica.holdings(range, after.as_deref(), bytes_max)?;
             after = found.last().map(|last| last.key.to_vec());
-            let ours = found.into_iter().filter(|h| sets_of(view, &h.key) == Some(sets));
+            let ours = found.into_iter().filter(|h| sets_of(view, &h.key) == Some(group));
             for holding in ours {
                 bytes += holding.key.len() + size_of::<u64>();
                 holdings.push(holding);

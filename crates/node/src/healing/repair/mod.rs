@@ -89,7 +89,7 @@ pub use records::RecordBatch;
 const EXCHANGES_MAX: usize = 2;
 
 /// Longest wait of a worker, so that it notices what it is not told.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How anti-entropy is paced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -189,10 +189,10 @@ impl Repair {
     pub async fn reconcile(
         &self,
         peer: NodeIndex,
-        sets: PlacementGroup,
+        group: PlacementGroup,
         partitions: Vec<Partition>,
     ) -> BTreeMap<Partition, String> {
-        self.initiator.reconcile(peer, sets, partitions).await
+        self.initiator.reconcile(peer, group, partitions).await
     }
 
     /// The trees that this node keeps.
@@ -230,8 +230,8 @@ impl Repair {
     }
 
     /// Notes that `peer` missed a put of `partition`: the two are compared soon, or as soon as it is back.
-    pub fn compare_soon(&self, peer: NodeIndex, sets: PlacementGroup, partition: Partition) {
-        self.schedule().pending.add(peer, MerkleTreeId { sets, partition });
+    pub fn compare_soon(&self, peer: NodeIndex, group: PlacementGroup, partition: Partition) {
+        self.schedule().pending.add(peer, MerkleTreeId { sets: group, partition });
     }
 
     /// Has all that this node and `peer` share compared soon, or as soon as it is back.

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use atoll_protocol::directory::Standing;
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{PeerRequest, RepairRequest};
@@ -92,7 +92,7 @@ impl Initiator {
     fn rest(&self, worked: Duration) -> Duration {
         let (view, replica) = (self.cluster.view(), &self.local.replica);
         let has_lost = view.topology.holders().any(|node| view.topology.is_lost(node));
-        let redundancy = match has_lost || replica.standing() == Standing::Filling {
+        let redundancy = match has_lost || replica.standing() == ServingState::Filling {
             true => Redundancy::Reduced,
             false => Redundancy::Full,
         };

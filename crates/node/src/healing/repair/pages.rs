@@ -3,7 +3,7 @@
 use atoll_protocol::merkle::{Difference, Holding, compare};
 use bytes::Bytes;
 
-use super::error::{Trouble, unexpected};
+use super::error::{RepairError, unexpected};
 
 /// What of a page has to move.
 #[derive(Default)]
@@ -14,7 +14,7 @@ pub(super) struct TransferPlan {
 }
 
 /// What has to move so that both sides hold the join.
-pub(super) fn transfer(ours: &[Holding], theirs: &[Holding]) -> Result<TransferPlan, Trouble> {
+pub(super) fn transfer(ours: &[Holding], theirs: &[Holding]) -> Result<TransferPlan, RepairError> {
     if !theirs.is_sorted_by(|left, right| left.key < right.key) {
         return Err(unexpected());
     }

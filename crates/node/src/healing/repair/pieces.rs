@@ -7,10 +7,10 @@ use atoll_protocol::record::{PIECE_BYTES_MIN, Record};
 use atoll_protocol::wire::{Known, PeerReply, PeerRequest};
 use bytes::Bytes;
 
-use super::error::{Trouble, malformed, unexpected};
+use super::error::{RepairError, malformed, unexpected};
 use super::state::Initiator;
 use crate::cluster::net::CallError;
-use crate::store::replica::{Reach, StoredKey};
+use crate::store::replica::{ReadSource, StoredKey};
 
 /// Longest wait for one piece: 16 MiB on a path that others use, too.
 const PIECE_DEADLINE: Duration = Duration::from_secs(20);
@@ -24,7 +24,7 @@ impl Initiator {
         &self,
         peer: NodeIndex,
         came: Vec<(Bytes, usize)>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RepairError> {
         for (key, length) in came {
             if length >= PIECE_BYTES_MIN {
                 let key = StoredKey::parse(key).ok_or_else(malformed)?;
@@ -35,11 +35,11 @@ impl Initiator {
     }
 
     /// Asks for what this replica does not know of a record, until that is short.
-    async fn fetch_pieces(&self, peer: NodeIndex, key: &StoredKey) -> Result<(), Trouble> {
+    async fn fetch_pieces(&self, peer: NodeIndex, key: &StoredKey) -> Result<(), RepairError> {
         let (keyspace, user_key) = name_of(key)?;
         for _ in 0..PIECES_MAX {
             let (replica, stored) = (self.local.replica.clone(), key.clone());
-            let own = self.env.blocking(move || replica.read_encoded(&stored, Reach::Disk));
+            let own = self.env.blocking(move || replica.read_encoded(&stored, ReadSource::Disk));
             let own = own.await?.map(Record::decode).transpose().map_err(|_| malformed())?;
             let known = own.map(|own| Known { digest: own.digest(), version: own.version() });
             let request = PeerRequest::Read { keyspace, key: user_key.clone(), known };
@@ -53,7 +53,7 @@ impl Initiator {
                     }
                 }
                 PeerReply::Same | PeerReply::Older { .. } | PeerReply::Absent => return Ok(()),
-                PeerReply::Failed(failure) => return Err(Trouble::Failed(failure.to_string())),
+                PeerReply::Failed(failure) => return Err(RepairError::Failed(failure.to_string())),
                 _ => return Err(unexpected()),
             }
         }
@@ -66,14 +66,14 @@ impl Initiator {
         peer: NodeIndex,
         key: &StoredKey,
         record: Bytes,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RepairError> {
         let (keyspace, user_key) = name_of(key)?;
         let record = Record::decode(record).map_err(|_| malformed())?;
         for piece in record.pieces() {
             let request = PeerRequest::Repair { keyspace, key: user_key.clone() };
             match self.call(peer, &request, piece.encode()).await?.0 {
                 PeerReply::Repaired => {}
-                PeerReply::Failed(failure) => return Err(Trouble::Failed(failure.to_string())),
+                PeerReply::Failed(failure) => return Err(RepairError::Failed(failure.to_string())),
                 _ => return Err(unexpected()),
             }
         }
@@ -85,18 +85,18 @@ impl Initiator {
         peer: NodeIndex,
         request: &PeerRequest,
         payload: Bytes,
-    ) -> Result<(PeerReply, Bytes), Trouble> {
+    ) -> Result<(PeerReply, Bytes), RepairError> {
         let deadline = self.env.mono().after(PIECE_DEADLINE);
         let answered = self.peers.call(peer, request, payload, deadline).await;
         answered.map_err(|error| match error {
-            CallError::NotSent | CallError::Lost => Trouble::Gone,
-            error => Trouble::Failed(error.to_string()),
+            CallError::NotSent | CallError::Lost => RepairError::Gone,
+            error => RepairError::Failed(error.to_string()),
         })
     }
 }
 
 /// Keyspace and key as clients name them.
-fn name_of(key: &StoredKey) -> Result<(KeyspaceId, Bytes), Trouble> {
+fn name_of(key: &StoredKey) -> Result<(KeyspaceId, Bytes), RepairError> {
     let keyspace = StoredKey::keyspace_in(key.as_bytes()).ok_or_else(malformed)?;
     Ok((keyspace, key.user_key()))
 }

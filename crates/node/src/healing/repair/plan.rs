@@ -29,11 +29,11 @@ pub(super) fn trees(
     is_alive: impl Fn(NodeIndex) -> bool,
 ) -> Vec<MerkleTreeId> {
     let mut trees = Vec::new();
-    for (sets, keyspace) in view.representatives() {
+    for (group, keyspace) in view.representatives() {
         for partition in view.topology.partitions().iter() {
             let asks = if partition.0 % 2 == 0 { own < peer } else { own > peer };
             if asks && are_paired(&view.replicas(keyspace, partition), own, peer, &is_alive) {
-                trees.push(MerkleTreeId { sets, partition });
+                trees.push(MerkleTreeId { sets: group, partition });
             }
         }
     }
@@ -43,12 +43,12 @@ pub(super) fn trees(
 /// The trees that `own` and `peer` both keep, also those that other nodes compare.
 pub(super) fn shared(view: &View, own: NodeIndex, peer: NodeIndex) -> Vec<MerkleTreeId> {
     let mut trees = Vec::new();
-    for (sets, keyspace) in view.representatives() {
+    for (group, keyspace) in view.representatives() {
         for partition in view.topology.partitions().iter() {
             let replicas = view.replicas(keyspace, partition).nodes;
             let holds = |node| replicas.iter().any(|(of, _)| *of == node);
             if holds(own) && holds(peer) {
-                trees.push(MerkleTreeId { sets, partition });
+                trees.push(MerkleTreeId { sets: group, partition });
             }
         }
     }
@@ -61,8 +61,8 @@ pub(super) fn still_shared(
     nodes: [NodeIndex; 2],
     trees: &[MerkleTreeId],
 ) -> Vec<Partition> {
-    let sets = trees.first().map(|tree| tree.sets);
-    let Some((_, keyspace)) = view.representatives().find(|(of, _)| Some(*of) == sets) else {
+    let group = trees.first().map(|tree| tree.sets);
+    let Some((_, keyspace)) = view.representatives().find(|(of, _)| Some(*of) == group) else {
         return Vec::new();
     };
     let is_shared = |partition: &Partition| {

@@ -11,14 +11,14 @@
 //!
 //! [`Applied::Stripped`]: crate::store::replica::Applied::Stripped
 
-use atoll_protocol::directory::Standing;
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{Purged, RECORDS_MAX, RepairRequest};
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use super::error::Trouble;
+use super::error::RepairError;
 use super::scope::Scope;
 use super::state::{Initiator, LocalReplica};
 use crate::mutants::{Mutant, seeded_bug};
@@ -50,9 +50,9 @@ impl Initiator {
         scope: Scope,
         partition: Partition,
         repaired: &Repaired,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RepairError> {
         if self.close_scope(scope, vec![partition]).await?.is_empty() {
-            return Err(Trouble::Busy);
+            return Err(RepairError::Busy);
         }
         for purged in repaired.ours.chunks(RECORDS_MAX) {
             let request = RepairRequest::Forget { purged: purged.to_vec() };
@@ -77,7 +77,7 @@ impl LocalReplica {
             let replicas = view.replicas(keyspace, key.partition(replica.partitions()));
             let is_complete = replicas.is_complete(cluster.own());
             Some(async move {
-                let is_copy = !is_complete || replica.standing() == Standing::Filling;
+                let is_copy = !is_complete || replica.standing() == ServingState::Filling;
                 if is_copy && !seeded_bug(Mutant::PurgedCopyKept) {
                     return replica.discard(key, &frontier, dots).await;
                 }

@@ -9,7 +9,7 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::token::Partition;
 
-use super::error::Trouble;
+use super::error::RepairError;
 use super::pace::Urgency;
 use super::plan::MerkleTreeId;
 use super::state::Initiator;
@@ -24,10 +24,10 @@ impl Initiator {
     pub(super) async fn reconcile(
         &self,
         peer: NodeIndex,
-        sets: PlacementGroup,
+        group: PlacementGroup,
         partitions: Vec<Partition>,
     ) -> BTreeMap<Partition, String> {
-        let differing = match self.differing(peer, sets, partitions.clone()).await {
+        let differing = match self.differing(peer, group, partitions.clone()).await {
             Ok(compared) => compared.differing,
             Err(trouble) => {
                 let reason = in_words(trouble);
@@ -38,8 +38,9 @@ impl Initiator {
         for partition in differing {
             self.counters.increment(Counter::PartitionsDiffered);
             let step = self.step(peer);
-            if let Err(trouble) =
-                self.repair_soon(peer, MerkleTreeId { sets, partition }, Urgency::Paced).await
+            if let Err(trouble) = self
+                .repair_soon(peer, MerkleTreeId { sets: group, partition }, Urgency::Paced)
+                .await
             {
                 failed.insert(partition, in_words(trouble));
             }
@@ -54,10 +55,10 @@ impl Initiator {
         peer: NodeIndex,
         tree: MerkleTreeId,
         urgency: Urgency,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RepairError> {
         for _ in 1..ATTEMPTS {
             match self.repair_in_turn(peer, tree, urgency).await {
-                Err(Trouble::Busy) => self.env.sleep(self.env.jitter(PAUSE)).await,
+                Err(RepairError::Busy) => self.env.sleep(self.env.jitter(PAUSE)).await,
                 done => return done,
             }
         }
@@ -69,19 +70,21 @@ impl Initiator {
         peer: NodeIndex,
         tree: MerkleTreeId,
         urgency: Urgency,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RepairError> {
         let _turn = match urgency {
-            Urgency::Paced => Some(self.exchanges.acquire().await.map_err(|_| Trouble::Gone)?),
+            Urgency::Paced => Some(self.exchanges.acquire().await.map_err(|_| RepairError::Gone)?),
             Urgency::Urgent => None,
         };
         self.repair_tree(peer, tree).await.map(drop)
     }
 }
 
-fn in_words(trouble: Trouble) -> String {
+fn in_words(trouble: RepairError) -> String {
     match trouble {
-        Trouble::Busy => "it waits for hints, or is being repaired with another node".to_owned(),
-        Trouble::Gone => "the connection to it was lost".to_owned(),
-        Trouble::Failed(detail) | Trouble::Refused(detail) => detail,
+        RepairError::Busy => {
+            "it waits for hints, or is being repaired with another node".to_owned()
+        }
+        RepairError::Gone => "the connection to it was lost".to_owned(),
+        RepairError::Failed(detail) | RepairError::Refused(detail) => detail,
     }
 }

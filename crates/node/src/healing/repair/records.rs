@@ -8,7 +8,7 @@ use atoll_protocol::wire::{Failure, Invalid, Purged, RECORDS_BYTES_MAX, RECORDS_
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use super::error::{Trouble, failure, malformed};
+use super::error::{RepairError, failure, malformed};
 use super::state::LocalReplica;
 use crate::store::replica::{Applied, ReplicaError, StoredKey};
 
@@ -79,7 +79,7 @@ impl LocalReplica {
         keys: &[Bytes],
         lengths: &[u32],
         payload: Bytes,
-    ) -> Result<Joined, Trouble> {
+    ) -> Result<Joined, RepairError> {
         self.join_records(split(keys, lengths, payload).ok_or_else(malformed)?).await
     }
 
@@ -87,7 +87,7 @@ impl LocalReplica {
     pub(super) async fn join_records(
         &self,
         records: Vec<(Bytes, Bytes)>,
-    ) -> Result<Joined, Trouble> {
+    ) -> Result<Joined, RepairError> {
         let mut joins = Vec::with_capacity(records.len());
         let (topology, mut places) = (self.cluster.view().topology.clone(), BTreeSet::new());
         for (key, record) in records.into_iter().filter(|(_, record)| !record.is_empty()) {

@@ -10,10 +10,10 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::ROOTS_MAX;
 
-use super::LOOK_EVERY;
+use super::POLL_INTERVAL;
 use super::divergence::Convergence;
 use super::due::Due;
-use super::error::Trouble;
+use super::error::RepairError;
 use super::plan::{self, MerkleTreeId};
 use super::state::Initiator;
 use crate::runtime::workers::{Next, Report, Worker};
@@ -26,7 +26,7 @@ pub(super) const STEP_PARTITIONS: usize = 64;
 const _: () = assert!(STEP_PARTITIONS <= ROOTS_MAX);
 
 /// Pause before partitions are tried again that were busy.
-const AGAIN_AFTER: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Pause before partitions are tried again that could not be compared: a damaged one stays so, and must not keep others.
 const LATER_AFTER: Duration = Duration::from_secs(10);
@@ -91,7 +91,7 @@ impl Worker for PeerRepair {
             session.due.into_trees().for_each(|tree| schedule.pending.add(peer, tree));
             schedule.progress.note_pending(peer, 0);
         }
-        Next::Wait(LOOK_EVERY)
+        Next::Wait(POLL_INTERVAL)
     }
 
     async fn woken(&mut self) -> Duration {
@@ -127,20 +127,20 @@ impl Initiator {
         due.wake(env.mono());
         progress.note_pending(peer, due.len());
         if progress.is_paused() || self.schedule.is_deferred(peer) {
-            return Next::Rest(LOOK_EVERY);
+            return Next::Rest(POLL_INTERVAL);
         }
         if !due.now.is_empty() {
             let trees = std::mem::take(&mut due.now);
             self.compare_all(peer, trees, due).await;
             let is_done = due.now.is_empty();
-            return if is_done { Next::Step } else { Next::Rest(env.jitter(AGAIN_AFTER / 2)) };
+            return if is_done { Next::Step } else { Next::Rest(env.jitter(RETRY_DELAY / 2)) };
         }
         if let Some(began) = session.everything_began.take() {
             progress.complete(peer, began);
         } else if env.mono() >= session.round.next_step {
             self.take_step(peer, &mut session.round, due).await;
         } else {
-            return Next::Wait(session.round.next_step.since(env.mono()).min(LOOK_EVERY));
+            return Next::Wait(session.round.next_step.since(env.mono()).min(POLL_INTERVAL));
         }
         Next::Step
     }
@@ -182,10 +182,10 @@ impl Initiator {
         let mut sorted = trees;
         sorted.sort_unstable();
         sorted.dedup();
-        for group in sorted.chunk_by(|left, right| left.sets == right.sets) {
+        for same_group in sorted.chunk_by(|left, right| left.sets == right.sets) {
             let mut is_busy = false;
-            for step in group.chunks(STEP_PARTITIONS) {
-                let Some(sets) = step.first().map(|tree| tree.sets) else { continue };
+            for step in same_group.chunks(STEP_PARTITIONS) {
+                let Some(group) = step.first().map(|tree| tree.sets) else { continue };
                 if is_busy {
                     due.now.extend(step);
                     continue;
@@ -196,21 +196,22 @@ impl Initiator {
                 if partitions.is_empty() {
                     continue;
                 }
-                let compared = match self.differing(peer, sets, partitions).await {
+                let compared = match self.differing(peer, group, partitions).await {
                     Ok(compared) => compared,
                     Err(trouble) => {
                         // A peer that is busy would be so for all other partitions, too.
-                        is_busy = matches!(trouble, Trouble::Busy);
+                        is_busy = matches!(trouble, RepairError::Busy);
                         self.put_off(peer, step, &trouble, due);
                         continue;
                     }
                 };
                 let mut equal = compared.equal;
-                let tree_of = |partition: &Partition| MerkleTreeId { sets, partition: *partition };
+                let tree_of =
+                    |partition: &Partition| MerkleTreeId { sets: group, partition: *partition };
                 self.divergences.clear(peer, equal.iter().map(tree_of));
-                equal.extend(self.repair_all(peer, sets, compared.differing, due).await);
+                equal.extend(self.repair_all(peer, group, compared.differing, due).await);
                 if compared.frontiers_differ && !equal.is_empty() {
-                    let levelled = self.compare_for_frontiers(peer, sets, equal).await;
+                    let levelled = self.compare_for_frontiers(peer, group, equal).await;
                     if let Err(trouble) = levelled {
                         // The next comparison finds them different again.
                         tracing::debug!(?peer, ?trouble, "purge frontiers were not exchanged");
@@ -224,11 +225,11 @@ impl Initiator {
     async fn compare_for_frontiers(
         &self,
         peer: NodeIndex,
-        sets: PlacementGroup,
+        group: PlacementGroup,
         partitions: Vec<Partition>,
-    ) -> Result<(), Trouble> {
-        let scope = self.open_scope(peer, sets, partitions.clone()).await?;
-        let compared = self.differing(peer, sets, partitions).await?;
+    ) -> Result<(), RepairError> {
+        let scope = self.open_scope(peer, group, partitions.clone()).await?;
+        let compared = self.differing(peer, group, partitions).await?;
         self.close_scope(scope, compared.equal).await.map(drop)
     }
 
@@ -236,13 +237,13 @@ impl Initiator {
     async fn repair_all(
         &self,
         peer: NodeIndex,
-        sets: PlacementGroup,
+        group: PlacementGroup,
         partitions: Vec<Partition>,
         due: &mut Due,
     ) -> Vec<Partition> {
         let mut repaired = Vec::new();
         for partition in partitions {
-            let tree = MerkleTreeId { sets, partition };
+            let tree = MerkleTreeId { sets: group, partition };
             if self.schedule.progress.is_paused() {
                 due.now.push(tree);
                 continue;
@@ -266,10 +267,16 @@ impl Initiator {
     }
 
     /// Has `trees` tried again: soon, or after a while if something failed that may last, so that the others go on.
-    fn put_off(&self, peer: NodeIndex, trees: &[MerkleTreeId], trouble: &Trouble, due: &mut Due) {
+    fn put_off(
+        &self,
+        peer: NodeIndex,
+        trees: &[MerkleTreeId],
+        trouble: &RepairError,
+        due: &mut Due,
+    ) {
         match trouble {
-            Trouble::Busy | Trouble::Gone => due.now.extend(trees),
-            Trouble::Failed(detail) | Trouble::Refused(detail) => {
+            RepairError::Busy | RepairError::Gone => due.now.extend(trees),
+            RepairError::Failed(detail) | RepairError::Refused(detail) => {
                 self.counters.increment(Counter::RepairFailures);
                 if self.schedule.progress.note_failure(peer) {
                     tracing::warn!(?peer, detail, "repair failed; trying again until it works");

@@ -21,7 +21,7 @@ use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{KnownFrontier, RepairReply, RepairRequest};
 use bytes::Bytes;
 
-use super::error::{Trouble, unexpected};
+use super::error::{RepairError, unexpected};
 use super::state::{Initiator, LocalReplica};
 use crate::mutants::{Mutant, seeded_bug};
 
@@ -61,20 +61,20 @@ impl Initiator {
     /// Begins a comparison of `partitions`.
     ///
     /// # Errors
-    /// [`Trouble::Busy`] while the two nodes have different keyspaces in `group`.
+    /// [`RepairError::Busy`] while the two nodes have different keyspaces in `group`.
     pub(super) async fn open_scope(
         &self,
         peer: NodeIndex,
         group: PlacementGroup,
         partitions: Vec<Partition>,
-    ) -> Result<Scope, Trouble> {
+    ) -> Result<Scope, RepairError> {
         let ours = self.local.opening(group, &partitions);
         let request = RepairRequest::Open { sets: group, partitions: partitions.clone() };
         let (theirs, checked_by) = match self.ask(peer, request, Bytes::new()).await {
             Ok((RepairReply::Opened { stamp, keyspaces, frontiers }, _)) => {
                 (Opening { stamp, keyspaces, frontiers }, Check::Stamp)
             }
-            Err(Trouble::Refused(_)) => {
+            Err(RepairError::Refused(_)) => {
                 let request = RepairRequest::Roots { sets: group, partitions: Vec::new() };
                 let (reply, _) = self.ask(peer, request, Bytes::new()).await?;
                 let RepairReply::Roots { incarnation: stamp, .. } = reply else {
@@ -89,7 +89,7 @@ impl Initiator {
         };
         let is_same_group = !ours.keyspaces.is_empty() && ours.keyspaces == theirs.keyspaces;
         if !is_same_group && !seeded_bug(Mutant::ChangedScopeCounts) {
-            return Err(Trouble::Busy);
+            return Err(RepairError::Busy);
         }
         Ok(Scope { peer, group, ours, theirs, checked_by })
     }
@@ -100,7 +100,7 @@ impl Initiator {
         &self,
         scope: Scope,
         equal: Vec<Partition>,
-    ) -> Result<Vec<Partition>, Trouble> {
+    ) -> Result<Vec<Partition>, RepairError> {
         if equal.is_empty() {
             return Ok(equal);
         }
@@ -121,7 +121,7 @@ impl Initiator {
         &self,
         scope: &Scope,
         mut partitions: Vec<Partition>,
-    ) -> Result<Vec<Partition>, Trouble> {
+    ) -> Result<Vec<Partition>, RepairError> {
         let (peer, stamp, asked) = (scope.peer, scope.theirs.stamp, partitions.clone());
         match scope.checked_by {
             Check::Stamp => {
@@ -148,11 +148,12 @@ impl Initiator {
     async fn swap_frontiers(
         &self,
         peer: NodeIndex,
-        sets: PlacementGroup,
+        group: PlacementGroup,
         (partitions, frontiers): (Vec<Partition>, Vec<KnownFrontier>),
         stamp: Stamp,
-    ) -> Result<Vec<KnownFrontier>, Trouble> {
-        let request = RepairRequest::Frontiers { sets, partitions, frontiers, incarnation: stamp };
+    ) -> Result<Vec<KnownFrontier>, RepairError> {
+        let request =
+            RepairRequest::Frontiers { sets: group, partitions, frontiers, incarnation: stamp };
         match self.ask(peer, request, Bytes::new()).await?.0 {
             RepairReply::Frontiers(theirs) => Ok(theirs),
             _ => Err(unexpected()),
@@ -188,18 +189,18 @@ impl LocalReplica {
     }
 
     /// A number that two nodes share if they have the same frontiers of these trees.
-    pub(super) fn frontiers_digest(&self, sets: PlacementGroup, partitions: &[Partition]) -> u64 {
-        let keyspaces = self.cluster.view().keyspaces_of(sets);
+    pub(super) fn frontiers_digest(&self, group: PlacementGroup, partitions: &[Partition]) -> u64 {
+        let keyspaces = self.cluster.view().keyspaces_of(group);
         self.replica.frontiers().digest(&keyspaces, partitions)
     }
 
     /// The purge frontiers of some trees, as many as fit a message.
     pub(super) fn frontiers_of(
         &self,
-        sets: PlacementGroup,
+        group: PlacementGroup,
         partitions: &[Partition],
     ) -> Vec<KnownFrontier> {
-        let keyspaces = self.cluster.view().keyspaces_of(sets);
+        let keyspaces = self.cluster.view().keyspaces_of(group);
         let stored = self.replica.frontiers();
         let mut frontiers = Vec::new();
         let mut bytes = 0;
@@ -220,14 +221,14 @@ impl LocalReplica {
     /// Adopts a peer's frontiers. This replica has seen all that the peer had, in a comparison that began at its own `stamp`.
     pub(super) async fn take_frontiers(
         &self,
-        sets: PlacementGroup,
+        group: PlacementGroup,
         theirs: Vec<KnownFrontier>,
         stamp: Stamp,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RepairError> {
         let (view, replica) = (self.cluster.view(), &self.replica);
         let news = theirs.into_iter().filter(|known| {
             let own = replica.frontiers().get(known.keyspace, known.partition);
-            view.replica_sets_by_id(known.keyspace) == Some(sets)
+            view.replica_sets_by_id(known.keyspace) == Some(group)
                 && own.is_none_or(|own| !own.includes(&known.frontier))
         });
         let news: Vec<_> =
@@ -243,6 +244,6 @@ impl LocalReplica {
                 Err("records were lost, dropped or regrouped during the comparison".to_owned())
             }
         };
-        self.frontiers.adopt(news, is_true).await.map_err(Trouble::Failed)
+        self.frontiers.adopt(news, is_true).await.map_err(RepairError::Failed)
     }
 }

@@ -40,23 +40,25 @@ impl Responder {
             return Ok((RepairReply::Busy, Bytes::new()));
         }
         let reply = match request {
-            RepairRequest::Roots { sets, partitions } => {
-                self.answer_roots(from, sets, partitions).await?
+            RepairRequest::Roots { sets: group, partitions } => {
+                self.answer_roots(from, group, partitions).await?
             }
-            RepairRequest::Leaves { sets, partition } => {
+            RepairRequest::Leaves { sets: group, partition } => {
                 let incarnation = self.local.stamp();
-                let tree = self.local.tree(sets, partition).await.map_err(failure)?;
+                let tree = self.local.tree(group, partition).await.map_err(failure)?;
                 RepairReply::Leaves { leaves: tree.leaves().to_vec(), incarnation }
             }
-            RepairRequest::Holdings { sets, partition, leaves, after } => {
-                let page =
-                    self.local.holdings((sets, partition), leaves, after, HOLDINGS_BYTES_MAX).await;
+            RepairRequest::Holdings { sets: group, partition, leaves, after } => {
+                let page = self
+                    .local
+                    .holdings((group, partition), leaves, after, HOLDINGS_BYTES_MAX)
+                    .await;
                 let (holdings, more) = page.map_err(failure)?;
                 RepairReply::Holdings { holdings, more }
             }
-            RepairRequest::Everything { sets, partition, leaves, after } => {
+            RepairRequest::Everything { sets: group, partition, leaves, after } => {
                 let began = self.local.env.mono();
-                let answer = self.everything((sets, partition), leaves, after).await;
+                let answer = self.everything((group, partition), leaves, after).await;
                 self.rest_for_requests(began).await;
                 return answer;
             }
@@ -68,8 +70,8 @@ impl Responder {
             RepairRequest::Store { keys, lengths } => {
                 self.store(from, &keys, &lengths, payload).await?
             }
-            RepairRequest::Frontiers { sets, partitions, frontiers, incarnation } => {
-                self.swap_frontiers((sets, &partitions), frontiers, incarnation).await?
+            RepairRequest::Frontiers { sets: group, partitions, frontiers, incarnation } => {
+                self.swap_frontiers((group, &partitions), frontiers, incarnation).await?
             }
             RepairRequest::Forget { purged } => {
                 check_count(purged.len())?;
@@ -80,9 +82,10 @@ impl Responder {
                 self.claims.release(partition, (from, Side::Responder));
                 RepairReply::Done
             }
-            RepairRequest::Open { sets, partitions } => {
+            RepairRequest::Open { sets: group, partitions } => {
                 check_partitions(&partitions)?;
-                let Opening { stamp, keyspaces, frontiers } = self.local.opening(sets, &partitions);
+                let Opening { stamp, keyspaces, frontiers } =
+                    self.local.opening(group, &partitions);
                 RepairReply::Opened { stamp, keyspaces, frontiers }
             }
             RepairRequest::Confirm { mut partitions, stamp } => {
@@ -126,21 +129,21 @@ impl Responder {
 
     /// Whether `request` is about a placement group without a keyspace here. Its trees would look empty.
     fn lacks_group_of(&self, request: &RepairRequest) -> bool {
-        let (RepairRequest::Roots { sets, .. }
-        | RepairRequest::Leaves { sets, .. }
-        | RepairRequest::Holdings { sets, .. }
-        | RepairRequest::Everything { sets, .. }) = request
+        let (RepairRequest::Roots { sets: group, .. }
+        | RepairRequest::Leaves { sets: group, .. }
+        | RepairRequest::Holdings { sets: group, .. }
+        | RepairRequest::Everything { sets: group, .. }) = request
         else {
             return false;
         };
-        self.local.cluster.view().keyspaces_of(*sets).is_empty()
+        self.local.cluster.view().keyspaces_of(*group).is_empty()
             && !seeded_bug(Mutant::ChangedScopeCounts)
     }
 
     async fn answer_roots(
         &self,
         from: NodeIndex,
-        sets: PlacementGroup,
+        group: PlacementGroup,
         partitions: Vec<Partition>,
     ) -> Result<RepairReply, Failure> {
         check_partitions(&partitions)?;
@@ -148,21 +151,21 @@ impl Responder {
             // It lacks what its hints are bringing: most partitions would differ.
             return Ok(RepairReply::Busy);
         }
-        let frontiers = self.local.frontiers_digest(sets, &partitions);
+        let frontiers = self.local.frontiers_digest(group, &partitions);
         let incarnation = self.local.stamp();
-        let roots = self.local.roots(sets, partitions).await.map_err(failure)?;
+        let roots = self.local.roots(group, partitions).await.map_err(failure)?;
         Ok(RepairReply::Roots { roots, frontiers, incarnation })
     }
 
     async fn swap_frontiers(
         &self,
-        (sets, partitions): (PlacementGroup, &[Partition]),
+        (group, partitions): (PlacementGroup, &[Partition]),
         theirs: Vec<KnownFrontier>,
         incarnation: Incarnation,
     ) -> Result<RepairReply, Failure> {
         check_partitions(partitions)?;
-        let ours = self.local.frontiers_of(sets, partitions);
-        self.local.take_frontiers(sets, theirs, incarnation).await.map_err(failure)?;
+        let ours = self.local.frontiers_of(group, partitions);
+        self.local.take_frontiers(group, theirs, incarnation).await.map_err(failure)?;
         Ok(RepairReply::Frontiers(ours))
     }
 

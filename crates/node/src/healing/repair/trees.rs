@@ -49,13 +49,13 @@ impl Trees {
     pub(super) fn tree(
         &self,
         (view, replica): (&View, &Replica),
-        sets: PlacementGroup,
+        group: PlacementGroup,
         partition: Partition,
     ) -> Option<Result<Tree, ReplicaError>> {
         // Held while the disk is read: two who want one tree hash it once.
         let mut trees = self.partitions.get(partition.0 as usize)?.lock();
         let updated = trees.update((view, replica), partition);
-        Some(updated.map(|()| trees.by_sets.get(&sets).cloned().unwrap_or_default()))
+        Some(updated.map(|()| trees.by_sets.get(&group).cloned().unwrap_or_default()))
     }
 
     /// Whether the trees of `partition`, brought up to date, are what hashing everything anew gives. Blocks on disk.
@@ -140,10 +140,10 @@ impl PartitionTrees {
             loop {
                 let (page, more) = replica.holdings(range, after.as_deref(), PAGE_BYTES)?;
                 for holding in &page {
-                    let Some(sets) = sets_of(view, &holding.key) else { continue };
+                    let Some(group) = sets_of(view, &holding.key) else { continue };
                     let token = StoredKey::head(&holding.key).unwrap_or(Token(0));
                     leaf.enter(Leaf::of(token, partitions), &mut self.by_sets);
-                    leaf.hashers.entry(sets).or_default().add(&holding.key, holding.digest);
+                    leaf.hashers.entry(group).or_default().add(&holding.key, holding.digest);
                 }
                 after = page.last().map(|last| last.key.to_vec());
                 if !more {
@@ -174,8 +174,8 @@ impl OpenLeaf {
 
     fn close(&mut self, trees: &mut BTreeMap<PlacementGroup, Tree>) {
         let Some(leaf) = self.leaf.take() else { return };
-        for (sets, hasher) in std::mem::take(&mut self.hashers) {
-            trees.entry(sets).or_default().set(leaf, hasher.finish());
+        for (group, hasher) in std::mem::take(&mut self.hashers) {
+            trees.entry(group).or_default().set(leaf, hasher.finish());
         }
     }
 }
@@ -223,8 +223,8 @@ mod tests {
         assert_eq!(trees.verify(eyes, partition).unwrap(), Purity::Impure);
         assert_eq!(trees.verify(eyes, partition).unwrap(), Purity::Impure, "it stays so");
         replica.marks().mark(key.token());
-        let sets = view.replica_sets_by_id(KeyspaceId(1)).unwrap();
-        let tree = trees.tree(eyes, sets, partition).unwrap().unwrap();
+        let group = view.replica_sets_by_id(KeyspaceId(1)).unwrap();
+        let tree = trees.tree(eyes, group, partition).unwrap().unwrap();
         assert_ne!(tree.root(), 0);
         assert_eq!(trees.verify(eyes, partition).unwrap(), Purity::Pure);
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use atoll_protocol::token::Partition;
 use atoll_storage::KeyRange;
 
-use super::LOOK_EVERY;
+use super::POLL_INTERVAL;
 use super::plan::MerkleTreeId;
 use super::ranges::partitions_of;
 use super::state::LocalReplica;
@@ -44,7 +44,7 @@ impl LocalReplica {
                     self.replica.marks().mark_all(partition);
                     break;
                 }
-                self.env.sleep(LOOK_EVERY).await;
+                self.env.sleep(POLL_INTERVAL).await;
             }
         }
     }

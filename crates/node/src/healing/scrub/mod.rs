@@ -43,7 +43,7 @@ const CYCLE_MIN: Duration = Duration::from_secs(10 * 60);
 const DAMAGED_FILES_MAX: usize = 1_024;
 
 /// Longest wait of the worker.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the scrub works with.
 struct Inner {
@@ -186,11 +186,11 @@ impl Worker for Scrubber {
             return Next::Step;
         }
         if scrub.inner.limit.bytes_per_second_max == 0 {
-            return Next::Wait(LOOK_EVERY);
+            return Next::Wait(POLL_INTERVAL);
         }
         let wait = cycle.next_step.since(env.mono());
         if !wait.is_zero() {
-            return Next::Wait(wait.min(LOOK_EVERY));
+            return Next::Wait(wait.min(POLL_INTERVAL));
         }
         if scrub.check_next(cycle).await { Next::Step } else { Next::End }
     }

@@ -18,7 +18,7 @@ use crate::healing::repair::Gathered;
 use crate::runtime::workers::Report;
 
 /// Pause before a file is tried again for the first time: a peer may be busy, or not connected yet.
-const AGAIN_AFTER: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Longest pause before a file is tried again: a survey reads tables, and what is missing may stay so for days.
 const AGAIN_AFTER_MAX: Duration = Duration::from_secs(16);
@@ -144,7 +144,7 @@ impl Scrub {
 
 /// The pause after so many attempts.
 fn pause_after(attempts: u32) -> Duration {
-    AGAIN_AFTER.saturating_mul(1 << attempts.saturating_sub(1).min(16)).min(AGAIN_AFTER_MAX)
+    RETRY_DELAY.saturating_mul(1 << attempts.saturating_sub(1).min(16)).min(AGAIN_AFTER_MAX)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Drives one operation: a state machine of `atoll-protocol` behind a lock, not a task (decision 0015).
 //!
 //! ```text
-//! answer, lost connection, timer ─input─▶ Running::handle ─▶ machine ─effects─▶ Operation::carry_out
+//! answer, lost connection, timer ─input─▶ Running::handle ─▶ machine ─effects─▶ Operation::execute
 //!                                             ▲                                       │
 //!                                             └─── inputs that are known at once ─────┘
 //! ```
@@ -24,7 +24,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::report::Subject;
 use super::slots::OperationSlot;
-use super::timeline::{Timeline, Told};
+use super::timeline::{CallOutcome, Timeline};
 use super::timers::{Deadlines, OnTimer};
 use super::{Answer, Coordinator};
 
@@ -39,7 +39,7 @@ pub(super) trait Machine: Send {
     fn handle(&mut self, now: MonoTime, input: Self::Input, effects: &mut Vec<Self::Effect>);
 
     /// What an input says of a replica.
-    fn told(input: &Self::Input) -> Option<(NodeIndex, Told)>;
+    fn call_outcome(input: &Self::Input) -> Option<(NodeIndex, CallOutcome)>;
 
     fn is_closed(&self) -> bool;
 }
@@ -55,7 +55,7 @@ pub(super) trait Operation: Sized + Send + Sync + 'static {
     /// What it is, for its report.
     fn subject(&self) -> Subject<'_>;
 
-    fn carry_out(
+    fn execute(
         running: &Arc<Running<Self>>,
         run: &mut Run<Self>,
         effect: <Self::Machine as Machine>::Effect,
@@ -138,12 +138,12 @@ impl<O: Operation> Running<O> {
             let now = self.coordinator.inner.env.mono();
             run.deadlines.drop_passed(now);
             run.timeline.now = now;
-            if let Some((node, told)) = O::Machine::told(&input) {
+            if let Some((node, told)) = O::Machine::call_outcome(&input) {
                 run.timeline.hear(node, told);
             }
             run.machine.handle(now, input, &mut effects);
             for effect in effects.drain(..) {
-                O::carry_out(self, run, effect);
+                O::execute(self, run, effect);
             }
             next = run.next_input.take().or_else(|| run.later_inputs.pop_front());
         }

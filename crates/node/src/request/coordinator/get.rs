@@ -10,7 +10,7 @@ use super::request::{Get, GetAnswer};
 use super::running_get::RunningGet;
 use super::slots::OperationSlot;
 use super::{Answer, Coordinator, quorum_spec};
-use crate::store::replica::Reach;
+use crate::store::replica::ReadSource;
 use crate::telemetry::counters::Counter;
 
 impl Coordinator {
@@ -80,7 +80,7 @@ impl Coordinator {
         if !is_enough || !is_plain || !is_replica {
             return None;
         }
-        let stored = self.inner.replica.read(&get.target.stored, Reach::Memory).ok()?;
+        let stored = self.inner.replica.read(&get.target.stored, ReadSource::Memory).ok()?;
         let record = stored.unwrap_or_else(|| Record::empty(get.target.keyspace.conflict));
         (record.conflict() == get.target.keyspace.conflict).then_some(record)
     }

@@ -5,7 +5,7 @@ use atoll_protocol::put::{Liveness, PutMachine, PutPlan, Replica as ReplicaSlot}
 use atoll_protocol::wire::{Acknowledged, Failure, QuorumKind};
 
 use super::failure::put_failure;
-use super::request::{Put, PutTerms};
+use super::request::{Put, PutParams};
 use super::running_put::{PutOperation, RunningPut};
 use super::slots::OperationSlot;
 use super::{Answer, Coordinator, Target, quorum_spec};
@@ -24,10 +24,10 @@ impl Coordinator {
             Err(failure) => return answer(Err(failure)),
         };
         self.inner.counters.increment(Counter::Puts);
-        let machine = match self.admit_put(&put.target, &put.terms()) {
+        let machine = match self.admit_put(&put.target, &put.params()) {
             Ok(machine) => machine,
             Err(failure) => {
-                self.report_refused(put.terms().subject(&put.target), &failure);
+                self.report_refused(put.params().subject(&put.target), &failure);
                 return answer(Err(failure));
             }
         };
@@ -60,16 +60,20 @@ impl Coordinator {
         slot: OperationSlot,
         answer: Answer<Acknowledged>,
     ) {
-        let terms = put.terms();
+        let params = put.params();
         let Put { target, body, context, expiry, deadline, .. } = put;
         let conflict = target.keyspace.conflict;
         let id = self.inner.operations.next_id();
-        let operation = PutOperation::new(id, (target, terms), context.clone(), &body);
+        let operation = PutOperation::new(id, (target, params), context.clone(), &body);
         let request = MintRequest { conflict, body, context, expiry, deadline };
         RunningPut::new(self.clone(), slot, operation, machine, answer).begin(request);
     }
 
-    pub(super) fn admit_put(&self, target: &Target, put: &PutTerms) -> Result<PutMachine, Failure> {
+    pub(super) fn admit_put(
+        &self,
+        target: &Target,
+        put: &PutParams,
+    ) -> Result<PutMachine, Failure> {
         let spec = quorum_spec(target, put.level, put.local)?;
         let now = self.inner.env.mono();
         let (replicas, slow_replicas) = self.preference_list(target, now);

@@ -13,7 +13,7 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::Failure;
 
-use super::timeline::{Asked, End, Step, Timeline, Told};
+use super::timeline::{CallKind, CallOutcome, End, Step, Timeline};
 use super::{Coordinator, Target};
 use crate::telemetry::{Arrival, KeyNames, OpenSpan, Span, SpanKind};
 
@@ -93,17 +93,17 @@ impl Coordinator {
         (timeline, step): (&Timeline, &Step),
     ) -> Span {
         let (name, kind) = match step.what {
-            Asked::Apply if self.is_own(step.node) => ("apply", SpanKind::Internal),
-            Asked::Read if self.is_own(step.node) => ("read", SpanKind::Internal),
-            Asked::Apply => ("replicate", SpanKind::Client),
-            Asked::Read => ("fetch", SpanKind::Client),
-            Asked::Speculate => ("speculative fetch", SpanKind::Client),
-            Asked::Hold => ("hand over", SpanKind::Client),
-            Asked::Repair => ("read repair", SpanKind::Client),
+            CallKind::Apply if self.is_own(step.node) => ("apply", SpanKind::Internal),
+            CallKind::Read if self.is_own(step.node) => ("read", SpanKind::Internal),
+            CallKind::Apply => ("replicate", SpanKind::Client),
+            CallKind::Read => ("fetch", SpanKind::Client),
+            CallKind::Speculate => ("speculative fetch", SpanKind::Client),
+            CallKind::Hold => ("hand over", SpanKind::Client),
+            CallKind::Repair => ("read repair", SpanKind::Client),
         };
         let error = match timeline.answered(step) {
-            Some((_, Told::Done)) => None,
-            Some((_, Told::Failed)) => Some("it refused, failed, or its connection broke"),
+            Some((_, CallOutcome::Done)) => None,
+            Some((_, CallOutcome::Failed)) => Some("it refused, failed, or its connection broke"),
             None => Some("no answer until the operation was over"),
         };
         let span = span.named(name).of_kind(kind).failed(error.map(str::to_owned));
@@ -146,11 +146,11 @@ impl Coordinator {
         let dc = dc.map_or("?", |dc| dc.as_str());
         let mut story = format!("{} in {dc}", name_of(target, node));
         let verb = match what {
-            Asked::Apply => "applies",
-            Asked::Hold => "keeps it for another",
-            Asked::Read => "reads",
-            Asked::Speculate => "reads in case another is late",
-            Asked::Repair => "is repaired",
+            CallKind::Apply => "applies",
+            CallKind::Hold => "keeps it for another",
+            CallKind::Read => "reads",
+            CallKind::Speculate => "reads in case another is late",
+            CallKind::Repair => "is repaired",
         };
         let since = |at: MonoTime| millis(at.since(timeline.began));
         // Writing to a string does not fail.
@@ -159,8 +159,8 @@ impl Coordinator {
             let _ = write!(story, " through {}", name_of(target, relay));
         }
         let _ = match timeline.answered(step) {
-            Some((at, Told::Done)) => write!(story, ", done at {}", since(at)),
-            Some((at, Told::Failed)) => write!(story, ", failed at {}", since(at)),
+            Some((at, CallOutcome::Done)) => write!(story, ", done at {}", since(at)),
+            Some((at, CallOutcome::Failed)) => write!(story, ", failed at {}", since(at)),
             None => write!(story, ", no answer"),
         };
         if let Some(rtt) = self.inner.peers.rtt(node).filter(|_| !self.is_own(node)) {

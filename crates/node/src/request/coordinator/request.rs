@@ -59,7 +59,7 @@ pub struct Get {
 
 /// What a [`Put`] is planned by, beside its key.
 #[derive(Clone, Copy)]
-pub(super) struct PutTerms {
+pub(super) struct PutParams {
     pub(super) level: Level,
     pub(super) local: DcIndex,
     pub(super) quorum: QuorumKind,
@@ -68,13 +68,13 @@ pub(super) struct PutTerms {
 }
 
 impl Put {
-    pub(super) fn terms(&self) -> PutTerms {
+    pub(super) fn params(&self) -> PutParams {
         let Self { level, local, quorum, deadline, arrival, .. } = *self;
-        PutTerms { level, local, quorum, deadline, arrival }
+        PutParams { level, local, quorum, deadline, arrival }
     }
 }
 
-impl PutTerms {
+impl PutParams {
     pub(super) fn subject<'a>(&self, target: &'a Target) -> Subject<'a> {
         Subject { operation: "put", target, level: self.level, arrival: self.arrival }
     }

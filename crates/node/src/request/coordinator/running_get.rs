@@ -28,9 +28,9 @@ use super::failure::get_failure;
 use super::replan::Attempt;
 use super::report::Subject;
 use super::request::{Get, GetAnswer};
-use super::timeline::{Asked, Told};
+use super::timeline::{CallKind, CallOutcome};
 use crate::cluster::net::{CallError, ReadAnswer, ReadCall, SendFailure};
-use crate::store::replica::{Reach, ReplicaError};
+use crate::store::replica::{ReadSource, ReplicaError};
 use crate::telemetry::counters::Counter;
 
 /// Most incarnations and cells of a record whose version goes along with a read: some 30 bytes each. Without it the peer sends its
@@ -68,13 +68,15 @@ impl Machine for GetMachine {
         self.handle(now, input, effects);
     }
 
-    fn told(input: &GetInput) -> Option<(NodeIndex, Told)> {
+    fn call_outcome(input: &GetInput) -> Option<(NodeIndex, CallOutcome)> {
         match input {
             GetInput::Record { from, .. }
             | GetInput::Same { from }
             | GetInput::Older { from, .. }
-            | GetInput::Repaired { from } => Some((*from, Told::Done)),
-            GetInput::Failed { from } | GetInput::Full { from } => Some((*from, Told::Failed)),
+            | GetInput::Repaired { from } => Some((*from, CallOutcome::Done)),
+            GetInput::Failed { from } | GetInput::Full { from } => {
+                Some((*from, CallOutcome::Failed))
+            }
             GetInput::Start | GetInput::Replaced { .. } | GetInput::Granted | GetInput::Tick => {
                 None
             }
@@ -95,11 +97,11 @@ impl Operation for Get {
         self.subject()
     }
 
-    fn carry_out(get: &Arc<RunningGet>, run: &mut Run<Self>, effect: GetEffect) {
+    fn execute(get: &Arc<RunningGet>, run: &mut Run<Self>, effect: GetEffect) {
         let coordinator = &get.coordinator;
         match effect {
             GetEffect::Read { to, .. } if to == coordinator.inner.cluster.own() => {
-                run.timeline.ask(Asked::Read, to, None);
+                run.timeline.ask(CallKind::Read, to, None);
                 run.push(get.read_own());
             }
             GetEffect::Read { to, known, reason } => {
@@ -109,12 +111,12 @@ impl Operation for Get {
                 let known = known.filter(|_| is_small);
                 let known = known.map(|digest| Known { digest, version: joined.version() });
                 let what = match reason {
-                    ReadReason::Speculative => Asked::Speculate,
+                    ReadReason::Speculative => CallKind::Speculate,
                     ReadReason::Late => {
                         coordinator.inner.counters.increment(Counter::ReplacementReads);
-                        Asked::Speculate
+                        CallKind::Speculate
                     }
-                    ReadReason::Needed | ReadReason::Session => Asked::Read,
+                    ReadReason::Needed | ReadReason::Session => CallKind::Read,
                 };
                 let input = get.read_peer(run, (to, what), known);
                 run.push(input);
@@ -129,7 +131,7 @@ impl Operation for Get {
                 }
             }
             GetEffect::Repair { to } => {
-                run.timeline.ask(Asked::Repair, to, None);
+                run.timeline.ask(CallKind::Repair, to, None);
                 let before = run.machine.extended_before();
                 if before.is_none() {
                     coordinator.inner.counters.increment(Counter::ReadRepairs);
@@ -172,7 +174,7 @@ impl RunningGet {
     /// Reads the own record: from memory at once, from the disk in a task. What the machine gets at once.
     fn read_own(self: &Arc<Self>) -> Option<GetInput> {
         let stored = &self.operation.target.stored;
-        match self.coordinator.inner.replica.read(stored, Reach::Memory) {
+        match self.coordinator.inner.replica.read(stored, ReadSource::Memory) {
             Err(ReplicaError::NotInMemory) => {
                 let this = self.clone();
                 self.coordinator.inner.tasks.spawn("get-from-disk", async move {
@@ -210,7 +212,7 @@ impl RunningGet {
     fn read_peer(
         self: &Arc<Self>,
         run: &mut Run<Get>,
-        (to, what): (NodeIndex, Asked),
+        (to, what): (NodeIndex, CallKind),
         known: Option<Known>,
     ) -> Option<GetInput> {
         let inner = &self.coordinator.inner;
@@ -254,7 +256,7 @@ impl RunningGet {
                 if is_long {
                     let known = Known { digest: joined.digest(), version: joined.version() };
                     run.state.pieces.insert(from, joined);
-                    self.read_peer(&mut run, (from, Asked::Read), Some(known))
+                    self.read_peer(&mut run, (from, CallKind::Read), Some(known))
                 } else {
                     Some(GetInput::Record { from, record: joined })
                 }
@@ -288,7 +290,7 @@ impl RunningGet {
         let is_first = run.state.reads.iter().filter(|read| read.node == peer).count() == 1;
         is_first
             && self.coordinator.inner.peers.is_connected(peer)
-            && self.read_peer(&mut run, (peer, Asked::Read), None).is_none()
+            && self.read_peer(&mut run, (peer, CallKind::Read), None).is_none()
     }
 
     /// Leaves hints for the replicas that missed a touch. Unless the own replica has the record, the hint has it.

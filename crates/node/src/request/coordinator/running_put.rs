@@ -27,8 +27,8 @@ use super::driver::{Machine, Operation, Run, Running};
 use super::failure::{overloaded, put_failure};
 use super::replan::Attempt;
 use super::report::Subject;
-use super::request::PutTerms;
-use super::timeline::{Asked, Told};
+use super::request::PutParams;
+use super::timeline::{CallKind, CallOutcome};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::{MintError, MintRequest, Minted, Minter, WriteOutcome};
 use crate::telemetry::counters::Counter;
@@ -40,7 +40,7 @@ pub(super) type RunningPut = Running<PutOperation>;
 pub(super) struct PutOperation {
     id: OperationId,
     target: Target,
-    terms: PutTerms,
+    params: PutParams,
     /// What the client had seen.
     context: Context,
     is_deletion: bool,
@@ -60,12 +60,12 @@ pub(super) struct PutState {
 impl PutOperation {
     pub(super) fn new(
         id: OperationId,
-        (target, terms): (Target, PutTerms),
+        (target, params): (Target, PutParams),
         context: Context,
         body: &CellBody,
     ) -> Self {
         let is_deletion = *body == CellBody::Tombstone;
-        Self { id, target, terms, context, is_deletion, minted: OnceLock::new() }
+        Self { id, target, params, context, is_deletion, minted: OnceLock::new() }
     }
 
     /// The same put as the operation `id`, for other owners.
@@ -84,10 +84,12 @@ impl Machine for PutMachine {
         self.handle(now, input, effects);
     }
 
-    fn told(input: &PutInput) -> Option<(NodeIndex, Told)> {
+    fn call_outcome(input: &PutInput) -> Option<(NodeIndex, CallOutcome)> {
         match *input {
-            PutInput::Acked { from } => Some((from, Told::Done)),
-            PutInput::Failed { from } | PutInput::Refused { from } => Some((from, Told::Failed)),
+            PutInput::Acked { from } => Some((from, CallOutcome::Done)),
+            PutInput::Failed { from } | PutInput::Refused { from } => {
+                Some((from, CallOutcome::Failed))
+            }
             PutInput::Minted | PutInput::Replaced { .. } | PutInput::Tick => None,
         }
     }
@@ -103,18 +105,18 @@ impl Operation for PutOperation {
     type Output = Acknowledged;
 
     fn subject(&self) -> Subject<'_> {
-        self.terms.subject(&self.target)
+        self.params.subject(&self.target)
     }
 
-    fn carry_out(put: &Arc<RunningPut>, run: &mut Run<Self>, effect: PutEffect) {
+    fn execute(put: &Arc<RunningPut>, run: &mut Run<Self>, effect: PutEffect) {
         let coordinator = put.coordinator.inner.cluster.own();
         let Self { id: operation, target, .. } = &put.operation;
         let (operation, keyspace) = (*operation, target.keyspace.id);
         match effect {
             PutEffect::Send { to, relay_to } => {
-                let trace = run.timeline.ask(Asked::Apply, to, None);
+                let trace = run.timeline.ask(CallKind::Apply, to, None);
                 for &neighbour in &relay_to {
-                    run.timeline.ask(Asked::Apply, neighbour, Some(to));
+                    run.timeline.ask(CallKind::Apply, neighbour, Some(to));
                 }
                 let key = target.key.clone();
                 let notice = match trace.filter(|_| put.coordinator.may_pass_traces_on()) {
@@ -131,7 +133,7 @@ impl Operation for PutOperation {
                 put.send(run, to, &notice);
             }
             PutEffect::Hold { to, owner } => {
-                run.timeline.ask(Asked::Hold, to, None);
+                run.timeline.ask(CallKind::Hold, to, None);
                 let key = target.key.clone();
                 let notice = PeerNotice::Hold { operation, coordinator, owner, keyspace, key };
                 put.send(run, to, &notice);
@@ -144,7 +146,7 @@ impl Operation for PutOperation {
             PutEffect::WakeAt(at) => run.wake_at(at),
             PutEffect::Finish(Ok(outcome)) => run.answer(Ok(put.acknowledged(outcome))),
             PutEffect::Finish(Err(error)) => {
-                let PutTerms { level, deadline, .. } = put.operation.terms;
+                let PutParams { level, deadline, .. } = put.operation.params;
                 let (failure, first) = (put_failure(error, target, level), put.clone());
                 let unknown = failure.clone();
                 let again = move |_: &_, attempt| first.resend(attempt, unknown);
@@ -191,7 +193,7 @@ impl RunningPut {
     fn resend(&self, Attempt { target, slot, answer }: Attempt<Acknowledged>, failure: Failure) {
         let (coordinator, stored) = (&self.coordinator, target.stored.clone());
         let is_replica = target.replicas.is_complete(coordinator.inner.cluster.own());
-        let admitted = is_replica.then(|| coordinator.admit_put(&target, &self.operation.terms));
+        let admitted = is_replica.then(|| coordinator.admit_put(&target, &self.operation.params));
         let Some(Ok(machine)) = admitted else { return answer(Err(failure)) };
         let operation = self.operation.again(coordinator.inner.operations.next_id(), target);
         let answer = Box::new(|result: Result<_, _>| answer(result.map_err(|_| failure)));
@@ -222,7 +224,7 @@ impl RunningPut {
     /// When it came, and the datacenters that are not known to store its record.
     pub(super) fn unstored(&self) -> (MonoTime, Vec<DcIndex>) {
         let lacking = self.lock().machine.lacking();
-        (self.operation.terms.arrival.at, lacking.into_iter().map(|(dc, _)| dc).collect())
+        (self.operation.params.arrival.at, lacking.into_iter().map(|(dc, _)| dc).collect())
     }
 
     /// Notes which datacenters are not known to store the record. Few puts are missed at all.
@@ -231,7 +233,7 @@ impl RunningPut {
             return;
         }
         let inner = &self.coordinator.inner;
-        let age = inner.env.mono().since(self.operation.terms.arrival.at);
+        let age = inner.env.mono().since(self.operation.params.arrival.at);
         for replicas in run.machine.lacking() {
             inner.operations.lag().give_up(self.operation.id, replicas, inner.env.wall(), age);
         }
@@ -246,7 +248,7 @@ impl RunningPut {
             if own == WriteOutcome::Durable && miss == Miss::Unheard {
                 handoff.miss(owner, stored);
             } else {
-                handoff.owe(owner, stored);
+                handoff.schedule_repair(owner, stored);
             }
         }
     }
@@ -294,7 +296,7 @@ impl RunningPut {
 
     /// The failure of a put whose deadline passed while it waited for the own replica.
     fn nothing_acked(&self) -> Failure {
-        Failure::Unknown { level: self.operation.terms.level, dc: None, needed: 1, acked: 0 }
+        Failure::Unknown { level: self.operation.params.level, dc: None, needed: 1, acked: 0 }
     }
 }
 
@@ -315,7 +317,7 @@ impl Minter for RunningPut {
         self.operation.minted.get_or_init(|| minted);
         self.coordinator.inner.operations.register(self.operation.id, self.clone());
         self.handle(&mut run, PutInput::Minted);
-        run.timeline.ask(Asked::Apply, self.coordinator.inner.cluster.own(), None);
+        run.timeline.ask(CallKind::Apply, self.coordinator.inner.cluster.own(), None);
         if seeded_bug(Mutant::CoordinatorAcksAtMint) {
             let from = self.coordinator.inner.cluster.own();
             self.handle(&mut run, PutInput::Acked { from });

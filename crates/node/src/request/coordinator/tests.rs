@@ -17,9 +17,9 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use tempfile::TempDir;
 
-use super::timeline::{Asked, Timeline, Told};
+use super::timeline::{CallKind, CallOutcome, Timeline};
 use super::*;
-use crate::cluster::net::fake_link::Notebook;
+use crate::cluster::net::fake_link::FakeLink;
 use crate::deps;
 use crate::healing::handoff::{HandoffLimits, HintStore};
 use crate::healing::repair::{Repair, RepairPacing};
@@ -84,7 +84,7 @@ async fn traces_are_passed_on_only_when_every_node_understands_them() {
     let folder = TempDir::new().unwrap();
     let deps = deps::tests::first_of_three(&folder);
     let links = [NodeIndex(1), NodeIndex(2)].map(|peer| {
-        let link = Notebook::create();
+        let link = FakeLink::create();
         deps.peers.adopt(peer, link.clone());
         link
     });
@@ -141,8 +141,8 @@ async fn a_failed_request_is_traced_and_its_key_named_only_if_that_is_allowed() 
 async fn reads_that_are_lost_with_a_replaced_link_are_sent_on_the_new_one() {
     let folder = TempDir::new().unwrap();
     let deps = deps::tests::first_of_three(&folder);
-    let (restarted, old, new) = (NodeIndex(2), Notebook::create(), Notebook::create());
-    deps.peers.adopt(NodeIndex(1), Notebook::create());
+    let (restarted, old, new) = (NodeIndex(2), FakeLink::create(), FakeLink::create());
+    deps.peers.adopt(NodeIndex(1), FakeLink::create());
     let old_id = deps.peers.adopt(restarted, old.clone());
     let coordinator = coordinator(&folder, &deps);
     let (get, _) = requests(&deps, None);
@@ -224,8 +224,8 @@ async fn a_request_without_a_trace_reads_no_clock_and_allocates_nothing_for_one(
     let mut timeline = Timeline::new(&tracer, get.arrival);
     // Three replicas in three datacenters.
     for node in (0..9).map(NodeIndex) {
-        assert_eq!(timeline.ask(Asked::Apply, node, None), None);
-        timeline.hear(node, Told::Done);
+        assert_eq!(timeline.ask(CallKind::Apply, node, None), None);
+        timeline.hear(node, CallOutcome::Done);
     }
     timeline.finish(None);
     coordinator.report(get.subject(), &timeline);

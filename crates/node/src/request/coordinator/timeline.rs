@@ -52,8 +52,8 @@ pub(super) struct Step {
     pub(super) node: NodeIndex,
     /// The node that passed the message on.
     pub(super) relay: Option<NodeIndex>,
-    pub(super) what: Asked,
-    told: Option<Told>,
+    pub(super) what: CallKind,
+    told: Option<CallOutcome>,
     /// Microseconds from the operation's beginning.
     asked: u32,
     /// The same; 0 without an answer.
@@ -64,7 +64,7 @@ const _: () = assert!(size_of::<Step>() <= 16, "every operation keeps some");
 
 /// What a replica was asked to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Asked {
+pub(super) enum CallKind {
     /// Apply a record.
     Apply,
     /// Keep a record for another node.
@@ -79,7 +79,7 @@ pub(super) enum Asked {
 
 /// What a replica answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Told {
+pub(super) enum CallOutcome {
     /// It did it.
     Done,
     /// It did not: it refused, failed, or its connection broke.
@@ -104,7 +104,7 @@ impl Timeline {
     /// The pieces of a long record are one step.
     pub(super) fn ask(
         &mut self,
-        what: Asked,
+        what: CallKind,
         node: NodeIndex,
         relay: Option<NodeIndex>,
     ) -> Option<TraceContext> {
@@ -122,7 +122,7 @@ impl Timeline {
     }
 
     /// Notes what `node` has answered. If it was asked again through another relay, that answers both.
-    pub(super) fn hear(&mut self, node: NodeIndex, told: Told) {
+    pub(super) fn hear(&mut self, node: NodeIndex, told: CallOutcome) {
         let answered = self.micros();
         let is_asked = |step: &&mut Step| step.node == node && step.told.is_none();
         for step in self.steps.iter_mut().filter(is_asked) {
@@ -136,7 +136,7 @@ impl Timeline {
     }
 
     /// When it answered, and what.
-    pub(super) fn answered(&self, step: &Step) -> Option<(MonoTime, Told)> {
+    pub(super) fn answered(&self, step: &Step) -> Option<(MonoTime, CallOutcome)> {
         let at = self.began.after(Duration::from_micros(step.answered.into()));
         step.told.map(|told| (at, told))
     }
@@ -167,7 +167,7 @@ impl Timeline {
     }
 }
 
-impl Asked {
+impl CallKind {
     fn is_read(self) -> bool {
         matches!(self, Self::Read | Self::Speculate)
     }

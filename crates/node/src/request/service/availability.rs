@@ -93,8 +93,8 @@ impl Service {
     fn availability(&self) -> Vec<Availability> {
         let view = self.parts.deps.cluster.view();
         let mut groups = Vec::new();
-        for (_, keyspace) in view.representatives().filter(|(sets, _)| {
-            view.keyspaces_of(*sets).iter().any(|id| view.topology.is_in_use(*id))
+        for (_, keyspace) in view.representatives().filter(|(group, _)| {
+            view.keyspaces_of(*group).iter().any(|id| view.topology.is_in_use(*id))
         }) {
             let mut patterns = Patterns::new();
             for partition in view.topology.partitions().iter() {

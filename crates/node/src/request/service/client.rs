@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::change::Change;
-use atoll_protocol::directory::Standing;
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
 use atoll_protocol::limits::Limit;
@@ -29,7 +29,7 @@ use crate::cluster::net::ClientLink;
 use crate::request::coordinator::{Answer, Get, Put, Target, overloaded};
 use crate::store::replica::Expiry;
 use crate::telemetry::Arrival;
-use crate::telemetry::request_latency::Asked;
+use crate::telemetry::request_latency::RequestKind;
 
 /// Who sent a put. One that was forwarded is forwarded again only if the owners have changed since: each time by a later epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub(super) enum Origin {
 
 /// What a get or put is done by, beside what it says itself.
 #[derive(Clone, Copy)]
-pub(super) struct Terms {
+pub(super) struct RequestParams {
     /// The datacenter that `LOCAL` means.
     pub(super) local: DcIndex,
     /// When the client stops waiting.
@@ -73,24 +73,26 @@ impl Service {
         if self.is_draining() {
             return self.refuse_late(reply_to);
         }
-        let terms = self.terms_of(&frame);
+        let params = self.params_of(&frame);
         let request = (request, frame.payload);
         let class = request.0.access().class;
         let is_data = class == Class::Data;
-        if is_data && let Some(refused) = self.beyond_cap(&request.0, terms.arrival.at) {
+        if is_data && let Some(refused) = self.beyond_cap(&request.0, params.arrival.at) {
             return reply_to.fail(refused);
         }
         let is_on_hold = class != Class::Discovery && self.parts.directory.is_on_hold();
-        if !is_on_hold && (!is_data || self.parts.deps.replica.standing() != Standing::Undecided) {
-            return self.carry_out(request, terms, reply_to);
+        if !is_on_hold
+            && (!is_data || self.parts.deps.replica.standing() != ServingState::Undecided)
+        {
+            return self.execute(request, params, reply_to);
         }
         let service = self.clone();
         self.parts.deps.tasks.spawn("early-request", async move {
             match is_on_hold {
-                true => service.parts.deps.replica.decided(terms.deadline).await,
-                false => service.reports.wait_for_peers(terms.deadline).await,
+                true => service.parts.deps.replica.decided(params.deadline).await,
+                false => service.reports.wait_for_peers(params.deadline).await,
             }
-            service.carry_out(request, terms, reply_to);
+            service.execute(request, params, reply_to);
         });
     }
 
@@ -101,9 +103,9 @@ impl Service {
         }
         let refused = overloaded(Limit::OperationsInflight);
         let asked = match request {
-            Request::Put(put) | Request::TracedPut(_, put) => Asked::Put(put.level),
+            Request::Put(put) | Request::TracedPut(_, put) => RequestKind::Put(put.level),
             Request::Get(get) | Request::TracedGet(_, get) | Request::Touch(get, _) => {
-                Asked::Get(get.level)
+                RequestKind::Get(get.level)
             }
             _ => return None,
         };
@@ -111,8 +113,13 @@ impl Service {
         Some(refused)
     }
 
-    fn carry_out(&self, (request, payload): (Request, Bytes), terms: Terms, reply_to: ReplyTo) {
-        let deadline = terms.deadline;
+    fn execute(
+        &self,
+        (request, payload): (Request, Bytes),
+        params: RequestParams,
+        reply_to: ReplyTo,
+    ) {
+        let deadline = params.deadline;
         let view = self.parts.deps.cluster.view();
         let checked = self
             .check_membership(&view, &request)
@@ -121,14 +128,14 @@ impl Service {
             return reply_to.fail(failure);
         }
         match request {
-            Request::Get(get) => self.get(get, None, terms, reply_to),
-            Request::TracedGet(trace, get) => self.get(get, None, terms.traced(trace), reply_to),
-            Request::Touch(get, ttl) => self.touch(get, ttl, terms, reply_to),
-            Request::Put(put) => self.put_for((put, payload), terms, reply_to),
+            Request::Get(get) => self.get(get, None, params, reply_to),
+            Request::TracedGet(trace, get) => self.get(get, None, params.traced(trace), reply_to),
+            Request::Touch(get, ttl) => self.touch(get, ttl, params, reply_to),
+            Request::Put(put) => self.put_for((put, payload), params, reply_to),
             Request::TracedPut(trace, put) => {
-                self.put_for((put, payload), terms.traced(trace), reply_to)
+                self.put_for((put, payload), params.traced(trace), reply_to)
             }
-            Request::Scan(scan) => self.scan(scan, terms, reply_to),
+            Request::Scan(scan) => self.scan(scan, params, reply_to),
             Request::Features => reply_to.send(&Reply::Features(Features::OWN), Bytes::new()),
             Request::Cluster => self.send_cluster(reply_to),
             Request::Topology => self.edit_topology(Vec::new(), Form::Nodes, deadline, reply_to),
@@ -178,7 +185,7 @@ impl Service {
     }
 
     /// Counts how long a request of a client took that began at `begun`.
-    pub(super) fn took(&self, asked: Asked, begun: MonoTime, failure: Option<&Failure>) {
+    pub(super) fn took(&self, asked: RequestKind, begun: MonoTime, failure: Option<&Failure>) {
         self.parts.scaling.durations().record(
             asked,
             self.parts.deps.env.mono().since(begun),
@@ -187,16 +194,22 @@ impl Service {
     }
 
     /// Has the values of a key live longer.
-    fn touch(&self, get: GetRequest, ttl: Duration, terms: Terms, reply_to: ReplyTo) {
+    fn touch(&self, get: GetRequest, ttl: Duration, params: RequestParams, reply_to: ReplyTo) {
         if let Err(failure) = self.check_versions(Feature::Keyspaces) {
             return reply_to.fail(failure);
         }
-        self.get(get, Some(ttl), terms, reply_to);
+        self.get(get, Some(ttl), params, reply_to);
     }
 
     /// Checks a get, then has the coordinator run it. With `ttl` the values that it finds live so long at least.
-    fn get(&self, get: GetRequest, ttl: Option<Duration>, terms: Terms, reply_to: ReplyTo) {
-        let Terms { local, deadline, arrival } = terms;
+    fn get(
+        &self,
+        get: GetRequest,
+        ttl: Option<Duration>,
+        params: RequestParams,
+        reply_to: ReplyTo,
+    ) {
+        let RequestParams { local, deadline, arrival } = params;
         let target = check_key(&get.key)
             .and_then(|()| Target::locate(&self.parts.deps.cluster, &get.keyspace, get.key))
             .and_then(|target| {
@@ -210,7 +223,7 @@ impl Service {
         let token = target.stored.binding();
         let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
         let get = Get { target, level: get.level, local, at_least, ttl, deadline, arrival };
-        let (asked, service) = (Asked::Get(get.level), self.clone());
+        let (asked, service) = (RequestKind::Get(get.level), self.clone());
         self.parts.coordinator.get(get, move |result| {
             service.took(asked, arrival.at, result.as_ref().err());
             match result {
@@ -221,21 +234,21 @@ impl Service {
     }
 
     /// Begins the put of a client.
-    fn put_for(&self, put: (PutRequest, Bytes), terms: Terms, reply_to: ReplyTo) {
+    fn put_for(&self, put: (PutRequest, Bytes), params: RequestParams, reply_to: ReplyTo) {
         if matches!(put.0.body, PutBody::ValueUntil(_))
             && let Err(failure) = self.check_versions(Feature::Keyspaces)
         {
             return reply_to.fail(failure);
         }
-        let answer = reply_to.into_put_answer(put.0.level, terms.arrival.at);
-        self.put(put, terms, Origin::Client, answer);
+        let answer = reply_to.into_put_answer(put.0.level, params.arrival.at);
+        self.put(put, params, Origin::Client, answer);
     }
 
     /// Checks a put, then begins it here or at a replica.
     pub(super) fn put(
         &self,
         (put, value): (PutRequest, Bytes),
-        terms: Terms,
+        params: RequestParams,
         origin: Origin,
         answer: Answer<Acknowledged>,
     ) {
@@ -266,7 +279,7 @@ impl Service {
                 true => {
                     let service = self.clone();
                     self.parts.deps.tasks.spawn("forward-put", async move {
-                        service.forward(target, (put, value), terms, answer).await;
+                        service.forward(target, (put, value), params, answer).await;
                     });
                 }
                 false => answer(Err(Failure::Internal {
@@ -275,7 +288,7 @@ impl Service {
                 })),
             };
         }
-        let Terms { local, deadline, arrival } = terms;
+        let RequestParams { local, deadline, arrival } = params;
         let (level, quorum) = (put.level, put.quorum);
         if quorum == QuorumKind::Strict
             && let Err(failure) = self.parts.coordinator.has_room(&target, level, local)
@@ -311,7 +324,7 @@ impl Service {
     }
 }
 
-impl Terms {
+impl RequestParams {
     /// The same as a part of a trace.
     fn traced(mut self, trace: TraceContext) -> Self {
         self.arrival.trace = Some(trace).filter(|trace| trace.is_sampled());

@@ -21,7 +21,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::Service;
-use super::client::Terms;
+use super::client::RequestParams;
 use crate::cluster::net::CallError;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
@@ -36,7 +36,7 @@ impl Service {
         &self,
         target: Target,
         (put, value): (PutRequest, Bytes),
-        Terms { local, deadline, arrival }: Terms,
+        RequestParams { local, deadline, arrival }: RequestParams,
         answer: Answer<Acknowledged>,
     ) {
         let _place = match self.parts.coordinator.enter() {

@@ -8,7 +8,7 @@ use atoll_protocol::topology::{Right, Topology};
 use atoll_protocol::wire::{ConditionsReport, Failure, Invalid, Request, Rule};
 
 use crate::cluster::state::View;
-use crate::telemetry::conditions::Trouble;
+use crate::telemetry::conditions::ConditionKind;
 
 /// What `identity` may do with a keyspace; `None` if it is not to know that there is one.
 pub(super) fn right_to(
@@ -88,9 +88,10 @@ fn unknown(name: &Name) -> Failure {
 /// Takes the names of keyspaces out of conditions, for a client that may not know of all keyspaces.
 pub(super) fn without_names(reports: &mut [ConditionsReport]) {
     for conditions in reports.iter_mut().filter_map(|report| report.told.as_mut().ok()) {
-        conditions.retain(|condition| condition.code != Trouble::KeyspaceDefinedTwice.code());
-        for lost in
-            conditions.iter_mut().filter(|condition| condition.code == Trouble::DataLost.code())
+        conditions.retain(|condition| condition.code != ConditionKind::KeyspaceDefinedTwice.code());
+        for lost in conditions
+            .iter_mut()
+            .filter(|condition| condition.code == ConditionKind::DataLost.code())
         {
             "data is lost; `atoll status` with an admin certificate names the keyspaces"
                 .clone_into(&mut lost.detail);

@@ -2,7 +2,7 @@
 //!
 //! It speaks of this node alone. If it spoke of the cluster, one lost datacenter would empty every load balancer.
 
-use atoll_protocol::directory::Standing;
+use atoll_protocol::directory::ServingState;
 
 use super::Service;
 
@@ -11,14 +11,14 @@ impl Service {
     pub fn obstacles(&self) -> Vec<&'static str> {
         let replica = &self.parts.deps.replica;
         let standing = match replica.standing() {
-            Standing::Serving => None,
-            Standing::Undecided => {
+            ServingState::Serving => None,
+            ServingState::Undecided => {
                 Some("the other nodes have not confirmed the data directory yet")
             }
-            Standing::Unconfirmed => {
+            ServingState::Unconfirmed => {
                 Some("the data directory is new, and no other node has been reached yet")
             }
-            Standing::Filling => Some("the data directory is being filled from other replicas"),
+            ServingState::Filling => Some("the data directory is being filled from other replicas"),
         };
         let draining = self.is_draining().then_some("the node is stopping");
         let disk = replica.is_refusing().then_some("the data directory takes no writes");

@@ -30,7 +30,7 @@ use crate::cluster::membership::Input;
 use crate::cluster::net::{Greeting, PeerLink};
 use crate::cluster::state::ChangeError;
 use crate::store::meta::MetaError;
-use crate::telemetry::conditions::Trouble;
+use crate::telemetry::conditions::ConditionKind;
 
 /// Time between two attempts to read the metadata again.
 const SETTLE_PAUSE: Duration = Duration::from_secs(1);
@@ -65,7 +65,7 @@ impl Service {
             })
         });
         match changed.await {
-            Ok(_) => self.parts.deps.conditions.clear(Trouble::DiskFull, METADATA),
+            Ok(_) => self.parts.deps.conditions.clear(ConditionKind::DiskFull, METADATA),
             Err(ChangeError::Refused(detail)) => return Err(Invalid::Keyspace { detail }.into()),
             Err(ChangeError::Meta(error)) => return Err(self.not_stored(&error)),
         }
@@ -102,14 +102,18 @@ impl Service {
         match merged.await {
             (Ok(view), changes) => {
                 if !changes.is_empty() {
-                    self.parts.deps.conditions.clear(Trouble::DiskFull, METADATA);
+                    self.parts.deps.conditions.clear(ConditionKind::DiskFull, METADATA);
                 }
                 changes.into_iter().for_each(|change| self.tell_of(change));
                 view.keyspaces.clone()
             }
             (Err(ChangeError::Meta(error)), _) => {
                 // The next gossip tries again; the condition ends with the first success.
-                self.parts.deps.conditions.raise(Trouble::DiskFull, METADATA, error.to_string());
+                self.parts.deps.conditions.raise(
+                    ConditionKind::DiskFull,
+                    METADATA,
+                    error.to_string(),
+                );
                 self.not_stored(&error);
                 KeyspaceMap::default()
             }
@@ -132,7 +136,7 @@ impl Service {
                      the other one is in keyspace `{own}`: read it with `atoll get KEY --keyspace {own}`"
                 );
                 self.parts.deps.conditions.raise(
-                    Trouble::KeyspaceDefinedTwice,
+                    ConditionKind::KeyspaceDefinedTwice,
                     own.as_str(),
                     detail,
                 );
@@ -149,7 +153,7 @@ impl Service {
         if !error.may_have_applied() {
             return Failure::Storage { detail: format!("{error}; nothing was written") };
         }
-        self.parts.deps.conditions.raise(Trouble::DiskFull, METADATA, error.to_string());
+        self.parts.deps.conditions.raise(ConditionKind::DiskFull, METADATA, error.to_string());
         let service = self.clone();
         self.parts
             .deps
@@ -172,7 +176,7 @@ impl Service {
                 _ => {}
             }
         }
-        self.parts.deps.conditions.clear(Trouble::DiskFull, METADATA);
+        self.parts.deps.conditions.clear(ConditionKind::DiskFull, METADATA);
     }
 
     /// Says over a new link at once what gossip would say within a second. From then on the peer knows which boot is at

@@ -69,7 +69,7 @@ use crate::telemetry::Arrival;
 pub use availability::{Availability, NodeOverview, Overview};
 
 use cancelled::Cancelled;
-use client::Terms;
+use client::RequestParams;
 use reports::Reports;
 use stopping::Stopping;
 
@@ -178,10 +178,10 @@ impl Service {
     }
 
     /// The terms of a client's request that is read now.
-    fn terms_of(&self, frame: &Frame) -> Terms {
+    fn params_of(&self, frame: &Frame) -> RequestParams {
         let at = self.parts.deps.env.mono();
         let (local, deadline) = (self.parts.deps.cluster.own_dc(), at.after(budget_of(frame)));
-        Terms { local, deadline, arrival: Arrival { at, trace: None } }
+        RequestParams { local, deadline, arrival: Arrival { at, trace: None } }
     }
 }
 

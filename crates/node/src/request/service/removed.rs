@@ -5,7 +5,7 @@
 
 use std::sync::atomic::Ordering;
 
-use atoll_protocol::directory::Standing;
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::wire::{Class, Failure, Invalid, Request};
 
 use super::Service;
@@ -40,7 +40,7 @@ impl Service {
     pub(super) fn instead_of_denial(&self, failure: &Failure) -> Option<Failure> {
         let is_denial = matches!(failure, Failure::Invalid(Invalid::UnknownKeyspace { .. }));
         let may_lack = || {
-            self.parts.deps.replica.standing() != Standing::Serving
+            self.parts.deps.replica.standing() != ServingState::Serving
                 || self.exchanges.load(Ordering::Relaxed) > 0
         };
         (is_denial && may_lack() && !seeded_bug(Mutant::UnheardKeyspaceDenied))

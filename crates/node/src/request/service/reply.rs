@@ -19,9 +19,9 @@ use bytes::{Bytes, BytesMut};
 use smallvec::SmallVec;
 
 use super::Service;
-use crate::cluster::net::{RequestPlace, SendFailure};
+use crate::cluster::net::{RequestPermit, SendFailure};
 use crate::request::coordinator::{Answer, GetAnswer, overloaded};
-use crate::telemetry::request_latency::Asked;
+use crate::telemetry::request_latency::RequestKind;
 
 /// Time beyond its deadline that a question to all nodes may take to put together what they said. Clients keep a twentieth
 /// of theirs, at least 250 ms, for the way back.
@@ -30,19 +30,19 @@ const GATHERING: Duration = Duration::from_millis(100);
 /// Where the reply to one request goes.
 pub(super) struct ReplyTo {
     /// `None` once it is answered.
-    place: Option<RequestPlace>,
+    permit: Option<RequestPermit>,
     request: u64,
     service: Service,
 }
 
 impl ReplyTo {
-    pub(super) fn new(place: RequestPlace, request: u64, service: Service) -> Self {
-        Self { place: Some(place), request, service }
+    pub(super) fn new(permit: RequestPermit, request: u64, service: Service) -> Self {
+        Self { permit: Some(permit), request, service }
     }
 
     /// Who asked.
     pub(super) fn client(&self) -> &Identity {
-        self.place.as_ref().expect("sending the answer consumes it").link().identity()
+        self.permit.as_ref().expect("sending the answer consumes it").link().identity()
     }
 
     pub(super) fn send(mut self, reply: &Reply, payload: Bytes) {
@@ -72,7 +72,7 @@ impl ReplyTo {
     /// What a put at `level` answers with that came at `begun`.
     pub(super) fn into_put_answer(self, level: Level, begun: MonoTime) -> Answer<Acknowledged> {
         Box::new(move |result| {
-            self.service.took(Asked::Put(level), begun, result.as_ref().err());
+            self.service.took(RequestKind::Put(level), begun, result.as_ref().err());
             match result {
                 Ok(acknowledged) => self.send(&Reply::Put(acknowledged), Bytes::new()),
                 Err(failure) => self.fail(failure),
@@ -103,8 +103,8 @@ impl ReplyTo {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let Some(place) = &self.place else { return };
-        let question = match place.client().question() {
+        let Some(permit) = &self.permit else { return };
+        let question = match permit.client().question() {
             Ok(question) => question,
             Err(limit) => return self.fail(overloaded(limit)),
         };
@@ -117,7 +117,7 @@ impl ReplyTo {
     }
 
     fn answer(&mut self, reply: &Reply, payload: Bytes) {
-        let Some(place) = self.place.take() else { return };
+        let Some(permit) = self.permit.take() else { return };
         let retryable = match reply {
             Reply::Failed(failure) => self.service.instead_of_denial(failure).map(Reply::Failed),
             _ => None,
@@ -129,7 +129,7 @@ impl ReplyTo {
         let frame = wire::to_frame(reply, payload, envelope)
             .or_else(|error| failed(Failure::Internal { detail: error.to_string() }));
         let Ok(frame) = frame else { return };
-        let link = place.link();
+        let link = permit.link();
         let sent = link.send(frame);
         if sent == Err(SendFailure::Full) {
             let again = match reply {
@@ -139,7 +139,7 @@ impl ReplyTo {
                 // Only what was read has a payload.
                 _ => wire::to_frame(reply, Bytes::new(), envelope),
             };
-            return again.map_or((), |frame| self.send_late(place, frame));
+            return again.map_or((), |frame| self.send_late(permit, frame));
         }
         if let Err(error) = sent {
             tracing::debug!(client = %link.identity(), %error, "reply not sent");
@@ -147,13 +147,13 @@ impl ReplyTo {
     }
 
     /// Sends a reply that found no room: at once if it is small, otherwise when there is room for its bytes.
-    fn send_late(&self, place: RequestPlace, frame: Frame) {
-        if place.link().send(frame.clone()) != Err(SendFailure::Full) {
+    fn send_late(&self, permit: RequestPermit, frame: Frame) {
+        if permit.link().send(frame.clone()) != Err(SendFailure::Full) {
             return;
         }
         self.service.parts.deps.tasks.spawn_until_stopped("late-reply", async move {
-            if let Err(error) = place.link().send_wait(frame).await {
-                tracing::debug!(client = %place.link().identity(), %error, "late reply not sent");
+            if let Err(error) = permit.link().send_wait(frame).await {
+                tracing::debug!(client = %permit.link().identity(), %error, "late reply not sent");
             }
         });
     }
@@ -161,7 +161,7 @@ impl ReplyTo {
 
 impl Drop for ReplyTo {
     fn drop(&mut self) {
-        if self.place.is_some() {
+        if self.permit.is_some() {
             let detail = "the request ended without an answer".to_owned();
             self.answer(&Reply::Failed(Failure::Internal { detail }), Bytes::new());
         }

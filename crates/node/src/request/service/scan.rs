@@ -12,7 +12,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::Service;
 use super::apply::Planned;
-use super::client::Terms;
+use super::client::RequestParams;
 use super::peer::storage_failure;
 use super::reply::{ReplyTo, visible_cells};
 use crate::mutants::{Mutant, seeded_bug};
@@ -27,18 +27,22 @@ const ITEMS_MAX: u32 = 10_000;
 
 impl Service {
     /// Answers a client with a page of a scan.
-    pub(super) fn scan(&self, request: ScanRequest, terms: Terms, reply_to: ReplyTo) {
+    pub(super) fn scan(&self, request: ScanRequest, params: RequestParams, reply_to: ReplyTo) {
         let service = self.clone();
         self.parts.deps.tasks.spawn("scan", async move {
-            match service.page(request, terms).await {
+            match service.page(request, params).await {
                 Ok((reply, values)) => reply_to.send(&reply, values),
                 Err(failure) => reply_to.fail(failure),
             }
         });
     }
 
-    async fn page(&self, request: ScanRequest, terms: Terms) -> Result<(Reply, Bytes), Failure> {
-        let (scan, beginning) = self.begin_scan(request, terms)?;
+    async fn page(
+        &self,
+        request: ScanRequest,
+        params: RequestParams,
+    ) -> Result<(Reply, Bytes), Failure> {
+        let (scan, beginning) = self.begin_scan(request, params)?;
         let page = match scan.range.start < scan.range.end {
             true => self.parts.coordinator.scan(scan).await?,
             false => ScanPage::default(),
@@ -54,7 +58,11 @@ impl Service {
     }
 
     /// Checks a request for a page; what is to be scanned, and the cursor of its beginning.
-    fn begin_scan(&self, request: ScanRequest, terms: Terms) -> Result<(Scan, Cursor), Failure> {
+    fn begin_scan(
+        &self,
+        request: ScanRequest,
+        params: RequestParams,
+    ) -> Result<(Scan, Cursor), Failure> {
         let ScanRequest {
             keyspace: name,
             keys,
@@ -99,10 +107,10 @@ impl Service {
             keys,
             wanted,
             level,
-            local: terms.local,
+            local: params.local,
             items_max: items_max as usize,
             pace,
-            deadline: terms.deadline.min(terms.arrival.at.after(self.parts.purge.get_max())),
+            deadline: params.deadline.min(params.arrival.at.after(self.parts.purge.get_max())),
         };
         Ok((scan, beginning))
     }

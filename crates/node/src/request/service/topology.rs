@@ -72,7 +72,7 @@ impl Service {
                     let drop = KeyspaceEdit::Drop(service.parts.deps.env.wall().after(*keep));
                     service.change_keyspace(&client, keyspace, (&[drop], &[]), deadline).await
                 }
-                change => service.parts.changes.carry_out(change, deadline).await,
+                change => service.parts.changes.execute(change, deadline).await,
             };
             // The CLI repeats a removal until the node has left; the repeats are not logged.
             let is_repeated =

@@ -28,7 +28,7 @@ use crate::runtime::env::Env;
 
 pub use folder::DiskFolder;
 pub use meter::SyncMeter;
-pub use space::Room;
+pub use space::DiskSpace;
 
 /// The extension of a file that was not renamed to its final name yet.
 const TEMPORARY: &str = ".tmp";

@@ -9,14 +9,14 @@ const NAMES: (&str, &str) = ("disk_size_bytes", "disk_free_bytes");
 
 /// A file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Room {
+pub struct DiskSpace {
     /// Its size, in bytes.
     pub size: u64,
     /// What is free for programs, in bytes.
     pub free: u64,
 }
 
-impl Room {
+impl DiskSpace {
     /// That of the file system with `folder`; `None` if the system does not say.
     pub fn of(folder: &Path) -> Option<Self> {
         let told = rustix::fs::statvfs(folder).ok()?;
@@ -32,7 +32,7 @@ impl Room {
     }
 
     /// As a node told of it; `None` if it did not.
-    pub fn told(activity: &Activity) -> Option<Self> {
+    pub fn from_activity(activity: &Activity) -> Option<Self> {
         Some(Self { size: activity.counter(NAMES.0)?, free: activity.counter(NAMES.1)? })
     }
 }
@@ -43,10 +43,14 @@ mod tests {
 
     #[test]
     fn a_node_tells_how_much_room_it_has() {
-        let room = Room::of(Path::new("/")).unwrap();
+        let room = DiskSpace::of(Path::new("/")).unwrap();
         assert!(room.size > 0 && room.free <= room.size, "{room:?}");
         let activity = Activity { counters: room.counters().into(), ..Activity::default() };
-        assert_eq!(Room::told(&activity), Some(room));
-        assert_eq!(Room::told(&Activity::default()), None, "an earlier release does not tell");
+        assert_eq!(DiskSpace::from_activity(&activity), Some(room));
+        assert_eq!(
+            DiskSpace::from_activity(&Activity::default()),
+            None,
+            "an earlier release does not tell"
+        );
     }
 }

@@ -17,7 +17,7 @@ use atoll_protocol::topology::Topology;
 use atoll_storage::{Disk, Engine, Options};
 
 use super::error::StartError;
-use super::opening::{self, Beginning};
+use super::opening::{self, StartState};
 use crate::healing::handoff::HintStore;
 use crate::runtime::disk::{DiskFolder, MeteredDisk, SyncMeter};
 use crate::runtime::env::Env;
@@ -113,7 +113,7 @@ impl Data {
     ///
     /// # Errors
     /// [`StartError`]; nothing may be served then.
-    pub fn begin_incarnation(&self, env: &Env) -> Result<Beginning, StartError> {
+    pub fn begin_incarnation(&self, env: &Env) -> Result<StartState, StartError> {
         let beginning = opening::begin(env, &self.engine, &self.meta)?;
         let life = &beginning.life;
         let (node, incarnation) = (&self.owner, life.incarnation);

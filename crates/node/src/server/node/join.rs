@@ -21,7 +21,7 @@ use crate::server::config::Config;
 use crate::store::meta::Meta;
 
 /// Pause before the cluster is asked again.
-const AGAIN_AFTER: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Stores the cluster's topology in the data directory. `fetch_topology` gets it from one of the given addresses. Returns at once
 /// if the node founds a cluster, or has joined before.
@@ -62,7 +62,7 @@ pub async fn join<E: Display, F: Future<Output = Result<Topology, E>>>(
             tracing::warn!("waiting to join: {news}");
             told = news;
         }
-        env.sleep(env.jitter(AGAIN_AFTER)).await;
+        env.sleep(env.jitter(RETRY_DELAY)).await;
     };
     find_own(config, &topology)?;
     tracing::info!(epoch = %topology.epoch(), "joining");

@@ -61,7 +61,7 @@ use crate::request::service::{Service, ServiceParts};
 use crate::runtime::tasks::Tasks;
 use crate::server::admin::{AdminSocket, push_metrics};
 use crate::store::replica::Replica;
-use crate::telemetry::conditions::Trouble;
+use crate::telemetry::conditions::ConditionKind;
 use crate::telemetry::counters::Counters;
 use crate::telemetry::{Collector, Resource, SpanQueue};
 
@@ -72,7 +72,7 @@ pub use check::{Checked, check};
 pub use data::{Claim, Data, DataDisks};
 pub use error::StartError;
 pub use join::join;
-pub use opening::Beginning;
+pub use opening::StartState;
 pub use pace::Pacing;
 pub use parts::NodeParts;
 pub use start::{NodeOptions, Wan, start};
@@ -270,7 +270,7 @@ impl Node {
     fn open_admin_port(&self, socket: AdminSocket) {
         let Deps { env, tasks, conditions, .. } = &self.deps;
         if let Some(trouble) = socket.trouble() {
-            conditions.raise(Trouble::AdminPortTaken, "", trouble);
+            conditions.raise(ConditionKind::AdminPortTaken, "", trouble);
         }
         tracing::info!(address = %socket.address(), "admin port open");
         socket.serve(env.clone(), tasks, self.service.clone());

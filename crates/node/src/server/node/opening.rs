@@ -19,7 +19,7 @@ use crate::store::replica::BINDING;
 
 /// What a node begins with.
 #[derive(Clone, Debug)]
-pub struct Beginning {
+pub struct StartState {
     /// What to mint under, and the purge frontiers.
     pub life: BegunIncarnation,
     /// The data directory.
@@ -27,7 +27,7 @@ pub struct Beginning {
 }
 
 /// Begins a life on an opened data directory.
-pub(super) fn begin(env: &Env, engine: &Engine, meta: &Meta) -> Result<Beginning, StartError> {
+pub(super) fn begin(env: &Env, engine: &Engine, meta: &Meta) -> Result<StartState, StartError> {
     // A clean stop leaves no log, and so no torn end of one: what was there may have been written since.
     let is_whole = engine.statistics().torn_bytes == 0;
     let sequence = engine.sequence();
@@ -49,7 +49,7 @@ pub(super) fn begin(env: &Env, engine: &Engine, meta: &Meta) -> Result<Beginning
     let (origin, known_nodes) = (opening.origin(), meta.known_nodes()?);
     let standing = opening.standing();
     let directory = Opened { directory, standing, origin, resumable, lost, known_nodes };
-    Ok(Beginning { life, directory })
+    Ok(StartState { life, directory })
 }
 
 /// Which directory this is, with this start counted, durably.

@@ -7,7 +7,7 @@ use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::topology::Topology;
 use atoll_storage::Engine;
 
-use super::{Beginning, Pacing};
+use super::{Pacing, StartState};
 use crate::cluster::net::{Faults, Peers, Transport};
 use crate::cluster::state::Cluster;
 use crate::control::autoscale::ScalingParts;
@@ -42,7 +42,7 @@ pub struct NodeParts {
     /// The metadata, claimed.
     pub meta: Arc<Meta>,
     /// What to mint under.
-    pub life: Beginning,
+    pub life: StartState,
     /// The topology and this node's place in it.
     pub topology: Arc<Topology>,
     /// This node and its datacenter.

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use atoll_protocol::directory::{Memory, Noted, Remembered, Standing};
+use atoll_protocol::directory::{Memory, Noted, Remembered, ServingState};
 use atoll_protocol::ids::{DirectoryId, Incarnation, Name};
 use atoll_protocol::wire::Features;
 use redb::ReadableDatabase;
@@ -31,7 +31,7 @@ pub struct OwnDirectory {
     /// Sequence number that the storage engine had reached at the last start.
     pub sequence: u64,
     /// Whether it answers reads.
-    pub standing: Standing,
+    pub standing: ServingState,
     /// Whether it remembers all nodes that there ever were.
     pub memory: Memory,
 }

@@ -52,7 +52,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use atoll_protocol::directory::Standing;
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::limits::Limit;
 use atoll_protocol::purge::{PurgeFrontier, Trimmed};
 use atoll_protocol::record::Record;
@@ -80,7 +80,7 @@ pub use incarnation::ReplicaStart;
 pub use keys::{BINDING, StoredKey};
 pub use merge::JoinRecords;
 pub use mint::{CLOCK_AHEAD_MAX, Expiry, MintError, MintRequest};
-pub use read::Reach;
+pub use read::ReadSource;
 pub use signal::WriteSignal;
 pub use stripe::Applied;
 use stripe::Forget;
@@ -128,7 +128,7 @@ struct Inner {
     throttle: BackgroundThrottle,
     traffic: Traffic,
     refusal: Refusal,
-    /// Whether reads are answered: a [`Standing`] as a number.
+    /// Whether reads are answered: a [`ServingState`] as a number.
     standing: AtomicU8,
     /// Notified when that is decided.
     decided: Notify,
@@ -218,7 +218,7 @@ impl Replica {
             throttle: BackgroundThrottle::default(),
             traffic: Traffic::default(),
             refusal: Refusal::default(),
-            standing: AtomicU8::new(Standing::Serving as u8),
+            standing: AtomicU8::new(ServingState::Serving as u8),
             decided: Notify::new(),
             disk_reads: Arc::new(Semaphore::new(read::DISK_READS_MAX)),
             lists: Arc::new(Semaphore::new(range::LISTS_MAX)),

@@ -51,7 +51,7 @@ impl Replica {
         deadline: MonoTime,
     ) -> Result<(RangeReply, Vec<Bytes>), ReplicaError> {
         self.decided(deadline).await;
-        self.check_standing(super::Reach::Disk)?;
+        self.check_standing(super::ReadSource::Disk)?;
         let (inner, env, pace) = (self.inner.clone(), &self.inner.env, request.pace);
         let permit = env.until(deadline, inner.lists.clone().acquire_owned()).await;
         let Some(Ok(permit)) = permit else {

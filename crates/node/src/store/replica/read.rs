@@ -16,7 +16,7 @@ pub(super) const DISK_READS_MAX: usize = 64;
 
 /// How far a read goes for a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reach {
+pub enum ReadSource {
     /// Memtables and cache only: the caller cannot wait, not even while a node that has just started decides whether it answers
     /// reads.
     Memory,
@@ -32,7 +32,7 @@ impl Replica {
     /// [`ReplicaError::Damaged`] or [`ReplicaError::Storage`] when it cannot be read: damage is never "absent".
     /// [`ReplicaError::NotInMemory`] when `reach` is memory and the record is on the disk, or the node has not yet
     /// [decided](Replica::decided) whether it answers reads.
-    pub fn read(&self, key: &StoredKey, reach: Reach) -> Result<Option<Record>, ReplicaError> {
+    pub fn read(&self, key: &StoredKey, reach: ReadSource) -> Result<Option<Record>, ReplicaError> {
         self.check_standing(reach)?;
         self.inner.read(key, reach)
     }
@@ -48,7 +48,7 @@ impl Replica {
         deadline: MonoTime,
     ) -> Result<Option<Record>, ReplicaError> {
         self.decided(deadline).await;
-        self.check_standing(Reach::Disk)?;
+        self.check_standing(ReadSource::Disk)?;
         self.read_own(key).await
     }
 
@@ -70,16 +70,16 @@ impl Replica {
         deadline: MonoTime,
     ) -> Result<Option<Bytes>, ReplicaError> {
         self.decided(deadline).await;
-        self.check_standing(Reach::Disk)?;
+        self.check_standing(ReadSource::Disk)?;
         self.memory_first(key.clone(), Inner::read_encoded).await
     }
 
     async fn memory_first<T: Send + 'static>(
         &self,
         key: StoredKey,
-        read: fn(&Inner, &StoredKey, Reach) -> Result<T, ReplicaError>,
+        read: fn(&Inner, &StoredKey, ReadSource) -> Result<T, ReplicaError>,
     ) -> Result<T, ReplicaError> {
-        match read(&self.inner, &key, Reach::Memory) {
+        match read(&self.inner, &key, ReadSource::Memory) {
             Err(ReplicaError::NotInMemory) => {}
             stored => return stored,
         }
@@ -88,7 +88,7 @@ impl Replica {
         };
         let (inner, began) = (self.inner.clone(), self.inner.env.mono());
         let from_disk = move || {
-            let stored = read(&inner, &key, Reach::Disk);
+            let stored = read(&inner, &key, ReadSource::Disk);
             drop(permit);
             stored
         };
@@ -113,7 +113,7 @@ impl Replica {
     pub fn read_encoded(
         &self,
         key: &StoredKey,
-        reach: Reach,
+        reach: ReadSource,
     ) -> Result<Option<Bytes>, ReplicaError> {
         self.inner.read_encoded(key, reach)
     }
@@ -135,7 +135,7 @@ impl Inner {
     pub(super) fn read(
         &self,
         key: &StoredKey,
-        reach: Reach,
+        reach: ReadSource,
     ) -> Result<Option<Record>, ReplicaError> {
         let Some(bytes) = self.read_encoded(key, reach)? else { return Ok(None) };
         let record =
@@ -147,10 +147,14 @@ impl Inner {
         Ok(Some(record))
     }
 
-    fn read_encoded(&self, key: &StoredKey, reach: Reach) -> Result<Option<Bytes>, ReplicaError> {
+    fn read_encoded(
+        &self,
+        key: &StoredKey,
+        reach: ReadSource,
+    ) -> Result<Option<Bytes>, ReplicaError> {
         let stored = match reach {
-            Reach::Memory => self.engine.get_in_memory(key.as_bytes()),
-            Reach::Disk => self.engine.get(key.as_bytes()),
+            ReadSource::Memory => self.engine.get_in_memory(key.as_bytes()),
+            ReadSource::Disk => self.engine.get(key.as_bytes()),
         };
         let stored = stored.or_else(|error| match error {
             atoll_storage::Error::Corrupt { .. } if seeded_bug(Mutant::CorruptReadsAsAbsent) => {

@@ -19,7 +19,7 @@ use tokio::sync::{Notify, oneshot};
 use super::{BINDING, Replica, stripe};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::Env;
-use crate::telemetry::conditions::{Conditions, Trouble};
+use crate::telemetry::conditions::{ConditionKind, Conditions};
 
 /// Pause between two attempts to write.
 const TRY_EVERY: Duration = Duration::from_secs(1);
@@ -90,7 +90,7 @@ impl Replica {
              `atoll keyspace drop NAME` and `atoll keyspace erase NAME`",
             refusal.reason.lock()
         );
-        conditions.raise(Trouble::DiskFull, "", detail);
+        conditions.raise(ConditionKind::DiskFull, "", detail);
         loop {
             if self.has_unwritten() {
                 self.write_refused().await;
@@ -102,7 +102,7 @@ impl Replica {
             }
         }
         refusal.is_refusing.store(false, Ordering::Relaxed);
-        conditions.clear(Trouble::DiskFull, "");
+        conditions.clear(ConditionKind::DiskFull, "");
     }
 
     /// Has every stripe write the records that were minted and refused.

@@ -2,39 +2,39 @@
 
 use std::sync::atomic::Ordering;
 
-use atoll_protocol::directory::Standing;
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::time::MonoTime;
 
-use super::{Reach, Replica, ReplicaError};
+use super::{ReadSource, Replica, ReplicaError};
 
 impl Replica {
     /// Whether this replica answers reads.
-    pub fn standing(&self) -> Standing {
+    pub fn standing(&self) -> ServingState {
         match self.inner.standing.load(Ordering::Acquire) {
-            of if of == Standing::Undecided as u8 => Standing::Undecided,
-            of if of == Standing::Serving as u8 => Standing::Serving,
-            of if of == Standing::Unconfirmed as u8 => Standing::Unconfirmed,
-            _ => Standing::Filling,
+            of if of == ServingState::Undecided as u8 => ServingState::Undecided,
+            of if of == ServingState::Serving as u8 => ServingState::Serving,
+            of if of == ServingState::Unconfirmed as u8 => ServingState::Unconfirmed,
+            _ => ServingState::Filling,
         }
     }
 
     /// From now on answers reads, or not.
-    pub fn set_standing(&self, standing: Standing) {
+    pub fn set_standing(&self, standing: ServingState) {
         self.inner.standing.store(standing as u8, Ordering::Release);
-        if standing != Standing::Undecided {
+        if standing != ServingState::Undecided {
             self.inner.decided.notify_waiters();
         }
     }
 
     /// Waits until it is decided whether reads are answered, which takes a moment after a start.
     pub async fn decided(&self, deadline: MonoTime) {
-        if self.standing() != Standing::Undecided {
+        if self.standing() != ServingState::Undecided {
             return;
         }
         let decided = self.inner.decided.notified();
         tokio::pin!(decided);
         decided.as_mut().enable();
-        if self.standing() == Standing::Undecided {
+        if self.standing() == ServingState::Undecided {
             // At the deadline it may still be undecided: the caller checks.
             let _ = self.inner.env.until(deadline, decided).await;
         }
@@ -44,11 +44,13 @@ impl Replica {
     ///
     /// # Errors
     /// [`ReplicaError::Filling`], [`ReplicaError::NotInMemory`] as for [`read`](Replica::read).
-    pub fn check_standing(&self, reach: Reach) -> Result<(), ReplicaError> {
+    pub fn check_standing(&self, reach: ReadSource) -> Result<(), ReplicaError> {
         match self.standing() {
-            Standing::Serving => Ok(()),
-            Standing::Undecided if reach == Reach::Memory => Err(ReplicaError::NotInMemory),
-            Standing::Undecided | Standing::Filling | Standing::Unconfirmed => {
+            ServingState::Serving => Ok(()),
+            ServingState::Undecided if reach == ReadSource::Memory => {
+                Err(ReplicaError::NotInMemory)
+            }
+            ServingState::Undecided | ServingState::Filling | ServingState::Unconfirmed => {
                 Err(ReplicaError::Filling)
             }
         }

@@ -17,7 +17,8 @@ use tokio::sync::mpsc;
 
 use super::mint::{CounterHistory, MintError, MintRequest, MintTime, mint};
 use super::{
-    Applied, JoinRecords, Minted, Minter, Reach, Replica, ReplicaStart, StoredKey, WriteOutcome,
+    Applied, JoinRecords, Minted, Minter, ReadSource, Replica, ReplicaStart, StoredKey,
+    WriteOutcome,
 };
 use crate::runtime::env::RealEnv;
 use crate::runtime::tasks::Tasks;
@@ -158,7 +159,7 @@ async fn a_blind_put_is_a_sibling_and_a_contextual_one_supersedes() {
     let seen = two.record.context(key.token().0);
     let three = bench.put(&key, b"three", seen).await;
     assert_eq!(three.record.sibling_count(), 1);
-    assert_eq!(bench.replica.read(&key, Reach::Disk).unwrap(), Some(three.record));
+    assert_eq!(bench.replica.read(&key, ReadSource::Disk).unwrap(), Some(three.record));
 }
 
 #[tokio::test]
@@ -185,7 +186,7 @@ async fn puts_of_one_key_that_share_a_batch_see_each_other() {
     let mut counts: Vec<_> = minted.iter().map(|m| m.record.sibling_count()).collect();
     counts.sort_unstable();
     assert_eq!(counts, (1..=64).collect::<Vec<_>>());
-    let stored = bench.replica.read(&key, Reach::Disk).unwrap().unwrap();
+    let stored = bench.replica.read(&key, ReadSource::Disk).unwrap().unwrap();
     assert_eq!(stored.sibling_count(), 64);
     assert!(stored.duplicate_dots().is_empty());
 }
@@ -201,7 +202,7 @@ async fn blind_applies_join_with_what_is_minted_here() {
         expected.join(&record);
         bench.replica.apply(key.clone(), record.encode()).await.unwrap();
     }
-    assert_eq!(bench.replica.read(&key, Reach::Disk).unwrap(), Some(expected));
+    assert_eq!(bench.replica.read(&key, ReadSource::Disk).unwrap(), Some(expected));
 }
 
 #[tokio::test]
@@ -212,7 +213,7 @@ async fn lww_keeps_the_last_and_counts_the_loser() {
     let older = foreign_record(Conflict::Lww, 1, 100);
     bench.replica.apply(key.clone(), newer.encode()).await.unwrap();
     bench.replica.apply(key.clone(), older.encode()).await.unwrap();
-    assert_eq!(bench.replica.read(&key, Reach::Disk).unwrap(), Some(newer));
+    assert_eq!(bench.replica.read(&key, ReadSource::Disk).unwrap(), Some(newer));
     assert_eq!(bench.replica.counters().get(Counter::LwwWritesDropped), 1);
 }
 
@@ -224,7 +225,7 @@ async fn what_is_not_a_record_of_this_key_is_refused() {
     bench.put(&key, b"own", blind(&key)).await;
     let other_mode = foreign_record(Conflict::Lww, 1, 1);
     assert!(bench.replica.apply(key.clone(), other_mode.encode()).await.is_err());
-    assert_eq!(bench.replica.read(&key, Reach::Disk).unwrap().unwrap().sibling_count(), 1);
+    assert_eq!(bench.replica.read(&key, ReadSource::Disk).unwrap().unwrap().sibling_count(), 1);
 }
 
 #[test]
@@ -339,7 +340,7 @@ async fn an_expired_put_is_dropped_at_dequeue() {
     bench.replica.mint(key.clone(), request, minter).unwrap();
     assert!(matches!(told.recv().await, Some(Told::Minted(Err(MintError::Expired)))));
     assert!(told.recv().await.is_none(), "nothing was written that could settle");
-    assert_eq!(bench.replica.read(&key, Reach::Disk).unwrap(), None);
+    assert_eq!(bench.replica.read(&key, ReadSource::Disk).unwrap(), None);
 }
 
 #[test]
@@ -406,7 +407,7 @@ async fn a_key_that_outgrew_a_frame_can_be_merged_and_never_grows() {
         }
         assert_eq!(replica.apply(key.clone(), record.encode()).await.unwrap(), Applied::Joined);
     }
-    let held = replica.read(&key, Reach::Disk).unwrap().unwrap();
+    let held = replica.read(&key, ReadSource::Disk).unwrap().unwrap();
     assert_eq!(held.sibling_count(), 20);
     let grows = MintRequest {
         conflict: Conflict::Siblings,
@@ -430,7 +431,7 @@ async fn a_key_that_outgrew_a_frame_can_be_merged_and_never_grows() {
     assert!(
         put.record.context_of_put(&seen).covers(Dot { incarnation: Incarnation(11), counter: 3 })
     );
-    let left = replica.read(&key, Reach::Disk).unwrap().unwrap();
+    let left = replica.read(&key, ReadSource::Disk).unwrap().unwrap();
     assert_eq!(left.sibling_count(), 18);
     let mut elsewhere = held;
     elsewhere.join(&put.record);
@@ -464,16 +465,16 @@ async fn what_was_purged_does_not_come_back() {
     assert_eq!(replica.purge(key.clone(), &early, None).await.unwrap(), Trimmed::Nothing);
     let frontier = bench.adopt(&key, u64::MAX / 2, &[(7, 2)]);
     assert_eq!(replica.purge(key.clone(), &frontier, None).await.unwrap(), Trimmed::All);
-    assert_eq!(replica.read(&key, Reach::Disk).unwrap(), None);
+    assert_eq!(replica.read(&key, ReadSource::Disk).unwrap(), None);
     assert_eq!(replica.purge(key.clone(), &frontier, None).await.unwrap(), Trimmed::Nothing);
     for late in [put.bytes, deleted.bytes] {
         let applied = replica.apply(key.clone(), late).await.unwrap();
         assert!(matches!(applied, Applied::Stripped(dots) if dots.len() == 1));
-        assert_eq!(replica.read(&key, Reach::Disk).unwrap(), None);
+        assert_eq!(replica.read(&key, ReadSource::Disk).unwrap(), None);
     }
     let news = foreign_record(Conflict::Siblings, 1, 5);
     assert_eq!(replica.apply(key.clone(), news.encode()).await.unwrap(), Applied::Joined);
-    assert_eq!(replica.read(&key, Reach::Disk).unwrap(), Some(news));
+    assert_eq!(replica.read(&key, ReadSource::Disk).unwrap(), Some(news));
     let again = bench.put(&key, b"again", blind(&key)).await;
     let dots: Vec<u64> = again.record.cells().map(|(dot, _)| dot.counter).collect();
     assert_eq!(dots, [3, 1], "its counter goes on, and what arrived stands beside it");
@@ -495,7 +496,7 @@ async fn a_purge_and_a_write_at_once_keep_the_write() {
             replica.apply(key.clone(), news.encode())
         );
         assert_eq!(applied.unwrap(), Applied::Joined);
-        let left = replica.read(&key, Reach::Disk).unwrap().unwrap();
+        let left = replica.read(&key, ReadSource::Disk).unwrap().unwrap();
         assert!(left.cells().any(|cell| news.cells().any(|other| other == cell)), "{purged:?}");
     }
 }
@@ -528,15 +529,15 @@ async fn a_later_expiry_is_refused_once_the_value_has_expired_here() {
     let extend =
         |before| bench.replica.extend(key.clone(), record.encode(), WallTime::from_micros(before));
     assert!(extend(1).await.is_err());
-    assert_eq!(bench.replica.read(&key, Reach::Disk).unwrap(), None);
+    assert_eq!(bench.replica.read(&key, ReadSource::Disk).unwrap(), None);
     extend(u64::MAX).await.unwrap();
-    assert_eq!(bench.replica.read(&key, Reach::Disk).unwrap(), Some(record));
+    assert_eq!(bench.replica.read(&key, ReadSource::Disk).unwrap(), Some(record));
 }
 
 /// A replica whose disk has 7/8 of the free space that ordinary writes need.
 fn nearly_full() -> Bench {
     let folder = TempDir::new().unwrap();
-    let free = crate::runtime::disk::Room::of(folder.path()).unwrap().free;
+    let free = crate::runtime::disk::DiskSpace::of(folder.path()).unwrap().free;
     Bench::with(folder, Options { free_bytes_min: free / 7 * 8, ..Options::default() })
 }
 

@@ -14,7 +14,7 @@ use super::owners::MoveEnd;
 use super::problem::fix_for_unknown;
 use super::raw::broken_rule;
 use super::weight_history::Copying;
-use super::{DirectoryVersion, InternalEdit, Place, Topology};
+use super::{DcPartition, DirectoryVersion, InternalEdit, Topology};
 use crate::ids::{Epoch, KeyspaceId, Name, NodeIndex};
 use crate::placement::Handing;
 use crate::scale::ScaleEdit;
@@ -64,11 +64,11 @@ pub enum Edit {
         node: Name,
     },
     /// Has levels met among the old and the new owners of these partitions.
-    Join(Vec<Place>),
+    Join(Vec<DcPartition>),
     /// Only the new owners of these partitions count from now on. Each has been joint since the epoch beside it.
-    Settle(Vec<(Place, Epoch)>),
+    Settle(Vec<(DcPartition, Epoch)>),
     /// Only the old owners of these partitions count again.
-    TakeBack(Vec<(Place, Epoch)>),
+    TakeBack(Vec<(DcPartition, Epoch)>),
     /// Changes how many replicas a keyspace has in each datacenter; in those that are missing it has none.
     Replicate {
         /// The keyspace.

@@ -86,7 +86,7 @@ fn a_voter_leaves_only_when_others_can_vote() {
     let add = Edit::Add { node: new, dc, rack, address, capacity: 100 };
     let mut topology =
         founders.after(&[add, Edit::Weigh { node: leaving.clone(), capacity: 0 }]).unwrap();
-    let places: Vec<Place> = topology.moves().map(|(place, _)| place).collect();
+    let places: Vec<DcPartition> = topology.moves().map(|(place, _)| place).collect();
     topology = topology.after(&[Edit::Join(places.clone())]).unwrap();
     let joint = topology.epoch();
     let settled = places.into_iter().map(|place| (place, joint)).collect();

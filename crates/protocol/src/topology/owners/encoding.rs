@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
 
-use super::{Move, Owners, Place};
+use super::{DcPartition, Move, Owners};
 use crate::ids::{DcIndex, Epoch, NodeIndex};
 use crate::placement::Table;
 use crate::token::{Partition, Partitions};
@@ -73,7 +73,7 @@ impl Owners {
             let rows = row(from, partitions.count() as usize * usize::from(factor))?;
             tables.insert((dc, factor), Arc::new(Table::from_rows(partitions, factor, rows)?));
         }
-        let mut moves = BTreeMap::<Place, Move>::new();
+        let mut moves = BTreeMap::<DcPartition, Move>::new();
         for _ in 0..from.try_get_u32_le().ok()? {
             let dc = DcIndex(from.try_get_u8().ok()?);
             let partition = Partition(from.try_get_u32_le().ok()?);

@@ -27,7 +27,7 @@ use crate::placement::{Handing, Table, assign, reassign};
 use crate::token::Partition;
 
 /// A partition in one datacenter.
-pub type Place = (DcIndex, Partition);
+pub type DcPartition = (DcIndex, Partition);
 
 /// One owner that follows another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,12 +59,12 @@ impl Move {
 pub(super) struct Owners {
     /// By datacenter and replication factor.
     pub(super) tables: BTreeMap<(DcIndex, u8), Arc<Table>>,
-    pub(super) moves: BTreeMap<Place, Move>,
+    pub(super) moves: BTreeMap<DcPartition, Move>,
     /// Owners that are gone for good: who follows them has to ask the others.
     pub(super) lost: BTreeSet<NodeIndex>,
     /// Partitions that have replaced a lost owner, and the epoch before which no plan counts any more: a put that counted that owner
     /// may be missing at the others.
-    pub(super) floors: BTreeMap<Place, Epoch>,
+    pub(super) floors: BTreeMap<DcPartition, Epoch>,
     /// Every node in a row: follows from the others.
     holders: BTreeSet<NodeIndex>,
 }
@@ -80,9 +80,9 @@ impl Owners {
     /// These tables and moves.
     pub(super) fn new(
         tables: BTreeMap<(DcIndex, u8), Arc<Table>>,
-        moves: BTreeMap<Place, Move>,
+        moves: BTreeMap<DcPartition, Move>,
         lost: BTreeSet<NodeIndex>,
-        floors: BTreeMap<Place, Epoch>,
+        floors: BTreeMap<DcPartition, Epoch>,
     ) -> Self {
         let mut owners = Self { tables, moves, lost, floors, holders: BTreeSet::new() };
         owners.note_holders();
@@ -102,7 +102,7 @@ impl Owners {
     }
 
     /// The handovers of one row.
-    fn handovers(&self, place: Place, factor: u8, next: &Move) -> Vec<Handover> {
+    fn handovers(&self, place: DcPartition, factor: u8, next: &Move) -> Vec<Handover> {
         let (dc, partition) = place;
         let row = self.tables.get(&(dc, factor)).map_or(&[][..], |table| table.row(partition));
         let Some(next) = next.rows.get(&factor) else { return Vec::new() };
@@ -113,7 +113,7 @@ impl Owners {
         leaving.zip(coming).map(|(&from, &to)| Handover { from, to }).collect()
     }
 
-    fn replaces_lost(&self, place: Place) -> bool {
+    fn replaces_lost(&self, place: DcPartition) -> bool {
         let Some(next) = self.moves.get(&place) else { return false };
         let mut handovers =
             next.rows.keys().flat_map(|&factor| self.handovers(place, factor, next));
@@ -170,7 +170,7 @@ impl Topology {
     }
 
     /// The partitions that change their owners.
-    pub fn moves(&self) -> impl ExactSizeIterator<Item = (Place, &Move)> {
+    pub fn moves(&self) -> impl ExactSizeIterator<Item = (DcPartition, &Move)> {
         self.owners.moves.iter().map(|(place, next)| (*place, next))
     }
 
@@ -181,12 +181,12 @@ impl Topology {
     }
 
     /// How a partition changes its owners, if it does.
-    pub fn move_of(&self, place: Place) -> Option<&Move> {
+    pub fn move_of(&self, place: DcPartition) -> Option<&Move> {
         self.owners.moves.get(&place)
     }
 
     /// Who follows whom at `place`, for keyspaces of that replication factor; none if nothing changes for them.
-    pub fn handovers(&self, place: Place, factor: u8) -> Vec<Handover> {
+    pub fn handovers(&self, place: DcPartition, factor: u8) -> Vec<Handover> {
         match self.owners.moves.get(&place) {
             Some(next) => self.owners.handovers(place, factor, next),
             None => Vec::new(),
@@ -194,7 +194,7 @@ impl Topology {
     }
 
     /// The same where levels are met among both; none while they are copied.
-    pub fn joint_handovers(&self, place: Place, factor: u8) -> Vec<Handover> {
+    pub fn joint_handovers(&self, place: DcPartition, factor: u8) -> Vec<Handover> {
         match self.move_of(place).and_then(Move::joint) {
             Some(_) => self.handovers(place, factor),
             None => Vec::new(),
@@ -207,7 +207,7 @@ impl Topology {
     }
 
     /// Whether an owner of `place` that is gone for good gets a successor. That one copies from the owners in all datacenters.
-    pub fn replaces_lost(&self, place: Place) -> bool {
+    pub fn replaces_lost(&self, place: DcPartition) -> bool {
         self.owners.replaces_lost(place)
     }
 
@@ -232,7 +232,7 @@ impl Topology {
     }
 
     /// Everybody who owns `place` now or soon, whatever the replication factor.
-    pub fn owners_of(&self, place: Place) -> BTreeSet<NodeIndex> {
+    pub fn owners_of(&self, place: DcPartition) -> BTreeSet<NodeIndex> {
         let (dc, partition) = place;
         let tables = self.owners.tables.iter().filter(|((of, _), _)| *of == dc);
         let present = tables.flat_map(|(_, table)| table.row(partition)).copied();
@@ -240,7 +240,7 @@ impl Topology {
     }
 
     /// Everybody who comes to `place`, whatever the replication factor.
-    pub fn newcomers(&self, place: Place) -> BTreeSet<NodeIndex> {
+    pub fn newcomers(&self, place: DcPartition) -> BTreeSet<NodeIndex> {
         let Some(next) = self.owners.moves.get(&place) else { return BTreeSet::new() };
         let factors = next.rows.keys();
         factors.flat_map(|&factor| self.handovers(place, factor)).map(|of| of.to).collect()
@@ -255,7 +255,7 @@ impl Topology {
     pub fn admits(
         &self,
         node: NodeIndex,
-        (place, factor): (Place, u8),
+        (place, factor): (DcPartition, u8),
         planned: Epoch,
         sealed: Option<Epoch>,
     ) -> bool {
@@ -289,7 +289,7 @@ impl Topology {
     pub fn has_handed_over(
         &self,
         node: NodeIndex,
-        (place, factor): (Place, u8),
+        (place, factor): (DcPartition, u8),
         sealed: Option<Epoch>,
     ) -> bool {
         let Some(table) = self.owners(place.0, factor) else { return false };
@@ -327,7 +327,7 @@ impl Topology {
     }
 
     /// Has levels met among old and new owners of `places` from now on.
-    pub(super) fn join_owners(&mut self, places: &[Place]) {
+    pub(super) fn join_owners(&mut self, places: &[DcPartition]) {
         let epoch = self.epoch;
         assert!(epoch > Epoch(1), "the founding file has no moves");
         // A request counts two sets of replicas at most. The next attempt comes soon.
@@ -343,7 +343,7 @@ impl Topology {
     }
 
     /// Ends moves: from now on only the new owners count, or only the old ones.
-    pub(super) fn end_moves(&mut self, joint: &[(Place, Epoch)], end: MoveEnd) {
+    pub(super) fn end_moves(&mut self, joint: &[(DcPartition, Epoch)], end: MoveEnd) {
         let owners = Arc::make_mut(&mut self.owners);
         for (place, since) in joint {
             let Some(next) = owners.moves.get_mut(place) else { continue };

@@ -2,13 +2,13 @@
 
 use super::super::{Condition, ConditionsReport, Features, Introduction, Severity};
 use super::*;
-use crate::directory::{Origin, Presented, Progress, Standing};
+use crate::directory::{Origin, Presented, Progress, ServingState};
 use crate::ids::DirectoryId;
 
 pub(super) fn introduction() -> Introduction {
     let progress =
         Progress { directory: DirectoryId(9), starts: 3, boot: u64::MAX, sequence: 1 << 40 };
-    let (standing, origin) = (Standing::Filling, Origin::Used);
+    let (standing, origin) = (ServingState::Filling, Origin::Used);
     let directory = Presented { generation: 2, progress, standing, origin };
     Introduction { features: Features::OWN, directory, wall: WallTime::from_micros(1 << 50) }
 }

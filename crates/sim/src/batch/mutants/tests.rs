@@ -11,7 +11,7 @@ struct Armed {
 }
 
 impl Worker for Armed {
-    fn carry_out(&mut self, job: &Job) -> Verdict {
+    fn execute(&mut self, job: &Job) -> Verdict {
         let told = ViolationText {
             invariant: "I1/P1".into(),
             detail: String::new(),

@@ -11,7 +11,7 @@ use super::scene::Scene;
 use super::{Share, network, processes, storage};
 
 /// One way to suffer.
-struct Trouble {
+struct FaultChoice {
     name: &'static str,
     /// How likely a run takes part in it, in per cent of the usual.
     percent: u32,
@@ -25,11 +25,11 @@ const fn trouble(
     percent: u32,
     times_max: u64,
     strike: fn(&Scene<'_>, &mut Prng) -> Vec<Fault>,
-) -> Trouble {
-    Trouble { name, percent, times_max, strike }
+) -> FaultChoice {
+    FaultChoice { name, percent, times_max, strike }
 }
 
-const TROUBLES: [Trouble; 28] = [
+const TROUBLES: [FaultChoice; 28] = [
     trouble("kill", 150, 4, processes::kill),
     trouble("kill_at_disk_call", 120, 4, processes::kill_at_disk_call),
     trouble("kill_during_recovery", 80, 2, processes::kill_during_recovery),
@@ -77,7 +77,7 @@ pub(super) fn draw(plan: &Plan, share: impl Fn(&str) -> Share) -> Vec<Fault> {
     faults
 }
 
-fn strikes(trouble: &Trouble, scene: &Scene<'_>, share: Share) -> Vec<Fault> {
+fn strikes(trouble: &FaultChoice, scene: &Scene<'_>, share: Share) -> Vec<Fault> {
     let mut prng = Prng::stream(scene.plan.seed, &format!("plan/faults/{}", trouble.name));
     if !share.draws(&mut prng, scene.kinds_per_mille * trouble.percent / 100) {
         return Vec::new();

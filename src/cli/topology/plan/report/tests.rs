@@ -1,7 +1,7 @@
 //! Plans of small clusters, whose numbers can be told by hand.
 
 use atoll_client::TopologyEdit;
-use atoll_node::runtime::disk::Room;
+use atoll_node::runtime::disk::DiskSpace;
 use atoll_protocol::ids::DEFAULT_KEYSPACE_ID;
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::topology::{Addresses, TopologyFile};
@@ -130,7 +130,7 @@ fn a_change_that_would_fill_a_disk_is_refused() {
     let four = single().after(&[add("eu/a/eu-4=10.0.0.4:7400")]).unwrap();
     let free = |free| Measured {
         data: 1 << 30,
-        room: Some(Room { size: 1 << 34, free }),
+        room: Some(DiskSpace { size: 1 << 34, free }),
         ..Measured::default()
     };
     let refused = plan_with(&four, &leave, free(1 << 20)).refuse_full_disks().unwrap_err();

@@ -35,7 +35,7 @@ pub(super) enum PacketError {
     Stranger(NodeIndex),
     /// There is no room for it.
     #[error("no room for {0} more bytes")]
-    Room(usize),
+    BufferTooSmall(usize),
 }
 
 impl SwimCodec {
@@ -67,7 +67,7 @@ impl SwimCodec {
 fn write(value: &impl Serialize, mut buf: impl BufMut) -> Result<(), PacketError> {
     let bytes = codec::encode(value)?;
     if bytes.len() > buf.remaining_mut() {
-        return Err(PacketError::Room(bytes.len() - buf.remaining_mut()));
+        return Err(PacketError::BufferTooSmall(bytes.len() - buf.remaining_mut()));
     }
     buf.put_slice(&bytes);
     Ok(())

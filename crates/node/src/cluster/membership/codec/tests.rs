@@ -71,6 +71,6 @@ fn what_has_no_room_is_refused_and_writes_nothing() {
     let mut room = [0_u8; 40];
     let mut bytes = (&mut room[..]).limit(15);
     let refused = codec().encode_member(&foca::Member::alive(member(1)), &mut bytes);
-    assert!(matches!(refused, Err(PacketError::Room(1))), "{refused:?}");
+    assert!(matches!(refused, Err(PacketError::BufferTooSmall(1))), "{refused:?}");
     assert_eq!(bytes.remaining_mut(), 15);
 }

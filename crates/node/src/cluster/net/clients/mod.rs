@@ -1,12 +1,12 @@
 //! What clients have under way at this node: in all, and on each connection.
 //!
 //! ```text
-//! link ─frames─▶ read_requests ── the answer has a slot ─▶ Handler ─▶ RequestPlace … answer, place given back
+//! link ─frames─▶ read_requests ── the answer has a slot ─▶ Handler ─▶ RequestPermit … answer, place given back
 //!                      └── no slot: nothing more is read, and QUIC tells the client to wait
 //! ```
 //!
 //! 1. A request is read only when the connection's outbox has a slot for its answer, beside those of the requests under way.
-//! 2. It takes a [`RequestPlace`]. Where the bound is reached, its answer is a refusal, which has the slot.
+//! 2. It takes a [`RequestPermit`]. Where the bound is reached, its answer is a refusal, which has the slot.
 //! 3. The place is given back when the answer is in the outbox.
 //!
 //! Invariants
@@ -68,7 +68,7 @@ pub struct ClientLink {
 }
 
 /// The place of a request under way; given back when it is dropped.
-pub struct RequestPlace {
+pub struct RequestPermit {
     client: Arc<ClientLink>,
     bytes: usize,
 }
@@ -138,10 +138,10 @@ impl ClientLink {
 
     /// Takes a place for a request with a value of so many bytes. There is one whatever the bounds say, for its answer; with the
     /// bound that was reached, if the answer must be a refusal.
-    pub fn enter(self: &Arc<Self>, bytes: usize) -> (RequestPlace, Result<(), Limit>) {
+    pub fn enter(self: &Arc<Self>, bytes: usize) -> (RequestPermit, Result<(), Limit>) {
         self.totals.requests.fetch_add(1, Ordering::Relaxed);
         let requests = self.requests.fetch_add(1, Ordering::Relaxed);
-        let place = RequestPlace { client: Arc::clone(self), bytes };
+        let place = RequestPermit { client: Arc::clone(self), bytes };
         let mut admitted = Ok(());
         if bytes > 0 {
             let here = self.bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -186,7 +186,7 @@ impl ClientLink {
     }
 }
 
-impl RequestPlace {
+impl RequestPermit {
     /// The connection on which it is answered.
     pub fn link(&self) -> &Arc<dyn Link> {
         &self.client.link
@@ -198,7 +198,7 @@ impl RequestPlace {
     }
 }
 
-impl Drop for RequestPlace {
+impl Drop for RequestPermit {
     fn drop(&mut self) {
         if self.bytes > 0 {
             self.client.bytes.fetch_sub(self.bytes, Ordering::Relaxed);

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::cluster::net::{LinkClose, PathStatistics, Protocol, Room, SendFailure};
+use crate::cluster::net::{LinkClose, OutboxCapacity, PathStatistics, Protocol, SendFailure};
 use crate::runtime::env::BoxFuture;
 
 const SLOTS: usize = 8;
@@ -44,8 +44,8 @@ impl Link for Narrow {
         Ok(())
     }
 
-    fn room(&self) -> Room {
-        Room { free: SLOTS - self.outbox.lock().len(), slots: SLOTS }
+    fn room(&self) -> OutboxCapacity {
+        OutboxCapacity { free: SLOTS - self.outbox.lock().len(), slots: SLOTS }
     }
 
     fn wait_for_slots(&self, frames: usize) -> BoxFuture<'_, ()> {

@@ -6,14 +6,14 @@ use parking_lot::Mutex;
 
 use super::*;
 use crate::cluster::net::SendFailure;
-use crate::cluster::net::fake_link::Notebook;
+use crate::cluster::net::fake_link::FakeLink;
 use crate::runtime::env::RealEnv;
 
 const FAR: MonoTime = MonoTime::from_nanos(u64::MAX);
 const PEER: NodeIndex = NodeIndex(1);
 
-fn connected() -> (Arc<Peers>, Arc<Notebook>) {
-    let link = Notebook::create();
+fn connected() -> (Arc<Peers>, Arc<FakeLink>) {
+    let link = FakeLink::create();
     let peers = Arc::new(Peers::new(RealEnv::create(), Arc::default(), 2, || 0));
     peers.adopt(PEER, link.clone());
     (peers, link)
@@ -60,7 +60,7 @@ async fn a_read_is_counted_while_it_is_under_way_and_timed_when_it_is_answered()
 
 #[tokio::test]
 async fn a_read_has_the_epoch_of_its_plan() {
-    let link = Notebook::create();
+    let link = FakeLink::create();
     let peers = Arc::new(Peers::new(RealEnv::create(), Arc::new(7.into()), 2, || 0));
     peers.adopt(PEER, link.clone());
     let _call = begin(&peers, PEER);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use atoll_protocol::ids::NodeIndex;
 
 use crate::cluster::net::Peers;
-use crate::cluster::net::fake_link::Notebook;
+use crate::cluster::net::fake_link::FakeLink;
 use crate::runtime::env::RealEnv;
 
 #[tokio::test]
@@ -22,7 +22,7 @@ async fn the_link_that_is_used_for_sending_shows_the_latest_certificate() {
     for (links, expected) in cases {
         let peers = Peers::new(RealEnv::create(), Arc::default(), 2, || 0);
         for is_outdated in links {
-            let link = Notebook::create();
+            let link = FakeLink::create();
             link.is_outdated.store(*is_outdated, Ordering::Relaxed);
             peers.adopt(PEER, link);
         }

@@ -11,7 +11,7 @@ use super::world::World;
 use super::{Policy, Scenario};
 
 /// Between two looks at the servers.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// While data moves, the throttle counts in seconds.
 const LOOK_WHILE_COPYING: Duration = Duration::from_secs(1);
@@ -86,10 +86,10 @@ pub fn simulate(scenario: &Scenario) -> Option<Outcome> {
     let mut outcome = Outcome { span: scenario.traffic.span(), ..Outcome::default() };
     let mut looked = Duration::ZERO;
     while world.now < outcome.span {
-        let step = if world.is_restless() { LOOK_WHILE_COPYING } else { LOOK_EVERY };
+        let step = if world.is_restless() { LOOK_WHILE_COPYING } else { POLL_INTERVAL };
         world.advance(step)?;
         outcome.note(&world, scenario, rules.objective, step);
-        if world.now < looked + LOOK_EVERY {
+        if world.now < looked + POLL_INTERVAL {
             continue;
         }
         looked = world.now;

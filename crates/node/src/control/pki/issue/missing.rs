@@ -15,7 +15,7 @@ use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
 
-use super::issue::{CA_CERTIFICATE, CA_KEY, create_ca, issue};
+use super::sign::{CA_CERTIFICATE, CA_KEY, create_ca, issue};
 use super::{CertError, IssuedPaths, Validity, paths_of, show};
 
 /// One certificate of a cluster that has them all.

@@ -3,8 +3,8 @@
 //! Behind `atoll cert` and `atoll dev`. Works on files only; `crates/quic` loads and verifies
 //! what is written here.
 //!
-//! 1. `create_ca` makes a key and a self-signed certificate for one cluster (`issue.rs`).
-//! 2. `issue` makes a key and a certificate for one [`Identity`], signed by that CA (`issue.rs`).
+//! 1. `create_ca` makes a key and a self-signed certificate for one cluster (`sign.rs`).
+//! 2. `issue` makes a key and a certificate for one [`Identity`], signed by that CA (`sign.rs`).
 //! 3. `issue_missing` makes all that a cluster lacks (`missing.rs`).
 //! 4. `revoke` signs a list of certificates that are refused from now on (`revoke.rs`).
 //! 5. `show` reads any certificate back (`show.rs`).
@@ -39,13 +39,13 @@ use atoll_protocol::time::WallTime;
 
 mod missing;
 mod revoke;
-mod issue;
+mod sign;
 mod show;
 
 #[cfg(test)]
 mod tests;
 
-pub use issue::{create_ca, issue};
+pub use sign::{create_ca, issue};
 pub use missing::{Present, issue_missing};
 pub use revoke::{Revocation, read_revoked, revoke, write_revoked};
 pub use show::hex;

@@ -22,7 +22,7 @@ use rcgen::{
 };
 
 use super::CertError;
-use super::issue::{CA_CERTIFICATE, crypto, open_ca, since_1970};
+use super::sign::{CA_CERTIFICATE, crypto, open_ca, since_1970};
 use super::show::{read_certificate, revoked_beside};
 
 /// What is to be revoked.

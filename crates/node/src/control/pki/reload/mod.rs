@@ -31,7 +31,7 @@ use crate::control::pki::issue::rfc3339;
 use crate::deps::Deps;
 use crate::healing::data_dir::Directory;
 use crate::runtime::workers::{Next, Report, Worker};
-use crate::telemetry::conditions::Trouble;
+use crate::telemetry::conditions::ConditionKind;
 
 use revocations::Herald;
 
@@ -39,7 +39,7 @@ use revocations::Herald;
 const WARN_BEFORE: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// Time between two looks at the files and at the ends of certificates.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time after which files that were refused are tried again although they have not changed: a certificate may become valid.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
@@ -147,9 +147,9 @@ impl Certificates {
             let detail = format!(
                 "this node's certificate is revoked, and no other node accepts it: {renew}"
             );
-            conditions.raise(Trouble::CertificateRevoked, "", detail);
+            conditions.raise(ConditionKind::CertificateRevoked, "", detail);
         } else {
-            conditions.clear(Trouble::CertificateRevoked, "");
+            conditions.clear(ConditionKind::CertificateRevoked, "");
         }
         self.warn_of_clients();
     }
@@ -161,15 +161,15 @@ impl Certificates {
         let has_ended = not_after < now;
         if has_ended {
             let detail = format!("{whose} has ended on {end}: {fix}");
-            conditions.raise(Trouble::CertificateEnded, subject, detail);
+            conditions.raise(ConditionKind::CertificateEnded, subject, detail);
         } else {
-            conditions.clear(Trouble::CertificateEnded, subject);
+            conditions.clear(ConditionKind::CertificateEnded, subject);
         }
         if !has_ended && not_after < now.after(WARN_BEFORE) {
             let detail = format!("{whose} ends on {end}: {fix}");
-            conditions.raise(Trouble::CertificateEnds, subject, detail);
+            conditions.raise(ConditionKind::CertificateEnds, subject, detail);
         } else {
-            conditions.clear(Trouble::CertificateEnds, subject);
+            conditions.clear(ConditionKind::CertificateEnds, subject);
         }
     }
 
@@ -186,13 +186,13 @@ impl Certificates {
                 "the certificate of {identity}, which is connected, ends on {}: issue a new one, and put it in place of its files",
                 rfc3339(not_after)
             );
-            conditions.raise(Trouble::CertificateEnds, &identity.to_string(), detail);
+            conditions.raise(ConditionKind::CertificateEnds, &identity.to_string(), detail);
             clients.insert(identity, now);
         }
         clients.retain(|identity, seen| {
             let is_kept = now.since(*seen) < CLIENT_KEPT;
             if !is_kept {
-                conditions.clear(Trouble::CertificateEnds, &identity.to_string());
+                conditions.clear(ConditionKind::CertificateEnds, &identity.to_string());
             }
             is_kept
         });
@@ -241,7 +241,7 @@ impl Watcher {
         match loaded {
             Ok(()) => {
                 self.refused = None;
-                conditions.clear(Trouble::CertificatesRefused, "");
+                conditions.clear(ConditionKind::CertificatesRefused, "");
                 Look::All
             }
             Err(problem) => {
@@ -250,7 +250,7 @@ impl Watcher {
                 let detail = format!(
                     "the certificates were not loaded again, the old ones stay in use: {problem}"
                 );
-                conditions.raise(Trouble::CertificatesRefused, "", detail);
+                conditions.raise(ConditionKind::CertificatesRefused, "", detail);
                 Look::Ends
             }
         }
@@ -270,7 +270,7 @@ impl Worker for Watcher {
         let close = move || certificates.close_invalid(look);
         self.certificates.inner.deps.env.blocking(close).await;
         self.certificates.warn();
-        Next::Wait(LOOK_EVERY)
+        Next::Wait(POLL_INTERVAL)
     }
 
     async fn woken(&mut self) -> Duration {

@@ -20,14 +20,14 @@ use atoll_quic::Revoked;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use super::{Certificates, LOOK_EVERY};
+use super::{Certificates, POLL_INTERVAL};
 use crate::cluster::net::LinkId;
 use crate::healing::data_dir::Directory;
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::store::meta::MetaError;
 
 /// Longest wait for another node: it stores the lists first.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Tells the other nodes.
 pub(super) struct Herald {
@@ -90,7 +90,7 @@ impl Herald {
     async fn tell(&self, node: NodeIndex, lists: String) -> Option<()> {
         let (env, peers) = (&self.certificates.inner.deps.env, &self.certificates.inner.deps.peers);
         let (request, deadline) =
-            (PeerRequest::Revocations { lists }, env.mono().after(ANSWER_MAX));
+            (PeerRequest::Revocations { lists }, env.mono().after(REPLY_TIMEOUT));
         let problem = match peers.call(node, &request, Bytes::new(), deadline).await {
             Ok((PeerReply::Revocations { lists }, _)) => {
                 self.certificates.revoke(&lists).await.err().map(|failure| failure.to_string())
@@ -110,7 +110,7 @@ impl Worker for Herald {
     async fn step(&mut self, _report: &Report) -> Next {
         let revoked = self.certificates.revoked();
         if revoked.is_empty() {
-            return Next::Wait(LOOK_EVERY);
+            return Next::Wait(POLL_INTERVAL);
         }
         let (digest, lists) = (revoked.digest(), revoked.to_pem());
         let (cluster, peers) =
@@ -126,6 +126,6 @@ impl Worker for Herald {
             .map(async |(node, news)| self.tell(node, lists.clone()).await.map(|()| (node, news)));
         let told = join_all(telling).await;
         self.told.extend(told.into_iter().flatten());
-        Next::Wait(LOOK_EVERY)
+        Next::Wait(POLL_INTERVAL)
     }
 }

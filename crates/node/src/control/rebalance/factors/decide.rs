@@ -8,7 +8,7 @@ use atoll_protocol::topology::{Edit, Topology};
 use atoll_protocol::wire::{KeyspaceProgress, MoveReply, MoveRequest};
 
 use crate::control::rebalance::Moves;
-use crate::control::rebalance::mover::{JOINT_AWAY_MAX, LOOK_EVERY};
+use crate::control::rebalance::mover::{JOINT_AWAY_MAX, POLL_INTERVAL};
 use crate::runtime::workers::{Next, Report, Worker};
 
 /// Has the voters decide.
@@ -66,7 +66,7 @@ impl Worker for FactorDecider {
         let count = topology.factor_changes().count();
         report.pending(count as u64);
         if count == 0 || !self.moves.inner.deps.is_first_live_voter(&topology) {
-            return Next::Wait(LOOK_EVERY);
+            return Next::Wait(POLL_INTERVAL);
         }
         let read = |reply| match reply {
             MoveReply::KeyspaceProgress(progress) => Some(progress),
@@ -78,6 +78,6 @@ impl Worker for FactorDecider {
         if let Err(error) = self.moves.decide(edit.into_iter().collect()).await {
             report.error(format!("the next step of a keyspace is not decided: {error}"));
         }
-        Next::Wait(LOOK_EVERY)
+        Next::Wait(POLL_INTERVAL)
     }
 }

@@ -20,7 +20,7 @@ mod share;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use atoll_protocol::directory::Standing;
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
@@ -31,7 +31,7 @@ use parking_lot::Mutex;
 
 use super::Moves;
 use super::plan::Copied;
-use super::take_over::{COPIED_AT_ONCE, LOOK_EVERY, SEAL_MAX, SPREAD};
+use super::take_over::{COPIED_AT_ONCE, POLL_INTERVAL, SEAL_MAX, SPREAD};
 use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::healing::repair::{MerkleTreeId, Urgency};
@@ -99,7 +99,7 @@ impl Worker for KeyspaceCopier {
         let now = env.mono();
         self.moves.inner.keyspace_copies.retain(&changes, now);
         let mut pending = 0;
-        let mut next_look = Next::Wait(LOOK_EVERY);
+        let mut next_look = Next::Wait(POLL_INTERVAL);
         for (keyspace, next) in changes {
             let Some(shares) = shares(cluster, &view, keyspace) else { continue };
             pending += self.moves.inner.keyspace_copies.left(keyspace, &shares).len() as u64;
@@ -118,7 +118,7 @@ impl Worker for KeyspaceCopier {
                     if !is_complete && now.since(heard) >= SPREAD {
                         self.moves.finish_keyspace((keyspace, since), &shares).await;
                     }
-                    next_look = Next::Wait(LOOK_EVERY / 4);
+                    next_look = Next::Wait(POLL_INTERVAL / 4);
                 }
             }
         }
@@ -203,7 +203,7 @@ impl Moves {
         let copies = &self.inner.keyspace_copies;
         let mut progress = KeyspaceProgress::default();
         // While it has just started it answers no reads, so that the old replicas are still needed.
-        let is_decided = self.inner.deps.replica.standing() != Standing::Undecided;
+        let is_decided = self.inner.deps.replica.standing() != ServingState::Undecided;
         for (keyspace, next) in view.topology.factor_changes() {
             let Some(shares) = shares(cluster, &view, keyspace) else { continue };
             // Between two passes there is something left, too.
@@ -222,7 +222,7 @@ impl Moves {
         let Deps { cluster, replica, .. } = &self.inner.deps;
         let view = cluster.view();
         let joint = view.topology.next_factors(keyspace).and_then(|next| next.joint);
-        let is_current = replica.standing() == Standing::Serving && joint == Some(since);
+        let is_current = replica.standing() == ServingState::Serving && joint == Some(since);
         if is_current {
             cluster.seal_keyspace(keyspace, since);
         }

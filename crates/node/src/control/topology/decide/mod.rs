@@ -23,7 +23,7 @@ use crate::store::meta::MetaError;
 const ATTEMPT_MAX: Duration = Duration::from_secs(2);
 
 /// Pause before another attempt, with jitter, so that of two proposers one comes through.
-const AGAIN_AFTER: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Why the topology was not changed.
 #[derive(Debug, thiserror::Error)]
@@ -264,7 +264,7 @@ impl Epochs {
                 let needed = topology.votes_needed();
                 return Err(ChangeError::Undecided { answered, needed });
             }
-            env.sleep(env.jitter(AGAIN_AFTER)).await;
+            env.sleep(env.jitter(RETRY_DELAY)).await;
         }
     }
 

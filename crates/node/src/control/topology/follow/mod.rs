@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use atoll_protocol::ballot::Vote;
-use atoll_protocol::directory::Standing;
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{DirectoryVersion, Edit, Topology};
@@ -19,13 +19,13 @@ use crate::store::meta::MetaError;
 mod tests;
 
 /// Between two looks.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time after a start before this node proposes anything by itself: by then it knows the others, and a vote that is under way is over.
 const SETTLE: Duration = Duration::from_secs(5);
 
 /// Longest wait for a topology, and for a change that this node proposes by itself.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long most voters must have had other data directories than the topology names before they are replaced: longer than a proposal
 /// may take that they answered before.
@@ -60,9 +60,9 @@ impl Worker for Follower {
             report.error(format!("the newest topology is not stored: {error}"));
         }
         if env.mono().since(self.started) < SETTLE {
-            return Next::Wait(LOOK_EVERY);
+            return Next::Wait(POLL_INTERVAL);
         }
-        let deadline = env.mono().after(ANSWER_MAX);
+        let deadline = env.mono().after(REPLY_TIMEOUT);
         if self.have_voters_forgotten() {
             tracing::warn!(
                 "most voters have new data directories: the topology names them without a vote"
@@ -75,7 +75,7 @@ impl Worker for Follower {
         {
             report.error(format!("the topology is not changed: {error}"));
         }
-        Next::Wait(LOOK_EVERY)
+        Next::Wait(POLL_INTERVAL)
     }
 
     async fn woken(&mut self) -> Duration {
@@ -90,7 +90,7 @@ impl Follower {
         let Deps { env, cluster, replica, .. } = &self.epochs.inner.deps;
         let topology = cluster.view().topology.clone();
         let is_forgotten = topology.voters().first() == Some(&cluster.own())
-            && replica.standing() == Standing::Serving
+            && replica.standing() == ServingState::Serving
             && topology.has_forgotten(&self.epochs.inner.directory.directories());
         if !is_forgotten {
             self.forgotten = None;
@@ -104,7 +104,7 @@ impl Follower {
     async fn due(&mut self) -> Option<Vec<Edit>> {
         let Deps { cluster, replica, .. } = &self.epochs.inner.deps;
         let topology = cluster.view().topology.clone();
-        if replica.standing() != Standing::Serving || !topology.has(cluster.own()) {
+        if replica.standing() != ServingState::Serving || !topology.has(cluster.own()) {
             return None;
         }
         let vote = self.epochs.last_vote().await;
@@ -127,7 +127,7 @@ impl Epochs {
     /// Takes over the topology of `node`, if that is later than this one's. A node that does not answer is heard again.
     pub(super) async fn follow(&self, node: NodeIndex) -> Result<(), MetaError> {
         let Deps { env, peers, .. } = &self.inner.deps;
-        let deadline = env.mono().after(ANSWER_MAX);
+        let deadline = env.mono().after(REPLY_TIMEOUT);
         let answer = peers.call(node, &PeerRequest::Topology, Bytes::new(), deadline).await;
         let Ok((PeerReply::Topology, document)) = answer else { return Ok(()) };
         match Topology::from_document(&document) {

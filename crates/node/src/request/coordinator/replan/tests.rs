@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::cluster::net::fake_link::Notebook;
+use crate::cluster::net::fake_link::FakeLink;
 use crate::deps::Deps;
 use crate::deps::tests::first_of_three;
 use crate::request::coordinator::tests::{coordinator, requests};
@@ -27,8 +27,8 @@ struct Joint {
     deps: Deps,
     coordinator: Coordinator,
     target: Target,
-    leaver: (NodeIndex, Arc<Notebook>),
-    newcomer: Arc<Notebook>,
+    leaver: (NodeIndex, Arc<FakeLink>),
+    newcomer: Arc<FakeLink>,
     /// The topology that node 0 does not have yet.
     taken_back: Topology,
 }
@@ -51,7 +51,7 @@ impl Joint {
         let mut targets = (0..1_000).map(|key| locate(key).unwrap());
         let (leaver, target) = targets.find_map(|of| Some((leaver(&of)?, of))).unwrap();
         let [to_leaver, newcomer] = [leaver, NEWCOMER].map(|peer| {
-            let link = Notebook::create();
+            let link = FakeLink::create();
             deps.peers.adopt(peer, link.clone());
             link
         });
@@ -80,7 +80,7 @@ impl Joint {
     }
 
     /// The next frame on `link` that was planned in `epoch`.
-    async fn sent(&self, link: &Notebook, epoch: Epoch) -> Frame {
+    async fn sent(&self, link: &FakeLink, epoch: Epoch) -> Frame {
         loop {
             if let Some(frame) = link.sent.lock().drain(..).find(|of| of.epoch == epoch) {
                 return frame;

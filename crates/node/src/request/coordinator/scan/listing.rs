@@ -22,7 +22,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use super::{Room, Scan};
+use super::{PageBudget, Scan};
 use crate::cluster::net::CallError;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::failure::unavailable;
@@ -115,7 +115,7 @@ impl Coordinator {
         &self,
         scan: &Scan,
         range: &Range<Vec<u8>>,
-        limit: Room,
+        limit: PageBudget,
     ) -> Result<(Target, Vec<ReplicaList>), Failure> {
         let env = &self.inner.env;
         loop {
@@ -141,7 +141,7 @@ impl Coordinator {
         scan: &Scan,
         target: &Target,
         range: &Range<Vec<u8>>,
-        limit: Room,
+        limit: PageBudget,
     ) -> Result<Vec<ReplicaList>, Failure> {
         let (env, began) = (&self.inner.env, self.inner.env.mono());
         let mut listers = Listers {
@@ -229,7 +229,7 @@ impl Coordinator {
     }
 }
 
-fn request(scan: &Scan, range: &Range<Vec<u8>>, told: Told, limit: Room) -> RangeRequest {
+fn request(scan: &Scan, range: &Range<Vec<u8>>, told: Told, limit: PageBudget) -> RangeRequest {
     let number = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
     RangeRequest {
         keyspace: scan.keyspace.id,

@@ -119,12 +119,12 @@ pub struct ScanPage {
 
 /// How much a page may still take.
 #[derive(Clone, Copy, Debug)]
-struct Room {
+struct PageBudget {
     items: usize,
     bytes: usize,
 }
 
-impl Room {
+impl PageBudget {
     fn is_used_up(self) -> bool {
         self.items == 0 || self.bytes == 0
     }
@@ -140,8 +140,8 @@ impl Room {
 struct Filling {
     page: ScanPage,
     /// What an empty page may take.
-    whole: Room,
-    used: Room,
+    whole: PageBudget,
+    used: PageBudget,
     /// Partitions that were read to their end.
     partitions: usize,
     /// Lists that ended within a partition.
@@ -149,26 +149,29 @@ struct Filling {
 }
 
 impl Filling {
-    fn room(&self) -> Room {
+    fn room(&self) -> PageBudget {
         let Self { whole, used, .. } = self;
-        Room { items: whole.items - used.items, bytes: whole.bytes.saturating_sub(used.bytes) }
+        PageBudget {
+            items: whole.items - used.items,
+            bytes: whole.bytes.saturating_sub(used.bytes),
+        }
     }
 
     /// What the replicas of each of `at_once` partitions are asked for. Deleted keys make lists end early: then they get longer.
-    fn limit(&self, at_once: usize) -> Room {
+    fn limit(&self, at_once: usize) -> PageBudget {
         let room = self.room();
         let share = |all: usize, slack: usize| all.min(2 * all.div_ceil(at_once) + slack);
         let items =
             share(room.items, ITEMS_SLACK).saturating_mul(1 << (2 * self.short_lists).min(12));
         let bytes = share(room.bytes, ITEMS_SLACK * self.used.bytes / self.used.items.max(1));
-        Room { items: items.min(self.whole.bytes / LISTED_BYTES_MIN), bytes }
+        PageBudget { items: items.min(self.whole.bytes / LISTED_BYTES_MIN), bytes }
     }
 
     /// How many further partitions are likely to fit, if they have as much as those before. `rtt` is the time for one round. If it
     /// is short, their number doubles at most.
     fn partitions_that_fit(&self, rtt: Duration) -> usize {
         let each = |used: usize| used.div_ceil(self.partitions.max(1));
-        let each = Room { items: each(self.used.items), bytes: each(self.used.bytes) };
+        let each = PageBudget { items: each(self.used.items), bytes: each(self.used.bytes) };
         let most = if rtt < FAR_RTT {
             PARTITIONS_AT_ONCE.min(self.partitions + 1)
         } else {
@@ -226,8 +229,8 @@ impl Coordinator {
             if self.inner.replica.throttles(scan.pace) { BYTES_THROTTLED } else { BYTES_MAX };
         let mut filling = Filling {
             page: ScanPage { next: Some(scan.range.start.clone()), ..ScanPage::default() },
-            whole: Room { items: scan.items_max.max(1), bytes },
-            used: Room { items: 0, bytes: 0 },
+            whole: PageBudget { items: scan.items_max.max(1), bytes },
+            used: PageBudget { items: 0, bytes: 0 },
             partitions: 0,
             short_lists: 0,
         };

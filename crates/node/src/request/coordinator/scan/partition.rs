@@ -15,7 +15,7 @@ use futures_util::stream::{self, StreamExt};
 use tokio::sync::oneshot;
 
 use super::listing::ReplicaList;
-use super::{Found, Room, Scan, ScanPage, place};
+use super::{Found, PageBudget, Scan, ScanPage, place};
 use crate::request::coordinator::{Coordinator, Get, Target};
 use crate::store::replica::StoredKey;
 use crate::telemetry::Arrival;
@@ -32,7 +32,7 @@ impl Coordinator {
         &self,
         scan: &Scan,
         range: &Range<Vec<u8>>,
-        limit: Room,
+        limit: PageBudget,
     ) -> Result<ScanPage, Failure> {
         let (target, lists) = self.list_everywhere(scan, range, limit).await?;
         let malformed =

@@ -17,12 +17,12 @@ use tokio::sync::oneshot;
 
 use super::Service;
 use super::apply::Incoming;
-use super::client::{Origin, Terms};
+use super::client::{Origin, RequestParams};
 use crate::cluster::net::{PeerLink, Peers};
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Answer, overloaded};
-use crate::store::replica::{Reach, ReplicaError};
+use crate::store::replica::{ReadSource, ReplicaError};
 use crate::telemetry::{Arrival, SpanKind};
 
 /// A peer that waits for the answer to a request.
@@ -140,8 +140,8 @@ impl Service {
         planned: Epoch,
     ) -> Result<Option<Bytes>, ReplicaError> {
         let (key, request) = self.admitted_key(keyspace, key, planned)?;
-        self.parts.deps.replica.check_standing(Reach::Memory)?;
-        let read = self.parts.deps.replica.read_encoded(&key, Reach::Memory)?;
+        self.parts.deps.replica.check_standing(ReadSource::Memory)?;
+        let read = self.parts.deps.replica.read_encoded(&key, ReadSource::Memory)?;
         self.check_admitted(request).map(|()| read)
     }
 
@@ -288,7 +288,7 @@ impl Service {
         });
         self.reports.wait_for_peers(deadline).await;
         self.catch_up_with(from, planned, deadline).await;
-        self.put(put, Terms { local, deadline, arrival }, Origin::Peer { planned }, answer);
+        self.put(put, RequestParams { local, deadline, arrival }, Origin::Peer { planned }, answer);
         match answered.await {
             Ok(Ok(acknowledged)) => PeerReply::Forwarded(acknowledged),
             Ok(Err(failure)) => PeerReply::Failed(failure),

@@ -5,8 +5,8 @@ use atoll_protocol::wire::{
     Activity, ActivityReport, CounterStatus, PeerReply, PeerRequest, Reply, Unit,
 };
 
-use super::{Reports, Told};
-use crate::runtime::disk::Room;
+use super::{NodeAnswer, Reports};
+use crate::runtime::disk::DiskSpace;
 use crate::telemetry::counters::{HAS_REQUESTS, REQUESTS_LOAD, TIMED_REQUESTS};
 
 impl Reports {
@@ -18,15 +18,15 @@ impl Reports {
         };
         let own = async { self.own_activity() };
         let told = self.everyone(&PeerRequest::Activity, deadline, own, read).await;
-        let report = |Told { node, dc, told }| ActivityReport { node, dc, told };
+        let report = |NodeAnswer { node, dc, told }| ActivityReport { node, dc, told };
         Reply::Activity(told.into_iter().map(report).collect())
     }
 
     /// The workers and counters of this node.
     pub(in crate::request::service) fn own_activity(&self) -> Activity {
-        let room = self.parts.facts.data_dir.as_deref().and_then(Room::of);
+        let room = self.parts.facts.data_dir.as_deref().and_then(DiskSpace::of);
         let mut counters = self.parts.deps.counters.list();
-        counters.extend(room.into_iter().flat_map(Room::counters));
+        counters.extend(room.into_iter().flat_map(DiskSpace::counters));
         let replica = &self.parts.deps.replica;
         for (name, value) in [
             (HAS_REQUESTS, replica.has_requests().into()),

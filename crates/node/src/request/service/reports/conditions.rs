@@ -3,7 +3,7 @@
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Condition, ConditionsReport, PeerReply, PeerRequest, Reply};
 
-use super::{Reports, Told};
+use super::{NodeAnswer, Reports};
 
 impl Reports {
     /// The conditions of every node. A released node does not know the question: that is no trouble.
@@ -14,7 +14,7 @@ impl Reports {
         };
         let own = self.own_conditions(deadline);
         let told = self.everyone(&PeerRequest::Conditions, deadline, own, read).await;
-        let report = |Told { node, dc, told }| ConditionsReport { node, dc, told };
+        let report = |NodeAnswer { node, dc, told }| ConditionsReport { node, dc, told };
         Reply::Conditions(told.into_iter().map(report).collect())
     }
 

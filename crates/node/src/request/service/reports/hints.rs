@@ -5,7 +5,7 @@ use atoll_protocol::wire::{
     Failure, HintsCommand, HintsReport, Invalid, PeerReply, PeerRequest, Reply,
 };
 
-use super::{Reports, Told};
+use super::{NodeAnswer, Reports};
 
 impl Reports {
     /// Has every node carry out `command`.
@@ -24,7 +24,7 @@ impl Reports {
         };
         let own = self.parts.handoff.command(command.clone());
         let told = self.everyone(&PeerRequest::Hints(command.clone()), deadline, own, read).await;
-        let report = |Told { node, dc, told }| HintsReport { node, dc, told };
+        let report = |NodeAnswer { node, dc, told }| HintsReport { node, dc, told };
         Reply::Hints(told.into_iter().map(report).collect())
     }
 }

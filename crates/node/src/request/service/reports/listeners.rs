@@ -5,7 +5,7 @@ use atoll_protocol::wire::{
     ADMIN_LISTENER, ListenerStatus, ListenersReport, PeerReply, PeerRequest, Reply,
 };
 
-use super::{Reports, Told};
+use super::{NodeAnswer, Reports};
 
 impl Reports {
     /// Asks every node for its sockets.
@@ -16,7 +16,7 @@ impl Reports {
         };
         let own = async { self.own_listeners() };
         let told = self.everyone(&PeerRequest::Listeners, deadline, own, read).await;
-        let report = |Told { node, dc, told }| ListenersReport { node, dc, told };
+        let report = |NodeAnswer { node, dc, told }| ListenersReport { node, dc, told };
         Reply::Listeners(told.into_iter().map(report).collect())
     }
 

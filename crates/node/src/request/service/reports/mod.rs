@@ -38,7 +38,7 @@ pub(super) struct Reports {
 }
 
 /// What one node said, or why it said nothing.
-struct Told<T> {
+struct NodeAnswer<T> {
     node: Name,
     dc: Name,
     told: Result<T, String>,
@@ -68,18 +68,18 @@ impl Reports {
         deadline: MonoTime,
         own: impl Future<Output = T>,
         read: impl Fn(PeerReply) -> Option<T>,
-    ) -> Vec<Told<T>> {
+    ) -> Vec<NodeAnswer<T>> {
         let view = self.parts.deps.cluster.view();
         let (own_index, peers) = (self.parts.deps.cluster.own(), &self.parts.deps.peers);
         let others = view.topology.node_indices().filter(|&index| index != own_index);
         let asked =
-            others.map(async |index| (index, peers.told(index, request, deadline, &read).await));
+            others.map(async |index| (index, peers.query(index, request, deadline, &read).await));
         let (own, mut told) = join(own, join_all(asked)).await;
         told.push((own_index, Ok(own)));
         told.sort_unstable_by_key(|(index, _)| *index);
         let named = |(index, told)| {
             let node = view.topology.node(index)?;
-            Some(Told { node: node.name.clone(), dc: view.dc_name(node.dc)?.clone(), told })
+            Some(NodeAnswer { node: node.name.clone(), dc: view.dc_name(node.dc)?.clone(), told })
         };
         told.into_iter().filter_map(named).collect()
     }

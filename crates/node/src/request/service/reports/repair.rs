@@ -3,7 +3,7 @@
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{PeerReply, PeerRequest, RepairCommand, RepairReport, Reply};
 
-use super::{Reports, Told};
+use super::{NodeAnswer, Reports};
 
 impl Reports {
     /// Has every node carry out `command`.
@@ -14,7 +14,7 @@ impl Reports {
         };
         let own = async { self.parts.repair.command(command) };
         let told = self.everyone(&PeerRequest::Repairs(command), deadline, own, read).await;
-        let report = |Told { node, dc, told }| RepairReport { node, dc, told };
+        let report = |NodeAnswer { node, dc, told }| RepairReport { node, dc, told };
         Reply::Repair(told.into_iter().map(report).collect())
     }
 }

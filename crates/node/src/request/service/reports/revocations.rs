@@ -5,7 +5,7 @@ use atoll_protocol::wire::{
     Failure, Invalid, PeerReply, PeerRequest, Reply, Revocations, RevocationsReport,
 };
 
-use super::{Reports, Told};
+use super::{NodeAnswer, Reports};
 
 impl Reports {
     /// Refuses what is on `lists`, here and at all nodes that can be told. Others learn it when they are back.
@@ -18,7 +18,7 @@ impl Reports {
         let read = |reply| matches!(reply, PeerReply::Revocations { .. }).then_some(());
         let request = PeerRequest::Revocations { lists: lists.clone() };
         let told = self.everyone(&request, deadline, std::future::ready(()), read).await;
-        let report = |Told { node, dc, told }| RevocationsReport { node, dc, told };
+        let report = |NodeAnswer { node, dc, told }| RevocationsReport { node, dc, told };
         Reply::Revocations(Revocations { lists, nodes: told.into_iter().map(report).collect() })
     }
 

@@ -10,7 +10,7 @@ use atoll_protocol::wire::{
 };
 use atoll_storage::{CacheUsage, Statistics};
 
-use super::{Reports, Told};
+use super::{NodeAnswer, Reports};
 
 impl Reports {
     /// Asks every node for its engine's own words.
@@ -21,7 +21,7 @@ impl Reports {
         };
         let own = self.own_storage();
         let told = self.everyone(&PeerRequest::Storage, deadline, own, read).await;
-        let report = |Told { node, dc, told }| StorageReport { node, dc, told };
+        let report = |NodeAnswer { node, dc, told }| StorageReport { node, dc, told };
         Reply::Storage(told.into_iter().map(report).collect())
     }
 

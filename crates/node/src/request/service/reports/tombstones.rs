@@ -3,7 +3,7 @@
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{PeerReply, PeerRequest, Reply, TombstonesReport};
 
-use super::{Reports, Told};
+use super::{NodeAnswer, Reports};
 
 impl Reports {
     /// The deletions that wait to be purged, by node.
@@ -14,7 +14,7 @@ impl Reports {
         };
         let own = async { self.parts.purge.status() };
         let told = self.everyone(&PeerRequest::Tombstones, deadline, own, read).await;
-        let report = |Told { node, dc, told }| TombstonesReport { node, dc, told };
+        let report = |NodeAnswer { node, dc, told }| TombstonesReport { node, dc, told };
         Reply::Tombstones(told.into_iter().map(report).collect())
     }
 }

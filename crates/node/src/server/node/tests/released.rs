@@ -24,7 +24,7 @@ use atoll_storage::{Options, RealDisk};
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as URL_SAFE_NO_PAD;
 
-use super::super::{Beginning, Claim, Data, DataDisks};
+use super::super::{Claim, Data, DataDisks, StartState};
 use super::*;
 use crate::store::meta::{Meta, Owner};
 use crate::store::replica::StoredKey;
@@ -66,7 +66,7 @@ impl Released {
         Self { folder, topology, want }
     }
 
-    fn open(&self, node: &str) -> (Data, Beginning) {
+    fn open(&self, node: &str) -> (Data, StartState) {
         let env = RealEnv::create();
         let folder = self.folder.path().join(node);
         let (_, member) = self.topology.node_by_name(&name(node)).unwrap();

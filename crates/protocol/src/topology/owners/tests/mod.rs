@@ -34,7 +34,7 @@ fn weigh(node: &str, capacity: u32) -> Edit {
     Edit::Weigh { node: name(node), capacity }
 }
 
-fn places(topology: &Topology) -> Vec<Place> {
+fn places(topology: &Topology) -> Vec<DcPartition> {
     topology.moves().map(|(place, _)| place).collect()
 }
 
@@ -45,7 +45,7 @@ fn named(topology: &Topology) -> Topology {
     topology.after(&[Edit::Directories(all)]).unwrap()
 }
 
-fn in_joint(topology: &Topology) -> Vec<(Place, Epoch)> {
+fn in_joint(topology: &Topology) -> Vec<(DcPartition, Epoch)> {
     topology.moves().filter_map(|(place, next)| Some((place, next.joint()?))).collect()
 }
 
@@ -184,7 +184,7 @@ proptest! {
     fn changes_in_any_order_end(steps in prop::collection::vec((0..5u8, 0..6usize, any::<u64>()), 1..24)) {
         let mut topology = founded();
         for (kind, node, chance) in steps {
-            let some = |all: Vec<Place>| -> Vec<Place> {
+            let some = |all: Vec<DcPartition>| -> Vec<DcPartition> {
                 all.into_iter().filter(|place| (chance >> (place.1.0 % 64)) & 1 == 1).collect()
             };
             let edit = match kind {

@@ -10,7 +10,7 @@
 
 use std::collections::HashSet;
 
-use super::super::{Handover, Move, Place, Topology};
+use super::super::{DcPartition, Handover, Move, Topology};
 use crate::ids::{Epoch, Name, NodeIndex};
 use crate::topology::{Addresses, Edit, Placement, TopologyFile};
 
@@ -140,7 +140,11 @@ struct View {
 }
 
 impl View {
-    fn new(known: &Topology, history: &[Topology], of @ (place, factor): (Place, u8)) -> Self {
+    fn new(
+        known: &Topology,
+        history: &[Topology],
+        of @ (place, factor): (DcPartition, u8),
+    ) -> Self {
         let placement = Placement::compute(known, [(place.0, factor)]);
         let row = placement.replicas(place.1, place.0, factor).unwrap();
         let mut joint = known.handovers(place, factor);
@@ -183,7 +187,7 @@ struct Model {
 }
 
 /// An edit of a partition, and the present epoch.
-type NextEdit = fn(Vec<(Place, Epoch)>) -> Edit;
+type NextEdit = fn(Vec<(DcPartition, Epoch)>) -> Edit;
 
 impl Model {
     /// A partition in which `moved` owners are to be others after the edits in `first`, and what becomes of it.
@@ -191,7 +195,7 @@ impl Model {
         let text = include_str!("../../../../../../topology/single-dc.toml");
         let founded = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
         let mut last = founded.after(first).unwrap();
-        let is_chosen = |place: &Place| last.handovers(*place, factor).len() == moved;
+        let is_chosen = |place: &DcPartition| last.handovers(*place, factor).len() == moved;
         let place = last.moves().map(|(place, _)| place).find(is_chosen).unwrap();
         let mut history = vec![last.clone()];
         for edit in then {
@@ -359,7 +363,7 @@ fn replace(count: usize) -> Vec<Edit> {
     (1..=count).flat_map(edits).collect()
 }
 
-fn join(places: Vec<(Place, Epoch)>) -> Edit {
+fn join(places: Vec<(DcPartition, Epoch)>) -> Edit {
     Edit::Join(places.into_iter().map(|(place, _)| place).collect())
 }
 

@@ -122,7 +122,7 @@ impl Story {
             write_per_mille: rate(),
             sync_per_mille: rate(),
             sync_dir_per_mille: rate(),
-            space: if false { Space::Full } else { Space::Room },
+            space: if false { Space::Full } else { Space::Available },
         }
     }
 

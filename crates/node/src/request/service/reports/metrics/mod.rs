@@ -23,7 +23,7 @@ use atoll_protocol::wire::{
 
 use crate::cluster::state::View;
 use crate::request::service::Service;
-use crate::runtime::disk::Room;
+use crate::runtime::disk::DiskSpace;
 use crate::runtime::logging;
 use crate::telemetry::counters::Counters;
 use crate::telemetry::{Family, Metric, Snapshot};
@@ -112,7 +112,7 @@ impl Service {
         let memory = deps.env.memory();
         families.extend(memory.resident.map(|bytes| MEMORY_RESIDENT.is(bytes as f64)));
         families.extend(memory.limit.map(|bytes| MEMORY_LIMIT.is(bytes as f64)));
-        if let Some(Room { size, free }) = facts.data_dir.as_deref().and_then(Room::of) {
+        if let Some(DiskSpace { size, free }) = facts.data_dir.as_deref().and_then(DiskSpace::of) {
             families.push(DISK_FREE.is(free as f64));
             families.push(DISK_SIZE.is(size as f64));
         }

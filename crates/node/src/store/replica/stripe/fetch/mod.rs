@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use atoll_protocol::record::Record;
 
-use super::super::{Reach, ReplicaError, StoredKey};
+use super::super::{ReadSource, ReplicaError, StoredKey};
 use super::{BATCH_BYTES_MAX, Stripe};
 
 /// Records that were read from the disk. They hold until the next batch is written.
@@ -23,7 +23,7 @@ impl Stripe {
             }
             let (mut fetched, mut bytes) = (Fetched::new(), 0);
             for key in keys {
-                let stored = inner.read(&key, Reach::Disk);
+                let stored = inner.read(&key, ReadSource::Disk);
                 bytes += stored.iter().flatten().map(Record::encoded_len).sum::<usize>();
                 fetched.insert(key, stored);
                 if bytes > BATCH_BYTES_MAX {
@@ -40,7 +40,7 @@ impl Stripe {
     /// # Errors
     /// [`ReplicaError::NotInMemory`] if it has to be [fetched](Self::fetch) first.
     pub(super) fn stored(&self, key: &StoredKey) -> Result<Option<Record>, ReplicaError> {
-        match self.inner.read(key, Reach::Memory) {
+        match self.inner.read(key, ReadSource::Memory) {
             Err(ReplicaError::NotInMemory) => {
                 self.fetched.get(key).cloned().unwrap_or(Err(ReplicaError::NotInMemory))
             }

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tokio::sync::mpsc;
 
 use crate::store::replica::tests::{Bench, Step, blind, key};
-use crate::store::replica::{JoinRecords, Reach, ReplicaError, StoredKey};
+use crate::store::replica::{JoinRecords, ReadSource, ReplicaError, StoredKey};
 
 /// More than is looked for in the system's page cache, so that the value counts as on the disk although it was just written.
 const VALUE_BYTES: usize = 64 * 1_024;
@@ -36,7 +36,7 @@ fn folder_with(key: &StoredKey) -> TempDir {
 async fn a_batch_does_what_is_in_memory_first_and_then_all() {
     let (cold, hot) = (key("cold"), key("hot"));
     let bench = Bench::on(folder_with(&cold));
-    let in_memory = bench.replica.read(&cold, Reach::Memory);
+    let in_memory = bench.replica.read(&cold, ReadSource::Memory);
     assert!(matches!(in_memory, Err(ReplicaError::NotInMemory)), "{in_memory:?}");
     let (sender, mut steps) = mpsc::channel(6);
     // The stripe's task does not run before this one waits: all are in one batch.
