@@ -18,7 +18,6 @@ pub use atoll_node::healing::purge;
 pub use atoll_node::healing::repair;
 pub use atoll_node::healing::scrub;
 pub use atoll_node::request::coordinator;
-pub use atoll_node::request::service;
 pub use atoll_node::runtime::env;
 pub use atoll_node::runtime::logging;
 pub use atoll_node::runtime::per_node;
@@ -90,4 +89,13 @@ pub mod replica {
     /// The released name of [`ReadSource`].
     #[deprecated(note = "renamed to `ReadSource`")]
     pub type Reach = ReadSource;
+}
+
+/// See [`atoll_node::request::service`].
+pub mod service {
+    pub use atoll_node::request::service::*;
+
+    /// The released name of the state behind a [`Service`].
+    #[deprecated(note = "use `Service`")]
+    pub type Shared = Service;
 }

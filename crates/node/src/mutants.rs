@@ -108,7 +108,7 @@ atoll_seeded_bug::mutants! {
     ExtendedTooLate = "extended-too-late", "Atoll 2026-12", "P2", Tests("atoll_node", "store::replica::"),
         "one owner keeps a value that the others have agreed to forget";
 
-    /// A replica lists a partition that it has handed over (`request/service/scan`).
+    /// A replica lists a partition that it has handed over (`request/service/client/scan`).
     /// Circumstance: a scan at a node that has missed a move, after a write to the new owners.
     GivenAwayIsEmpty = "given-away-is-empty", "Riak riak#305", "P3", Tests("scenarios", "a_scan_at_a_node_that_missed_a_move"),
         "a scan misses keys of a partition that has moved";
@@ -202,7 +202,7 @@ atoll_seeded_bug::mutants! {
     DigestTruncated = "digest-truncated", "D6 scylla#19101", "P3", Cluster,
         "a replica with another record answers Same when four bits of the digests agree";
 
-    /// A forwarded put whose link broke is forwarded again, to the next replica (`request/service/forward`).
+    /// A forwarded put whose link broke is forwarded again, to the next replica (`request/service/put/forward`).
     /// Circumstance: a client at a node that does not replicate the key; the link breaks between request and reply.
     ForwardRetried = "forward-retried", "D11 Aerospike retransmission", "P2", Cluster,
         "a forwarded put that may have been applied is sent again and minted twice";
@@ -389,12 +389,12 @@ atoll_seeded_bug::mutants! {
     RemovalNeedsOperator = "removal-needs-operator", "Atoll 2026-12", "P9", Cluster,
         "an interrupted removal stays half done";
 
-    /// A node that has heard from no other one says which keyspaces exist (`request/service/removed`).
+    /// A node that has heard from no other one says which keyspaces exist (`request/service/client/removed`).
     /// Circumstance: a request to an emptied node that reaches no other one.
     UnheardKeyspaceDenied = "unheard-keyspace-denied", "Atoll 2026-12", "P11", Cluster,
         "an emptied node answers that a keyspace does not exist, which no client retries";
 
-    /// A put is forwarded without a sign of life from the replica (`request/service/forward`).
+    /// A put is forwarded without a sign of life from the replica (`request/service/put/forward`).
     /// Circumstance: a replica dies, and is not marked down yet.
     ForwardedToSilent = "forwarded-to-silent", "Atoll 2026-12", "P11", Tests("scenarios", "incidents::forwarded_puts"),
         "a forwarded put waits for a dead replica although another one could coordinate it";

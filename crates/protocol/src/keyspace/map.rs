@@ -15,7 +15,7 @@
 //! Nodes of commit `3dc9da8` take the same minimum per name and add no names. To them own names are ordinary keyspaces,
 //! which they keep, store and pass on; so all nodes of a mixed cluster come to the same map, and stay there. But such a node
 //! forgets a definition that loses its name, unless another node has met it before: a node that exchanges maps with one asks for
-//! its map first (`crates/node/src/request/service/keyspaces.rs`).
+//! its map first (`crates/node/src/request/service/keyspace_sync.rs`).
 //!
 //! The cap `KEYSPACES_MAX` is asked on creation only: a merge that dropped definitions would not be a join. What two
 //! sides of a partition add can exceed it by their sum, and a decoded map is bounded by the frame.

@@ -16,6 +16,7 @@
 //! - `NodeIndex` travels only beside the epoch in the frame header.
 
 mod access;
+mod traced;
 mod activity;
 mod client;
 mod condition;

@@ -20,7 +20,7 @@ impl Service {
             }
             ServingState::Filling => Some("the data directory is being filled from other replicas"),
         };
-        let draining = self.is_draining().then_some("the node is stopping");
+        let draining = self.clients.is_draining().then_some("the node is stopping");
         let disk = replica.is_refusing().then_some("the data directory takes no writes");
         [draining, standing, disk].into_iter().flatten().collect()
     }

@@ -6,6 +6,7 @@
 //!
 //! Invariant: a [`ReplyTo`] that is dropped without an answer has sent one: an internal error, since the outcome is unknown.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::frame::Frame;
@@ -18,7 +19,8 @@ use atoll_protocol::wire::{self, Acknowledged, CellMeta, Envelope, Failure, Repl
 use bytes::{Bytes, BytesMut};
 use smallvec::SmallVec;
 
-use super::Service;
+use super::ServiceParts;
+use super::keyspace_sync::KeyspaceSync;
 use crate::cluster::net::{RequestPermit, SendFailure};
 use crate::request::coordinator::{Answer, GetAnswer, overloaded};
 use crate::telemetry::request_latency::RequestKind;
@@ -27,17 +29,23 @@ use crate::telemetry::request_latency::RequestKind;
 /// of theirs, at least 250 ms, for the way back.
 const GATHERING: Duration = Duration::from_millis(100);
 
+/// What all replies of a node share, behind one reference count.
+pub(super) struct ReplyContext {
+    pub(super) parts: Arc<ServiceParts>,
+    pub(super) keyspaces: Arc<KeyspaceSync>,
+}
+
 /// Where the reply to one request goes.
 pub(super) struct ReplyTo {
     /// `None` once it is answered.
     permit: Option<RequestPermit>,
     request: u64,
-    service: Service,
+    context: Arc<ReplyContext>,
 }
 
 impl ReplyTo {
-    pub(super) fn new(permit: RequestPermit, request: u64, service: Service) -> Self {
-        Self { permit: Some(permit), request, service }
+    pub(super) fn new(permit: RequestPermit, request: u64, context: Arc<ReplyContext>) -> Self {
+        Self { permit: Some(permit), request, context }
     }
 
     /// Who asked.
@@ -63,7 +71,7 @@ impl ReplyTo {
         }
         // Few records need a look at the clock.
         let expires = record.cells().any(|(_, cell)| cell.expires_at.is_some());
-        let now = if expires { self.service.parts.deps.env.wall() } else { WallTime::default() };
+        let now = if expires { self.context.parts.deps.env.wall() } else { WallTime::default() };
         let (cells, payload) = visible_cells(record, now.max(touched_at.unwrap_or(now)));
         let context = record.context(token).encode();
         self.send(&Reply::Get { context, cells, answered: *answered }, payload);
@@ -72,7 +80,11 @@ impl ReplyTo {
     /// What a put at `level` answers with that came at `begun`.
     pub(super) fn into_put_answer(self, level: Level, begun: MonoTime) -> Answer<Acknowledged> {
         Box::new(move |result| {
-            self.service.took(RequestKind::Put(level), begun, result.as_ref().err());
+            self.context.parts.record_latency(
+                RequestKind::Put(level),
+                begun,
+                result.as_ref().err(),
+            );
             match result {
                 Ok(acknowledged) => self.send(&Reply::Put(acknowledged), Bytes::new()),
                 Err(failure) => self.fail(failure),
@@ -82,18 +94,15 @@ impl ReplyTo {
 
     /// Sends what a question to all nodes comes to, or `late` when the deadline has passed. There are few at a time: each is
     /// work for every node.
-    pub(super) fn ask_all<F>(
+    pub(super) fn ask_all(
         self,
-        ask: impl FnOnce(Service) -> F,
+        reply: impl Future<Output = Reply> + Send + 'static,
         deadline: MonoTime,
         late: Failure,
-    ) where
-        F: Future<Output = Reply> + Send + 'static,
-    {
-        let service = self.service.clone();
-        let reply = ask(service.clone());
+    ) {
+        let env = self.context.parts.deps.env.clone();
         self.in_turn(move |reply_to| async move {
-            let reply = service.parts.deps.env.until(deadline.after(GATHERING), reply).await;
+            let reply = env.until(deadline.after(GATHERING), reply).await;
             reply_to.send(&reply.unwrap_or(Reply::Failed(late)), Bytes::new());
         });
     }
@@ -108,7 +117,7 @@ impl ReplyTo {
             Ok(question) => question,
             Err(limit) => return self.fail(overloaded(limit)),
         };
-        let tasks = self.service.parts.deps.tasks.clone();
+        let tasks = self.context.parts.deps.tasks.clone();
         let answering = answer(self);
         tasks.spawn("client-request", async move {
             answering.await;
@@ -119,11 +128,13 @@ impl ReplyTo {
     fn answer(&mut self, reply: &Reply, payload: Bytes) {
         let Some(permit) = self.permit.take() else { return };
         let retryable = match reply {
-            Reply::Failed(failure) => self.service.instead_of_denial(failure).map(Reply::Failed),
+            Reply::Failed(failure) => {
+                self.context.keyspaces.instead_of_denial(failure).map(Reply::Failed)
+            }
             _ => None,
         };
         let reply = retryable.as_ref().unwrap_or(reply);
-        let epoch = self.service.parts.deps.peers.epoch();
+        let epoch = self.context.parts.deps.peers.epoch();
         let envelope = Envelope { request: self.request, epoch, budget: None };
         let failed = |failure| wire::to_frame(&Reply::Failed(failure), Bytes::new(), envelope);
         let frame = wire::to_frame(reply, payload, envelope)
@@ -151,7 +162,7 @@ impl ReplyTo {
         if permit.link().send(frame.clone()) != Err(SendFailure::Full) {
             return;
         }
-        self.service.parts.deps.tasks.spawn_until_stopped("late-reply", async move {
+        self.context.parts.deps.tasks.spawn_until_stopped("late-reply", async move {
             if let Err(error) = permit.link().send_wait(frame).await {
                 tracing::debug!(client = %permit.link().identity(), %error, "late reply not sent");
             }

@@ -1,13 +1,21 @@
 //! Requests and notices of other nodes. Records that they send are applied in `apply.rs`.
 
+mod introductions;
+mod gossip;
+mod range;
+mod apply;
+mod cancelled;
+
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
+use atoll_protocol::ballot::BallotRequest;
 use atoll_protocol::frame::Frame;
-use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId};
+use atoll_protocol::ids::{Epoch, KeyspaceId};
 use atoll_protocol::record::{PIECE_BYTES_MAX, Record};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::trace::TraceContext;
 use atoll_protocol::wire::{
     self, Envelope, Failure, HandoffRequest, Invalid, Kind, Known, PeerNotice, PeerReply,
     PeerRequest, PutRequest,
@@ -15,15 +23,29 @@ use atoll_protocol::wire::{
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use super::Service;
-use super::apply::Incoming;
-use super::client::{Origin, RequestParams};
+use super::ServiceParts;
+use super::keyspace_sync::KeyspaceSync;
+use super::params::RequestParams;
+use super::put::{Origin, PutRouter};
+use super::reports::Reports;
 use crate::cluster::net::{PeerLink, Peers};
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Answer, overloaded};
 use crate::store::replica::{ReadSource, ReplicaError};
-use crate::telemetry::{Arrival, SpanKind};
+use crate::telemetry::SpanKind;
+
+use apply::Incoming;
+use cancelled::Cancelled;
+
+/// Serves other nodes.
+pub(super) struct PeerService {
+    parts: Arc<ServiceParts>,
+    reports: Arc<Reports>,
+    keyspaces: Arc<KeyspaceSync>,
+    puts: Arc<PutRouter>,
+    cancelled: Cancelled,
+}
 
 /// A peer that waits for the answer to a request.
 struct Asker {
@@ -31,8 +53,17 @@ struct Asker {
     request: u64,
 }
 
-impl Service {
-    pub(super) fn serve_peer(&self, from: &PeerLink, frame: Frame) {
+impl PeerService {
+    pub(super) fn new(
+        parts: Arc<ServiceParts>,
+        reports: Arc<Reports>,
+        keyspaces: Arc<KeyspaceSync>,
+        puts: Arc<PutRouter>,
+    ) -> Self {
+        Self { parts, reports, keyspaces, puts, cancelled: Cancelled::default() }
+    }
+
+    pub(super) fn serve_peer(self: &Arc<Self>, from: &PeerLink, frame: Frame) {
         if Kind::from_byte(frame.kind) == Some(Kind::PeerNotice) {
             match wire::from_frame::<PeerNotice>(&frame) {
                 Ok(notice) => {
@@ -48,14 +79,14 @@ impl Service {
     }
 
     /// Answers a request of a peer: a read from memory at once, everything else in a task of its own.
-    fn on_request(&self, from: &PeerLink, frame: Frame) {
+    fn on_request(self: &Arc<Self>, from: &PeerLink, frame: Frame) {
         let to = Asker { from: from.clone(), request: frame.request };
         let peers = &self.parts.deps.peers;
         if self.cancelled.take(to.from.id, to.request) {
             return;
         }
-        let request = match wire::from_frame::<PeerRequest>(&frame) {
-            Ok(request) => request,
+        let (request, trace) = match wire::from_frame::<PeerRequest>(&frame) {
+            Ok(request) => request.split_trace(),
             Err(error) => {
                 let invalid = Invalid::Message { detail: error.to_string() };
                 return to.tell(peers, &PeerReply::Failed(invalid.into()), Bytes::new());
@@ -64,8 +95,8 @@ impl Service {
         if request == PeerRequest::Probe {
             return to.tell(peers, &PeerReply::Noted, Bytes::new());
         }
-        if let PeerRequest::Read { keyspace, key, known } = &request {
-            match self.read_at_once((*keyspace, key), frame.epoch) {
+        if let (PeerRequest::Read { keyspace, key, known }, None) = (&request, trace) {
+            match self.read_at_once(*keyspace, key, frame.epoch) {
                 Err(ReplicaError::NotInMemory) => {}
                 stored => {
                     let (reply, payload) = answer_read(stored, known.as_ref());
@@ -73,57 +104,50 @@ impl Service {
                 }
             }
         }
-        let deadline = self.deadline(&frame);
+        let params = RequestParams::new(&self.parts.deps, &frame, trace);
         let service = self.clone();
         self.parts.deps.tasks.spawn("peer-request", async move {
             let is_cancelled = || service.cancelled.take(to.from.id, to.request);
             if is_cancelled() {
                 return;
             }
-            let (reply, payload) = service
-                .answer_peer(&to.from, (request, frame.payload), (deadline, frame.epoch))
-                .await;
+            let (reply, payload) =
+                service.answer_peer(&to.from, request, frame.payload, params, frame.epoch).await;
             if !is_cancelled() {
                 to.tell_in_turn(&service.parts.deps.peers, &reply, payload).await;
             }
         });
     }
 
-    fn on_notice(&self, from: &PeerLink, epoch: Epoch, notice: PeerNotice, payload: Bytes) {
+    fn on_notice(
+        self: &Arc<Self>,
+        from: &PeerLink,
+        epoch: Epoch,
+        notice: PeerNotice,
+        payload: Bytes,
+    ) {
         let view = self.parts.deps.cluster.view();
         if !notice.names_only(|node| view.topology.node(node).is_some()) {
             tracing::warn!(from = ?from.peer, "a notice names a node that does not exist");
             return;
         }
+        let (notice, trace) = notice.split_trace();
         match notice {
             PeerNotice::Apply { operation, coordinator, keyspace, key, relay_to } => {
-                let (record, trace) = (payload, None);
                 self.on_apply(Incoming {
                     operation,
                     coordinator,
                     keyspace,
                     key,
                     relay_to,
-                    record,
+                    record: payload,
                     trace,
                     planned: epoch,
                 });
             }
-            PeerNotice::TracedApply { trace, operation, coordinator, keyspace, key, relay_to } => {
-                let (record, trace) = (payload, Some(trace));
-                self.on_apply(Incoming {
-                    operation,
-                    coordinator,
-                    keyspace,
-                    key,
-                    relay_to,
-                    record,
-                    trace,
-                    planned: epoch,
-                });
-            }
+            PeerNotice::TracedApply { .. } => unreachable!("the trace was split off"),
             PeerNotice::Hold { operation, coordinator, owner, keyspace, key } => {
-                self.on_hold((operation, coordinator), owner, (keyspace, key), payload);
+                self.on_hold(operation, coordinator, owner, keyspace, key, payload);
             }
             PeerNotice::Applied { operation, outcome } => {
                 self.parts.coordinator.operations().on_applied(from.peer, operation, outcome);
@@ -136,7 +160,8 @@ impl Service {
     /// The record of a key, if it is in memory, unless this replica may lack what it once had.
     fn read_at_once(
         &self,
-        (keyspace, key): (KeyspaceId, &Bytes),
+        keyspace: KeyspaceId,
+        key: &Bytes,
         planned: Epoch,
     ) -> Result<Option<Bytes>, ReplicaError> {
         let (key, request) = self.admitted_key(keyspace, key, planned)?;
@@ -147,66 +172,62 @@ impl Service {
 
     async fn read(
         &self,
-        (keyspace, key): (KeyspaceId, &Bytes),
+        keyspace: KeyspaceId,
+        key: &Bytes,
         planned: Epoch,
-        deadline: MonoTime,
+        params: RequestParams,
     ) -> Result<Option<Bytes>, ReplicaError> {
-        let (key, request) = self.admitted_key(keyspace, key, planned)?;
-        let read = self.parts.deps.replica.read_encoded_anywhere(&key, deadline).await?;
-        self.check_admitted(request).map(|()| read)
-    }
-
-    /// A read that is part of a trace.
-    async fn traced<T>(
-        &self,
-        trace: TraceContext,
-        read: impl Future<Output = Result<T, ReplicaError>>,
-    ) -> Result<T, ReplicaError> {
-        let tracer = &self.parts.deps.tracer;
-        let span = tracer.open_now(trace);
+        let Deps { tracer, replica, .. } = &self.parts.deps;
+        let span = params.arrival.trace.map(|trace| tracer.open_now(trace));
+        let read = async {
+            let (key, request) = self.admitted_key(keyspace, key, planned)?;
+            let read = replica.read_encoded_anywhere(&key, params.deadline).await?;
+            self.check_admitted(request).map(|()| read)
+        };
         let stored = read.await;
-        let error = stored.as_ref().err().map(ToString::to_string);
-        tracer.close(&span, |span| span.named("read").of_kind(SpanKind::Server).failed(error));
+        if let Some(span) = span {
+            let error = stored.as_ref().err().map(ToString::to_string);
+            tracer.close(&span, |span| span.named("read").of_kind(SpanKind::Server).failed(error));
+        }
         stored
     }
 
     async fn answer_peer(
-        &self,
+        self: &Arc<Self>,
         from: &PeerLink,
-        (request, payload): (PeerRequest, Bytes),
-        (deadline, planned): (MonoTime, Epoch),
+        request: PeerRequest,
+        payload: Bytes,
+        params: RequestParams,
+        planned: Epoch,
     ) -> (PeerReply, Bytes) {
-        let by = (from, planned);
+        let deadline = params.deadline;
         let reply = match request {
             PeerRequest::Read { keyspace, key, known } => {
-                let read = self.read((keyspace, &key), planned, deadline);
-                return answer_read(read.await, known.as_ref());
-            }
-            PeerRequest::TracedRead { trace, keyspace, key, known } => {
-                let read = self.traced(trace, self.read((keyspace, &key), planned, deadline));
+                let read = self.read(keyspace, &key, planned, params);
                 return answer_read(read.await, known.as_ref());
             }
             PeerRequest::Repair { keyspace, key } => {
-                return repaired(self.apply((keyspace, &key), payload, planned).await);
+                return repaired(self.apply(keyspace, &key, payload, planned).await);
             }
             PeerRequest::Extend { keyspace, key, before } => {
-                return repaired(self.extend((keyspace, &key), payload, (before, planned)).await);
+                return repaired(self.extend(keyspace, &key, payload, before, planned).await);
             }
             PeerRequest::Tree(request) => {
                 return self.answer_on_trees(from, request, payload).await;
             }
             PeerRequest::Ballot(ballot) => return self.answer_on_epochs(Some(ballot)).await,
             PeerRequest::Topology => return self.answer_on_epochs(None).await,
-            PeerRequest::Range(request) => return self.list(request, (deadline, planned)).await,
+            PeerRequest::Range(request) => return self.list(request, deadline, planned).await,
             PeerRequest::FetchTopology => {
                 self.catch_up_with(from, planned, deadline).await;
                 PeerReply::Noted
             }
             PeerRequest::Forward { request, local } => {
-                self.put_for_peer((request, payload), (local, deadline), None, by).await
+                let params = RequestParams { local, ..params };
+                self.put_for_peer(from, request, payload, params, planned).await
             }
-            PeerRequest::TracedForward { trace, request, local } => {
-                self.put_for_peer((request, payload), (local, deadline), Some(trace), by).await
+            PeerRequest::TracedRead { .. } | PeerRequest::TracedForward { .. } => {
+                unreachable!("the trace was split off")
             }
             PeerRequest::Repairs(command) => PeerReply::Repairs(self.parts.repair.command(command)),
             PeerRequest::Handoff(request) => self.answer_on_hints(from, request, payload).await,
@@ -222,8 +243,10 @@ impl Service {
                 PeerReply::Conditions(self.reports.own_conditions(deadline).await)
             }
             PeerRequest::Revocations { lists } => self.reports.revoke(&lists).await,
-            PeerRequest::Moves(request) => self.answer_on_moves(request).await,
-            PeerRequest::Scale(request) => self.answer_on_scaling(request).await,
+            PeerRequest::Moves(request) => PeerReply::Moves(self.parts.moves.answer(request).await),
+            PeerRequest::Scale(request) => {
+                PeerReply::Scale(self.parts.scaling.answer(request).await)
+            }
             PeerRequest::Listeners => PeerReply::Listeners(self.reports.own_listeners()),
             PeerRequest::Probe => PeerReply::Noted,
             PeerRequest::Reach(node) => PeerReply::Reached(self.parts.changes.reaches(node).await),
@@ -233,7 +256,7 @@ impl Service {
             PeerRequest::Status => PeerReply::Status(self.reports.own_status()),
             PeerRequest::Storage => PeerReply::Storage(self.reports.own_storage().await),
             PeerRequest::Keyspaces(theirs) => {
-                PeerReply::Keyspaces(self.merge_keyspaces(theirs).await)
+                PeerReply::Keyspaces(self.keyspaces.merge_keyspaces(theirs).await)
             }
         };
         (reply, Bytes::new())
@@ -275,26 +298,40 @@ impl Service {
     /// Coordinates a put that another node has forwarded.
     async fn put_for_peer(
         &self,
-        put: (PutRequest, Bytes),
-        (local, deadline): (DcIndex, MonoTime),
-        trace: Option<TraceContext>,
-        (from, planned): (&PeerLink, Epoch),
+        from: &PeerLink,
+        put: PutRequest,
+        value: Bytes,
+        params: RequestParams,
+        planned: Epoch,
     ) -> PeerReply {
-        let arrival = Arrival { at: self.parts.deps.env.mono(), trace };
+        let deadline = params.deadline;
         let (sender, answered) = oneshot::channel();
         let answer: Answer<_> = Box::new(move |result| {
             // The node that forwarded may have given up.
             let _ = sender.send(result);
         });
-        self.reports.wait_for_peers(deadline).await;
+        self.parts.wait_for_peers(deadline).await;
         self.catch_up_with(from, planned, deadline).await;
-        self.put(put, RequestParams { local, deadline, arrival }, Origin::Peer { planned }, answer);
+        self.puts.put(put, value, params, Origin::Peer { planned }, answer);
         match answered.await {
             Ok(Ok(acknowledged)) => PeerReply::Forwarded(acknowledged),
             Ok(Err(failure)) => PeerReply::Failed(failure),
             Err(_) => PeerReply::Failed(Failure::Internal {
                 detail: "the operation ended without an answer".to_owned(),
             }),
+        }
+    }
+
+    /// Answers another node that asks for a vote on the next epoch, or for this one.
+    async fn answer_on_epochs(&self, ballot: Option<BallotRequest>) -> (PeerReply, Bytes) {
+        if let Some(ballot) = ballot {
+            return (PeerReply::Ballot(self.parts.epochs.vote(ballot).await), Bytes::new());
+        }
+        match self.parts.deps.cluster.view().topology.to_document() {
+            Ok(document) => (PeerReply::Topology, document),
+            Err(error) => {
+                (PeerReply::Failed(Failure::Internal { detail: error.to_string() }), Bytes::new())
+            }
         }
     }
 }

@@ -24,7 +24,7 @@ impl Reports {
         &self,
         deadline: MonoTime,
     ) -> Vec<Condition> {
-        self.wait_for_peers(deadline).await;
+        self.parts.wait_for_peers(deadline).await;
         if let Some(certificates) = &self.parts.certificates {
             // That of who asks may be one that ends soon.
             certificates.warn();

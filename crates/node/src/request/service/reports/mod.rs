@@ -14,7 +14,6 @@ mod tombstones;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
 
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::MonoTime;
@@ -22,13 +21,8 @@ use atoll_protocol::wire::{PeerReply, PeerRequest, Reply, Request};
 use futures_util::future::{join, join_all};
 
 use super::ServiceParts;
-use crate::mutants::{Mutant, seeded_bug};
 
 pub use metrics::metric_definitions;
-
-/// Longest wait of a request for a node that has just started. Nodes that live are connected within a few round trips, also to
-/// other datacenters and on a busy machine; one that cannot be reached must not hold up the others for long.
-const START_MAX: Duration = Duration::from_secs(1);
 
 /// Reports on this node, and gathers those of others.
 pub(super) struct Reports {
@@ -87,15 +81,5 @@ impl Reports {
     /// Connections of clients.
     pub(in crate::request::service) fn clients(&self) -> u32 {
         self.clients.load(Ordering::Relaxed)
-    }
-
-    /// Waits while this node has just started and may not be connected to peers that are up: it must not tell its clients that they
-    /// are down.
-    pub(in crate::request::service) async fn wait_for_peers(&self, deadline: MonoTime) {
-        if seeded_bug(Mutant::UnconnectedCountsAsDown) {
-            return;
-        }
-        let latest = self.parts.deps.env.mono().after(START_MAX);
-        self.parts.deps.replica.decided(deadline.min(latest)).await;
     }
 }

@@ -1,53 +1,24 @@
-//! The topology for nodes and clients that ask, and changes of it.
+//! Reads and changes the topology for a client.
 
 use std::sync::Arc;
 
-use atoll_protocol::ballot::BallotRequest;
-use atoll_protocol::change::{Change, Rejection};
+use atoll_protocol::change::Change;
 use atoll_protocol::identity::Role;
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, KeyspaceEdit, Topology};
-use atoll_protocol::wire::{
-    ChangeReport, Failure, Feature, Invalid, MoveRequest, PeerReply, Reply, ScaleRequest,
-};
+use atoll_protocol::wire::{ChangeReport, Failure, Reply};
 use bytes::Bytes;
 
-use super::Service;
-use super::grants::visible_to;
-use super::reply::ReplyTo;
+use super::AdminService;
 use crate::control::topology::ChangeError;
+use crate::request::service::grants::visible_to;
+use crate::request::service::reply::ReplyTo;
 
-impl Service {
-    /// Answers another node that asks for a vote on the next epoch, or for this one.
-    pub(super) async fn answer_on_epochs(
-        &self,
-        ballot: Option<BallotRequest>,
-    ) -> (PeerReply, Bytes) {
-        if let Some(ballot) = ballot {
-            return (PeerReply::Ballot(self.parts.epochs.vote(ballot).await), Bytes::new());
-        }
-        match self.parts.deps.cluster.view().topology.to_document() {
-            Ok(document) => (PeerReply::Topology, document),
-            Err(error) => {
-                (PeerReply::Failed(Failure::Internal { detail: error.to_string() }), Bytes::new())
-            }
-        }
-    }
-
-    /// Answers another node about partitions that change their owners.
-    pub(super) async fn answer_on_moves(&self, request: MoveRequest) -> PeerReply {
-        PeerReply::Moves(self.parts.moves.answer(request).await)
-    }
-
-    /// Answers another node about scaling.
-    pub(super) async fn answer_on_scaling(&self, request: ScaleRequest) -> PeerReply {
-        PeerReply::Scale(self.parts.scaling.answer(request).await)
-    }
-
+impl AdminService {
     /// Answers with the topology, once it has `edits`.
     pub(super) fn edit_topology(
-        &self,
+        self: &Arc<Self>,
         edits: Vec<Edit>,
         form: Form,
         deadline: MonoTime,
@@ -61,16 +32,22 @@ impl Service {
     }
 
     /// Carries out an operator's command.
-    pub(super) fn change(&self, change: Change, form: Form, deadline: MonoTime, reply_to: ReplyTo) {
+    pub(super) fn change(
+        self: &Arc<Self>,
+        change: Change,
+        form: Form,
+        deadline: MonoTime,
+        reply_to: ReplyTo,
+    ) {
         let (service, client) = (self.clone(), reply_to.client().clone());
         reply_to.in_turn(move |reply_to| async move {
             let changed = match &change {
                 Change::Keyspace { keyspace, edits, factors } => {
-                    service.change_keyspace(&client, keyspace, (edits, factors), deadline).await
+                    service.change_keyspace(&client, keyspace, edits, factors, deadline).await
                 }
                 Change::DropKeyspace { keyspace, keep } => {
                     let drop = KeyspaceEdit::Drop(service.parts.deps.env.wall().after(*keep));
-                    service.change_keyspace(&client, keyspace, (&[drop], &[]), deadline).await
+                    service.change_keyspace(&client, keyspace, &[drop], &[], deadline).await
                 }
                 change => service.parts.changes.execute(change, deadline).await,
             };
@@ -97,25 +74,6 @@ impl Service {
             Form::Nodes
                 .answer(forced.map(|topology| (ChangeReport::default(), topology)), reply_to);
         });
-    }
-
-    /// Checks that every node understands `feature`.
-    ///
-    /// # Errors
-    /// [`Failure::NotServing`] if this node does not know that of some nodes: another one may. Otherwise [`Invalid::Message`].
-    pub(super) fn check_versions(&self, feature: Feature) -> Result<(), Failure> {
-        let directory = &self.parts.directory;
-        if self.parts.deps.cluster.all_know(feature) {
-            return Ok(());
-        }
-        self.parts.changes.require(feature, &[]).map_err(|Rejection { detail, .. }| match directory
-            .lacking(feature, &[])
-            .into_iter()
-            .any(|node| directory.is_known(node))
-        {
-            true => Invalid::Message { detail }.into(),
-            false => self.not_serving(&detail),
-        })
     }
 }
 

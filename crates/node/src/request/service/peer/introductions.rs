@@ -1,5 +1,6 @@
 //! Who is at the other end of a peer's link, beyond its name: which process, and which data directory.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::directory::Verdict;
@@ -7,16 +8,16 @@ use atoll_protocol::identity::Role;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::wire::{Gossip, Introduction, PeerReply, PeerRequest};
 
-use super::Service;
-use super::admit::admit_peer;
+use super::PeerService;
 use crate::cluster::net::{Admission, Link, LinkClose, PeerLink};
+use crate::request::service::admit::admit_peer;
 
 /// Time in which a process that is turned away reads why, before its connection is closed.
 const FAREWELL: Duration = Duration::from_millis(500);
 
-impl Service {
+impl PeerService {
     /// Takes a peer's gossip, once the process that sent it is known to be the only one with that name.
-    pub(super) fn hear_gossip(&self, from: &PeerLink, epoch: Epoch, gossip: Gossip) {
+    pub(super) fn hear_gossip(self: &Arc<Self>, from: &PeerLink, epoch: Epoch, gossip: Gossip) {
         if self.parts.deps.peers.is_alone(from, gossip.boot) {
             return self.on_gossip(from, epoch, gossip);
         }
@@ -31,7 +32,7 @@ impl Service {
 
     /// Answers an introduction. Once this is answered, no put of this node counts what an outdated directory has acknowledged.
     pub(super) async fn answer_introduction(
-        &self,
+        self: &Arc<Self>,
         from: &PeerLink,
         theirs: Introduction,
     ) -> PeerReply {
@@ -55,7 +56,7 @@ impl Service {
     }
 
     /// Closes a link that was not admitted. A node of this cluster is first asked whether it has a later topology.
-    pub(super) async fn hear_stranger(&self, link: &dyn Link) {
+    pub(in crate::request::service) async fn hear_stranger(&self, link: &dyn Link) {
         let (cluster, identity) = (&self.parts.deps.cluster, link.identity());
         if identity.cluster == *cluster.view().topology.cluster()
             && matches!(identity.role, Role::Node { .. })

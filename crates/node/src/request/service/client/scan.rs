@@ -1,23 +1,19 @@
-//! Scans: pages for clients, and lists of keys for other nodes.
+//! Answers a scan request with one page.
 
-use atoll_protocol::ids::Epoch;
+use std::sync::Arc;
+
 use atoll_protocol::record::PIECE_BYTES_MAX;
 use atoll_protocol::scan::Cursor;
-use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Token;
-use atoll_protocol::wire::{
-    Failure, Feature, Invalid, Pace, PeerReply, RangeRequest, Reply, ScanItem, ScanRequest,
-};
+use atoll_protocol::wire::{Failure, Feature, Invalid, Pace, Reply, ScanItem, ScanRequest};
 use bytes::{Bytes, BytesMut};
 
-use super::Service;
-use super::apply::Planned;
-use super::client::RequestParams;
-use super::peer::storage_failure;
-use super::reply::{ReplyTo, visible_cells};
-use crate::mutants::{Mutant, seeded_bug};
+use super::ClientService;
 use crate::request::coordinator::{Found, Scan, ScanPage};
-use crate::store::replica::{ReplicaError, StoredKey};
+use crate::request::service::params::RequestParams;
+use crate::request::service::reply::{ReplyTo, visible_cells};
+use crate::store::replica::StoredKey;
 
 /// Items of a page unless the client says otherwise.
 const ITEMS_DEFAULT: u32 = 1_000;
@@ -25,9 +21,14 @@ const ITEMS_DEFAULT: u32 = 1_000;
 /// Most items of a page: with their contexts they take less than the mebibyte that a message has beside its payload.
 const ITEMS_MAX: u32 = 10_000;
 
-impl Service {
+impl ClientService {
     /// Answers a client with a page of a scan.
-    pub(super) fn scan(&self, request: ScanRequest, params: RequestParams, reply_to: ReplyTo) {
+    pub(super) fn scan(
+        self: &Arc<Self>,
+        request: ScanRequest,
+        params: RequestParams,
+        reply_to: ReplyTo,
+    ) {
         let service = self.clone();
         self.parts.deps.tasks.spawn("scan", async move {
             match service.page(request, params).await {
@@ -74,7 +75,7 @@ impl Service {
             mut pace,
         } = request;
         let invalid = |detail: String| Failure::from(Invalid::Message { detail });
-        self.check_versions(Feature::Scans)?;
+        self.parts.check_versions(Feature::Scans)?;
         let view = self.parts.deps.cluster.view();
         let Some(keyspace) = view.keyspace(&name).cloned() else {
             return Err(Invalid::UnknownKeyspace { name }.into());
@@ -113,43 +114,6 @@ impl Service {
             deadline: params.deadline.min(params.arrival.at.after(self.parts.purge.get_max())),
         };
         Ok((scan, beginning))
-    }
-
-    /// Answers another node with a list of keys.
-    pub(super) async fn list(
-        &self,
-        request: RangeRequest,
-        (deadline, planned): (MonoTime, Epoch),
-    ) -> (PeerReply, Bytes) {
-        match self.list_own(request, (deadline, planned)).await {
-            Ok((reply, records)) => (reply, records),
-            Err(error) => (storage_failure(&error), Bytes::new()),
-        }
-    }
-
-    async fn list_own(
-        &self,
-        request: RangeRequest,
-        (deadline, epoch): (MonoTime, Epoch),
-    ) -> Result<(PeerReply, Bytes), ReplicaError> {
-        let replica = &self.parts.deps.replica;
-        let malformed = || ReplicaError::Storage("a range without a token".to_owned());
-        let token = StoredKey::head(&request.start).ok_or_else(malformed)?;
-        let partition = replica.partitions().partition_of(token);
-        let request_for = Planned { keyspace: request.keyspace, partition, epoch };
-        let check_admitted = || {
-            let admitted = self.check_admitted(request_for);
-            if admitted.is_err() && seeded_bug(Mutant::GivenAwayIsEmpty) {
-                Ok(())
-            } else {
-                admitted
-            }
-        };
-        check_admitted()?;
-        let (reply, records) = replica.list(request, deadline).await?;
-        // The partition may have been handed over and dropped meanwhile.
-        check_admitted()?;
-        Ok((PeerReply::Range(reply), records.concat().into()))
     }
 }
 

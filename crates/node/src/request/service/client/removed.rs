@@ -3,16 +3,12 @@
 //! The topology of a removed node stays that of its removal, and profiles may still name it as a seed. A node with a new data directory
 //! knows only the founding file until it has heard from another one. Both send the client to another node.
 
-use std::sync::atomic::Ordering;
+use atoll_protocol::wire::{Class, Failure, Request};
 
-use atoll_protocol::directory::ServingState;
-use atoll_protocol::wire::{Class, Failure, Invalid, Request};
-
-use super::Service;
+use super::ClientService;
 use crate::cluster::state::View;
-use crate::mutants::{Mutant, seeded_bug};
 
-impl Service {
+impl ClientService {
     /// Has the client ask another node, if this one was removed.
     ///
     /// # Errors
@@ -20,7 +16,7 @@ impl Service {
     pub(super) fn check_membership(&self, view: &View, request: &Request) -> Result<(), Failure> {
         let (deps, class) = (&self.parts.deps, request.access().class);
         if class != Class::Discovery && self.parts.directory.is_on_hold() {
-            return Err(self.not_serving(
+            return Err(self.parts.not_serving(
                 "its data directory is new, and it waits for calls from an existing cluster",
             ));
         }
@@ -33,21 +29,6 @@ impl Service {
         if is_served {
             return Ok(());
         }
-        Err(self.not_serving("it was removed from the cluster"))
-    }
-
-    /// What to answer in place of `failure`, if that denies a keyspace which this node may not have heard of yet.
-    pub(super) fn instead_of_denial(&self, failure: &Failure) -> Option<Failure> {
-        let is_denial = matches!(failure, Failure::Invalid(Invalid::UnknownKeyspace { .. }));
-        let may_lack = || {
-            self.parts.deps.replica.standing() != ServingState::Serving
-                || self.exchanges.load(Ordering::Relaxed) > 0
-        };
-        (is_denial && may_lack() && !seeded_bug(Mutant::UnheardKeyspaceDenied))
-            .then(|| self.not_serving("it may not know all keyspaces yet"))
-    }
-
-    pub(super) fn not_serving(&self, reason: &str) -> Failure {
-        Failure::NotServing { node: self.parts.facts.node.clone(), reason: reason.to_owned() }
+        Err(self.parts.not_serving("it was removed from the cluster"))
     }
 }

@@ -7,6 +7,7 @@
 //! A request that is refused at once is asked elsewhere, and the next one comes here again, because no other node answers faster.
 //! Released clients pay for each retry and have ten to spend.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use atoll_protocol::frame::Frame;
@@ -14,8 +15,9 @@ use atoll_protocol::wire::{self, Envelope, Failure, NOTICE, Reply};
 use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
-use super::Service;
-use super::reply::ReplyTo;
+use super::ClientService;
+use crate::request::service::Service;
+use crate::request::service::reply::ReplyTo;
 
 /// Whether a node stops, and who waits for that.
 #[derive(Default)]
@@ -29,32 +31,34 @@ pub(super) struct Stopping {
 impl Service {
     /// From now on no request is begun; what is under way goes on.
     pub fn drain(&self) {
-        self.stopping.is_draining.store(true, Ordering::Relaxed);
+        self.clients.stopping.is_draining.store(true, Ordering::Relaxed);
     }
 
     /// What clients are told: an answer to no request, which clients that do not know it drop.
     pub fn stop_notice(&self) -> Option<Frame> {
         let epoch = self.parts.deps.cluster.view().topology.epoch();
         let envelope = Envelope { request: NOTICE, epoch, budget: None };
-        wire::to_frame(&Reply::Failed(self.is_stopping()), Bytes::new(), envelope).ok()
+        wire::to_frame(&Reply::Failed(self.clients.is_stopping()), Bytes::new(), envelope).ok()
     }
 
     /// Refuses with `NotServing` what has come since [`drain`](Self::drain), and what still comes.
     pub fn refuse(&self) {
-        self.stopping.refusing.cancel();
+        self.clients.stopping.refusing.cancel();
     }
 
     /// Requests that wait for being refused.
     pub fn waiting(&self) -> usize {
-        self.stopping.waiting.load(Ordering::Acquire)
+        self.clients.stopping.waiting.load(Ordering::Acquire)
     }
+}
 
-    pub(super) fn is_draining(&self) -> bool {
+impl ClientService {
+    pub(in crate::request::service) fn is_draining(&self) -> bool {
         self.stopping.is_draining.load(Ordering::Relaxed)
     }
 
-    /// Refuses a request that came since [`drain`](Self::drain), when it is time.
-    pub(super) fn refuse_late(&self, reply_to: ReplyTo) {
+    /// Refuses a request that came since [`drain`](Service::drain), when it is time.
+    pub(super) fn refuse_late(self: &Arc<Self>, reply_to: ReplyTo) {
         let service = self.clone();
         self.stopping.waiting.fetch_add(1, Ordering::AcqRel);
         self.parts.deps.tasks.spawn("refusal", async move {

@@ -20,22 +20,23 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use super::Service;
-use super::client::RequestParams;
+use super::PutRouter;
 use crate::cluster::net::CallError;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Answer, Coordinator, Target, overloaded};
+use crate::request::service::params::RequestParams;
 use crate::telemetry::{Span, SpanKind};
 
 /// A peer that was heard so recently gets a put without a probe. If it has just died, the put is like one that was in flight.
 const HEARD_WITHIN: Duration = Duration::from_millis(10);
 
-impl Service {
+impl PutRouter {
     pub(super) async fn forward(
         &self,
         target: Target,
-        (put, value): (PutRequest, Bytes),
+        put: PutRequest,
+        value: Bytes,
         RequestParams { local, deadline, arrival }: RequestParams,
         answer: Answer<Acknowledged>,
     ) {

@@ -3,6 +3,8 @@
 //! An `Apply` is forwarded first (the neighbours should not wait for our disk), then applied, then acknowledged to the
 //! coordinator, also when another node brought it.
 
+use std::sync::Arc;
+
 use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex, OperationId};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Partition;
@@ -10,10 +12,10 @@ use atoll_protocol::trace::TraceContext;
 use atoll_protocol::wire::{ApplyOutcome, PeerNotice};
 use bytes::Bytes;
 
-use super::Service;
-use super::check::check_key;
+use super::PeerService;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::request::service::check::check_key;
 use crate::store::replica::{ReplicaError, StoredKey};
 use crate::telemetry::{Span, SpanKind};
 
@@ -39,8 +41,8 @@ pub(super) struct Planned {
     pub(super) epoch: Epoch,
 }
 
-impl Service {
-    pub(super) fn on_apply(&self, incoming: Incoming) {
+impl PeerService {
+    pub(super) fn on_apply(self: &Arc<Self>, incoming: Incoming) {
         let tracer = &self.parts.deps.tracer;
         let span = incoming.trace.map(|trace| tracer.open_now(trace));
         if !incoming.relay_to.is_empty() {
@@ -72,7 +74,7 @@ impl Service {
                     ApplyOutcome::Refused
                 }
             };
-            service.acknowledge((operation, coordinator), outcome);
+            service.acknowledge(operation, coordinator, outcome);
         };
         match self.admitted_key(keyspace, &key, planned) {
             Ok((key, request)) => {
@@ -103,10 +105,12 @@ impl Service {
     }
 
     pub(super) fn on_hold(
-        &self,
-        (operation, coordinator): (OperationId, NodeIndex),
+        self: &Arc<Self>,
+        operation: OperationId,
+        coordinator: NodeIndex,
         owner: NodeIndex,
-        (keyspace, key): (KeyspaceId, Bytes),
+        keyspace: KeyspaceId,
+        key: Bytes,
         record: Bytes,
     ) {
         let service = self.clone();
@@ -122,7 +126,7 @@ impl Service {
                     ApplyOutcome::Refused
                 }
             };
-            service.acknowledge((operation, coordinator), outcome);
+            service.acknowledge(operation, coordinator, outcome);
         });
     }
 
@@ -149,7 +153,7 @@ impl Service {
         }
     }
 
-    fn acknowledge(&self, (operation, to): (OperationId, NodeIndex), outcome: ApplyOutcome) {
+    fn acknowledge(&self, operation: OperationId, to: NodeIndex, outcome: ApplyOutcome) {
         let ack = PeerNotice::Applied { operation, outcome };
         let sent = self.parts.deps.peers.notify(to, &ack, Bytes::new());
         if let Err(error) = sent {
@@ -159,7 +163,8 @@ impl Service {
 
     pub(super) async fn apply(
         &self,
-        (keyspace, key): (KeyspaceId, &Bytes),
+        keyspace: KeyspaceId,
+        key: &Bytes,
         record: Bytes,
         planned: Epoch,
     ) -> Result<(), ReplicaError> {
@@ -171,9 +176,11 @@ impl Service {
     /// Applies a record whose values live longer than before, if it comes in time.
     pub(super) async fn extend(
         &self,
-        (keyspace, key): (KeyspaceId, &Bytes),
+        keyspace: KeyspaceId,
+        key: &Bytes,
         record: Bytes,
-        (before, planned): (WallTime, Epoch),
+        before: WallTime,
+        planned: Epoch,
     ) -> Result<(), ReplicaError> {
         let (key, request) = self.admitted_key(keyspace, key, planned)?;
         self.parts.deps.replica.extend(key, record, before).await?;

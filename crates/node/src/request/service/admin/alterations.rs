@@ -24,22 +24,23 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 
-use super::Service;
-use super::grants::{check_right, right_to};
+use super::AdminService;
 use crate::cluster::state::View;
 use crate::control::topology::ChangeError;
 use crate::deps::Deps;
+use crate::request::service::grants::{check_right, right_to};
 
 /// Longest wait until other nodes have a change: two round trips of 300 ms and a sync. Gossip tells those that take longer.
 const SPREAD_MAX: Duration = Duration::from_secs(1);
 
-impl Service {
+impl AdminService {
     /// Changes, drops, restores or erases the keyspace `name` for `client`, and gives it `factors`: all of that, or nothing.
     pub(super) async fn change_keyspace(
         &self,
         client: &Identity,
         name: &Name,
-        (edits, factors): (&[KeyspaceEdit], &[(Name, u8)]),
+        edits: &[KeyspaceEdit],
+        factors: &[(Name, u8)],
         deadline: MonoTime,
     ) -> Result<(ChangeReport, Arc<Topology>), ChangeError> {
         let changed = Mutex::new(None);
@@ -136,7 +137,7 @@ impl Service {
         if view.keyspaces.by_name(&wanted.name).is_none() {
             return Ok(wanted);
         }
-        self.check_versions(Feature::Keyspaces)?;
+        self.parts.check_versions(Feature::Keyspaces)?;
         let is_free = |definition: &Keyspace| match view.keyspaces.by_name(&definition.name) {
             None => true,
             // An earlier attempt has defined it, and not named it.

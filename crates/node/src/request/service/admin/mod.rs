@@ -1,0 +1,191 @@
+//! Requests of clients that are about the cluster and its keyspaces, not about the values of keys.
+
+mod create;
+mod topology;
+mod alterations;
+
+use std::sync::Arc;
+
+use atoll_protocol::change::Change;
+use atoll_protocol::ids::Name;
+use atoll_protocol::quorum::Level;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::token::Grouping;
+use atoll_protocol::topology::Topology;
+use atoll_protocol::wire::{
+    ClusterView, Failure, FaultCommand, Features, Invalid, KeyspaceRequest, Reply, Request,
+};
+use bytes::Bytes;
+
+use super::ServiceParts;
+use super::grants::{hides_keyspaces, right_to, visible_to, without_names};
+use super::keyspace_sync::KeyspaceSync;
+use super::reply::ReplyTo;
+use super::reports::Reports;
+
+use topology::Form;
+
+/// Serves administrative requests.
+pub(super) struct AdminService {
+    pub(super) parts: Arc<ServiceParts>,
+    pub(super) reports: Arc<Reports>,
+    pub(super) keyspaces: Arc<KeyspaceSync>,
+}
+
+impl AdminService {
+    /// Executes a request that has been authorized.
+    pub(super) fn execute(
+        self: &Arc<Self>,
+        request: Request,
+        deadline: MonoTime,
+        reply_to: ReplyTo,
+    ) {
+        match request {
+            Request::Features => reply_to.send(&Reply::Features(Features::OWN), Bytes::new()),
+            Request::Cluster => self.send_cluster(reply_to),
+            Request::Topology => self.edit_topology(Vec::new(), Form::Nodes, deadline, reply_to),
+            Request::ChangeTopology(edits) => {
+                self.edit_topology(edits, Form::Nodes, deadline, reply_to)
+            }
+            Request::EditTopology(edits) => {
+                self.edit_topology(edits, Form::WithoutScaling, deadline, reply_to)
+            }
+            Request::EditTopologyWithScaling(edits) => {
+                self.edit_topology(edits, Form::WithScaling, deadline, reply_to)
+            }
+            Request::Change(change) => self.change(change, Form::Report, deadline, reply_to),
+            Request::ReplaceVoters { lost } => self.replace_voters(lost, deadline, reply_to),
+            request @ (Request::Status
+            | Request::Repair(_)
+            | Request::Hints(_)
+            | Request::Tombstones
+            | Request::Conditions
+            | Request::Activity
+            | Request::Listeners
+            | Request::Revocations { .. }
+            | Request::Scaling
+            | Request::Storage) => self.report(request, deadline, reply_to),
+            Request::Keyspaces => self.send_keyspace_reports(reply_to),
+            Request::ChangeKeyspace { keyspace, edit } => {
+                let change = Change::Keyspace { keyspace, edits: vec![edit], factors: Vec::new() };
+                self.change(change, Form::Keyspace, deadline, reply_to);
+            }
+            Request::DropKeyspace { keyspace, keep } => {
+                self.change(
+                    Change::DropKeyspace { keyspace, keep },
+                    Form::Keyspace,
+                    deadline,
+                    reply_to,
+                );
+            }
+            Request::Explain { keyspace, key } => self.explain(keyspace, key, deadline, reply_to),
+            Request::CreateKeyspace(request) => {
+                self.create(request, Grouping::WholeKey, deadline, reply_to);
+            }
+            Request::CreateGroupedKeyspace(request, grouping) => {
+                self.create(request, grouping, deadline, reply_to);
+            }
+            Request::Fault(command) => self.fault(&command, reply_to),
+            Request::Get(_)
+            | Request::TracedGet(..)
+            | Request::Touch(..)
+            | Request::Put(_)
+            | Request::TracedPut(..)
+            | Request::Scan(_) => unreachable!("the client service executes data requests"),
+        }
+    }
+
+    /// Sends the cluster. Once data has moved, or nodes or datacenters have come, the shorter form does not tell who has a key: then
+    /// the whole topology comes behind it.
+    fn send_cluster(&self, reply_to: ReplyTo) {
+        let (view, client) = (self.parts.deps.cluster.view(), reply_to.client());
+        let reply = Reply::Cluster(ClusterView {
+            topology: view.topology.as_ref().clone(),
+            keyspaces: match hides_keyspaces(&view.topology, client) {
+                true => view.in_use.only(|of| right_to(&view.topology, of.id, client).is_some()),
+                false => view.in_use.clone(),
+            },
+            answered_by: self.parts.facts.node.clone(),
+        });
+        let is_enough = |topology: &Topology| {
+            let is_founder = |node| topology.member(node).added.is_none();
+            let has_nodes = |dc| topology.holders_in(dc).next().is_some();
+            !topology.has_moved()
+                && topology.holders().all(is_founder)
+                && topology.dc_indices().all(has_nodes)
+        };
+        let topology = Some(&view.topology).filter(|topology| !is_enough(topology));
+        // Without it a client asks a node that forwards.
+        let document =
+            topology.and_then(|topology| visible_to(topology, client).to_client_document().ok());
+        reply_to.send(&reply, document.unwrap_or_default());
+    }
+
+    fn send_keyspace_reports(&self, reply_to: ReplyTo) {
+        let reply = self.keyspaces_for(reply_to.client());
+        reply_to.send(&reply, Bytes::new());
+    }
+
+    /// Asks all nodes for the report that `request` names.
+    fn report(self: &Arc<Self>, request: Request, deadline: MonoTime, reply_to: ReplyTo) {
+        let hides_names =
+            hides_keyspaces(&self.parts.deps.cluster.view().topology, reply_to.client());
+        let service = self.clone();
+        let ask = async move {
+            let mut reply = service.reports.gather(request, deadline).await;
+            if hides_names && let Reply::Conditions(reports) = &mut reply {
+                without_names(reports);
+            }
+            reply
+        };
+        reply_to.ask_all(ask, deadline, late());
+    }
+
+    fn explain(
+        self: &Arc<Self>,
+        keyspace: Name,
+        key: Bytes,
+        deadline: MonoTime,
+        reply_to: ReplyTo,
+    ) {
+        let service = self.clone();
+        let ask = async move {
+            service.reports.explain(&keyspace, key, deadline).await.unwrap_or_else(Reply::Failed)
+        };
+        reply_to.ask_all(ask, deadline, late());
+    }
+
+    fn create(
+        self: &Arc<Self>,
+        request: KeyspaceRequest,
+        grouping: Grouping,
+        deadline: MonoTime,
+        reply_to: ReplyTo,
+    ) {
+        let service = self.clone();
+        let ask = async move {
+            let created = service.create_keyspace(request, grouping, deadline).await;
+            created.unwrap_or_else(Reply::Failed)
+        };
+        reply_to.ask_all(ask, deadline, unknown());
+    }
+
+    fn fault(&self, command: &FaultCommand, reply_to: ReplyTo) {
+        tracing::warn!(client = %reply_to.client(), ?command, "fault command");
+        let reply = match self.parts.faults.command(command) {
+            Ok(lines) => Reply::Faults(lines),
+            Err(detail) => Reply::Failed(Invalid::Fault { detail }.into()),
+        };
+        reply_to.send(&reply, Bytes::new());
+    }
+}
+
+/// The failure of a question to all nodes whose deadline has passed.
+fn late() -> Failure {
+    Failure::Deadline { level: Level::One, dc: None, needed: 1, answered: 0 }
+}
+
+/// The same of one that changes something.
+fn unknown() -> Failure {
+    Failure::Unknown { level: Level::One, dc: None, needed: 1, acked: 0 }
+}

@@ -1,0 +1,209 @@
+//! Keeps the keyspace definitions of all nodes equal.
+//!
+//! 1. Gossip carries a digest of the definitions. A node that sees a different digest exchanges its map with that peer. Equal
+//!    definitions of one name are one keyspace. Of different ones the earliest keeps the name, and each also has a name of its own.
+//! 2. If a full disk leaves it unknown whether a change was stored, a task retries until the metadata can be read again.
+//!
+//! Settings, grants and dropped keyspaces are part of the topology (`admin/alterations.rs`).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use atoll_protocol::directory::ServingState;
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::keyspace::{KeyspaceChange, KeyspaceMap};
+use atoll_protocol::put::Liveness;
+use atoll_protocol::quorum::Level;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::{Failure, Feature, Invalid, PeerReply, PeerRequest};
+use bytes::Bytes;
+use futures_util::future::join_all;
+
+use super::ServiceParts;
+use super::params::BUDGET_DEFAULT;
+use crate::cluster::state::ChangeError;
+use crate::mutants::{Mutant, seeded_bug};
+use crate::store::meta::MetaError;
+use crate::telemetry::conditions::ConditionKind;
+
+/// Time between two attempts to read the metadata again.
+const SETTLE_PAUSE: Duration = Duration::from_secs(1);
+
+/// The subject of a full disk that keeps keyspaces from being stored.
+pub(super) const METADATA: &str = "metadata";
+
+/// Exchanges keyspace definitions with peers.
+pub(super) struct KeyspaceSync {
+    parts: Arc<ServiceParts>,
+    /// Exchanges in flight with peers whose definitions differ.
+    exchanges: AtomicU32,
+}
+
+impl KeyspaceSync {
+    pub(super) fn new(parts: Arc<ServiceParts>) -> Self {
+        Self { parts, exchanges: AtomicU32::default() }
+    }
+
+    /// Exchanges definitions with `peer` in the background.
+    pub(super) fn start_exchange(self: &Arc<Self>, peer: NodeIndex) {
+        let sync = self.clone();
+        self.exchanges.fetch_add(1, Ordering::Relaxed);
+        self.parts.deps.tasks.spawn("keyspace-exchange", async move {
+            let deadline = sync.parts.deps.env.mono().after(BUDGET_DEFAULT);
+            sync.exchange_keyspaces(peer, deadline).await;
+            sync.exchanges.fetch_sub(1, Ordering::Relaxed);
+        });
+    }
+
+    /// What to answer in place of `failure`, if that denies a keyspace which this node may not have heard of yet.
+    pub(super) fn instead_of_denial(&self, failure: &Failure) -> Option<Failure> {
+        let is_denial = matches!(failure, Failure::Invalid(Invalid::UnknownKeyspace { .. }));
+        let may_lack = || {
+            self.parts.deps.replica.standing() != ServingState::Serving
+                || self.exchanges.load(Ordering::Relaxed) > 0
+        };
+        (is_denial && may_lack() && !seeded_bug(Mutant::UnheardKeyspaceDenied))
+            .then(|| self.parts.not_serving("it may not know all keyspaces yet"))
+    }
+
+    /// Merges a peer's keyspaces into ours; returns what we know then, or nothing if that cannot be stored: a node of commit
+    /// `3dc9da8` would forget what it has told us for what we tell it.
+    pub(super) async fn merge_keyspaces(self: &Arc<Self>, theirs: KeyspaceMap) -> KeyspaceMap {
+        let cluster = self.parts.deps.cluster.clone();
+        let merged = self.parts.deps.env.blocking(move || {
+            let mut changes = Vec::new();
+            let result = cluster.change_keyspaces(|keyspaces| {
+                changes = keyspaces.merge(&theirs);
+                Ok::<(), std::convert::Infallible>(())
+            });
+            (result, changes)
+        });
+        match merged.await {
+            (Ok(view), changes) => {
+                if !changes.is_empty() {
+                    self.parts.deps.conditions.clear(ConditionKind::DiskFull, METADATA);
+                }
+                changes.into_iter().for_each(|change| self.tell_of(change));
+                view.keyspaces.clone()
+            }
+            (Err(ChangeError::Meta(error)), _) => {
+                // The next gossip tries again; the condition ends with the first success.
+                self.parts.deps.conditions.raise(
+                    ConditionKind::DiskFull,
+                    METADATA,
+                    error.to_string(),
+                );
+                self.not_stored(&error);
+                KeyspaceMap::default()
+            }
+            (Err(ChangeError::Refused(never)), _) => match never {},
+        }
+    }
+
+    fn tell_of(&self, change: KeyspaceChange) {
+        match change {
+            KeyspaceChange::Added { keyspace } => {
+                tracing::info!(keyspace = %keyspace.name, "keyspace learned from a peer");
+            }
+            KeyspaceChange::Backdated { keyspace } => {
+                tracing::debug!(keyspace = %keyspace.name, "keyspace was created earlier elsewhere");
+            }
+            KeyspaceChange::Replaced { lost, .. } => {
+                let (name, own) = (&lost.name, lost.own_name());
+                let detail = format!(
+                    "keyspace `{name}` was defined twice, and the earlier definition has the name. What was written under \
+                     the other one is in keyspace `{own}`: read it with `atoll get KEY --keyspace {own}`"
+                );
+                self.parts.deps.conditions.raise(
+                    ConditionKind::KeyspaceDefinedTwice,
+                    own.as_str(),
+                    detail,
+                );
+            }
+        }
+    }
+
+    /// What to tell the client that wanted the change. A full disk passes. After any other error it is not known what the metadata's file
+    /// holds: fail-stop, as for the log.
+    pub(super) fn not_stored(self: &Arc<Self>, error: &MetaError) -> Failure {
+        if !error.is_full() {
+            self.parts.deps.env.exit(&format!("cannot store keyspaces: {error}"));
+        }
+        if !error.may_have_applied() {
+            return Failure::Storage { detail: format!("{error}; nothing was written") };
+        }
+        self.parts.deps.conditions.raise(ConditionKind::DiskFull, METADATA, error.to_string());
+        let sync = self.clone();
+        self.parts
+            .deps
+            .tasks
+            .spawn("keyspaces-settle", async move { sync.settle_keyspaces().await });
+        // One durable copy was wanted, that of this node.
+        Failure::Unknown { level: Level::One, dc: None, needed: 1, acked: 0 }
+    }
+
+    /// Has the stored keyspaces be read as soon as that is possible.
+    async fn settle_keyspaces(&self) {
+        while self.parts.deps.cluster.in_doubt() {
+            self.parts.deps.env.sleep(SETTLE_PAUSE).await;
+            let cluster = self.parts.deps.cluster.clone();
+            let read = move || cluster.change_keyspaces(|_| Ok::<(), std::convert::Infallible>(()));
+            match self.parts.deps.env.blocking(read).await {
+                Err(ChangeError::Meta(error)) if !error.is_full() => {
+                    self.parts.deps.env.exit(&format!("cannot read keyspaces: {error}"));
+                }
+                _ => {}
+            }
+        }
+        self.parts.deps.conditions.clear(ConditionKind::DiskFull, METADATA);
+    }
+
+    pub(super) async fn push_keyspaces(self: &Arc<Self>, deadline: MonoTime) -> u16 {
+        let view = self.parts.deps.cluster.view();
+        let alive = view
+            .topology
+            .node_indices()
+            .filter(|&node| self.parts.deps.peers.liveness(node) == Liveness::Alive);
+        let exchanges = alive.map(|node| self.exchange_keyspaces(node, deadline));
+        let told = join_all(exchanges).await.into_iter().filter(Option::is_some).count();
+        u16::try_from(told).unwrap_or(u16::MAX)
+    }
+
+    /// Has this node and `peer` know the same keyspaces.
+    ///
+    /// A node of commit `3dc9da8` forgets a definition that loses its name to one that it is sent. While there may be such
+    /// nodes, each is asked for what it knows first, with a map that has nothing in it.
+    async fn exchange_keyspaces(
+        self: &Arc<Self>,
+        peer: NodeIndex,
+        deadline: MonoTime,
+    ) -> Option<()> {
+        if !self.parts.deps.cluster.all_know(Feature::Introductions) {
+            self.send_keyspaces(peer, KeyspaceMap::default(), deadline).await?;
+        }
+        let ours = self.parts.deps.cluster.view().keyspaces.clone();
+        self.send_keyspaces(peer, ours, deadline).await
+    }
+
+    /// Sends keyspaces to `peer`, and merges what it knows then.
+    async fn send_keyspaces(
+        self: &Arc<Self>,
+        peer: NodeIndex,
+        keyspaces: KeyspaceMap,
+        deadline: MonoTime,
+    ) -> Option<()> {
+        let request = PeerRequest::Keyspaces(keyspaces);
+        match self.parts.deps.peers.call(peer, &request, Bytes::new(), deadline).await {
+            Ok((PeerReply::Keyspaces(theirs), _)) => {
+                let known = self.merge_keyspaces(theirs).await;
+                (!known.is_empty()).then_some(())
+            }
+            Ok(_) => None,
+            Err(error) => {
+                tracing::debug!(?peer, %error, "keyspaces not exchanged");
+                None
+            }
+        }
+    }
+}

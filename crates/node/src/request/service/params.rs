@@ -1,0 +1,36 @@
+//! The parameters that a request has besides its message: deadline, local datacenter and trace context.
+
+use std::time::Duration;
+
+use atoll_protocol::frame::Frame;
+use atoll_protocol::ids::DcIndex;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::trace::TraceContext;
+
+use crate::deps::Deps;
+use crate::telemetry::Arrival;
+
+/// Time that a request gets when it brings no budget.
+pub(super) const BUDGET_DEFAULT: Duration = Duration::from_secs(1);
+
+/// Longest time that a request may take, whatever its budget says.
+const BUDGET_MAX: Duration = Duration::from_secs(60);
+
+/// The parameters of one request.
+#[derive(Clone, Copy)]
+pub(super) struct RequestParams {
+    /// The datacenter that `LOCAL` means.
+    pub(super) local: DcIndex,
+    /// When the client stops waiting.
+    pub(super) deadline: MonoTime,
+    pub(super) arrival: Arrival,
+}
+
+impl RequestParams {
+    /// The parameters of the request in `frame`, which has just arrived.
+    pub(super) fn new(deps: &Deps, frame: &Frame, trace: Option<TraceContext>) -> Self {
+        let at = deps.env.mono();
+        let deadline = at.after(frame.budget.unwrap_or(BUDGET_DEFAULT).min(BUDGET_MAX));
+        Self { local: deps.cluster.own_dc(), deadline, arrival: Arrival { at, trace } }
+    }
+}

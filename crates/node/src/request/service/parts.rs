@@ -1,0 +1,131 @@
+//! The subsystems that requests are served by, and the checks that all kinds of request share.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_protocol::change::Rejection;
+use atoll_protocol::ids::Name;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::{Failure, Feature, Invalid};
+
+use crate::cluster::membership::Detection;
+use crate::cluster::net::Faults;
+use crate::control::autoscale::Scaling;
+use crate::control::changes::Changes;
+use crate::control::pki::reload::Certificates;
+use crate::control::rebalance::Moves;
+use crate::control::topology::Epochs;
+use crate::deps::Deps;
+use crate::healing::data_dir::Directory;
+use crate::healing::handoff::Handoff;
+use crate::healing::purge::Purge;
+use crate::healing::repair::Repair;
+use crate::healing::scrub::Scrub;
+use crate::mutants::{Mutant, seeded_bug};
+use crate::request::coordinator::Coordinator;
+use crate::runtime::disk::SyncMeter;
+use crate::telemetry::request_latency::RequestKind;
+
+/// Longest wait of a request for a node that has just started. Nodes that live are connected within a few round trips, also to
+/// other datacenters and on a busy machine; one that cannot be reached must not hold up the others for long.
+const START_MAX: Duration = Duration::from_secs(1);
+
+/// Facts about this process that `atoll status` shows.
+#[derive(Clone, Debug)]
+pub struct ProcessFacts {
+    /// This node's name.
+    pub node: Name,
+    /// Version of the binary.
+    pub version: String,
+    /// Process id.
+    pub pid: u32,
+    /// Where the admin port is, if there is one.
+    pub admin: Option<SocketAddr>,
+    /// The data directory, if it is on a real disk.
+    pub data_dir: Option<PathBuf>,
+    /// When it started serving.
+    pub started: MonoTime,
+    /// Random number of this process; another one means a restart.
+    pub boot: u64,
+}
+
+/// What the service works with.
+pub struct ServiceParts {
+    /// What all parts of a node have in common.
+    pub deps: Deps,
+    /// Runs operations.
+    pub coordinator: Coordinator,
+    /// Compares replicas and repairs them.
+    pub repair: Repair,
+    /// Hints for nodes that are away.
+    pub handoff: Handoff,
+    /// Forgets deletions.
+    pub purge: Purge,
+    /// This node's data directory among the others.
+    pub directory: Directory,
+    /// Decides on changes of the topology.
+    pub epochs: Epochs,
+    /// Carries out operator commands.
+    pub changes: Changes,
+    /// Data on its way to other nodes.
+    pub moves: Moves,
+    /// The door to the failure detector.
+    pub detection: Detection,
+    /// Finds damage and has it repaired.
+    pub scrub: Scrub,
+    /// Emulated links; refuses unless the node was started with `--allow-faults`.
+    pub faults: Arc<dyn Faults>,
+    /// This node's certificates, if it has any.
+    pub certificates: Option<Certificates>,
+    /// Facts about this process.
+    pub facts: ProcessFacts,
+    /// Where the storage engine's syncs are counted.
+    pub syncs: Arc<SyncMeter>,
+    /// Has servers come and go with the traffic.
+    pub scaling: Scaling,
+}
+
+impl ServiceParts {
+    /// Checks that every node understands `feature`.
+    ///
+    /// # Errors
+    /// [`Failure::NotServing`] if this node does not know that of some nodes: another one may. Otherwise [`Invalid::Message`].
+    pub(super) fn check_versions(&self, feature: Feature) -> Result<(), Failure> {
+        let directory = &self.directory;
+        if self.deps.cluster.all_know(feature) {
+            return Ok(());
+        }
+        self.changes.require(feature, &[]).map_err(|Rejection { detail, .. }| {
+            match directory.lacking(feature, &[]).into_iter().any(|node| directory.is_known(node)) {
+                true => Invalid::Message { detail }.into(),
+                false => self.not_serving(&detail),
+            }
+        })
+    }
+
+    pub(super) fn not_serving(&self, reason: &str) -> Failure {
+        Failure::NotServing { node: self.facts.node.clone(), reason: reason.to_owned() }
+    }
+
+    /// Counts how long a request of a client took that began at `begun`.
+    pub(super) fn record_latency(
+        &self,
+        asked: RequestKind,
+        begun: MonoTime,
+        failure: Option<&Failure>,
+    ) {
+        self.scaling.durations().record(asked, self.deps.env.mono().since(begun), failure);
+    }
+
+    /// Waits while this node has just started and may not be connected to peers that are up: it must not tell its clients that they
+    /// are down.
+    pub(super) async fn wait_for_peers(&self, deadline: MonoTime) {
+        if seeded_bug(Mutant::UnconnectedCountsAsDown) {
+            return;
+        }
+        let latest = self.deps.env.mono().after(START_MAX);
+        self.deps.replica.decided(deadline.min(latest)).await;
+    }
+}

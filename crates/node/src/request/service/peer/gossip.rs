@@ -1,0 +1,44 @@
+//! Gossip on a peer link: the first message, and what this node does with the gossip that it receives.
+
+use atoll_protocol::ids::Epoch;
+use atoll_protocol::wire::{self, Envelope, Gossip};
+use bytes::Bytes;
+
+use super::PeerService;
+use crate::cluster::membership::Input;
+use crate::cluster::net::{Greeting, PeerLink};
+
+impl PeerService {
+    /// Says over a new link at once what gossip would say within a second. From then on the peer knows which boot is at
+    /// its other end: after a restart it closes this node's dead links instead of sending into them.
+    pub(in crate::request::service) fn introduce(&self, to: &PeerLink) {
+        let view = self.parts.deps.cluster.view();
+        let notice =
+            view.gossip(self.parts.facts.boot, self.parts.detection.suspicions().silent.clone());
+        let envelope = Envelope { request: 0, epoch: view.topology.epoch(), budget: None };
+        if let Ok(frame) = wire::to_frame(&notice, Bytes::new(), envelope) {
+            // A link that is gone already needs no introduction.
+            let _ = to.link.send(frame);
+        }
+    }
+
+    /// Compares a peer's digests with ours; on a difference exchanges keyspaces with it.
+    pub(super) fn on_gossip(&self, from: &PeerLink, epoch: Epoch, gossip: Gossip) {
+        let (view, peer) = (self.parts.deps.cluster.view(), from.peer);
+        if self.parts.deps.peers.learn_boot(peer, from.id, gossip.boot) == Greeting::First {
+            self.parts.detection.tell(Input::Greeted(peer));
+        }
+        let is_same_epoch = epoch == view.topology.epoch();
+        if is_same_epoch && gossip.topology != view.topology.founding_digest() {
+            tracing::error!(
+                peer = ?view.node_name(peer),
+                "other nodes hold data in the peer's topology; compare the files that both nodes were founded with"
+            );
+        }
+        self.parts.detection.tell(Input::Silence { from: peer, silent: gossip.silent });
+        if gossip.keyspaces == view.keyspaces.digest() {
+            return;
+        }
+        self.keyspaces.start_exchange(peer);
+    }
+}

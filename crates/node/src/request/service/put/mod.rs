@@ -1,0 +1,114 @@
+//! Validates a put, and either coordinates it on this node or forwards it to a replica.
+
+mod forward;
+
+use std::sync::Arc;
+
+use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
+use atoll_protocol::put::Liveness;
+use atoll_protocol::record::CellBody;
+use atoll_protocol::wire::{Acknowledged, Failure, PutBody, PutRequest, QuorumKind};
+use bytes::Bytes;
+
+use super::ServiceParts;
+use super::check::{check_context, check_key, check_session, check_size};
+use super::params::RequestParams;
+use crate::request::coordinator::{Answer, Put, Target};
+use crate::store::replica::Expiry;
+
+/// Who sent a put. One that was forwarded is forwarded again only if the owners have changed since: each time by a later epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    Client,
+    Peer {
+        /// The epoch by which this node was chosen.
+        planned: Epoch,
+    },
+}
+
+/// Routes the puts of clients, and those that peers have forwarded.
+pub(super) struct PutRouter {
+    pub(super) parts: Arc<ServiceParts>,
+}
+
+impl PutRouter {
+    /// Checks a put, then begins it here or at a replica.
+    pub(super) fn put(
+        self: &Arc<Self>,
+        put: PutRequest,
+        value: Bytes,
+        params: RequestParams,
+        origin: Origin,
+        answer: Answer<Acknowledged>,
+    ) {
+        let target = check_key(&put.key)
+            .and_then(|()| Target::locate(&self.parts.deps.cluster, &put.keyspace, put.key.clone()))
+            .and_then(|target| {
+                // The limit may have been lowered since the key was written.
+                if put.body != PutBody::Tombstone {
+                    check_size(&target.keyspace, &target.key, &value)?;
+                }
+                let context = check_context(&target, put.context.as_ref())?;
+                let at_least = check_session(&target, put.at_least.as_ref())?;
+                Ok((target, context, at_least))
+            });
+        let (target, context, at_least) = match target {
+            Ok(checked) => checked,
+            Err(invalid) => return answer(Err(invalid.into())),
+        };
+        let own = self.parts.deps.cluster.own();
+        let is_replica = target.replicas.is_complete(own);
+        let is_passed_on = origin == Origin::Client && self.has_better_coordinator(&target);
+        if !is_replica || is_passed_on {
+            let may_forward = match origin {
+                Origin::Client => true,
+                Origin::Peer { planned } => target.planned() > planned,
+            };
+            return match may_forward {
+                true => {
+                    let service = self.clone();
+                    self.parts.deps.tasks.spawn("forward-put", async move {
+                        service.forward(target, put, value, params, answer).await;
+                    });
+                }
+                false => answer(Err(Failure::Internal {
+                    detail: "a put was forwarded to a node that does not replicate its key"
+                        .to_owned(),
+                })),
+            };
+        }
+        let RequestParams { local, deadline, arrival } = params;
+        let (level, quorum) = (put.level, put.quorum);
+        if quorum == QuorumKind::Strict
+            && let Err(failure) = self.parts.coordinator.has_room(&target, level, local)
+        {
+            return answer(Err(failure));
+        }
+        let after = put.ttl.or(target.keyspace.ttl).map(Expiry::After);
+        let (body, expiry) = match put.body {
+            PutBody::Value => (CellBody::Value(value), after),
+            PutBody::ValueUntil(at) => (CellBody::Value(value), Some(Expiry::At(at))),
+            PutBody::Tombstone => (CellBody::Tombstone, None),
+        };
+        let put = Put {
+            target,
+            level,
+            local,
+            quorum,
+            body,
+            context,
+            at_least,
+            expiry,
+            deadline,
+            arrival,
+        };
+        self.parts.coordinator.put(put, answer);
+    }
+
+    /// Whether this node's disk takes no writes, and another replica of the key lives.
+    fn has_better_coordinator(&self, target: &Target) -> bool {
+        let peers = &self.parts.deps.peers;
+        let lives = |(node, _): &(NodeIndex, DcIndex)| peers.liveness(*node) == Liveness::Alive;
+        self.parts.deps.replica.is_refusing() && target.replicas.nodes.iter().any(lives)
+    }
+}
