@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use comfy_table::{Cell, CellAlignment, Table, presets};
+use atoll_format::{Align, Columns};
 use serde::Serialize;
 
 use crate::error::Error;
@@ -28,35 +28,9 @@ pub(crate) fn talk(text: &str) {
 
 /// A table: a header and rows; columns are aligned right, but for the first `words`.
 pub(crate) fn table(words: usize, header: &[&str], rows: &[Vec<String>]) -> String {
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING).force_no_tty();
-    let cells = |texts: &mut dyn Iterator<Item = String>| -> Vec<Cell> {
-        let align = |index: usize| {
-            if index < words { CellAlignment::Left } else { CellAlignment::Right }
-        };
-        let cell =
-            |(index, text): (usize, String)| Cell::new_owned(text).set_alignment(align(index));
-        texts.enumerate().map(cell).collect()
-    };
-    table.set_header(cells(&mut header.iter().map(|text| (*text).to_owned())));
-    for column in table.column_iter_mut() {
-        column.set_padding((0, 2));
-    }
-    for row in rows {
-        table.add_row(cells(&mut row.iter().map(|text| printable(text))));
-    }
-    table.lines().map(|line| line.trim_end().to_owned()).collect::<Vec<_>>().join("\n")
-}
-
-/// `text` with its control characters escaped.
-pub(crate) fn printable(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for letter in text.chars() {
-        if letter.is_control() {
-            out.extend(letter.escape_default());
-        } else {
-            out.push(letter);
-        }
-    }
-    out
+    let align = |index| if index < words { Align::Left } else { Align::Right };
+    let columns: Vec<_> = header.iter().enumerate().map(|(index, name)| (*name, align(index))).collect();
+    let mut table = Columns::new(&columns);
+    rows.iter().for_each(|row| table.row(row));
+    table.render(0)
 }

@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use atoll_node::runtime::env::Env;
 use atoll_protocol::time::MonoTime;
-use comfy_table::CellAlignment::{self, Left, Right};
+use atoll_format::Align::{self, Left, Right};
+use atoll_format::Columns;
 
 use super::DemoError;
-use crate::dev::table;
 
 /// One step that was carried out.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,7 +106,7 @@ impl<'a> Reporter<'a> {
 
 /// Step, result, seconds.
 pub(super) fn summary(steps: &[Step], took: Duration) -> String {
-    const COLUMNS: [(&str, CellAlignment); 4] =
+    const COLUMNS: [(&str, Align); 4] =
         [("", Left), ("STEP", Left), ("SECONDS", Right), ("RESULT", Left)];
     let seconds = |took: Duration| format!("{:.1}", took.as_secs_f64());
     let row = |step: &Step| {
@@ -118,5 +118,7 @@ pub(super) fn summary(steps: &[Step], took: Duration) -> String {
         [mark.to_owned(), title, seconds(step.took), result.to_owned()]
     };
     let all = [String::new(), "in all".to_owned(), seconds(took), String::new()];
-    table(COLUMNS, steps.iter().map(row).chain([all]))
+    let mut table = Columns::new(&COLUMNS);
+    steps.iter().map(row).chain([all]).for_each(|row| table.row(row));
+    table.render(0) + "\n"
 }

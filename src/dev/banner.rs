@@ -5,11 +5,11 @@
 use atoll_node::cluster::net::FaultPolicy;
 use atoll_node::server::node::Wan;
 use atoll_protocol::topology::{Dc, Node, Topology};
-use comfy_table::CellAlignment::{self, Left, Right};
+use atoll_format::Align::{self, Left, Right};
+use atoll_format::Columns;
 
 use super::cluster::DevCluster;
 use super::life::NodeState;
-use super::table::table;
 
 /// The banner of `cluster`, several lines.
 pub(super) fn banner(cluster: &DevCluster, wan: Wan, faults: FaultPolicy) -> String {
@@ -41,7 +41,7 @@ pub(super) fn banner(cluster: &DevCluster, wan: Wan, faults: FaultPolicy) -> Str
 
 /// One row per node.
 pub(super) fn nodes(topology: &Topology, states: &[NodeState]) -> String {
-    const COLUMNS: [(&str, CellAlignment); 5] =
+    const COLUMNS: [(&str, Align); 5] =
         [("NODE", Left), ("DC", Left), ("RACK", Left), ("PID", Right), ("ADDRESS", Left)];
     let row = |node: &Node| {
         let dc = topology.dc(node.dc).map(|dc| dc.name.to_string());
@@ -55,7 +55,9 @@ pub(super) fn nodes(topology: &Topology, states: &[NodeState]) -> String {
             node.address.clone().unwrap_or_default(),
         ]
     };
-    table(COLUMNS, topology.nodes().iter().map(row))
+    let mut table = Columns::new(&COLUMNS);
+    topology.nodes().iter().map(row).for_each(|row| table.row(row));
+    table.render(0) + "\n"
 }
 
 fn emulation(topology: &Topology, wan: Wan) -> String {

@@ -41,7 +41,6 @@ mod ready;
 mod roster;
 mod run;
 mod supervisor;
-mod table;
 mod stop;
 mod reset;
 #[cfg(test)]
@@ -62,4 +61,3 @@ pub use stop::stop_all;
 pub use supervisor::Event;
 
 pub(crate) use run::own_binary;
-pub(crate) use table::table;

@@ -1,9 +1,10 @@
 //! `show`: a report as a table, or its summary as JSON.
 
+use atoll_format::escape;
 use serde_json::{Value, json};
 
 use super::args::{Format, ShowArgs};
-use crate::console::{self, data, printable, table};
+use crate::console::{self, data, table};
 use crate::error::Error;
 use crate::measure::{Histo, Precedence, Tally};
 use crate::plan::{Pace, Plan};
@@ -40,7 +41,7 @@ pub(super) fn text(report: &Report) -> String {
     lines.extend(failures(report));
     for event in &report.events {
         let code = event.exit_code.map_or("no exit code".to_owned(), |code| format!("exit {code}"));
-        lines.push(format!("event at {:.1}s: {} ({code})", event.began, printable(&event.command)));
+        lines.push(format!("event at {:.1}s: {} ({code})", event.began, escape(&event.command)));
     }
     lines.join("\n")
 }
@@ -219,7 +220,7 @@ fn effort(report: &Report) -> String {
         let cores: f64 = node.seconds.iter().map(|second| second.cores).sum();
         let memory = node.seconds.iter().map(|second| second.memory_bytes).max().unwrap_or(0);
         let mean = cores / node.seconds.len().max(1) as f64;
-        line.push_str(&format!("  {}: {mean:.2} cores, {}", printable(&node.name), size(memory)));
+        line.push_str(&format!("  {}: {mean:.2} cores, {}", escape(&node.name), size(memory)));
     }
     line
 }
@@ -231,7 +232,7 @@ fn failures(report: &Report) -> Vec<String> {
             .iter()
             .map(|(kind, count)| format!("{kind} {}", grouped(*count)))
             .collect();
-        let first = tally.first_error.as_deref().map(printable).unwrap_or_default();
+        let first = tally.first_error.as_deref().map(escape).unwrap_or_default();
         (!kinds.is_empty())
             .then(|| format!("errors of {name}: {}; first: {first}", kinds.join(", ")))
     };

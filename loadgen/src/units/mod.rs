@@ -12,6 +12,7 @@
 use std::time::Duration;
 
 use atoll_client::units::{parse_positive_span, parse_size, parse_span};
+pub(crate) use atoll_format::size;
 
 #[cfg(test)]
 mod tests;
@@ -84,20 +85,6 @@ pub(crate) fn millis(nanos: u64) -> String {
         v if v < 1_000.0 => format!("{v:.1}"),
         v => format!("{v:.0}"),
     }
-}
-
-/// Bytes as powers of 1 024 with one decimal.
-pub(crate) fn size(bytes: u64) -> String {
-    let mut value = bytes as f64;
-    let mut unit = "B";
-    for larger in ["KiB", "MiB", "GiB", "TiB"] {
-        if value < 1_024.0 {
-            break;
-        }
-        value /= 1_024.0;
-        unit = larger;
-    }
-    if unit == "B" { format!("{bytes} B") } else { format!("{value:.1} {unit}") }
 }
 
 /// A fraction as a percentage.

@@ -18,11 +18,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use atoll_node::runtime::logging;
 use atoll_protocol::time::WallTime;
 use clap::ValueEnum;
-use comfy_table::{Cell, CellAlignment, Table, presets};
 use serde::Serialize;
 
 use super::exit::Error;
-pub(super) use atoll_node::runtime::text::escape;
+pub(super) use atoll_format::{Align, Columns, escape, size};
 
 #[cfg(test)]
 mod tests;
@@ -156,62 +155,6 @@ impl Mark {
     }
 }
 
-/// Which way a column leans.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Align {
-    /// Words.
-    Left,
-    /// Numbers.
-    Right,
-}
-
-/// A table without borders: a header, rows, two spaces between the columns, no space at the end of a line.
-pub(super) struct Columns {
-    table: Table,
-    alignments: Vec<Align>,
-}
-
-impl Columns {
-    /// A table with these columns.
-    pub(super) fn new(columns: &[(&str, Align)]) -> Self {
-        let mut table = Table::new();
-        table.load_style(presets::NOTHING).force_no_tty();
-        let alignments: Vec<Align> = columns.iter().map(|(_, align)| *align).collect();
-        let header = columns.iter().map(|(name, _)| (*name).to_owned());
-        table.set_header(cells(&alignments, header));
-        for column in table.column_iter_mut() {
-            column.set_padding((0, 2));
-        }
-        Self { table, alignments }
-    }
-
-    /// Adds a row; control characters in it are escaped.
-    pub(super) fn row<T: AsRef<str>>(&mut self, row: impl IntoIterator<Item = T>) {
-        let texts = row.into_iter().map(|text| escape(text.as_ref()));
-        self.table.add_row(cells(&self.alignments, texts));
-    }
-
-    /// The header and each row as a line, behind `indent` spaces.
-    pub(super) fn lines(&self, indent: usize) -> impl Iterator<Item = String> {
-        self.table.lines().map(move |line| format!("{:indent$}{}", "", line.trim_end()))
-    }
-
-    /// The table without a newline at the end.
-    pub(super) fn render(&self, indent: usize) -> String {
-        self.lines(indent).collect::<Vec<_>>().join("\n")
-    }
-}
-
-fn cells(alignments: &[Align], texts: impl Iterator<Item = String>) -> Vec<Cell> {
-    let cell = |(align, text): (&Align, String)| {
-        Cell::new_owned(text).set_alignment(match align {
-            Align::Left => CellAlignment::Left,
-            Align::Right => CellAlignment::Right,
-        })
-    };
-    alignments.iter().zip(texts).map(cell).collect()
-}
-
 /// Like [`escape`], but keeps line breaks.
 fn escape_lines(text: &str) -> String {
     text.split('\n').map(escape).collect::<Vec<_>>().join("\n")
@@ -249,24 +192,6 @@ pub(super) fn brief(value: &[u8]) -> String {
 /// True if a table does not show all of `value`, or shows it in another form.
 pub(super) fn is_cut(value: &[u8]) -> bool {
     std::str::from_utf8(value).is_err() || brief(value).as_bytes() != value
-}
-
-/// A size for people: powers of 1 024, one decimal.
-pub(super) fn size(bytes: u64) -> String {
-    const UNITS: [&str; 5] = ["KiB", "MiB", "GiB", "TiB", "PiB"];
-    if bytes < 1_024 {
-        return format!("{bytes} B");
-    }
-    let mut tenths = u128::from(bytes) * 10;
-    let mut unit = "B";
-    for larger in UNITS {
-        if tenths < 10_240 {
-            break;
-        }
-        tenths = (tenths + 512) / 1_024;
-        unit = larger;
-    }
-    format!("{}.{} {unit}", tenths / 10, tenths % 10)
 }
 
 /// A span for people: its two largest units.

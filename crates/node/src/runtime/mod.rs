@@ -7,4 +7,3 @@ pub mod tasks;
 pub mod disk;
 pub mod env;
 pub mod logging;
-pub mod text;

@@ -17,13 +17,13 @@ use std::pin::pin;
 use std::process::Stdio;
 use std::time::Duration;
 
+use atoll_format::escape;
 use atoll_protocol::ids::Name;
 use futures_util::future::join3;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
 use crate::runtime::env::BoxFuture;
-use crate::runtime::text::escape;
 
 /// The version of what is written to the command.
 pub const PROVIDER_VERSION: u32 = 1;

@@ -1,0 +1,11 @@
+//! Text output that the node, the command line and the load generator share.
+
+#![forbid(unsafe_code)]
+
+mod table;
+mod size;
+mod escape;
+
+pub use escape::escape;
+pub use size::size;
+pub use table::{Align, Columns};
