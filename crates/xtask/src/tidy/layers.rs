@@ -4,6 +4,7 @@
 //! 2. A file below `src/x/`, or `src/x.rs`, belongs to module `x`; roots and tests belong to none.
 //! 3. Wherever code of `x` says `crate::y`, `crate::{y, …}` or climbs there with `super::`, `y` must be `x` itself or be
 //!    listed below it. A name that the root re-exports counts as the module that it comes from.
+//! 4. The same applies within each group of the node, whose `mod.rs` takes the place of the root.
 //!
 //! Links in documentation may point anywhere: a doc comment is not a dependency.
 
@@ -12,6 +13,9 @@ use std::collections::BTreeMap;
 use super::Problem;
 use crate::repository::Repository;
 use crate::source::{Kind, Line, Source, find_word, identifier, is_identifier};
+
+/// The crate whose top-level modules are groups with a layer order of their own.
+const GROUPED: &str = "crates/node/src/";
 
 pub(super) fn check(repository: &Repository) -> Vec<Problem> {
     let sources = repository.sources();
@@ -22,8 +26,12 @@ pub(super) fn check(repository: &Repository) -> Vec<Problem> {
         let folder = folder.or(source.path.strip_suffix("lib.rs"));
         folder.is_some_and(|folder| folder == "src/" || folder.ends_with("/src/"))
     };
-    let roots = sources.iter().filter(is_root);
-    roots.flat_map(|root| check_crate(&Layers::of(root), sources)).collect()
+    let roots = sources.iter().filter(is_root).map(|root| Layers::of(root, "crate::".to_owned()));
+    let groups = sources.iter().filter_map(|source| {
+        let group = source.path.strip_prefix(GROUPED)?.strip_suffix("/mod.rs")?;
+        (!group.contains('/')).then(|| Layers::of(source, format!("crate::{group}::")))
+    });
+    roots.chain(groups).flat_map(|layers| check_crate(&layers, sources)).collect()
 }
 
 fn check_crate(layers: &Layers, sources: &[Source]) -> Vec<Problem> {
@@ -33,7 +41,7 @@ fn check_crate(layers: &Layers, sources: &[Source]) -> Vec<Problem> {
 
 fn check_file(layers: &Layers, source: &Source, module: &Module) -> Vec<Problem> {
     let mut problems = Vec::new();
-    for (offset, name) in uses_of_root(&source.code, module.depth) {
+    for (offset, name) in uses_of_root(&source.code, &layers.prefix, module.depth) {
         let line = source.line_at(offset);
         let Some(used) = layers.index_of(name) else {
             continue;
@@ -51,11 +59,13 @@ fn check_file(layers: &Layers, source: &Source, module: &Module) -> Vec<Problem>
     problems
 }
 
-/// The modules of one crate, uppermost first.
+/// The modules of one crate or group, uppermost first.
 #[derive(Debug)]
 struct Layers {
     root: String,
     folder: String,
+    /// The absolute path of the root in code, such as `crate::`.
+    prefix: String,
     order: Vec<String>,
     exports: BTreeMap<String, usize>,
 }
@@ -68,12 +78,13 @@ struct Module {
 }
 
 impl Layers {
-    fn of(root: &Source) -> Self {
+    fn of(root: &Source, prefix: String) -> Self {
         let folder = root.path.rsplit_once('/').map_or("", |(folder, _)| folder);
         let order: Vec<String> = root.production().filter_map(|line| module_name(&line)).collect();
         let mut layers = Self {
             root: root.path.clone(),
             folder: format!("{folder}/"),
+            prefix,
             order,
             exports: BTreeMap::new(),
         };
@@ -133,10 +144,10 @@ fn module_name(line: &Line<'_>) -> Option<String> {
     (declares && !name.is_empty()).then(|| name.to_owned())
 }
 
-/// Every name that `code` takes directly from the crate's root, with its offset.
-fn uses_of_root(code: &str, depth: usize) -> Vec<(usize, &str)> {
+/// Every name that `code` takes directly from the module `root`, with its offset.
+fn uses_of_root<'a>(code: &'a str, root: &str, depth: usize) -> Vec<(usize, &'a str)> {
     let mut uses = Vec::new();
-    for prefix in ["crate::".to_owned(), "super::".repeat(depth)] {
+    for prefix in [root.to_owned(), "super::".repeat(depth)] {
         for start in code.match_indices(&prefix).map(|(start, _)| start) {
             let before = code.get(..start).and_then(|text| text.chars().next_back());
             if before.is_some_and(|c| is_identifier(c) || c == ':') {

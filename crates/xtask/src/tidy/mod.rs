@@ -6,8 +6,7 @@
 //!
 //! The report depends on the files alone: no clock, no order of a directory, no absolute path.
 //!
-//! Absent on purpose: a way to silence a rule in place. What is really needed stands with its reason in
-//! `tidy-allow.txt` (lengths) or in an `#[expect]` (clocks, spawns).
+//! Rules cannot be silenced, except that an `#[expect]` with a reason permits a clock or a spawn.
 
 use std::fmt;
 use std::path::Path;

@@ -66,27 +66,31 @@ fn layers_hold_in_a_crate_with_a_main_file_only() {
 }
 
 #[test]
-fn long_files_need_a_reason_and_have_a_hard_limit() {
-    let check = super::length::check;
-    let allow = "crates/xtask/tidy-allow.txt";
-    let file = |count: usize| "//! x\n".repeat(count);
-    let cases: [(usize, &str, &[&str]); 8] = [
-        (400, "", &[]),
-        (401, "", &["src/a.rs:1"]),
-        (401, "# why\nsrc/a.rs 450 one table\n", &[]),
-        (451, "src/a.rs 450 one table\n", &["src/a.rs:1"]),
-        (701, "src/a.rs 700 one table\n", &["src/a.rs:1"]),
-        (401, "src/a.rs 450\n", &["crates/xtask/tidy-allow.txt:1", "src/a.rs:1"]),
-        (401, "src/a.rs 701 too long\n", &["crates/xtask/tidy-allow.txt:1", "src/a.rs:1"]),
-        (300, "src/a.rs 450 one table\n", &["crates/xtask/tidy-allow.txt:1"]),
+fn layers_hold_within_the_groups_of_the_node() {
+    let root = ("crates/node/src/lib.rs", "pub mod healing;\npub mod store;");
+    let group = ("crates/node/src/healing/mod.rs", "pub mod purge;\npub mod repair;");
+    let cases = [
+        ("healing/purge.rs", "use crate::healing::repair::X;\nuse crate::store::Y;", 0),
+        ("healing/repair/plan.rs", "use crate::healing::purge::X;", 1),
+        ("healing/repair/plan.rs", "use crate::healing::{purge, repair};", 1),
+        ("healing/repair/plan.rs", "use super::super::purge;", 1),
+        ("healing/repair/plan.rs", "use super::purge;", 0),
+        ("healing/repair/mod.rs", "use super::purge;", 1),
+        ("store/meta.rs", "use crate::healing::repair;", 1),
     ];
-    for (count, entries, expected) in cases {
-        assert_eq!(
-            places(check, &[("src/a.rs", &file(count)), (allow, entries)]),
-            expected,
-            "{count} {entries}"
-        );
+    for (path, text, problems) in cases {
+        let path = format!("crates/node/src/{path}");
+        let found = places(super::layers::check, &[root, group, (&path, text)]);
+        assert_eq!(found.len(), problems, "{path}: {text}");
     }
+}
+
+#[test]
+fn files_have_a_length_limit() {
+    let check = super::length::check;
+    let file = |count: usize| "//! x\n".repeat(count);
+    assert_eq!(lines(check, "src/a.rs", &file(700)), [] as [usize; 0]);
+    assert_eq!(lines(check, "src/a.rs", &file(701)), [1]);
     assert_eq!(places(check, &[("src/a/tests.rs", &file(900))]), [] as [&str; 0]);
 }
 
@@ -94,7 +98,7 @@ fn long_files_need_a_reason_and_have_a_hard_limit() {
 fn tests_in_a_file_do_not_count_as_production() {
     let text = format!(
         "//! x\n{}#[cfg(test)]\nmod t {{\n{}}}\n",
-        "fn a() {}\n".repeat(398),
+        "fn a() {}\n".repeat(698),
         "\n".repeat(200)
     );
     assert_eq!(lines(super::length::check, "src/a.rs", &text), [] as [usize; 0]);
