@@ -33,6 +33,7 @@ mod flags;
 mod keyspace;
 mod load;
 mod log;
+mod log_targets;
 mod manual;
 mod meter;
 mod node;
