@@ -11,6 +11,7 @@ mod compat;
 pub mod cli;
 pub mod demo;
 pub mod dev;
+pub mod local;
 mod operator;
 mod join;
 

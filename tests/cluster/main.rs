@@ -57,6 +57,7 @@ mod typed;
 
 mod hints;
 mod long_siblings;
+mod in_process;
 mod keyspaces;
 mod keyspaces_apart;
 

@@ -42,6 +42,7 @@ mod dispatch;
 mod routing;
 mod cluster;
 mod link;
+pub mod connection;
 mod retry;
 mod profile;
 mod session;

@@ -38,7 +38,7 @@ use atoll_protocol::time::WallTime;
 use rustls_pki_types::UnixTime;
 
 pub(crate) use cli::{Cli, Outcome};
-pub(crate) use cluster::{Cluster, connect, replicas_equal};
+pub(crate) use cluster::{Cluster, connect, connected, replicas_equal};
 pub(crate) use collector::Collector;
 pub(crate) use dev::DevCluster;
 pub(crate) use folder::{CLUSTER, Folder};

@@ -13,9 +13,10 @@ use atoll_protocol::units::is_host_and_port;
 use atoll_quic::{CredentialPaths, Credentials, Endpoint, EndpointConfig, Stamp};
 
 use super::Client;
+use crate::connection::Connection;
 use crate::dispatch::{Deps, Dispatcher};
 use crate::error::Error;
-use crate::link::{Dialer, Renewal};
+use crate::link::{Dialer, Link, QuicDialer, Renewal};
 use crate::profile::{DcFailover, Profile, ProfileError, ProfileFile, Role};
 use crate::runtime;
 
@@ -205,7 +206,29 @@ impl ClientBuilder {
         }
         let endpoint = Endpoint::bind(EndpointConfig::client(credentials, runtime::spawner()))
             .map_err(|error| Error::Socket(Arc::new(error)))?;
-        let dialer = Dialer::new(endpoint, named, Renewal::new(paths, stamp));
+        let dialer = QuicDialer::new(endpoint, named, Renewal::new(paths, stamp));
+        self.start(Dialer::Quic(dialer), dc).await
+    }
+
+    /// Connects over an existing connection, and sends every request to its node. `LOCAL` means the datacenter of that node. Seeds,
+    /// credentials, cluster and datacenter are ignored. The client does not reconnect.
+    ///
+    /// # Errors
+    /// [`Error::Configuration`] for invalid settings, or if the other end is not a node; [`Error::Unreachable`] if it does not answer.
+    pub async fn connect_over(self, connection: impl Connection) -> Result<Client, Error> {
+        let mut problems = self.request_problems();
+        match Link::start(connection) {
+            Some(link) if problems.is_empty() => {
+                let (seed, dc) = (link.node().to_string(), link.dc().clone());
+                return self.seeds([seed]).start(Dialer::Fixed(link), Some(dc)).await;
+            }
+            Some(_) => {}
+            None => problems.push("connection: the other end is not a node".to_owned()),
+        }
+        Err(Error::Configuration { problems })
+    }
+
+    async fn start(self, dialer: Dialer, dc: Option<Name>) -> Result<Client, Error> {
         let Self { seeds, profile, retry_budget_percent: budget_percent, trace_share, .. } = self;
         let connect_timeout = self.connect_timeout;
         #[expect(
@@ -226,6 +249,18 @@ impl ClientBuilder {
         Ok(Client { dispatcher, profile: Arc::new(profile) })
     }
 
+    /// What is wrong with the settings that do not depend on the kind of connection.
+    fn request_problems(&self) -> Vec<String> {
+        let mut problems = Vec::new();
+        if !(0.0..=1.0).contains(&self.trace_share) {
+            problems.push(format!("trace_share: {} is not from 0 to 1", self.trace_share));
+        }
+        if self.profile.deadline.is_zero() {
+            problems.push("deadline: it must be above zero".to_owned());
+        }
+        problems
+    }
+
     fn check(&self) -> Result<(CredentialPaths, Option<Name>, Option<Name>), Error> {
         let mut problems = Vec::new();
         let mut name = |setting: &str, text: Option<&String>| {
@@ -240,12 +275,7 @@ impl ClientBuilder {
         for seed in self.seeds.iter().filter(|seed| !is_host_and_port(seed)) {
             problems.push(format!("seeds: `{seed}` is not host:port, such as `10.0.0.1:7411`"));
         }
-        if !(0.0..=1.0).contains(&self.trace_share) {
-            problems.push(format!("trace_share: {} is not from 0 to 1", self.trace_share));
-        }
-        if self.profile.deadline.is_zero() {
-            problems.push("deadline: it must be above zero".to_owned());
-        }
+        problems.extend(self.request_problems());
         match &self.credentials {
             Some(paths) if problems.is_empty() => Ok((paths.clone(), cluster, dc)),
             Some(_) => Err(Error::Configuration { problems }),

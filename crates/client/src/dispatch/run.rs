@@ -162,7 +162,11 @@ impl Run<'_> {
 
     /// The best node that was not asked yet.
     fn choose(&self, snapshot: &Snapshot, now: Instant) -> Option<NodeIndex> {
-        if let Aim::Node(name) = &self.job.aim {
+        let only = match &self.job.aim {
+            Aim::Node(name) => Some(name),
+            Aim::Key { .. } | Aim::Anyone => self.dispatcher.dialer.fixed_node(),
+        };
+        if let Some(name) = only {
             let (node, _) = snapshot.peer_by_name(name)?;
             return (!self.was_asked(snapshot, node)).then_some(node);
         }

@@ -15,7 +15,16 @@ use crate::error::Error;
 
 /// Makes links. Cheap to clone; the last handle closes all connections.
 #[derive(Clone, Debug)]
-pub(crate) struct Dialer {
+pub(crate) enum Dialer {
+    /// Dials any node.
+    Quic(QuicDialer),
+    /// Has one link, whose connection the application has supplied.
+    Fixed(Arc<Link>),
+}
+
+/// Makes QUIC connections.
+#[derive(Clone, Debug)]
+pub(crate) struct QuicDialer {
     endpoint: Endpoint,
     cluster: Name,
     renewal: Renewal,
@@ -35,13 +44,57 @@ pub(crate) struct Target {
 }
 
 impl Dialer {
+    /// A link to whichever node of the cluster answers at `address`.
+    pub(crate) async fn dial_seed(&self, address: &str) -> Result<Arc<Link>, Error> {
+        match self {
+            Self::Quic(quic) => quic.dial_seed(address).await,
+            Self::Fixed(link) => if_open(link),
+        }
+    }
+
+    /// A link to exactly the node of `target`.
+    pub(crate) async fn dial_node(&self, target: &Target) -> Result<Arc<Link>, Error> {
+        match self {
+            Self::Quic(quic) => quic.dial_node(target).await,
+            Self::Fixed(link) if *link.node() == target.node => if_open(link),
+            Self::Fixed(link) => {
+                let reason = format!("this client is connected only to {}", link.node());
+                Err(Error::unreachable(target.node.as_str(), &reason))
+            }
+        }
+    }
+
+    /// The node that gets all requests, if there is only one link.
+    pub(crate) fn fixed_node(&self) -> Option<&Name> {
+        match self {
+            Self::Quic(_) => None,
+            Self::Fixed(link) => Some(link.node()),
+        }
+    }
+
+    /// Closes every connection at once, and makes no more.
+    pub(crate) fn close(&self) {
+        match self {
+            Self::Quic(quic) => quic.endpoint.close(CloseCode::Done, "the client was closed"),
+            Self::Fixed(link) => link.connection.close(),
+        }
+    }
+}
+
+fn if_open(link: &Arc<Link>) -> Result<Arc<Link>, Error> {
+    if link.is_closed() {
+        return Err(Error::unreachable(link.node().as_str(), &link.end_reason()));
+    }
+    Ok(Arc::clone(link))
+}
+
+impl QuicDialer {
     /// Dials from `endpoint` to nodes of `cluster`.
     pub(crate) fn new(endpoint: Endpoint, cluster: Name, renewal: Renewal) -> Self {
         Self { endpoint, cluster, renewal }
     }
 
-    /// A link to whichever node of the cluster answers at `address`.
-    pub(crate) async fn dial_seed(&self, address: &str) -> Result<Arc<Link>, Error> {
+    async fn dial_seed(&self, address: &str) -> Result<Arc<Link>, Error> {
         let expected = ExpectedPeer::AnyNode { cluster: self.cluster.clone() };
         let addresses = resolve(address, address).await?;
         tokio::select! {
@@ -52,8 +105,7 @@ impl Dialer {
         }
     }
 
-    /// A link to exactly the node of `target`.
-    pub(crate) async fn dial_node(&self, target: &Target) -> Result<Arc<Link>, Error> {
+    async fn dial_node(&self, target: &Target) -> Result<Arc<Link>, Error> {
         let Target { address, dc, rack, node } = target;
         let Some(address) = address else {
             return Err(Error::unreachable(node.as_str(), &"the topology has no address for it"));
@@ -68,10 +120,6 @@ impl Dialer {
         self.dial(node.as_str(), &addresses, &expected).await
     }
 
-    /// Closes every connection at once, and makes no more.
-    pub(crate) fn close(&self) {
-        self.endpoint.close(CloseCode::Done, "the client was closed");
-    }
 
     async fn dial(
         &self,

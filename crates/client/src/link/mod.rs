@@ -22,10 +22,11 @@ use atoll_protocol::ids::Name;
 use atoll_protocol::limits::{CONNECTION_REQUEST_BYTES_MAX, CONNECTION_REQUESTS_MAX};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{self, Failure, Features, NOTICE, Reply};
-use atoll_quic::{CloseCode, Connection, IDLE_TIMEOUT, SendError};
+use atoll_quic::{IDLE_TIMEOUT, SendError};
 use parking_lot::Mutex;
 use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
 
+use crate::connection::Connection;
 use crate::runtime;
 use pending::Pending;
 
@@ -35,7 +36,7 @@ mod pending;
 mod refused;
 mod renewal;
 
-pub(crate) use dial::{Dialer, Target};
+pub(crate) use dial::{Dialer, QuicDialer, Target};
 pub(crate) use peer::{Condition, Peer};
 pub(crate) use renewal::Renewal;
 
@@ -45,9 +46,6 @@ const BATCH_FRAMES: usize = 64;
 /// Longest time for which a link that let a request time out is avoided; the next reply ends it. A second beyond QUIC's
 /// idle time-out, so that a dead link has closed before a request relies on it again.
 const SUSPICION: Duration = IDLE_TIMEOUT.saturating_add(Duration::from_secs(1));
-
-/// Pause between two looks whether a goodbye has been sent.
-const GOODBYE_POLL: Duration = Duration::from_millis(1);
 
 /// Why no request is sent to a node that has said so.
 const STOPPING: &str = "it is stopping";
@@ -66,7 +64,7 @@ const _: () = assert!(REQUEST_BYTES_MAX as usize <= CONNECTION_REQUEST_BYTES_MAX
 pub(crate) struct Link {
     node: Name,
     dc: Name,
-    connection: Connection,
+    connection: Arc<dyn Connection>,
     shared: Arc<Shared>,
     /// When a request timed out, and how much had been heard by then.
     timed_out: Mutex<Option<(Instant, u64)>>,
@@ -77,7 +75,7 @@ pub(crate) struct Link {
     /// What the node understands, once it was asked.
     features: OnceCell<Features>,
     /// When another one takes its place, before a certificate ends.
-    replace_at: Instant,
+    replace_at: Option<Instant>,
     /// When it was made: the times of `burst` count from here.
     started: Instant,
     burst: Mutex<Burst>,
@@ -122,8 +120,9 @@ pub(crate) enum CallError {
 
 impl Link {
     /// Starts reading from `connection`. The certificate names the node; `None` if it is no node.
-    pub(crate) fn start(connection: Connection) -> Option<Arc<Self>> {
-        let Role::Node { dc, node, .. } = &connection.identity().role else { return None };
+    pub(crate) fn start(connection: impl Connection) -> Option<Arc<Self>> {
+        let connection = Arc::new(connection);
+        let Role::Node { dc, node, .. } = &connection.node().role else { return None };
         let (dc, node) = (dc.clone(), node.clone());
         let shared = Arc::new(Shared {
             pending: Pending::new(),
@@ -135,7 +134,7 @@ impl Link {
         let requests = Semaphore::new(REQUESTS_MAX);
         let bytes = Semaphore::new(REQUEST_BYTES_MAX as usize);
         let timed_out = Mutex::new(None);
-        let (features, replace_at) = (OnceCell::new(), renewal::replace_at(connection.ends_at()));
+        let (features, replace_at) = (OnceCell::new(), connection.expires_at().map(renewal::replace_at));
         Some(Arc::new(Self {
             node,
             dc,
@@ -250,20 +249,14 @@ impl Link {
     /// Closes the connection, and returns when the node has been sent the goodbye: without one it would take the connection for alive
     /// until QUIC's idle time-out.
     pub(crate) async fn close(&self) {
-        if self.is_closed() {
-            return;
-        }
-        let sent = || self.connection.path().sent_bytes;
-        let before = sent();
-        self.connection.close(CloseCode::Done, "the client was closed");
-        while sent() == before {
-            tokio::time::sleep(GOODBYE_POLL).await;
+        if !self.is_closed() {
+            self.connection.shutdown().await;
         }
     }
 
     /// True once another link is to be used, because a certificate ends soon.
     pub(super) fn is_due(&self, now: Instant) -> bool {
-        now >= self.replace_at
+        self.replace_at.is_some_and(|at| now >= at)
     }
 
     /// True if the node has ever replied on it.
@@ -300,7 +293,7 @@ impl Link {
 
 impl Drop for Link {
     fn drop(&mut self) {
-        self.connection.close(CloseCode::Done, "");
+        self.connection.close();
     }
 }
 
@@ -308,9 +301,11 @@ fn says_stopping(notice: &Frame) -> bool {
     matches!(wire::from_frame(notice), Ok(Reply::Failed(Failure::NotServing { .. })))
 }
 
-async fn read_replies(connection: Connection, shared: Arc<Shared>) {
+async fn read_replies(connection: Arc<impl Connection>, shared: Arc<Shared>) {
     let mut frames = Vec::with_capacity(BATCH_FRAMES);
-    while connection.recv_many(&mut frames, BATCH_FRAMES).await > 0 {
+    let reason = loop {
+        if let Err(reason) = connection.receive(&mut frames, BATCH_FRAMES).await {
+ break reason; }
         shared.heard.fetch_add(1, Ordering::Relaxed);
         for frame in frames.drain(..) {
             if frame.request == NOTICE {
@@ -319,8 +314,8 @@ async fn read_replies(connection: Connection, shared: Arc<Shared>) {
                 shared.pending.complete(frame);
             }
         }
-    }
+    };
     // Only this task sets it, and before it fails the requests that will read it.
-    let _ = shared.ended.set(connection.closed().await.to_string());
+    let _ = shared.ended.set(reason);
     shared.pending.end();
 }

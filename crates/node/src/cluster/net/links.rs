@@ -11,10 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::frame::Frame;
+use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wire::Kind;
 
 use super::clients::Clients;
+use super::local::LocalLink;
 use super::peers::{AfterDrop, Peers};
 use super::stop_notice::StopNotice;
 use super::{Handler, Link, LinkChange, LinkClose, PeerLink, Protocol, Transport};
@@ -111,6 +113,25 @@ impl LinkServer {
                 server.handler.on_peer_lost(peer);
             }
         });
+    }
+
+    /// Opens an in-process link from `caller` to `node`, which is this node, and returns the caller's end.
+    pub(crate) fn serve_local(&self, caller: Identity, node: Identity) -> LocalLink {
+        let (at_caller, at_node) = LocalLink::pair(caller, node);
+        if self.tasks.is_stopping() {
+            return at_caller;
+        }
+        let (link, stopped) = (Arc::new(at_node), self.tasks.cancelled());
+        self.serve_client(link.clone());
+        // The transport closes only its own links when the node stops.
+        self.tasks.spawn("local-link", async move {
+            tokio::select! {
+                biased;
+                () = stopped => link.close(LinkClose::Shutdown),
+                _ = link.closed() => {}
+            }
+        });
+        at_caller
     }
 
     /// Hands on the datagrams of a peer's link until it breaks.

@@ -8,12 +8,14 @@
 //! ```
 //!
 //! Invariants
-//! - The identity of a link comes from its certificate ([`Link::identity`]), never from a frame.
+//! - The identity of a link comes from its certificate ([`Link::identity`]), never from a frame. That of an in-process link
+//!   (`local`) comes from the code that opens it.
 //! - Sending never blocks: a full outbox is an error with a name.
 //! - A client's request is read only when its answer has a slot in the outbox (`clients.rs`).
 
 mod faults;
 mod links;
+mod local;
 mod stop_notice;
 mod duplicate_node;
 mod renewal;
@@ -51,6 +53,7 @@ pub use duplicate_node::Admission;
 pub use faults::{EmulatedLinks, FaultPolicy, Faults, Peer as EmulatedPeer};
 pub use health::{Greeting, LastContact, PeerHealth};
 pub use links::{LinkServer, serve_links};
+pub use local::LocalLink;
 pub use peer_state::QUIET_AFTER;
 pub use peers::{PeerState, Peers};
 pub use quic::QuicTransport;

@@ -20,6 +20,7 @@
 
 mod check;
 mod join;
+mod local;
 mod start;
 mod topology;
 mod open_files;
@@ -72,6 +73,7 @@ pub use check::{Checked, check};
 pub use data::{Claim, Data, DataDisks};
 pub use error::StartError;
 pub use join::join;
+pub use local::LocalConnector;
 pub use opening::StartState;
 pub use pace::Pacing;
 pub use parts::NodeParts;
@@ -314,7 +316,7 @@ impl Node {
         env.sleep_until(heard.max(env.mono().after(FAREWELL))).await;
         peers.close_all();
         let goodbyes = env.mono().after(GOODBYE_MAX);
-        // Who is gone does not answer a goodbye, and need not.
+        // Peers that are down cannot acknowledge the shutdown notice.
         let _ = env.until(goodbyes, self.transport.close()).await;
         tasks.stop().await;
         storage_tasks.stop().await;
