@@ -49,7 +49,7 @@ struct Arguments {
     #[arg(long, default_value = "redis-server")]
     redis: OsString,
     /// The folder with the jars of Cassandra 5
-    #[arg(long, default_value = "benches/services/target/cassandra")]
+    #[arg(long, default_value = "benches/rivals/target/cassandra")]
     cassandra: PathBuf,
     /// Folder of all clusters; must not exist
     #[arg(long, default_value = "services-clusters")]
@@ -166,7 +166,7 @@ async fn beside_cassandra(arguments: &Arguments) -> Result<(), Failure> {
     let jar = cassandra::jar(&arguments.cassandra, "cassandra-all");
     let (Some(jar), Some(java)) = (jar, server::version("java".as_ref()).await?) else {
         return skip(
-            "Cassandra needs Java 17 and its jars; benches/services/README.md says how to fetch them",
+            "Cassandra needs Java 17 and its jars; benches/rivals/services/README.md says how to fetch them",
         );
     };
     println!("\n{}, {java}", jar.file_stem().unwrap_or_default().display());
