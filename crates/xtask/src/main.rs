@@ -1,7 +1,8 @@
 //! Developer commands, run as `cargo xtask COMMAND`; nothing here ships.
 //!
-//! - `ci [--fast | --all]` runs what CI runs, in order, and stops at the first failure.
+//! - `ci [--fast | --all]` runs what CI runs.
 //! - `dist` makes packages.
+//! - `lint-scripts` lints Python and shell scripts.
 //! - `monitoring` makes the alerts and the dashboard.
 //! - `sim …` runs the deterministic simulator.
 //! - `test [FILTER]` runs the tests of what has changed.
@@ -15,6 +16,7 @@ mod test;
 
 mod ci;
 mod dist;
+mod scripts;
 mod sim;
 mod timezones;
 
@@ -22,6 +24,7 @@ mod tidy;
 
 mod monitoring;
 
+mod process;
 mod repository;
 mod source;
 
@@ -32,6 +35,7 @@ usage: cargo xtask COMMAND
                          and Terraform deployments
   dist [--out DIR]       build the Debian package, the archive and the container file, in target/dist
   dist --binary PATH     the same from a program that is built, and those beside it
+  lint-scripts           ruff, mypy and shellcheck
   monitoring             rebuild monitoring/ from the figures
   monitoring --short DIR the same below DIR, with alerts that take seconds, for tests
   sim --seeds N [--from S] [--time SPAN]     simulate seeds; `sim run --help` has the rest
@@ -62,6 +66,7 @@ fn main() -> ExitCode {
         ["sim", arguments @ ..] => sim::run(arguments).unwrap_or_else(refuse),
         ["test"] => test::run(&root, None),
         ["test", filter] => test::run(&root, Some(filter)),
+        ["lint-scripts"] => ExitCode::from(scripts::lint(&root)),
         ["tidy"] => tidy::run(&root),
         ["timezones", source] => timezones::run(&root, &PathBuf::from(source)),
         ["help" | "--help" | "-h"] => {

@@ -7,12 +7,14 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
-use crate::ci::{cargo, exit_code};
+use crate::process::{cargo, exit_code};
 use crate::say;
 
 /// Folders with their packages, and whether the simulator runs their code.
-const PACKAGES: [(&str, &str, Simulated); 11] = [
-    ("src/", "atolldb", Simulated::Yes),
+const PACKAGES: [(&str, &str, Simulated); 13] = [
+    ("src/", "atolldb", Simulated::No),
+("crates/node/", "atoll-node", Simulated::Yes),
+("crates/format/", "atoll-format", Simulated::No),
     ("crates/protocol/", "atoll-protocol", Simulated::Yes),
     ("crates/storage/", "atoll-storage", Simulated::Yes),
     ("crates/sim/", "atoll-sim", Simulated::Yes),
@@ -24,9 +26,6 @@ const PACKAGES: [(&str, &str, Simulated); 11] = [
     ("crates/xtask/", "xtask", Simulated::No),
     ("loadgen/", "atoll-loadgen", Simulated::No),
 ];
-
-/// The command line, which the simulator does not run although it is in the node's package.
-const COMMAND_LINE: &str = "src/cli/";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Simulated {
@@ -57,8 +56,7 @@ fn commands<'a>(changed: &[&str], filter: Option<&'a str>) -> Vec<Vec<&'a str>> 
     let packages: BTreeSet<&str> =
         changed.iter().filter_map(|path| Some(package_of(path)?.1)).collect();
     let is_simulated = |path: &&str| {
-        !path.starts_with(COMMAND_LINE)
-            && package_of(path).is_some_and(|(.., simulated)| *simulated == Simulated::Yes)
+        package_of(path).is_some_and(|(.., simulated)| *simulated == Simulated::Yes)
     };
     let mut commands: Vec<Vec<&str>> = packages
         .iter()

@@ -1,14 +1,21 @@
-//! `cargo xtask ci`: what CI runs, in order, stopping at the first failure with that step's exit code.
+//! `cargo xtask ci`: everything that CI checks. It needs a C compiler, and a registry for cargo.
 //!
-//! The steps are data (`plan`), running them is a loop (`run`). Each step prints its command before it starts and its
-//! duration when it ends. Needed are a C compiler, and a registry for cargo.
+//! 1. The quick checks run first, and then the tests are built.
+//! 2. `cargo test --workspace` runs in one lane. Its black-box tests mostly wait for timers.
+//! 3. All other checks run in a second lane at the lowest CPU priority, and stop at their first failure.
+//!
+//! The output of the tests is printed last.
 
 use std::collections::BTreeSet;
+use std::fs::File;
+use std::io;
+use std::thread::available_parallelism;
 use std::path::Path;
-use std::process::{Command, ExitCode, Stdio};
+use std::process::{Command, ExitCode};
 use std::time::Instant;
 
-use crate::{say, target_dir, tidy};
+use crate::process::{cargo, exit_code, is_installed};
+use crate::{say, scripts, target_dir, tidy};
 
 /// How much of the plan to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +39,9 @@ enum Step {
     Tidy,
     /// Checks that the node is compiled with the same features for tests, the program and the simulator.
     Features,
-    /// `cargo clippy` in a workspace beside this one: its folder, and its features. Only what its lints deny is an error.
+    /// The linters of Python and shell scripts.
+    LintScripts,
+    /// `cargo` in another workspace: its folder, and the arguments. Its default features need a C++ compiler, and are off.
     Beside(&'static str, &'static [&'static str]),
     /// The simulator that was built with the tests, with these arguments.
     Simulator(&'static [&'static str]),
@@ -47,69 +56,94 @@ enum Step {
 const RUSTDOCFLAGS: &str =
     "-D warnings -A rustdoc::private_intra_doc_links -A rustdoc::invalid_html_tags";
 
-/// The profile of dependencies in `Cargo.toml`, so that workspaces beside this one find them built.
-const PROFILE: [&str; 4] = [
-    "--config",
-    "profile.dev.debug='line-tables-only'",
-    "--config",
-    "profile.dev.package.'*'.opt-level=2",
-];
+/// The command of the first lane.
+const TESTS: [&str; 3] = ["test", "--workspace", "--no-fail-fast"];
 
-/// Runs the steps of `scope`.
-///
-/// Nothing is printed after the last step: what it says last is what the whole says last.
+/// The niceness of the second lane.
+const LOWEST_PRIORITY: i32 = 19;
+
+/// Runs the checks of `scope`.
 pub(crate) fn run(root: &Path, scope: Scope) -> ExitCode {
-    let steps = plan(scope);
-    let count = steps.len();
-    for (step, number) in steps.into_iter().zip(1..) {
-        say(&format!("==> {number} of {count}: {}", step.describe()));
+    let result = run_steps(root, &first_steps(scope)).and_then(|()| match scope {
+        Scope::WithoutTests => run_steps(root, &second_lane(scope)),
+        Scope::Full | Scope::WithPackages => run_lanes(root, scope).unwrap_or_else(|error| {
+            eprintln!("ci: cannot run the tests: {error}");
+            Err(1)
+        }),
+    });
+    result.map_or_else(ExitCode::from, |()| ExitCode::SUCCESS)
+}
+
+/// Runs `steps` in order. The error is the exit code of the first one that fails.
+fn run_steps(root: &Path, steps: &[Step]) -> Result<(), u8> {
+    for step in steps {
+        say(&format!("==> {}", step.describe()));
         let started = now();
         let code = step.perform(root);
-        if number == count {
-            return ExitCode::from(code);
-        }
         if code != 0 {
             say(&format!("ci: `{}` failed with exit code {code}", step.describe()));
-            return ExitCode::from(code);
+            return Err(code);
         }
         say(&format!("    {:.1} s", started.elapsed().as_secs_f64()));
     }
-    ExitCode::SUCCESS
+    Ok(())
 }
 
-/// The steps in order: cheap and telling ones first, the tests last.
-fn plan(scope: Scope) -> Vec<Step> {
-    let mut steps = vec![
-        Step::Cargo(&["fmt", "--all", "--check"]),
-        Step::Tidy,
-        Step::Features,
-        Step::Cargo(&["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]),
-        Step::Docs(&["doc", "--workspace", "--no-deps", "--keep-going"]),
-        Step::Beside("benches/costs", &[]),
-        Step::Beside("benches/engines", &["--no-default-features"]),
-        Step::Beside("benches/healing", &[]),
-        Step::Beside("benches/services", &[]),
-        Step::Beside("benches/wire", &[]),
-        Step::Beside("fuzz", &["--no-default-features"]),
-        Step::Script("monitoring/tests/run quick"),
-        Step::Deny(&["deny", "check", "--hide-inclusion-graph", "bans", "licenses", "sources"]),
-    ];
-    if scope == Scope::WithPackages {
-        steps.push(Step::Cargo(&["xtask", "dist"]));
-        steps.push(Step::Script("tests/packages/ten-steps.sh"));
-        steps.push(Step::Script("terraform/tests/run full"));
-        steps.push(Step::Script("monitoring/tests/run full"));
+fn run_lanes(root: &Path, scope: Scope) -> io::Result<Result<(), u8>> {
+    let path = target_dir(root).join("ci-tests.log");
+    let log = File::create(&path)?;
+    let mut tests = cargo(root).args(TESTS).stdout(log.try_clone()?).stderr(log).spawn()?;
+    say(&format!("==> cargo {}: in the background, into {}", TESTS.join(" "), path.display()));
+    if let Err(error) = rustix::process::nice(LOWEST_PRIORITY) {
+        say(&format!("ci: the other checks run at normal priority: {error}"));
     }
-    if scope != Scope::WithoutTests {
+    let checked = run_steps(root, &second_lane(scope));
+    let passed = tests.wait()?.success();
+    // The output of passed tests would bury the failure of a check.
+    if checked.is_ok() || !passed {
+        io::copy(&mut File::open(path)?, &mut io::stdout())?;
+    }
+    Ok(if passed { checked } else { Err(1) })
+}
+
+/// The steps that run alone.
+fn first_steps(scope: Scope) -> Vec<Step> {
+    let mut steps = vec![Step::Cargo(&["fmt", "--all", "--check"]), Step::Tidy, Step::Features, Step::LintScripts];
+    if scope == Scope::WithPackages {
         steps.extend([
-            Step::Script("terraform/tests/run quick"),
-            Step::Cargo(&["test", "--workspace", "--no-run"]),
-            Step::Simulator(&["run", "--seeds", "1000", "--time", "3m"]),
-            Step::Simulator(&["run", "--tier", "quic", "--seeds", "100", "--time", "1m"]),
-            Step::Simulator(&["enumerate", "--images", "30000"]),
-            Step::Cargo(&["test", "--workspace"]),
+            Step::Cargo(&["xtask", "dist"]),
+            Step::Script("tests/packages/ten-steps.sh"),
+            Step::Script("terraform/tests/run full"),
+            Step::Script("monitoring/tests/run full"),
         ]);
     }
+    if scope != Scope::WithoutTests {
+        steps.push(Step::Cargo(&["test", "--workspace", "--no-run"]));
+    }
+    steps
+}
+
+/// The steps that run beside the tests. The simulator is first: it does not take cargo's build lock, which the tests need to start.
+fn second_lane(scope: Scope) -> Vec<Step> {
+    let mut steps = Vec::new();
+    if scope != Scope::WithoutTests {
+        steps.extend([
+            Step::Simulator(&["run", "--seeds", "1000"]),
+            Step::Simulator(&["run", "--tier", "quic", "--seeds", "100"]),
+            Step::Simulator(&["enumerate", "--images", "30000"]),
+            Step::Script("terraform/tests/run quick"),
+            // `services` has no tests, and its drivers take minutes to build.
+            Step::Beside("benches/rivals", &["test", "-p", "engines"]),
+        ]);
+    }
+    steps.extend([
+        Step::Cargo(&["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]),
+        Step::Docs(&["doc", "--workspace", "--no-deps", "--keep-going"]),
+        Step::Beside("benches/rivals", &["clippy", "--all-targets"]),
+        Step::Beside("fuzz", &["clippy", "--all-targets"]),
+        Step::Script("monitoring/tests/run quick"),
+        Step::Deny(&["deny", "check", "--hide-inclusion-graph", "bans", "licenses", "sources"]),
+    ]);
     steps
 }
 
@@ -126,10 +160,8 @@ impl Step {
             Self::Features => "cargo tree: one set of features".to_owned(),
             Self::Simulator(arguments) => format!("cargo xtask sim {}", arguments.join(" ")),
             Self::Script(line) => line.to_owned(),
-            Self::Beside(folder, features) => {
-                let words = [&["cd", folder, "&& cargo clippy --all-targets"], features].concat();
-                words.join(" ")
-            }
+            Self::LintScripts => "cargo xtask lint-scripts".to_owned(),
+            Self::Beside(folder, arguments) => format!("cd {folder} && cargo {} --no-default-features", arguments.join(" ")),
         }
     }
 
@@ -151,7 +183,8 @@ impl Step {
                 let mut script = Command::new(root.join(path));
                 exit_code(script.args(arguments.split_whitespace()).current_dir(root))
             }
-            Self::Beside(folder, features) => exit_code(&mut beside(root, folder, features)),
+            Self::LintScripts => scripts::lint(root),
+Self::Beside(folder, arguments) => exit_code(&mut beside(root, folder, arguments)),
             Self::Deny(arguments) => match install_deny(root) {
                 0 => exit_code(cargo(root).args(arguments)),
                 // The registry may be a mirror that lacks it. Nothing of the product needs it.
@@ -164,13 +197,6 @@ impl Step {
             },
         }
     }
-}
-
-/// Cargo, in the folder `root`.
-pub(crate) fn cargo(root: &Path) -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    command.current_dir(root);
-    command
 }
 
 /// Fails if a dependency of the program or the simulator has other features than in `cargo test --workspace`: each set of features
@@ -194,35 +220,22 @@ fn check_features(root: &Path) -> u8 {
     u8::from(!differing.is_empty())
 }
 
-/// Checks the workspace in `folder`, with the target directory of this one.
-fn beside(root: &Path, folder: &str, features: &[&str]) -> Command {
+/// Cargo for the workspace in `folder`, with the target directory of this one.
+fn beside(root: &Path, folder: &str, arguments: &[&str]) -> Command {
     let mut command = cargo(&root.join(folder));
     command.env("CARGO_TARGET_DIR", target_dir(root));
-    command.args(["clippy", "--all-targets"]).args(PROFILE).args(features);
+    command.args(arguments).arg("--no-default-features");
     command
 }
 
 /// Installs cargo-deny unless it is there. Without optimisation that takes a minute, with it several.
 fn install_deny(root: &Path) -> u8 {
-    let mut version = cargo(root);
-    version.args(["deny", "--version"]).stdout(Stdio::null()).stderr(Stdio::null());
-    if version.status().is_ok_and(|status| status.success()) {
+    if is_installed(cargo(root).arg("deny")) {
         return 0;
     }
     let mut install = cargo(root);
     install.args(["install", "cargo-deny", "--version", "0.22.2", "--locked", "--quiet"]);
     exit_code(install.args(["--debug", "--config", "profile.dev.debug=false"]))
-}
-
-/// Runs `command` to its end. A command that cannot start or dies from a signal counts as 1.
-pub(crate) fn exit_code(command: &mut Command) -> u8 {
-    match command.status() {
-        Ok(status) => status.code().map_or(1, |code| u8::try_from(code).unwrap_or(1)),
-        Err(error) => {
-            eprintln!("ci: cannot start {:?}: {error}", command.get_program());
-            1
-        }
-    }
 }
 
 #[expect(clippy::disallowed_methods, reason = "a developer's tool may time itself")]

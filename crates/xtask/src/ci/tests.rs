@@ -1,12 +1,16 @@
 //! The plan is data: its order and its scope are checked here, running it is not.
 
-use super::{Scope, Step, plan};
+use super::{Scope, Step, first_steps, second_lane};
+
+fn plan(scope: Scope) -> Vec<Step> {
+[first_steps(scope), second_lane(scope)].concat()
+}
 
 #[test]
 fn fast_leaves_out_the_tests_and_nothing_else() {
     let is_test = |step: &Step| {
         let described = step.describe();
-        described.starts_with("cargo test --workspace")
+        described.contains("cargo test")
             || described.starts_with("cargo xtask sim")
             || described == "terraform/tests/run quick"
     };
@@ -40,22 +44,19 @@ fn every_step_says_what_it_runs() {
         "cargo fmt --all --check",
         "cargo xtask tidy",
         "cargo tree: one set of features",
+        "cargo xtask lint-scripts",
+        "cargo test --workspace --no-run",
+        "cargo xtask sim run --seeds 1000",
+        "cargo xtask sim run --tier quic --seeds 100",
+        "cargo xtask sim enumerate --images 30000",
+        "terraform/tests/run quick",
+        "cd benches/rivals && cargo test -p engines --no-default-features",
         "cargo clippy --workspace --all-targets -- -D warnings",
         "RUSTDOCFLAGS='-D warnings -A rustdoc::private_intra_doc_links -A rustdoc::invalid_html_tags' cargo doc --workspace --no-deps --keep-going",
-        "cd benches/costs && cargo clippy --all-targets",
-        "cd benches/engines && cargo clippy --all-targets --no-default-features",
-        "cd benches/healing && cargo clippy --all-targets",
-        "cd benches/services && cargo clippy --all-targets",
-        "cd benches/wire && cargo clippy --all-targets",
+        "cd benches/rivals && cargo clippy --all-targets --no-default-features",
         "cd fuzz && cargo clippy --all-targets --no-default-features",
         "monitoring/tests/run quick",
         "cargo deny check --hide-inclusion-graph bans licenses sources",
-        "terraform/tests/run quick",
-        "cargo test --workspace --no-run",
-        "cargo xtask sim run --seeds 1000 --time 3m",
-        "cargo xtask sim run --tier quic --seeds 100 --time 1m",
-        "cargo xtask sim enumerate --images 30000",
-        "cargo test --workspace",
     ];
     assert_eq!(described, expected);
 }
