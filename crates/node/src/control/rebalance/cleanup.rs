@@ -1,10 +1,10 @@
-//! Drops records of keyspaces in partitions that this node still owns, but only for other keyspaces.
+//! Per-key cleanup: in a partition that this node owns for only some keyspaces, drops the records of the other keyspaces.
 //!
-//! They do no harm: who gets a partition back compares itself with the others. But they take space. They lie between those of the
-//! other keyspaces, so that each is dropped by its key.
+//! These records waste space but are otherwise harmless, because a node that regains a partition compares it with the other
+//! replicas. They are interleaved with the records that stay, so each is dropped by its key.
 //!
-//! Invariant: their purge frontiers go first. With them, a record that is missing here would pass for purged once this node owns it
-//! again, and never come back.
+//! Invariant: their purge frontiers are deleted first. Otherwise, if the node owned the data again, it would treat the missing
+//! records as purged and never restore them.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,6 @@
-//! Gives up the data of keyspaces that were dropped long enough ago: the voter that decides on moves does.
+//! Erasure of dropped keyspaces: the first live voter, which also coordinates moves, proposes it when the retention period ends.
 //!
-//! From then on the keyspace has no replicas, and each node drops its records like any others that it does not own (`cleanup.rs`).
+//! An erased keyspace has no replicas, so each node drops its records like any others that it does not own (`cleanup.rs`).
 
 use std::time::Duration;
 

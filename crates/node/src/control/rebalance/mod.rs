@@ -1,5 +1,5 @@
-//! Moves data to its new owners when nodes join, leave or change their share, and when keyspaces get other replication factors
-//! (`factors.rs`).
+//! Rebalancing: moves data to its new owners when nodes join, leave or change weight, and when the replication factors of a
+//! keyspace change (`factors/mod.rs`).
 //!
 //! ```text
 //! topology: moves ─▶ take_over.rs copies ─copied─▶ mover.rs: joint ─▶ take_over.rs seals the old owner, copies the rest
@@ -7,16 +7,16 @@
 //!                    release.rs drops the data ◀─ settled ─ mover.rs ◀─────┘
 //! ```
 //!
-//! 1. The topology says which partitions are to have other owners (`protocol::topology::owners`). Each new owner copies what is to
-//!    be its own, from the owner that it follows, and counts for nothing meanwhile.
-//! 2. One voter, the *mover*, asks the new owners how far they are, and has the voters decide on the next step of each partition.
-//! 3. A partition is joint for a few seconds: requests ask the old and the new owner. The new one has the old one refuse requests
-//!    that were planned earlier, and compares itself with it once more. Then it has everything.
-//! 4. The old owner drops its copy when nothing that is under way needs it.
+//! 1. The topology lists the partitions that change owners (`protocol::topology::owners`). Each new owner copies its partitions
+//!    from the owner that it replaces, and does not count towards quorums yet.
+//! 2. One voter, the *mover*, polls the progress of the new owners and proposes each partition's next step to the voters.
+//! 3. The partition is *joint* for a few seconds: requests go to both the old and the new owner. The new owner asks the old one
+//!    to *seal* it, that is, to reject requests planned under an earlier epoch. After one more comparison it has all the data.
+//! 4. The old owner drops its copy once no request in flight needs it.
 //!
 //! Invariants
-//! - Without an epoch that says so nothing counts, and nothing is dropped.
-//! - The mover keeps nothing: what it needs is in the topology, or asked for again. Two movers at once do no harm.
+//! - A new owner counts, and an old owner drops data, only under a topology epoch that says so.
+//! - The mover has no persistent state: it reads the topology and polls the nodes. Two concurrent movers are harmless.
 //!
 //! Source: `docs/decisions/0022`.
 

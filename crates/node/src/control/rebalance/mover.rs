@@ -1,4 +1,5 @@
-//! Decides on the next step of each partition that moves: one voter does, the first that lives.
+//! Move coordination: the first live voter proposes the next step of each moving partition (make it joint, settle it, or roll
+//! back).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Which partitions may hold records that other nodes own now.
+//! Cleanup queue: tracks the partitions that may contain records which this node no longer owns, and when to drop them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

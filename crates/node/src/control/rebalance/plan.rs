@@ -1,4 +1,4 @@
-//! What this node takes over, and from whom.
+//! Transfer plan: the partitions that this node takes over, and the source nodes of each.
 
 use std::collections::{BTreeMap, BTreeSet};
 

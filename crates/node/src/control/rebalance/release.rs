@@ -1,13 +1,13 @@
-//! The old owner's side: drops what other nodes own now.
+//! Cleanup on the old owner: drops data that now belongs to other nodes.
 //!
-//! 1. What this node does not own any more, and takes over from no other node, is dropped some time after it lost it
-//!    (`pending_cleanup.rs`). After a start it may hold anything: it looks once which partitions it has.
-//! 2. While it hands over more, it waits and drops them together: each drop makes the engine rewrite its tables.
-//! 3. Partitions of which it owns nothing are dropped as a whole.
-//! 4. If it still owns a partition, but not for all keyspaces any more, the records of the others are dropped one by one
+//! 1. Data that this node neither owns nor is taking over is dropped after a delay (`pending_cleanup.rs`). After startup the
+//!    store may contain any partition, so the node checks once which ones it has.
+//! 2. While more partitions are being handed over, drops are batched, because each drop makes the engine rewrite its tables.
+//! 3. A partition that the node owns for no keyspace is dropped as a key range.
+//! 4. If it still owns the partition for some keyspaces, the records of the other keyspaces are dropped key by key
 //!    (`cleanup.rs`).
 //!
-//! Invariant: a partition is dropped only under a topology that gives it to others.
+//! Invariant: a partition is dropped only under a topology that assigns it to other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

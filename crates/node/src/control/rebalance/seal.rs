@@ -1,6 +1,6 @@
-//! The old owner's side of a joint partition: it stops accepting writes that the new owner does not get.
+//! Write fencing (*sealing*): the old owner of a joint partition stops accepting writes that the new owner would not receive.
 //!
-//! The successor of a lost owner has all other owners do so, in other datacenters too.
+//! The successor of a lost owner asks all remaining owners to seal the partition, including those in other datacenters.
 
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::Epoch;

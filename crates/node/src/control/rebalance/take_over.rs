@@ -1,4 +1,4 @@
-//! The new owner's side: copies what is to be its own, and finishes once the partition is joint.
+//! Partition transfer on the new owner: copies incoming partitions, and runs the final comparison once they are joint.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

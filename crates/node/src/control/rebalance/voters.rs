@@ -1,4 +1,4 @@
-//! What the deciders of moves share: how far the nodes are, and having the voters decide.
+//! RPC helpers for rebalancing: poll nodes for their progress, and propose topology edits to the voters.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

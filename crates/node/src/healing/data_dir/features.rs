@@ -1,7 +1,7 @@
-//! What the other nodes understand, and which of them keep the cluster from using a feature.
+//! Feature negotiation: which protocol features each peer supports, and which peers prevent the cluster from using one.
 //!
-//! A node says what it understands when it introduces itself. Of a node that this one has never met, because it was down all the
-//! while, the other nodes are asked.
+//! A node lists its features in its introduction. If a peer has been down so long that this node has never met it, this node asks
+//! the other peers for that peer's features.
 
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::topology::Edit;

@@ -1,15 +1,15 @@
-//! Fills a data directory that lacks what the node once had, until it may answer reads again.
+//! Replica rebuild: refills an empty or outdated data directory from the other replicas, until the node may serve reads again.
 //!
-//! 1. It is stored that the directory is being filled. Its purge frontiers are forgotten, since they speak of writes that it may
-//!    not have, and a new incarnation begins.
-//! 2. Every coordinator must have heard of the directory: from then on none counts an acknowledgement of the one before it
-//!    for a put under way. A coordinator that cannot be reached has given up its puts after [`PUT_MAX`].
-//! 3. Every partition is compared with every other owner that can be reached, twice: once to get what they have and to take over
-//!    their purge frontiers, and once more, because what came between may have been purged elsewhere.
-//! 4. Once enough owners were compared for each partition (`protocol::directory::CaughtUp`), the node serves under the next
-//!    generation, and tells all nodes.
+//! 1. The node persists that it is refilling. It deletes its purge frontiers, which cover writes that it may no longer have, and
+//!    begins a new incarnation.
+//! 2. It waits until every coordinator knows the new directory, so that no put in flight counts an acknowledgement from the
+//!    previous one. The puts of an unreachable coordinator have timed out after [`PUT_MAX`].
+//! 3. It compares every partition twice with every other reachable owner. The first pass fetches their records and adopts their
+//!    purge frontiers. The second is needed because records that arrived in between may have been purged elsewhere.
+//! 4. Once every partition has been compared with enough owners (`protocol::directory::CaughtUp`), the node serves reads under
+//!    the next generation of the directory, and notifies all nodes.
 //!
-//! Hints and the steady comparisons of `healing/repair` go on meanwhile; most records come by them.
+//! Hinted handoff and regular anti-entropy (`healing/repair`) continue meanwhile, and deliver most of the records.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

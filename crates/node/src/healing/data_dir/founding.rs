@@ -1,8 +1,10 @@
-//! A founder with a new data directory: it may be founding a cluster, or have lost its disk long after the cluster has grown.
+//! Cluster bootstrap: a founding node with a new data directory may be creating a cluster, or may have lost its disk long after
+//! the cluster has grown. This module tells the two cases apart.
 //!
-//! 1. If the founding file has no other node, there is no node to ask. The founder waits a few seconds for calls, and serves nothing.
-//! 2. Whenever a caller brings a topology that names another data directory for this node, the node stops answering reads, adopts the
-//!    topology, and is filled from the other replicas. That also holds after the wait.
+//! 1. If the initial topology file lists no other node, there is no peer to ask. The founder waits a few seconds for incoming
+//!    connections, and serves no requests meanwhile.
+//! 2. If a connecting peer has a topology that records a different data directory for this node, the node stops serving reads,
+//!    adopts that topology, and is refilled from the other replicas. This also applies after the wait has ended.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Presents this node's data directory to the others, and takes their verdicts.
+//! Introduction handshake: sends the state of this node's data directory to its peers, and records their verdicts.
 
 use atoll_protocol::directory::{Opinion, Presented, Progress, ServingState, Verdict};
 use atoll_protocol::ids::NodeIndex;

@@ -1,6 +1,7 @@
-//! What this node remembers of the others: their data directories, and what they understand.
+//! Persistent peer state: the last known data directory and the supported features of every other node.
 //!
-//! Invariant: a verdict leaves only after what follows from it is on disk.
+//! Invariant: a verdict is sent only after the resulting state is on disk. The exception is a full disk: the state is then kept
+//! in memory, and stored with the next update.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

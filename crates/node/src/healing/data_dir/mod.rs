@@ -1,20 +1,22 @@
-//! This node's data directory among the others: whether it has all that the node once acknowledged (`protocol::directory`).
+//! Data loss detection: checks with the peers that this node's data directory still has every write that the node acknowledged
+//! (`protocol::directory`). A replaced disk or a restored older copy fails the check, and is refilled from other replicas.
 //!
 //! ```text
-//! new connection ─▶ introduce ──Introduce──▶ answer: compare with what is remembered, store, un-count old acknowledgements
+//! new connection ─▶ introduce ──Introduce──▶ peer: compare with the known state, store, discount old acknowledgements
 //!                       ▲                      │
 //!                       └────── verdict ◀──────┘
-//! all verdicts ─▶ settle: serve reads │ fill.rs: catch up first, then introduce again
+//! all verdicts ─▶ serve reads, or catch up first (fill.rs) and introduce again
 //! ```
 //!
-//! 1. A started node mints under a new incarnation and answers no reads until every other node that can be reached has given its
-//!    verdict. Once all of them have confirmed the directory, the incarnation of the last clean stop goes on.
-//! 2. If one finds it outdated, it forgets its purge frontiers, takes writes, answers no reads, and catches up (`fill.rs`).
-//! 3. It remembers the others, too, durably: `memory.rs`.
+//! 1. After startup the node mints under a new incarnation, and serves no reads until every reachable peer has sent its verdict.
+//!    If all peers confirm the directory, the node resumes the incarnation of its last clean shutdown.
+//! 2. If any peer finds the directory outdated, the node deletes its purge frontiers and catches up (`fill.rs`). Meanwhile it
+//!    accepts writes but serves no reads.
+//! 3. The node persists the state of its peers' directories, to check them in the same way (`memory.rs`).
 //!
 //! Invariants
-//! - That a directory is being filled is stored before anything else follows from it, and so is its end.
-//! - What is remembered of another node is stored before the verdict leaves.
+//! - The start and the end of a refill are persisted before the node acts on them.
+//! - The state of a peer's directory is persisted before the verdict is sent, unless the disk is full.
 
 mod features;
 mod fill;

@@ -1,8 +1,8 @@
-//! Counts what is dead in a partition, where something may be.
+//! Tombstone counting: finds the deleted and expired records of a partition.
 //!
-//! A leaf is looked through when a write deleted something there, or the first of its values has expired: all of its records are
-//! read, and neighbours in one go. A partition is looked at no more than twice in a `purge_after`, so that a leaf which is
-//! written all the time is not read all the time.
+//! A Merkle leaf is scanned after a deletion in it, or when its earliest TTL expires. The scan reads all records of the leaf, and
+//! covers adjacent leaves in one pass. Apart from the recount after a sweep, a partition is counted at most twice per
+//! `purge_after`, so that constant writes do not cause constant scans.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

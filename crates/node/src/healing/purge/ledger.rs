@@ -1,4 +1,4 @@
-//! How far each partition that this node leads has come, and what is in its way.
+//! Purge state of each partition that this node leads: counts of dead records, the agreed frontier, and what blocks progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,25 +1,27 @@
-//! Purging: deletions and expired values are forgotten, once every owner has seen them and will not be told otherwise.
+//! Tombstone purging: removes tombstones and expired values once every owner has seen them and no older write can resurrect the
+//! key.
 //!
 //! ```text
-//! leader of a partition: census ─dead─▶ round: cut ─▶ hints ─▶ repair twice ─▶ adopt ─purge_after─▶ sweep
-//!                        (census.rs)    (round.rs asks, serve.rs answers)                       (sweep.rs)
+//! partition leader: census ─dead records─▶ round: cut ─▶ hints ─▶ repair twice ─▶ adopt ─purge_after─▶ sweep
+//!                   (census.rs)            (round.rs asks, serve.rs answers)                           (sweep.rs)
 //! ```
 //!
-//! 1. One owner of a partition leads it: they take turns. It counts what is dead there, where writes or the clock say that
-//!    something may be (`census.rs`).
-//! 2. A round makes a frontier (`protocol::purge`): every owner names how far it has minted; no node may keep hints for an
-//!    owner; the leader repairs itself with every owner, and once more, so that all of them have seen all cuts; every owner
-//!    stores the frontier and refuses from then on what is older and not there (`round.rs`).
-//! 3. No sooner than `purge_after` later the leader has every owner delete what is dead and covered (`sweep.rs`). By then no
-//!    get is under way that began before the round: a get lasts no longer than that.
-//! 4. What is in the way is kept, by node, for `atoll tombstones` (`ledger.rs`).
+//! 1. One owner leads the purging of each partition; leaders are assigned round-robin by partition number. The leader counts
+//!    *dead* (deleted or expired) records wherever a deletion or a TTL may have produced some (`census.rs`).
+//! 2. A round establishes a *purge frontier* (`protocol::purge`), up to which all owners have seen every write. Each owner
+//!    reports its last minted counter, no node may hold hints for an owner, and the leader repairs with every owner twice. Each
+//!    owner then stores the frontier, and from then on discards incoming cells that it covers and that the local record lacks
+//!    (`round.rs`).
+//! 3. At least `purge_after` later, the leader asks every owner to delete the dead records that the frontier covers (`sweep.rs`).
+//!    A get cannot run longer than `purge_after`, so no get from before the round is still in flight.
+//! 4. The leader records which node blocks a purge and why, for `atoll tombstones` (`ledger.rs`).
 //!
 //! Invariants
-//! - Nothing is purged by a timer alone: without every owner's word nothing is.
-//! - Every node must be there for a round: one that is away may keep a record for an owner.
+//! - Elapsed time alone never causes a purge: every owner must agree.
+//! - A round needs every node that holds data: one that is down may hold a hinted record for an owner.
 //! - An owner purges only under a frontier that it has stored itself.
-//! - Nothing is purged in a partition that moves. A new owner copies it early, and answers gets before it has compared it once
-//!   more: it would bring back what was deleted and purged in between.
+//! - A moving partition is not purged. Its new owner copies it early and serves gets before the final comparison, so it would
+//!   resurrect keys that were deleted and purged in between.
 
 mod round;
 mod sweep;

@@ -1,15 +1,21 @@
-//! A round: the owners of some partitions agree on a frontier.
+//! Purge round: the leader gets the owners of a batch of partitions to agree on a purge frontier for each.
 //!
-//! 1. Every node must be there.
-//! 2. Cuts: each owner says how far it has minted. Whatever it mints later has a later number and a later timestamp.
-//! 3. Hints: afterwards no node keeps any for an owner. (Before, an owner might have lost, by dying, what only its fallback has.)
-//! 4. The leader repairs itself with every owner: it has seen all cuts. Once more: every owner has.
-//! 5. The frontier covers the cuts, for every incarnation of an owner's life that the dead records name; and, of incarnations
-//!    that are not minted under any more, what these records name: what no owner has of them by now was never acknowledged by one.
-//! 6. No owner knows a later topology. Otherwise one may have handed the partition over, and lack what its successor has.
+//! 1. Every node that holds data must be up.
+//! 2. Each owner reports a *cut*: its last minted counter and its clock. Its later writes have higher counters and later
+//!    timestamps.
+//! 3. No node may hold hints for an owner. This is checked after the cuts, because until then an owner could crash and lose a
+//!    write that only its fallback still has.
+//! 4. The leader repairs with every owner twice. After the first pass the leader has all writes up to the cuts, and after the
+//!    second every owner has them.
+//! 5. The leader computes the frontier, a counter per incarnation. Each owner's current incarnation gets the counter of its cut.
+//!    So does any incarnation in the dead records that belongs to the same start of that owner. Other incarnations in the dead
+//!    records are retired, and get the highest counter found there. That is safe: if no owner has a write of a retired
+//!    incarnation by now, no owner ever acknowledged it.
+//! 6. No owner may know a newer topology. Otherwise it may have handed the partition over, and lack writes that its successor
+//!    has.
 //! 7. Every owner stores the frontier.
 //!
-//! Invariant: an owner that restarts or loses records in between refuses step 7, because its cut is gone.
+//! Invariant: an owner that restarts or loses records during the round no longer has its cut, and refuses step 7.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,12 +1,12 @@
-//! What an owner answers, and does, when the leader of a partition asks.
+//! Purge request handlers: an owner reports a cut (its last minted counters), adopts a frontier, or sweeps keys for the leader.
 //!
 //! Invariants
-//! - A cut is answered once everything that it covers is durable.
-//! - A frontier is stored durably before it is gone by, and gone by before that is said.
+//! - A cut is reported only after every write that it covers is durable.
+//! - A frontier is first stored durably, then enforced, and only then acknowledged.
 //! - Nothing is deleted under a frontier that this owner has not stored.
-//! - An owner whose data directory is being filled agrees to nothing.
-//! - A leader with another topology gets no cut: it may take nodes for owners that have handed the partition over, or compare trees
-//!   that cover other keyspaces here.
+//! - An owner whose data directory is being refilled agrees to nothing.
+//! - A leader with a different topology epoch gets no cut. It might treat former owners as current ones, or compare Merkle trees
+//!   that cover different keyspaces on this node.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Sweeps: what all owners have agreed on is deleted, by each of them.
+//! Tombstone sweep: the leader asks every owner to delete the dead records that the agreed purge frontier covers.
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::purge::PurgeFrontier;

@@ -1,9 +1,9 @@
-//! Throttles of background work.
+//! Throttling of background work.
 //!
-//! - [`BackgroundThrottle`]: how long a step rests, by how requests fare.
-//! - [`RateLimit`]: how long it pauses, by the bytes that it read or wrote.
-//! - [`Traffic`]: whether there are requests at all.
-//! - [`WorkTimes`]: how long a step that asks a peer has worked, without the waiting.
+//! - [`BackgroundThrottle`]: the pause after a step, based on request latency.
+//! - [`RateLimit`]: the pause after a step, based on the bytes that it read or wrote.
+//! - [`Traffic`]: whether the node is receiving requests.
+//! - [`WorkTimes`]: the duration of a step that calls a peer, excluding waits.
 
 mod rate;
 mod requests;

@@ -1,4 +1,4 @@
-//! A limit in bytes per second.
+//! Rate limit for background I/O, in bytes per second.
 
 use std::time::Duration;
 

@@ -1,22 +1,22 @@
-//! The throttle of background work: how long repairs, hints and compactions rest because requests are slow.
+//! Adaptive throttle: pauses background work, such as repair and hint delivery, according to request latency.
 //!
-//! 1. Every put that this node mints, and every record that another node's put brings, is timed from its queue to its sync, and
-//!    every get that has to read from the disk ([`BackgroundThrottle::note`]).
-//! 2. Once a second the 99th percentile of the last second is compared with what it is while nothing goes on in the
-//!    background: the calm one, a moving average. Where work began with the node it is the least so far.
-//! 3. Background work asks after each of its steps how long to rest ([`BackgroundThrottle::rest`]), in times of what the step took:
-//!    8 when it begins beside requests, then less each second down to 3, and up to 32 where requests are slower than 1.3
-//!    times calm.
+//! 1. The node times every put that it mints or replicates, from enqueueing to sync, and every get that reads from disk
+//!    ([`BackgroundThrottle::note`]).
+//! 2. Once a second, the p99 of that second is compared with the baseline (`Calm`): a moving average of the p99 without
+//!    background work. If background work has run since startup, the baseline is the lowest p99 so far.
+//! 3. After each step, background work pauses for a multiple of the step's duration ([`BackgroundThrottle::rest`]). Under request
+//!    load the factor starts at 8 and falls each second to a minimum of 3. While the p99 exceeds 1.3 times the baseline, it rises
+//!    to a maximum of 32.
 //!
-//! What goes on for several peers at once shares one allowance ([`BackgroundThrottle::rest_in_turn`]).
+//! Concurrent work for several peers shares one budget ([`BackgroundThrottle::rest_in_turn`]).
 //!
-//! Beginning slowly matters: what a node missed in a minute is brought in five seconds at full speed, which is over before
-//! seconds of measuring have slowed it down (p99 of requests 2.0 times calm then).
+//! The slow start matters. At full speed a node catches up on a minute of missed writes in five seconds, before the measurements
+//! can slow it down, and the p99 reaches 2.0 times the baseline.
 //!
-//! Invariant: without requests, or with too few to tell, a step rests as long as it took.
+//! Invariant: without requests, or with too few for a p99, the factor decays to 1, so a step pauses for as long as it ran.
 //!
-//! Units: microseconds in the histogram. Source: additive of nothing, multiplicative both ways: the load changes within
-//! seconds, and a step too many costs little.
+//! Units: microseconds in the histogram. Source: multiplicative increase (× 2) and multiplicative decrease (× 3/4). There is no
+//! additive phase, because load changes within seconds and overshooting by one step costs little.
 
 use std::time::Duration;
 
@@ -41,10 +41,10 @@ const CALM_WEIGHT: u64 = 1;
 /// Rest per time of work, in quarters: at least 1, at most 32 times.
 const FACTOR: (u64, u64) = (4, 128);
 
-/// The least beside requests: a quarter of a processor is theirs to miss, not half.
+/// Minimum pause factor under request load, in quarters: background work takes a quarter of a CPU instead of half.
 const FACTOR_BESIDE: u64 = 12;
 
-/// What work begins with beside requests.
+/// Initial pause factor under request load, in quarters.
 const FACTOR_FIRST: u64 = 32;
 
 /// Longest rest after a step.

@@ -1,5 +1,5 @@
-//! Whether requests come, told from their counter. Gets from memory are not timed for [`BackgroundThrottle`](super::BackgroundThrottle),
-//! but they do wait behind a long page of a scan.
+//! Traffic detection from the request counter. Gets served from memory are not timed for
+//! [`BackgroundThrottle`](super::BackgroundThrottle), but a long scan page still delays them.
 
 use std::time::Duration;
 

@@ -1,10 +1,10 @@
-//! What a step with a peer has worked: the time that it took, without the waiting for the peer and without rests.
+//! Work time accounting: the duration of a background step with a peer, excluding network waits and throttle pauses.
 //!
-//! 1. A step begins, and remembers how long this node has waited for the peer so far.
-//! 2. Each question adds its round trip, and each rest adds itself.
-//! 3. What the step took without either is its work, here and at the peer.
+//! 1. When a step begins, it records this node's total wait time for that peer.
+//! 2. Each request adds its network round trip to the total, and each pause adds its duration.
+//! 3. The elapsed time minus the growth of the total is the step's work time, on this node and on the peer.
 //!
-//! Two steps with one peer at the same time take each other's waiting for their own: they rest less than they might.
+//! Concurrent steps with the same peer also subtract each other's waits, so they underestimate their work and pause less.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

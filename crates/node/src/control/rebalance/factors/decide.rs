@@ -1,4 +1,5 @@
-//! Decides on the next step of each keyspace whose factors change: the voter that decides on moves does.
+//! Coordination of replication factor changes: the first live voter, which also coordinates moves, proposes each keyspace's next
+//! step.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Keyspaces whose replication factors change: each next replica copies what it is to hold.
+//! Replication factor changes: each future replica of a keyspace copies the partitions that it will hold.
 //!
 //! ```text
 //! topology: next factors ─▶ copy from one replica ─copied─▶ decide.rs: joint ─▶ all replicas seal the keyspace, compare with each
@@ -6,12 +6,14 @@
 //!                                                     settled ◀───────────── decide.rs ◀───┘
 //! ```
 //!
-//! In a datacenter that has no replica yet, one node copies each partition from afar, and the others from that one.
+//! In a datacenter that has no replica yet, one node copies each partition over the WAN, and the others copy it from that node.
 //!
-//! Copying goes on in passes until one is short: what is written meanwhile must not be left for the seconds in which both count.
+//! Copying repeats until a pass is short (`pass.rs`). Writes that arrive during the copy must not pile up for the joint stage, in
+//! which both the old and the new replicas count, and which should last only seconds.
 //!
-//! This is how a partition moves (`mod.rs`), for all partitions of one keyspace at once. But here the number of replicas changes, so
-//! that what a quorum has acknowledged may be at any majority of the present ones: a next replica compares itself with all of them.
+//! The steps are those of a partition move (`rebalance/mod.rs`), applied to all partitions of one keyspace at once. But the
+//! number of replicas changes, and a write acknowledged by a quorum may be on any majority of the current replicas. A future
+//! replica therefore compares its data with all of them.
 
 mod decide;
 mod pass;

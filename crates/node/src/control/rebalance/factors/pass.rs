@@ -1,4 +1,4 @@
-//! When the copy of a keyspace is recent enough for the joint stage.
+//! Catch-up passes: decides when the copy of a keyspace is recent enough to enter the joint stage.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Which partitions of a keyspace this node is to hold, and where it can copy them from.
+//! Copy plan for a replication factor change: the partitions of a keyspace that this node will hold, and their source replicas.
 
 use atoll_protocol::ids::{DcIndex, KeyspaceId, NodeIndex};
 use atoll_protocol::token::Partition;
