@@ -15,7 +15,11 @@ use atoll_protocol::identity::Role;
 ///
 /// # Errors
 /// As [`ClientBuilder::connect_over`].
-pub async fn connect(node: &LocalConnector, caller: Role, settings: ClientBuilder) -> Result<Client, Error> {
+pub async fn connect(
+    node: &LocalConnector,
+    caller: Role,
+    settings: ClientBuilder,
+) -> Result<Client, Error> {
     settings.connect_over(LocalConnection(node.connect(caller))).await
 }
 

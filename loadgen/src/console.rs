@@ -29,7 +29,8 @@ pub(crate) fn talk(text: &str) {
 /// A table: a header and rows; columns are aligned right, but for the first `words`.
 pub(crate) fn table(words: usize, header: &[&str], rows: &[Vec<String>]) -> String {
     let align = |index| if index < words { Align::Left } else { Align::Right };
-    let columns: Vec<_> = header.iter().enumerate().map(|(index, name)| (*name, align(index))).collect();
+    let columns: Vec<_> =
+        header.iter().enumerate().map(|(index, name)| (*name, align(index))).collect();
     let mut table = Columns::new(&columns);
     rows.iter().for_each(|row| table.row(row));
     table.render(0)

@@ -104,7 +104,11 @@ mod tests {
             ("atolldb::net=off,atolldb=debug", "cluster::net", false),
             ("atolldb::cluster=debug", "cluster::net", false),
             ("atolldb::telemetry=debug", "telemetry::conditions", false),
-            ("atolldb::service::apply=debug,atolldb::service=off", "request::service::peer::apply", true),
+            (
+                "atolldb::service::apply=debug,atolldb::service=off",
+                "request::service::peer::apply",
+                true,
+            ),
             ("atolldb=debug,atoll_node::healing=warn", "healing::repair", false),
         ];
         for (filter, module, expected) in rows {

@@ -11,10 +11,10 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
-use atoll_node::runtime::env::Env;
-use atoll_protocol::time::MonoTime;
 use atoll_format::Align::{self, Left, Right};
 use atoll_format::Columns;
+use atoll_node::runtime::env::Env;
+use atoll_protocol::time::MonoTime;
 
 use super::DemoError;
 

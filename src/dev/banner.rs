@@ -2,11 +2,11 @@
 //!
 //! Text from facts: examples name what this cluster really has.
 
+use atoll_format::Align::{self, Left, Right};
+use atoll_format::Columns;
 use atoll_node::cluster::net::FaultPolicy;
 use atoll_node::server::node::Wan;
 use atoll_protocol::topology::{Dc, Node, Topology};
-use atoll_format::Align::{self, Left, Right};
-use atoll_format::Columns;
 
 use super::cluster::DevCluster;
 use super::life::NodeState;

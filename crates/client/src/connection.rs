@@ -31,7 +31,11 @@ pub trait Connection: Debug + Send + Sync + 'static {
     ///
     /// # Errors
     /// The reason why the connection has ended, once all its frames have been received.
-    fn receive(&self, frames: &mut Vec<Frame>, limit: usize) -> impl Future<Output = Result<(), String>> + Send
+    fn receive(
+        &self,
+        frames: &mut Vec<Frame>,
+        limit: usize,
+    ) -> impl Future<Output = Result<(), String>> + Send
     where
         Self: Sized;
 

@@ -17,4 +17,3 @@ pub fn size(bytes: u64) -> String {
     }
     format!("{}.{} {unit}", tenths / 10, tenths % 10)
 }
-

@@ -59,4 +59,3 @@ fn cells(alignments: &[Align], texts: impl Iterator<Item = String>) -> Vec<Cell>
     };
     alignments.iter().zip(texts).map(cell).collect()
 }
-

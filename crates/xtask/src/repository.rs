@@ -13,7 +13,17 @@ use crate::source::Source;
 const TEXT_BYTES_MAX: u64 = 2 * 1024 * 1024;
 
 /// What holds output, not sources. `.git` is a folder, or a file in a second work tree.
-const SKIPPED: [&str; 9] = [".venv", ".mypy_cache", ".ruff_cache", ".git", "target", ".atoll", "node_modules", "corpus", "artifacts"];
+const SKIPPED: [&str; 9] = [
+    ".venv",
+    ".mypy_cache",
+    ".ruff_cache",
+    ".git",
+    "target",
+    ".atoll",
+    "node_modules",
+    "corpus",
+    "artifacts",
+];
 
 /// The text files of the work tree.
 #[derive(Debug, Default)]

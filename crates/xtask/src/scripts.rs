@@ -40,7 +40,8 @@ fn commands(repository: &Repository) -> Vec<(&str, Vec<&str>)> {
     let exempt: Vec<&str> = repository.text(EXEMPT).unwrap_or_default().lines().collect();
     let scripts = |extensions: &[&str], interpreters: &[&str]| -> Vec<&str> {
         let files = repository.files().iter().filter(|file| {
-            extensions.iter().any(|extension| file.path.ends_with(extension)) || runs_with(file, interpreters)
+            extensions.iter().any(|extension| file.path.ends_with(extension))
+                || runs_with(file, interpreters)
         });
         files.map(|file| file.path.as_str()).filter(|path| !exempt.contains(path)).collect()
     };
@@ -85,7 +86,8 @@ mod tests {
         ];
         let files = files.map(|(path, text)| File { path: path.into(), text: text.into() });
         let repository = Repository::new(files.into());
-        let line = |(linter, arguments): (&str, Vec<&str>)| format!("{linter} {}", arguments.join(" "));
+        let line =
+            |(linter, arguments): (&str, Vec<&str>)| format!("{linter} {}", arguments.join(" "));
         let expected = [
             "ruff check a.py b tests/e.py",
             "ruff format --check a.py b tests/e.py",

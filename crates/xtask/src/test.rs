@@ -13,8 +13,8 @@ use crate::say;
 /// Folders with their packages, and whether the simulator runs their code.
 const PACKAGES: [(&str, &str, Simulated); 13] = [
     ("src/", "atolldb", Simulated::No),
-("crates/node/", "atoll-node", Simulated::Yes),
-("crates/format/", "atoll-format", Simulated::No),
+    ("crates/node/", "atoll-node", Simulated::Yes),
+    ("crates/format/", "atoll-format", Simulated::No),
     ("crates/protocol/", "atoll-protocol", Simulated::Yes),
     ("crates/storage/", "atoll-storage", Simulated::Yes),
     ("crates/sim/", "atoll-sim", Simulated::Yes),
@@ -55,9 +55,8 @@ fn commands<'a>(changed: &[&str], filter: Option<&'a str>) -> Vec<Vec<&'a str>> 
     let package_of = |path: &str| PACKAGES.iter().find(|(folder, ..)| path.starts_with(folder));
     let packages: BTreeSet<&str> =
         changed.iter().filter_map(|path| Some(package_of(path)?.1)).collect();
-    let is_simulated = |path: &&str| {
-        package_of(path).is_some_and(|(.., simulated)| *simulated == Simulated::Yes)
-    };
+    let is_simulated =
+        |path: &&str| package_of(path).is_some_and(|(.., simulated)| *simulated == Simulated::Yes);
     let mut commands: Vec<Vec<&str>> = packages
         .iter()
         .map(|package| {

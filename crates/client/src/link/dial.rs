@@ -120,7 +120,6 @@ impl QuicDialer {
         self.dial(node.as_str(), &addresses, &expected).await
     }
 
-
     async fn dial(
         &self,
         label: &str,

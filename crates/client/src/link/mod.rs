@@ -134,7 +134,8 @@ impl Link {
         let requests = Semaphore::new(REQUESTS_MAX);
         let bytes = Semaphore::new(REQUEST_BYTES_MAX as usize);
         let timed_out = Mutex::new(None);
-        let (features, replace_at) = (OnceCell::new(), connection.expires_at().map(renewal::replace_at));
+        let (features, replace_at) =
+            (OnceCell::new(), connection.expires_at().map(renewal::replace_at));
         Some(Arc::new(Self {
             node,
             dc,
@@ -305,7 +306,8 @@ async fn read_replies(connection: Arc<impl Connection>, shared: Arc<Shared>) {
     let mut frames = Vec::with_capacity(BATCH_FRAMES);
     let reason = loop {
         if let Err(reason) = connection.receive(&mut frames, BATCH_FRAMES).await {
- break reason; }
+            break reason;
+        }
         shared.heard.fetch_add(1, Ordering::Relaxed);
         for frame in frames.drain(..) {
             if frame.request == NOTICE {

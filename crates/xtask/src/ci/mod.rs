@@ -9,7 +9,6 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
-use std::thread::available_parallelism;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::time::Instant;
@@ -108,7 +107,12 @@ fn run_lanes(root: &Path, scope: Scope) -> io::Result<Result<(), u8>> {
 
 /// The steps that run alone.
 fn first_steps(scope: Scope) -> Vec<Step> {
-    let mut steps = vec![Step::Cargo(&["fmt", "--all", "--check"]), Step::Tidy, Step::Features, Step::LintScripts];
+    let mut steps = vec![
+        Step::Cargo(&["fmt", "--all", "--check"]),
+        Step::Tidy,
+        Step::Features,
+        Step::LintScripts,
+    ];
     if scope == Scope::WithPackages {
         steps.extend([
             Step::Cargo(&["xtask", "dist"]),
@@ -161,7 +165,9 @@ impl Step {
             Self::Simulator(arguments) => format!("cargo xtask sim {}", arguments.join(" ")),
             Self::Script(line) => line.to_owned(),
             Self::LintScripts => "cargo xtask lint-scripts".to_owned(),
-            Self::Beside(folder, arguments) => format!("cd {folder} && cargo {} --no-default-features", arguments.join(" ")),
+            Self::Beside(folder, arguments) => {
+                format!("cd {folder} && cargo {} --no-default-features", arguments.join(" "))
+            }
         }
     }
 
@@ -184,7 +190,7 @@ impl Step {
                 exit_code(script.args(arguments.split_whitespace()).current_dir(root))
             }
             Self::LintScripts => scripts::lint(root),
-Self::Beside(folder, arguments) => exit_code(&mut beside(root, folder, arguments)),
+            Self::Beside(folder, arguments) => exit_code(&mut beside(root, folder, arguments)),
             Self::Deny(arguments) => match install_deny(root) {
                 0 => exit_code(cargo(root).args(arguments)),
                 // The registry may be a mirror that lacks it. Nothing of the product needs it.

@@ -3,7 +3,7 @@
 use super::{Scope, Step, first_steps, second_lane};
 
 fn plan(scope: Scope) -> Vec<Step> {
-[first_steps(scope), second_lane(scope)].concat()
+    [first_steps(scope), second_lane(scope)].concat()
 }
 
 #[test]

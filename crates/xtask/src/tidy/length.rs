@@ -12,13 +12,17 @@ const FUNCTION_LINES_MAX: usize = 70;
 
 pub(super) fn check(repository: &Repository) -> Vec<Problem> {
     let production = repository.sources().iter().filter(|source| source.kind == Kind::Production);
-    production.flat_map(|source| check_file(source).into_iter().chain(check_functions(source))).collect()
+    production
+        .flat_map(|source| check_file(source).into_iter().chain(check_functions(source)))
+        .collect()
 }
 
 fn check_file(source: &Source) -> Option<Problem> {
     let count = source.production().count();
     (count > FILE_LINES_MAX).then(|| {
-        let text = format!("{count} production lines, and the limit is {FILE_LINES_MAX}: split the file by job");
+        let text = format!(
+            "{count} production lines, and the limit is {FILE_LINES_MAX}: split the file by job"
+        );
         Problem::new(&source.path, 1, text)
     })
 }

@@ -139,7 +139,11 @@ impl Link for LocalLink {
         })
     }
 
-    fn recv_many<'a>(&'a self, frames: &'a mut Vec<Frame>, limit: NonZeroUsize) -> BoxFuture<'a, usize> {
+    fn recv_many<'a>(
+        &'a self,
+        frames: &'a mut Vec<Frame>,
+        limit: NonZeroUsize,
+    ) -> BoxFuture<'a, usize> {
         wait_for(&self.incoming.readable, move || self.try_receive(frames, limit))
     }
 
@@ -188,7 +192,10 @@ impl Drop for LocalLink {
 }
 
 /// Calls `poll` now and after each notification, until it returns a value.
-fn wait_for<'a, T>(changed: &'a Notify, mut poll: impl FnMut() -> Option<T> + Send + 'a) -> BoxFuture<'a, T> {
+fn wait_for<'a, T>(
+    changed: &'a Notify,
+    mut poll: impl FnMut() -> Option<T> + Send + 'a,
+) -> BoxFuture<'a, T> {
     Box::pin(async move {
         loop {
             // Registered before polling, so that no notification is missed.

@@ -5,12 +5,22 @@ use futures_util::FutureExt;
 use super::*;
 
 fn pair() -> (LocalLink, LocalLink) {
-    let identity = |name: &str| Identity { cluster: "reef".parse().unwrap(), role: Role::Client { name: name.parse().unwrap() } };
+    let identity = |name: &str| Identity {
+        cluster: "reef".parse().unwrap(),
+        role: Role::Client { name: name.parse().unwrap() },
+    };
     LocalLink::pair(identity("a"), identity("b"))
 }
 
 fn frame(bytes: usize) -> Frame {
-    Frame { kind: 1, budget: None, request: 1, epoch: Epoch(1), meta: Bytes::new(), payload: vec![0; bytes].into() }
+    Frame {
+        kind: 1,
+        budget: None,
+        request: 1,
+        epoch: Epoch(1),
+        meta: Bytes::new(),
+        payload: vec![0; bytes].into(),
+    }
 }
 
 #[tokio::test]
