@@ -58,7 +58,7 @@ async fn a_taken_port_keeps_no_node_from_serving() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn readiness_speaks_of_the_node_alone() {
-    let mut cluster = Cluster::start(Seats::all().await, &[("eu", 1), ("us", 1)], &[]).await;
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 1), ("us", 1)], &[]).await;
     let admin = admin_port(&cluster.cli(), 0).await;
     cluster.kill(1);
     until("the other datacenter is marked down", async || {

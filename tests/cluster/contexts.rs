@@ -41,7 +41,7 @@ async fn values(keyspace: &Keyspace) -> BTreeSet<String> {
 /// A client that never reads replaces only what it wrote itself, through whichever node, also after a stop and a kill of one.
 #[tokio::test(flavor = "multi_thread")]
 async fn writers_that_follow_their_own_puts_leave_each_other_alone() {
-    let mut cluster = Cluster::start(Seats::all().await, &[("eu", 3)], &[]).await;
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let mut writers = ["ann", "bob", "cy"].map(Writer::new);
     for round in 0..3 {
         // Each has a client of its own, and so may have a coordinator of its own.

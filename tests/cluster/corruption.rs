@@ -105,7 +105,7 @@ async fn sound(mut cluster: Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_tables_and_values_are_found_and_repaired_from_the_others() {
-    let mut cluster = Cluster::start(Seats::all().await, &[("eu", 3)], &[]).await;
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let client = cluster.client().await;
     write(&client, Level::All).await;
     assert!(cluster.stop(DAMAGED).await.success());
@@ -127,7 +127,7 @@ async fn damaged_tables_and_values_are_found_and_repaired_from_the_others() {
 /// Without a scrub, a read that fails is enough; and nothing is given up before the last replica has answered.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_read_finds_damaged_waits_for_every_replica() {
-    let mut cluster = Cluster::start(Seats::all().await, &[("eu", 3)], &[]).await;
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let client = cluster.client().await;
     write(&client, Level::All).await;
     assert!(cluster.stop(DAMAGED).await.success());

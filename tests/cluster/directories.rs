@@ -48,7 +48,7 @@ async fn remembers(cluster: &Cluster, node: &str, other: &str) {
 /// P3: an emptied node and one that missed a write are no quorum that finds nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_emptied_node_answers_no_reads_before_it_has_caught_up() {
-    let mut cluster = Cluster::start(Seats::all().await, &[("eu", 3)], &[]).await;
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     remembers(&cluster, "eu-0", "eu-1").await;
     cluster.kill(0);
     let client = cluster.client().await;
@@ -77,7 +77,7 @@ async fn an_emptied_node_answers_no_reads_before_it_has_caught_up() {
 /// another start.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_emptied_node_that_is_alone_answers_no_reads() {
-    let mut cluster = Cluster::start(Seats::all().await, &[("eu", 3)], &[]).await;
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let client = cluster.client().await;
     put(&client.keyspace("default"), "k", Level::All).await;
     client.close().await;
@@ -108,7 +108,7 @@ async fn an_emptied_node_that_is_alone_answers_no_reads() {
 /// P1, P6: what was written since is there again, and what was deleted since stays deleted.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_copy_catches_up_before_it_is_read() {
-    let mut cluster = Cluster::start(Seats::all().await, &[("eu", 3)], &[]).await;
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let client = cluster.client().await;
     let keyspace = client.keyspace("default");
     put(&keyspace, "deleted", Level::All).await;
@@ -139,7 +139,7 @@ async fn an_older_copy_catches_up_before_it_is_read() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copied_machine_is_turned_away_and_both_say_so() {
-    let cluster = Cluster::start(Seats::all().await, &[("eu", 3)], &[]).await;
+    let cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     copy(&cluster.path("eu-1"), &cluster.path("copied"));
     let config = cluster.vary_config("eu-1", |raw| {
         raw.node.data_dir = "copied".into();

@@ -53,7 +53,7 @@ async fn check_values(client: &Client) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_was_away_gets_what_it_missed() {
-    let mut cluster = Cluster::start(Seats::all().await, &[("eu", 3)], &[]).await;
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     cluster.kill(2);
     let client = cluster.client().await;
     write(&client, Level::Quorum).await;
@@ -64,7 +64,7 @@ async fn a_node_that_was_away_gets_what_it_missed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_its_data_gets_everything_back() {
-    let mut cluster = Cluster::start(Seats::all().await, &[("eu", 3)], &[]).await;
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let client = cluster.client().await;
     write(&client, Level::All).await;
     assert!(cluster.stop(1).await.success());
@@ -76,7 +76,7 @@ async fn a_node_without_its_data_gets_everything_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_datacenter_that_was_away_gets_what_it_missed() {
-    let mut cluster = Cluster::start(Seats::all().await, &[("eu", 2), ("us", 2)], &[]).await;
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 2), ("us", 2)], &[]).await;
     cluster.kill(2);
     cluster.kill(3);
     let client = cluster.client().await;
@@ -89,7 +89,7 @@ async fn a_datacenter_that_was_away_gets_what_it_missed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_missed_waits_while_repair_is_paused() {
-    let mut cluster = Cluster::start(Seats::all().await, &[("eu", 3)], &["--allow-faults"]).await;
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &["--allow-faults"]).await;
     cluster.cli().ok(&["repair", "pause"]).await;
     // The client must not have met the node that is killed.
     cluster.kill(2);

@@ -30,7 +30,7 @@ fn expiring(number: usize) -> String {
 }
 
 async fn start() -> Cluster {
-    let seats = Seats::all().await;
+    let seats = Seats::one().await;
     Cluster::start_varied(seats, &[("eu", 3)], &[], |raw| {
         raw.repair.purge_after = Some(PURGE_AFTER.to_owned());
     })

@@ -1,11 +1,11 @@
 //! How many clusters run at once.
 //!
-//! Two small ones share two cores well. What measures latency or kills nodes for minutes takes both seats.
+//! Most tests wait for timers, and take one seat. A test that compares latencies or saturates the CPU takes all seats.
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// Small clusters that may run at the same time.
-const SEATS: u32 = 2;
+const SEATS: u32 = 4;
 
 static FREE: Semaphore = Semaphore::const_new(SEATS as usize);
 
