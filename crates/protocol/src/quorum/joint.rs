@@ -55,6 +55,9 @@ impl QuorumSpec {
         local: DcIndex,
     ) -> Result<Self, Unsatisfiable> {
         assert!(before.len() == all.len() && after.len() == all.len(), "one count per datacenter");
+        for set in [before, after] {
+            debug_assert!(set.iter().zip(all).all(|(part, all)| part <= all), "`all` is the union");
+        }
         let sets = vec![Self::new(level, before, local)?, Self::new(level, after, local)?];
         if seeded_bug(Mutant::NextReplicasCountAlike) {
             return Self::new(level, all, local);

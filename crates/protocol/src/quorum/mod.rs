@@ -159,6 +159,7 @@ impl QuorumSpec {
                 .select(self.each_set(tally))
                 .any(|(set, tally)| set.wants(tally, dc));
         }
+        debug_assert_eq!(membership, Membership::Staying, "only a joint quorum has two sets");
         let acked = tally.acked_in(dc);
         let for_dc = acked < u16::from(self.needed_in(dc));
         let for_total = tally.acked_total() < self.total && self.total > 0;

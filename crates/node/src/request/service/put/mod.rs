@@ -84,12 +84,7 @@ impl PutRouter {
         {
             return answer(Err(failure));
         }
-        let after = put.ttl.or(target.keyspace.ttl).map(Expiry::After);
-        let (body, expiry) = match put.body {
-            PutBody::Value => (CellBody::Value(value), after),
-            PutBody::ValueUntil(at) => (CellBody::Value(value), Some(Expiry::At(at))),
-            PutBody::Tombstone => (CellBody::Tombstone, None),
-        };
+        let (body, expiry) = cell_of(&put, value, &target);
         let put = Put {
             target,
             level,
@@ -111,4 +106,14 @@ impl PutRouter {
         let lives = |(node, _): &(NodeIndex, DcIndex)| peers.liveness(*node) == Liveness::Alive;
         self.parts.deps.replica.is_refusing() && target.replicas.nodes.iter().any(lives)
     }
+}
+
+/// What `put` stores, and when that expires.
+fn cell_of(put: &PutRequest, value: Bytes, target: &Target) -> (CellBody, Option<Expiry>) {
+        let after = put.ttl.or(target.keyspace.ttl).map(Expiry::After);
+        match put.body {
+            PutBody::Value => (CellBody::Value(value), after),
+            PutBody::ValueUntil(at) => (CellBody::Value(value), Some(Expiry::At(at))),
+            PutBody::Tombstone => (CellBody::Tombstone, None),
+        }
 }
