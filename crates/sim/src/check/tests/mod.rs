@@ -18,8 +18,8 @@ const TABLES: [(&str, &str); 7] = [
     ("durable.txt", include_str!("durable.txt")),
     ("superseded.txt", include_str!("superseded.txt")),
     ("fresh.txt", include_str!("fresh.txt")),
-    ("genuine.txt", include_str!("genuine.txt")),
-    ("honest.txt", include_str!("honest.txt")),
+    ("phantom_values.txt", include_str!("phantom_values.txt")),
+    ("reply_claims.txt", include_str!("reply_claims.txt")),
     ("converged.txt", include_str!("converged.txt")),
     ("session.txt", include_str!("session.txt")),
 ];
