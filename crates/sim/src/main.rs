@@ -13,8 +13,13 @@ use std::process::ExitCode;
 
 use atoll_sim::batch::candidates;
 use clap::Parser;
+use mimalloc::MiMalloc;
 
 use args::{Cli, Command, Error, ReplayArgs, RunArgs, TraceArgs, Verdict};
+
+/// With the allocator of glibc, allocation takes a tenth of a run's CPU time.
+#[global_allocator]
+static ALLOCATOR: MiMalloc = MiMalloc;
 
 fn main() -> ExitCode {
     match execute(Cli::parse()) {

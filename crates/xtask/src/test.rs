@@ -27,6 +27,9 @@ const PACKAGES: [(&str, &str, Simulated); 13] = [
     ("loadgen/", "atoll-loadgen", Simulated::No),
 ];
 
+/// The node is optimized for the simulator. Its unit tests do not need that, and compile faster without.
+const UNOPTIMIZED_NODE: &str = "--config=profile.dev.package.atoll-node.opt-level=0";
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Simulated {
     Yes,
@@ -59,8 +62,10 @@ fn commands<'a>(changed: &[&str], filter: Option<&'a str>) -> Vec<Vec<&'a str>> 
         |path: &&str| package_of(path).is_some_and(|(.., simulated)| *simulated == Simulated::Yes);
     let mut commands: Vec<Vec<&str>> = packages
         .iter()
-        .map(|package| {
-            vec!["test", "-p", package, if *package == "xtask" { "--bins" } else { "--lib" }]
+        .map(|package| match *package {
+            "xtask" => vec!["test", "-p", package, "--bins"],
+            "atoll-node" => vec!["test", "-p", package, "--lib", UNOPTIMIZED_NODE],
+            _ => vec!["test", "-p", package, "--lib"],
         })
         .collect();
     if packages.is_empty() {
