@@ -65,6 +65,11 @@ atoll_seeded_bug::mutants! {
     AcceptedEditsIgnored = "accepted-edits-ignored", "Garage, layout documentation", "P1", Cluster,
         "two different topologies are decided for one epoch";
 
+    /// A put tries two relays per datacenter, and never the other replicas (`protocol/put`).
+    /// Circumstance: both relays are cut off and not yet marked down.
+    PutTrustsSecondRelay = "put-trusts-second-relay", "Atoll 2026-12", "P9", Tests("atoll_protocol", "put::"),
+        "a put fails although enough replicas can be reached";
+
     /// While a partition changes its owners, a put waits for the old ones only (`protocol/put`).
     /// Circumstance: a put that reaches the leaving owner and not the new one, after that one was last compared.
     JointPutCountsOne = "joint-put-counts-one", "moves scylladb#6126", "P1", Tests("atoll_protocol", "put::"),

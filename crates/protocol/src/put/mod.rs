@@ -10,7 +10,7 @@
 //! 3. Every replica acknowledges straight to the coordinator. The machine tallies them per datacenter and finishes as
 //!    soon as the spec is met, or cannot be met any more, or the deadline passes.
 //! 4. A remote datacenter that has not fully acknowledged after `rerelay_after` gets the record once more through
-//!    another of its replicas.
+//!    another of its replicas. If the level still needs that datacenter, its remaining replicas get a direct copy.
 //! 5. In a sloppy quorum a fallback of the same datacenter stands in for a replica that is down, fails or does not
 //!    answer (`fallbacks.rs`): it keeps the record for it, and its acknowledgement counts.
 //! 6. After the answer the machine keeps counting: a replica without an acknowledgement by the deadline is `Missed`.
@@ -337,6 +337,29 @@ impl PutMachine {
         let dcs: BTreeSet<DcIndex> = self.relays.iter().map(|(dc, _)| *dc).collect();
         for dc in dcs {
             self.send_through_relay(dc, out);
+        }
+        if self.stage == Stage::Pending && !seeded_bug(Mutant::PutTrustsSecondRelay) {
+            self.send_direct_copies(out);
+        }
+    }
+
+    /// Sends the record to each remote replica that the level needs and that still depends on a relay, which may be silent too.
+    fn send_direct_copies(&mut self, out: &mut Vec<PutEffect>) {
+        let here = self.coordinator_dc();
+        for (replica, state) in self.plan.replicas.iter().zip(&self.states) {
+            let route = (replica.dc, replica.node);
+            let is_relayed = Some(replica.dc) != here && !self.relays.contains(&route);
+            let is_needed =
+                *state == ReplicaState::Waiting && self.plan.spec.wants(&self.tally, replica);
+            if is_relayed && is_needed {
+                debug_assert_eq!(
+                    replica.liveness,
+                    Liveness::Alive,
+                    "the others failed at the mint"
+                );
+                self.relays.push(route);
+                out.push(PutEffect::Send { to: replica.node, relay_to: Vec::new() });
+            }
         }
     }
 

@@ -45,11 +45,11 @@ mod show;
 #[cfg(test)]
 mod tests;
 
-pub use sign::{create_ca, issue};
 pub use missing::{Present, issue_missing};
 pub use revoke::{Revocation, read_revoked, revoke, write_revoked};
 pub use show::hex;
 pub use show::{CertificateKind, CertificateSummary, show};
+pub use sign::{create_ca, issue};
 
 /// Default life of a CA: it is replaced by hand, with both roots trusted for a while.
 pub const CA_DAYS: u32 = 10 * 365;

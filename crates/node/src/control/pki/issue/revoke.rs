@@ -22,8 +22,8 @@ use rcgen::{
 };
 
 use super::CertError;
-use super::sign::{CA_CERTIFICATE, crypto, open_ca, since_1970};
 use super::show::{read_certificate, revoked_beside};
+use super::sign::{CA_CERTIFICATE, crypto, open_ca, since_1970};
 
 /// What is to be revoked.
 #[derive(Clone, Debug, Default)]

@@ -110,10 +110,10 @@ impl PutRouter {
 
 /// What `put` stores, and when that expires.
 fn cell_of(put: &PutRequest, value: Bytes, target: &Target) -> (CellBody, Option<Expiry>) {
-        let after = put.ttl.or(target.keyspace.ttl).map(Expiry::After);
-        match put.body {
-            PutBody::Value => (CellBody::Value(value), after),
-            PutBody::ValueUntil(at) => (CellBody::Value(value), Some(Expiry::At(at))),
-            PutBody::Tombstone => (CellBody::Tombstone, None),
-        }
+    let after = put.ttl.or(target.keyspace.ttl).map(Expiry::After);
+    match put.body {
+        PutBody::Value => (CellBody::Value(value), after),
+        PutBody::ValueUntil(at) => (CellBody::Value(value), Some(Expiry::At(at))),
+        PutBody::Tombstone => (CellBody::Tombstone, None),
+    }
 }
