@@ -14,7 +14,7 @@
 //! host it; `start.rs` makes the real ones from a [`Config`](crate::server::config::Config).
 //!
 //! Invariants
-//! - The clean marker is written last, and only after every task that could mint has ended and the engine is closed.
+//! - The clean marker is written only after every task that could mint has ended and the engine is closed.
 //! - There is no clean marker after a life whose minted records are not all on disk: its incarnation ends with it.
 //! - A node that cannot store stops at once (fail-stop), and its next start is a new incarnation.
 
