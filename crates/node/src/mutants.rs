@@ -227,6 +227,11 @@ atoll_seeded_bug::mutants! {
     KeyspaceNotStored = "keyspace-not-stored", "C4 CASSANDRA-16815", "P1", Cluster,
         "a new keyspace lives in memory only: when all nodes restart it is gone, with its data";
 
+    /// A voter that knows that it was removed still votes in its last topology (`control/topology`).
+    /// Circumstance: a majority of the voters is replaced by force, and then restarts.
+    RemovedNodeVotes = "removed-node-votes", "Atoll 2026-12", "P1 for changes of the topology", Tests("atoll_sim", "lost_machines_are_replaced"),
+        "removed nodes acknowledge a change that the cluster never gets";
+
     /// A voter answers and stores nothing (`control/topology`).
     /// Circumstance: a voter restarts between two proposals for one epoch.
     VoteNotStored = "vote-not-stored", "Lamport, Paxos Made Simple", "P1", Cluster,

@@ -33,13 +33,14 @@ impl Epochs {
         }
     }
 
-    /// Whether this node remembers what it may have said of `topology`.
+    /// Whether this node remembers what it may have said of `topology`, and has not been told that it was removed since.
     fn may_vote(&self, topology: &Topology) -> bool {
         let Deps { cluster, replica, .. } = &self.inner.deps;
         let known = topology.member(cluster.own()).directory;
         let is_own = known.is_none_or(|directory| directory == self.inner.directory.own());
         topology.voters().contains(&cluster.own())
             && is_own
+            && (!cluster.is_removed() || seeded_bug(Mutant::RemovedNodeVotes))
             && replica.standing() == ServingState::Serving
     }
 }
