@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_prng::Prng;
+use atoll_quic::CONNECT_DEADLINE;
 
 use crate::clients::{Client, ClientDeps};
 use crate::exec::{ClockSetting, Owner};
 use crate::net::Dial;
+use crate::plan::Tier;
 use crate::world::World;
 
 /// Longest time until every node is up again after everything has healed, and until every key was read.
@@ -32,5 +34,10 @@ pub(super) fn new_client(world: &World, deadline: Duration) -> Option<(Client, O
         nodes: world.members(),
         prng,
     };
-    Some((Client::new(number, deps, deadline), owner))
+    let mut client = Client::new(number, deps, deadline);
+    if world.plan().tier == Tier::Quic {
+        // A handshake between datacenters can take more than a second.
+        client.connect_patience = CONNECT_DEADLINE;
+    }
+    Some((client, owner))
 }
