@@ -33,6 +33,7 @@ async fn stops_at_once_and_keeps_what_it_acknowledged(calls: &[&str], error: &st
         return;
     };
     let mut cluster = node_with_values().await;
+    let strace = strace.only_log_in(&cluster.path(&cluster.members[0].id).join("storage"));
     let failing = strace.fail(cluster.node(0), calls, error, &cluster.path("")).await;
     let put = cluster.cli().run(&["put", "c", "third", "--deadline", "5s"]).await;
     assert_eq!(put.code, Some(5), "its outcome is unknown: {put}");

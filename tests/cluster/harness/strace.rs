@@ -13,7 +13,10 @@ use super::{Process, until};
 
 /// An strace that works.
 #[derive(Debug)]
-pub(crate) struct Strace(());
+pub(crate) struct Strace {
+    /// The files whose calls fail; all if empty.
+    files: Vec<PathBuf>,
+}
 
 /// Makes calls of a node fail until it is lifted or dropped.
 #[derive(Debug)]
@@ -27,7 +30,7 @@ impl Strace {
         let tried = Command::new("strace").args(["-o", "/dev/null", "true"]).status();
         let is_required = std::env::var("ATOLL_TEST_STRACE").is_ok_and(|value| value == "required");
         match tried {
-            Ok(status) if status.success() => Some(Strace(())),
+            Ok(status) if status.success() => Some(Strace { files: Vec::new() }),
             failed => {
                 assert!(!is_required, "strace is required and does not work: {failed:?}");
                 eprintln!(
@@ -36,6 +39,14 @@ impl Strace {
                 None
             }
         }
+    }
+
+    /// Restricts failures to the write-ahead log in the folder `storage`, so that background work on other files succeeds.
+    pub(crate) fn only_log_in(mut self, storage: &Path) -> Self {
+        let files = storage.read_dir().unwrap().map(|entry| entry.unwrap().path());
+        self.files.extend(files.filter(|file| file.extension().is_some_and(|kind| kind == "wal")));
+        assert!(!self.files.is_empty(), "{} has no log", storage.display());
+        self
     }
 
     /// Lets every one of `calls` of `node` fail with `error`, from now on; `folder` is for what strace says.
@@ -51,6 +62,7 @@ impl Strace {
         let strace = Command::new("strace")
             .args(["--follow-forks", "--attach", &node.pid().to_string()])
             .args(["--trace", &calls, "--inject", &format!("{calls}:error={error}")])
+            .args(self.files.iter().flat_map(|file| [Path::new("--trace-path"), file]))
             .args(["--output", "/dev/null"])
             .stdin(Stdio::null())
             .stdout(Stdio::null())
