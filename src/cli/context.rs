@@ -73,5 +73,11 @@ pub(super) async fn connect(args: &ConnectArgs, role: Role) -> Result<Client, Er
     if let Some(deadline) = args.deadline {
         builder = builder.deadline(deadline).connect_timeout(deadline);
     }
-    builder.connect().await.map_err(Error::read)
+    let client = builder.connect().await.map_err(Error::read)?;
+    if args.deadline.is_none() && client.node_count() == 1 {
+        // A lone node holds requests for some seconds at its first start, longer than the default deadline of a get or put. This
+        // request has the deadline of an operator command. If it fails, the command's own request reports why.
+        let _ = client.keyspace_reports().await;
+    }
+    Ok(client)
 }

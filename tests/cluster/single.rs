@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 
 use atoll_client::Versions;
+use atoll_node::healing::data_dir::FOUNDING_WAIT;
 use atoll_node::server::config::RawTls;
 use futures_util::StreamExt;
 use tokio::io::AsyncWriteExt;
@@ -355,4 +356,16 @@ async fn certificates_of_the_command_line_run_a_node() {
     app.ok(&["put", "k", "v"]).await;
     // The folder's first CA is another one of the same cluster.
     cli.run(&["get", "k"]).await.expect_code(7);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_waits_for_the_first_start_of_a_lone_node() {
+    let mut cluster = Cluster::single().await;
+    assert!(cluster.stop(0).await.success());
+    let id = &cluster.members[0].id;
+    std::fs::remove_dir_all(cluster.path(id)).unwrap();
+    let node = spawn_node(&cluster.config(id), &cluster.path("first-start.log"), &[]);
+    node.prints(&["waiting for calls"]).await;
+    let cli = cluster.cli_with(|profile| profile.deadline = Some(FOUNDING_WAIT / 2));
+    cli.ok(&["put", "key", "value"]).await;
 }

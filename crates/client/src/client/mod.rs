@@ -66,6 +66,11 @@ impl Client {
         self.dispatcher.own_dc()
     }
 
+    /// The number of nodes that hold data, as far as this client knows. Sends no request.
+    pub fn node_count(&self) -> usize {
+        self.dispatcher.snapshot().nodes().count()
+    }
+
     /// What all handles of this client have done since it was made. Costs a few loads, and never goes back.
     ///
     /// ```no_run
