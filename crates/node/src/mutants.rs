@@ -289,7 +289,7 @@ atoll_seeded_bug::mutants! {
 
     /// A hint ends although its target did not answer (`healing/handoff/deliver`).
     /// Circumstance: a put that misses a replica, and a target that is lost, busy or slow as its hints are delivered.
-    HintRemovedUnacked = "hint-removed-unacked", "C1 scylla#4122", "P7", Cluster,
+    HintRemovedUnacked = "hint-removed-unacked", "C1 scylla#4122", "P7", Tests("atoll_node", "healing::handoff::"),
         "hints are removed once they were sent, whether or not they are held";
 
     /// A hint ends because another node was asked to bring its record (`healing/handoff/deliver`).

@@ -10,7 +10,7 @@ atoll_seeded_bug::mutants! {
 
     /// A failed fsync is tried once more, and the engine goes on (`storage/engine/commit`).
     /// Circumstance: an fsync of the log that fails once and drops the pages, then a crash.
-    FsyncRetried = "fsync-retried", "H1 ATC'20 fsync study", "P1", Cluster,
+    FsyncRetried = "fsync-retried", "H1 ATC'20 fsync study", "P1", Tests("engine", "io_errors::"),
         "a failed fsync of the log is retried instead of poisoning the engine";
 
     /// The segment of a memtable is removed before the flush is in the manifest (`storage/engine/maintain`).
@@ -113,7 +113,7 @@ atoll_seeded_bug::mutants! {
 
     /// The files that are being emptied are removed after the first unit, before its edit (`storage/engine/compact`).
     /// Circumstance: a crash between the two; or a pass of more than one unit, and a start before its end.
-    EmptiedFileUnlinkedEarly = "emptied-file-unlinked-early", "H8 titan#81", "P1", Cluster,
+    EmptiedFileUnlinkedEarly = "emptied-file-unlinked-early", "H8 titan#81", "P1", Tests("engine", "io_errors::"),
         "a value file is removed before the edit is durable that drops its last reference";
 
     /// The digest of a value is not compared (`storage/value_log/file`).

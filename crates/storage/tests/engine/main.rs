@@ -17,6 +17,8 @@ mod drops;
 
 mod inspect;
 
+mod io_errors;
+
 mod joins;
 
 mod group_commit;

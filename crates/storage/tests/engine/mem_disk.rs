@@ -33,6 +33,8 @@ pub(crate) enum Loss {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Call {
     Sync,
+    /// One sync fails and the next succeeds, as on Linux, which drops the dirty pages.
+    SyncOnce,
     SyncDir,
     Write,
     Read,
@@ -172,6 +174,10 @@ impl Shared {
         let Some((planned, part, after)) = plan.as_mut() else {
             return Ok(());
         };
+        if (*planned, call) == (Call::SyncOnce, Call::Sync) && name.contains(part.as_str()) {
+            *plan = None;
+            return Err(io::Error::other("injected"));
+        }
         // "Space" fails writes too, but as a full disk.
         let hit = *planned == call || (*planned == Call::Space && call == Call::Write);
         if !hit || !name.contains(part.as_str()) {

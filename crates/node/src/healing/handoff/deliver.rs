@@ -103,7 +103,7 @@ impl Page {
 
 /// How a page went.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Delivery {
+pub(super) enum Delivery {
     /// Hints ended.
     Ended,
     /// Other nodes are bringing all of it.
@@ -197,7 +197,7 @@ impl Handoff {
     }
 
     /// Delivers a page.
-    async fn deliver_page(&self, target: NodeIndex) -> Delivery {
+    pub(super) async fn deliver_page(&self, target: NodeIndex) -> Delivery {
         let began = self.inner.env.mono();
         let Some(hints) = self.oldest(target).await else { return Delivery::Failed };
         self.inner.backlogs.of(target).note_oldest(hints.first().map(|hint| hint.since));

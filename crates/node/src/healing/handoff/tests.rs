@@ -10,6 +10,7 @@ use atoll_protocol::wire::{HandoffReply, HandoffRequest, RECORDS_MAX};
 use atoll_storage::Options;
 use tempfile::TempDir;
 
+use super::deliver::Delivery;
 use super::store::Hint;
 use super::writer::HintEnd;
 use super::*;
@@ -281,6 +282,17 @@ async fn a_target_asks_one_holder_for_what_it_lacks() {
     assert_eq!(wanted(&lab.offered(b, &offer).await), (vec![], vec![1]), "the first is held");
     assert_eq!(wanted(&lab.offered(a, &offer).await), (vec![1], vec![]));
     assert_eq!(wanted(&lab.offered(b, &[(1, "else")]).await), (vec![0], vec![]), "it differs");
+    lab.close().await;
+}
+
+#[tokio::test]
+async fn a_hint_stays_if_its_target_does_not_answer() {
+    let lab = Lab::new();
+    lab.delivered(2, 1, "one").await;
+    lab.handoff.miss(TARGET, &key(1));
+    lab.written().await;
+    assert_eq!(lab.handoff.deliver_page(TARGET).await, Delivery::Failed);
+    assert_eq!(lab.waiting(), 1);
     lab.close().await;
 }
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use crate::enumerate;
 use crate::plan::{
-    ALTERATIONS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, HINTS_ALONE, LOST_NODE, MOVES, PURGES,
-    REGROUPING, SCANS, THREE_REGIONS, TOUCHES, Tier,
+    ALTERATIONS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, LOST_NODE, MOVES, PURGES, REGROUPING, SCANS,
+    THREE_REGIONS, TOUCHES, Tier,
 };
 
 use super::candidates::{Candidate, reached};
@@ -44,18 +44,17 @@ const NEEDS: &[(&str, &[&str])] = &[
     ("copied-before-seal", &[MOVES]),
     ("corrupt-reads-as-absent", &["bit_rot"]),
     ("drop-before-settled", &[MOVES]),
-    ("emptied-file-unlinked-early", &["kill_at_disk_call"]),
     ("extension-makes-sibling", &[TOUCHES]),
-    ("fsync-retried", &["disk_errors", "kill"]),
-    ("hint-removed-unacked", &[HINTS_ALONE, "slow", "disk_stall"]),
     ("incomplete-counts", &[MOVES]),
     ("leaver-keeps-data", &[MOVES]),
     ("lone-key-left-out", &[SCANS]),
     ("machine-ends-with-data", &[ELASTIC]),
     ("never-is-soonest", &[TOUCHES]),
+    ("no-read-write-back", &["split", "swizzle_clog", "partial_partition"]),
     ("old-plan-counts", &[ELASTIC, MOVES, PURGES]),
     ("purged-while-moving", &[MOVES, PURGES]),
     ("refused-mint-forgotten", &["disk_full"]),
+    ("relay-acks-before-write", &[THREE_REGIONS, "disk_full"]),
     ("stale-node-skips-change", &[ALTERATIONS]),
     ("stray-frontier-kept", &[ELASTIC, MOVES, PURGES]),
     ("touch-shortens", &[TOUCHES]),
