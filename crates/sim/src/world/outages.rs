@@ -14,6 +14,9 @@ use crate::plan::{Fault, FaultKind};
 /// How long frames may still wait in the queue of a link whose bandwidth was limited.
 const BACKLOG: Duration = Duration::from_secs(30);
 
+/// How late a sample may be taken and still continue the outage of the previous one.
+const SAMPLE_DELAY_MAX: Duration = Duration::from_millis(10);
+
 impl World {
     /// Records a fault that begins now.
     pub(super) fn note_fault(&self, Fault { kind, for_ms, .. }: &Fault) {
@@ -74,7 +77,7 @@ impl World {
             .iter_mut()
             .rev()
             .find(|outage| outage.of == of)
-            .filter(|outage| outage.to >= from)
+            .filter(|outage| outage.to.after(SAMPLE_DELAY_MAX) >= from)
         {
             Some(outage) => outage.to = outage.to.max(to),
             None => outages.push(Outage { of, from, to }),
