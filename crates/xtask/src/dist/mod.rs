@@ -126,13 +126,13 @@ fn remove_earlier(out: &Path) -> io::Result<()> {
 /// Builds the programs for release and returns the path of the node's.
 fn build(root: &Path) -> io::Result<PathBuf> {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.current_dir(root).args(["build", "--release", "--locked", "--bins"]);
+    cargo.current_dir(root).args(["build", "--profile", "shipped", "--locked", "--bins"]);
     cargo.args(["-p", "atolldb", "-p", "atoll-loadgen"]);
     let status = cargo.status().map_err(|error| failed(format!("cannot start cargo: {error}")))?;
     if !status.success() {
         return Err(failed("the programs cannot be built: see above".to_owned()));
     }
-    Ok(target_dir(root).join("release/atoll"))
+    Ok(target_dir(root).join("shipped/atoll"))
 }
 
 /// Reads `atoll` and the programs that lie beside it.
