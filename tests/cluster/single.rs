@@ -363,7 +363,7 @@ async fn a_command_waits_for_the_first_start_of_a_lone_node() {
     let mut cluster = Cluster::single().await;
     assert!(cluster.stop(0).await.success());
     let id = &cluster.members[0].id;
-    std::fs::remove_dir_all(cluster.path(id)).unwrap();
+    fs::remove_dir_all(cluster.path(id)).unwrap();
     let node = spawn_node(&cluster.config(id), &cluster.path("first-start.log"), &[]);
     node.prints(&["waiting for calls"]).await;
     let cli = cluster.cli_with(|profile| profile.deadline = Some(FOUNDING_WAIT / 2));
