@@ -81,10 +81,12 @@ impl Purge {
         let own = self.deps().cluster.own();
         let others = owners.iter().filter(|owner| **owner != own);
         let swept = others.map(|owner| self.sweep_at(*owner, request.clone()));
+        // Repair with an owner that has swept can remove a key here first, so this node's count alone may be too low.
+        let mut purged = 0;
         for swept in join_all(swept).await {
-            swept?;
+            purged = swept?.max(purged);
         }
-        let purged = self.sweep_at(own, request).await?;
+        let purged = self.sweep_at(own, request).await?.max(purged);
         self.deps().counters.add(Counter::KeysPurged, purged.into());
         Ok(())
     }
