@@ -213,13 +213,14 @@ impl Epochs {
     ) -> Result<Arc<Topology>, ChangeError> {
         let Deps { env, cluster, .. } = &self.inner.deps;
         let (asked, mut round) = (edits, 0);
-        // The epoch that a voter may have accepted, although this node has not heard that it was decided.
-        let mut accepted: Option<(Epoch, u64)> = None;
+        // The proposals for the next epoch that a voter may have accepted. They can differ in what `completed` adds.
+        let mut proposed: Vec<(Epoch, u64)> = Vec::new();
         loop {
             let topology = cluster.view().topology.clone();
-            match accepted.take().map(|next| was_decided(next, &topology)) {
-                None | Some(Some(false)) => {}
-                Some(Some(true)) => return Ok(topology),
+            let mut outcomes = proposed.iter().map(|next| was_decided(*next, &topology));
+            match outcomes.find(|outcome| *outcome != Some(false)) {
+                None => proposed.retain(|(epoch, _)| *epoch > topology.epoch()),
+                Some(Some(_)) => return Ok(topology),
                 Some(None) => {
                     let needed = topology.votes_needed();
                     return Err(ChangeError::Undecided { answered: 0, needed });
@@ -237,28 +238,25 @@ impl Epochs {
             round += 1;
             let ballot = Ballot { round, nonce: env.random_u64() };
             let mut answered = 0;
-            let tried = (wanted.epoch(), wanted.digest());
+            proposed.push((wanted.epoch(), wanted.digest()));
             match self.attempt(&topology, ballot, edits.clone()).await {
                 Attempt::Decided(decided) => {
-                    let is_wanted = decided == edits;
-                    let next = match is_wanted {
+                    let next = match decided == edits {
                         true => wanted,
                         false => self.after(&topology, decided).await?,
                     };
                     let is_stored = is_stored(self.install(next.clone()).await.map(drop));
-                    if is_wanted {
+                    if proposed.contains(&(next.epoch(), next.digest())) {
                         return Ok(Arc::new(next));
                     }
+                    proposed.clear();
                     if is_stored {
                         continue;
                     }
                 }
-                Attempt::Outbid(greater) => (round, accepted) = (greater.round, Some(tried)),
-                Attempt::Outdated(voter) => {
-                    accepted = Some(tried);
-                    _ = is_stored(self.follow(voter).await);
-                }
-                Attempt::Unanswered(voters) => (answered, accepted) = (voters, Some(tried)),
+                Attempt::Outbid(greater) => round = greater.round,
+                Attempt::Outdated(voter) => _ = is_stored(self.follow(voter).await),
+                Attempt::Unanswered(voters) => answered = voters,
             }
             if env.mono() >= deadline {
                 let needed = topology.votes_needed();
