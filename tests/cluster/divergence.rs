@@ -24,11 +24,7 @@ async fn missing_copies(client: &Client) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn refused_values_are_reported_and_restored_only_on_command() {
-    // A partition may be reported only when the repair cycle reaches it.
-    let mut cluster = Cluster::start_varied(Seats::one().await, &[("eu", 3)], &[], |raw| {
-        raw.repair.cycle = Some("5s".to_owned());
-    })
-    .await;
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     assert!(cluster.stop(2).await.success());
     let client = cluster.client().await;
     let keyspace = client.keyspace("default");

@@ -403,4 +403,9 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a replica dies, and is not marked down yet.
     ForwardedToSilent = "forwarded-to-silent", "Atoll 2026-12", "P11", Tests("scenarios", "incidents::forwarded_puts"),
         "a forwarded put waits for a dead replica although another one could coordinate it";
+
+    /// A restart between two steps of the repair worker goes unnoticed (`healing/repair/rounds`).
+    /// Circumstance: a node is back within a second.
+    QuickRestartMissed = "quick-restart-missed", "Atoll 2026-12", "P7", Tests("atoll_node", "healing::repair::rounds::"),
+        "half of a restarted node's partitions are not compared until the next repair cycle";
 }

@@ -176,6 +176,11 @@ impl Peers {
         self.with_newest(peer, |open| open.id)
     }
 
+    /// The random number of the process of `peer`, once it has identified itself. It changes at every restart.
+    pub fn boot(&self, peer: NodeIndex) -> Option<u64> {
+        self.with_newest(peer, |open| open.boot)?
+    }
+
     /// The state of `peer`'s connection.
     pub fn state(&self, peer: NodeIndex) -> PeerState {
         let (liveness, newest) = (self.liveness(peer), self.newest(peer));

@@ -6,7 +6,7 @@
 //!               └── pending: puts that the peer missed
 //! ```
 //!
-//! 1. One worker per peer. As soon as the peer is connected, all shared partitions are compared once; from then on a
+//! 1. One worker per peer. When the peer connects or restarts, all shared partitions are compared once; from then on a
 //!    round goes on steadily, so that every partition is compared once per cycle.
 //! 2. What the peer is known to have missed ([`Repair::compare_soon`]) is compared soon, without waiting for its turn.
 //! 3. Within a datacenter every two replicas compare; of two datacenters one replica each (`plan.rs`).

@@ -16,6 +16,7 @@ use super::due::Due;
 use super::error::RepairError;
 use super::plan::{self, MerkleTreeId};
 use super::state::Initiator;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::telemetry::counters::Counter;
 
@@ -60,6 +61,8 @@ struct Session {
     everything_began: Option<MonoTime>,
     /// The number of the start that asked for it.
     starts: Option<u64>,
+    /// The process of the peer that it was for.
+    boot: Option<u64>,
 }
 
 impl PeerRepair {
@@ -109,7 +112,17 @@ impl Session {
     fn new(now: MonoTime) -> Self {
         let pause = Duration::ZERO;
         let round = Round { left: Vec::new(), number: 0, began: now, pause, next_step: now };
-        Self { due: Due::default(), round, everything_began: None, starts: None }
+        Self { due: Due::default(), round, everything_began: None, starts: None, boot: None }
+    }
+
+    /// Whether everything must be compared: at first, on an operator's command, and after a restart of the peer. A restart can fall
+    /// between two steps, so that the peer is never seen disconnected.
+    fn needs_full_comparison(&mut self, starts: u64, boot: Option<u64>) -> bool {
+        // A process that has not identified itself yet could be replaced unnoticed.
+        let Some(boot) = boot else { return false };
+        let has_restarted = self.boot.replace(boot).is_some_and(|known| known != boot);
+        self.starts.replace(starts) != Some(starts)
+            || (has_restarted && !seeded_bug(Mutant::QuickRestartMissed))
     }
 }
 
@@ -117,12 +130,11 @@ impl Initiator {
     /// Compares with `peer` what is due: at first everything at once, later a part of the steady round.
     async fn step_with(&self, peer: NodeIndex, session: &mut Session) -> Next {
         let (env, progress) = (&self.env, &self.schedule.progress);
-        let due = &mut session.due;
-        if session.starts != Some(progress.starts()) {
-            session.starts = Some(progress.starts());
-            due.now.extend(self.trees_with(peer));
+        if session.needs_full_comparison(progress.starts(), self.peers.boot(peer)) {
+            session.due.now.extend(self.trees_with(peer));
             session.everything_began = Some(env.mono());
         }
+        let due = &mut session.due;
         due.now.extend(self.schedule.pending.take(peer));
         due.wake(env.mono());
         progress.note_pending(peer, due.len());
@@ -285,5 +297,18 @@ impl Initiator {
                 due.errors.push(detail.clone());
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_process_of_a_peer_is_compared_once() {
+        let mut session = Session::new(MonoTime::default());
+        let steps = [(0, None), (0, Some(7)), (0, Some(7)), (0, None), (0, Some(8)), (1, Some(8))];
+        let needed = steps.map(|(starts, boot)| session.needs_full_comparison(starts, boot));
+        assert_eq!(needed, [false, true, false, false, true, true]);
     }
 }
