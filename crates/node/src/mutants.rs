@@ -408,4 +408,14 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a node is back within a second.
     QuickRestartMissed = "quick-restart-missed", "Atoll 2026-12", "P7", Tests("atoll_node", "healing::repair::rounds::"),
         "half of a restarted node's partitions are not compared until the next repair cycle";
+
+    /// A proposer remembers only its last attempt (`control/topology/decide`).
+    /// Circumstance: the live voters change between two attempts, and the first one is decided.
+    EarlierProposalForgotten = "earlier-proposal-forgotten", "Atoll 2026-12", "P11", Tests("atoll_node", "control::topology::decide::"),
+        "a topology change that was made is reported as not made";
+
+    /// Only the leader's count of purged keys is used (`healing/purge/sweep`).
+    /// Circumstance: repair runs between the sweeps of another owner and of the leader.
+    OnlyLeaderCountsPurged = "only-leader-counts-purged", "Atoll 2026-12", "P11", Tests("atoll_node", "healing::purge::"),
+        "purged keys are missing from the counter";
 }

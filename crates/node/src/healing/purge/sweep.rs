@@ -10,6 +10,7 @@ use super::ledger::{Agreed, Obstacle};
 use super::{Family, MOVING, Purge, is_moving, owners_of};
 use crate::cluster::state::View;
 use crate::healing::repair::{MerkleTreeId, runs_of};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::telemetry::counters::Counter;
 
 /// Why a page of keys was not swept.
@@ -72,21 +73,15 @@ impl Purge {
         Ok(())
     }
 
-    /// Has the other owners delete a page of keys, and then this one: if it stops in between, it finds them again.
+    /// Deletes a page of keys on all owners.
     async fn sweep_page(
         &self,
         owners: &[NodeIndex],
         request: PurgeRequest,
     ) -> Result<(), (NodeIndex, SweepError)> {
         let own = self.deps().cluster.own();
-        let others = owners.iter().filter(|owner| **owner != own);
-        let swept = others.map(|owner| self.sweep_at(*owner, request.clone()));
-        // Repair with an owner that has swept can remove a key here first, so this node's count alone may be too low.
-        let mut purged = 0;
-        for swept in join_all(swept).await {
-            purged = swept?.max(purged);
-        }
-        let purged = self.sweep_at(own, request).await?.max(purged);
+        let purged =
+            sweep_owners(own, owners, |owner| self.sweep_at(owner, request.clone())).await?;
         self.deps().counters.add(Counter::KeysPurged, purged.into());
         Ok(())
     }
@@ -118,4 +113,22 @@ impl Purge {
             self.inner.ledger.lock().block(tree, obstacle, now);
         }
     }
+}
+
+/// Sweeps the other owners and then `leader`, which finds the keys again if it stops in between. Returns the highest count of purged
+/// keys: repair with an owner that has swept can remove a key from the leader first.
+pub(super) async fn sweep_owners<E, F: Future<Output = Result<u32, E>>>(
+    leader: NodeIndex,
+    owners: &[NodeIndex],
+    sweep: impl Fn(NodeIndex) -> F,
+) -> Result<u32, E> {
+    let others = owners.iter().filter(|owner| **owner != leader);
+    let mut purged = 0;
+    for swept in join_all(others.map(|owner| sweep(*owner))).await {
+        purged = swept?.max(purged);
+    }
+    if seeded_bug(Mutant::OnlyLeaderCountsPurged) {
+        purged = 0;
+    }
+    Ok(sweep(leader).await?.max(purged))
 }

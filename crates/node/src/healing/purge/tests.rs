@@ -31,3 +31,14 @@ async fn a_leader_with_another_topology_gets_no_cut() {
         }
     }
 }
+
+#[tokio::test]
+async fn keys_that_repair_removes_from_the_leader_during_a_sweep_are_counted() {
+    let (owners, order) = ([0, 1, 2].map(NodeIndex), std::cell::RefCell::new(Vec::new()));
+    let sweep = |owner: NodeIndex| {
+        order.borrow_mut().push(owner.0);
+        std::future::ready(Ok::<u32, ()>([1, 3, 2][usize::from(owner.0)]))
+    };
+    assert_eq!(sweep::sweep_owners(owners[0], &owners, sweep).await, Ok(3));
+    assert_eq!(order.into_inner(), [1, 2, 0], "the leader is last");
+}

@@ -116,6 +116,27 @@ fn is_stored(stored: Result<(), MetaError>) -> bool {
     stored.is_ok()
 }
 
+/// The proposals for one change that a voter may have accepted, by epoch and digest. Retries can differ in what the proposer adds.
+#[derive(Default)]
+struct Proposals(Vec<(Epoch, u64)>);
+
+impl Proposals {
+    fn add(&mut self, proposed: &Topology) {
+        if seeded_bug(Mutant::EarlierProposalForgotten) {
+            self.0.clear();
+        }
+        self.0.push((proposed.epoch(), proposed.digest()));
+    }
+
+    /// [`was_decided`] for any of them. Forgets those that have lost.
+    fn led_to(&mut self, topology: &Topology) -> Option<bool> {
+        let mut outcomes = self.0.iter().map(|next| was_decided(*next, topology));
+        let outcome = outcomes.find(|outcome| *outcome != Some(false));
+        self.0.retain(|(epoch, _)| *epoch > topology.epoch());
+        outcome.unwrap_or(Some(false))
+    }
+}
+
 /// Whether the epoch with this number and digest led to `topology`; `None` if that cannot be told any more. What was decided and then
 /// taken back must not be made again.
 fn was_decided((epoch, digest): (Epoch, u64), topology: &Topology) -> Option<bool> {
@@ -213,15 +234,13 @@ impl Epochs {
     ) -> Result<Arc<Topology>, ChangeError> {
         let Deps { env, cluster, .. } = &self.inner.deps;
         let (asked, mut round) = (edits, 0);
-        // The proposals for the next epoch that a voter may have accepted. They can differ in what `completed` adds.
-        let mut proposed: Vec<(Epoch, u64)> = Vec::new();
+        let mut proposed = Proposals::default();
         loop {
             let topology = cluster.view().topology.clone();
-            let mut outcomes = proposed.iter().map(|next| was_decided(*next, &topology));
-            match outcomes.find(|outcome| *outcome != Some(false)) {
-                None => proposed.retain(|(epoch, _)| *epoch > topology.epoch()),
-                Some(Some(_)) => return Ok(topology),
-                Some(None) => {
+            match proposed.led_to(&topology) {
+                Some(false) => {}
+                Some(true) => return Ok(topology),
+                None => {
                     let needed = topology.votes_needed();
                     return Err(ChangeError::Undecided { answered: 0, needed });
                 }
@@ -238,7 +257,7 @@ impl Epochs {
             round += 1;
             let ballot = Ballot { round, nonce: env.random_u64() };
             let mut answered = 0;
-            proposed.push((wanted.epoch(), wanted.digest()));
+            proposed.add(&wanted);
             match self.attempt(&topology, ballot, edits.clone()).await {
                 Attempt::Decided(decided) => {
                     let next = match decided == edits {
@@ -246,10 +265,10 @@ impl Epochs {
                         false => self.after(&topology, decided).await?,
                     };
                     let is_stored = is_stored(self.install(next.clone()).await.map(drop));
-                    if proposed.contains(&(next.epoch(), next.digest())) {
+                    if proposed.0.contains(&(next.epoch(), next.digest())) {
                         return Ok(Arc::new(next));
                     }
-                    proposed.clear();
+                    proposed.0.clear();
                     if is_stored {
                         continue;
                     }

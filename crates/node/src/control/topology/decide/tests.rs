@@ -69,3 +69,20 @@ fn moves_are_scattered_only_if_all_can_read_the_vote() {
     let remove = [Edit::Remove { node: name("eu-4") }];
     assert!(!may_scatter(&topology, &remove, |_| Some(true)), "no data moves");
 }
+
+#[test]
+fn an_earlier_attempt_that_was_decided_is_recognized() {
+    let text = include_str!("../../../../../../topology/single-dc.toml");
+    let founded = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
+    let [first, retry, other] = ["a:1", "b:1", "c:1"].map(|address| {
+        let edit = Edit::Move { node: "eu-1".parse().unwrap(), address: address.to_owned() };
+        founded.after(&[edit]).unwrap()
+    });
+    for (decided, is_ours) in [(&first, true), (&retry, true), (&other, false)] {
+        let mut proposed = Proposals::default();
+        proposed.add(&first);
+        assert_eq!(proposed.led_to(&founded), Some(false));
+        proposed.add(&retry);
+        assert_eq!(proposed.led_to(decided), Some(is_ours));
+    }
+}
