@@ -86,7 +86,7 @@ impl Set {
 
     /// Runs one put, and again with the same context while its outcome is unknown and there is time.
     async fn put(&self, write: Write, limits: Limits) -> Result<Written, Error> {
-        let mut attempts = 1;
+        let (mut attempts, mut unknown) = (1, None);
         loop {
             let error = match self.target.put(write.clone(), limits).await {
                 Ok(written) => return Ok(written),
@@ -97,8 +97,10 @@ impl Set {
                 && !limits.left().is_zero()
                 && self.target.keyspace.dispatcher.take_retry();
             if !may_repeat {
-                return Err(error);
+                // A retry that is refused does not undo an earlier attempt.
+                return Err(unknown.unwrap_or(error));
             }
+            unknown = Some(error);
             attempts += 1;
         }
     }

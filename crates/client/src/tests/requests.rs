@@ -212,3 +212,13 @@ async fn answers_of_another_kind_are_errors() {
     assert!(client.storage().await.unwrap().is_empty());
     assert_eq!(client.cluster().await.unwrap().topology.cluster().as_str(), CLUSTER);
 }
+
+#[tokio::test]
+async fn a_set_whose_retry_is_refused_may_still_have_applied() {
+    let cluster = FakeCluster::three();
+    let users = within(cluster.client()).await.keyspace("default");
+    let denied = crate::Failure::Denied { operation: "writing".into(), needed: "a grant".into() };
+    cluster.script([Act::Serve, Act::Break, Act::Fail(denied)]);
+    let error = within(users.set("k", "v").into_future()).await.unwrap_err();
+    assert!(error.may_have_applied(), "{error}");
+}
