@@ -9,7 +9,10 @@ pub use atoll_protocol::scale::{
     Scaling, Signals, Stage as ServerStage,
 };
 pub use atoll_protocol::token::Grouping;
-pub use atoll_protocol::topology::{Edit as TopologyEdit, KeyspaceEdit, Right, Topology};
+pub use atoll_protocol::topology::{
+    Edit as TopologyEdit, KeyspaceEdit, PasswordEdit, PasswordHash, PasswordId, PasswordReport,
+    Right, Topology,
+};
 pub use atoll_protocol::wire::{
     Activity, ActivityReport, ChangeReport, ClusterView, Condition, ConditionsReport,
     CounterStatus, Explanation, FaultCommand, HintsCommand, HintsReport, HintsStatus, HintsWaiting,
@@ -19,3 +22,5 @@ pub use atoll_protocol::wire::{
     Severity, StorageReport, StorageStatus, SuspicionState, SuspicionStatus, TombstonesReport,
     TombstonesStatus, Unit, VersionSummary, WorkerError, WorkerStatus,
 };
+
+pub use crate::password::Password;

@@ -45,6 +45,7 @@ mod link;
 pub mod connection;
 mod retry;
 mod profile;
+mod password;
 mod session;
 mod versions;
 mod context;

@@ -418,4 +418,9 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: repair runs between the sweeps of another owner and of the leader.
     OnlyLeaderCountsPurged = "only-leader-counts-purged", "Atoll 2026-12", "P11", Tests("atoll_node", "healing::purge::"),
         "purged keys are missing from the counter";
+
+    /// A node that does not know a password confirms its revocation without a vote (`control/topology/decide`).
+    /// Circumstance: the node was cut off when the password was created.
+    StaleNodeSkipsRevoke = "stale-node-skips-revoke", "Atoll 2026-12", "P10", Cluster,
+        "a password stays valid after its revocation was acknowledged";
 }

@@ -59,6 +59,12 @@ pub const KEYSPACES_MAX: usize = 1_024;
 /// Most grants to clients, of all keyspaces together: they are a part of the topology, which is one message.
 pub const GRANTS_MAX: usize = 4_096;
 
+/// Most gateway passwords in a cluster. At under 100 bytes each, their list fits one message.
+pub const PASSWORDS_MAX: usize = 4_096;
+
+/// Most passwords of one client name: the old and the new one during a rotation.
+pub const PASSWORDS_PER_NAME: usize = 2;
+
 /// Requests that one connection of a client may have under way. Their answers take three quarters of the slots in the
 /// connection's outbox (4 096), refusals of further requests the rest; and a node works off so many in some 0.1 s.
 pub const CONNECTION_REQUESTS_MAX: usize = 3_072;

@@ -264,4 +264,9 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: the factor of one of several datacenters is changed.
     UnnamedDcMeansZero = "unnamed-dc-means-zero", "moves scylladb#25549", "P1", Tests("atoll_protocol", "change::"),
         "a change of the factor in one datacenter drops the data of the others";
+
+    /// A revocation ignores the ID (`protocol/topology/passwords`).
+    /// Circumstance: the older of two passwords is revoked during a rotation.
+    RevokeTakesBoth = "revoke-takes-both", "Atoll 2026-12", "P10", Cluster,
+        "revoking one password of a client revokes the other one too";
 }

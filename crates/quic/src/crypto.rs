@@ -13,8 +13,8 @@ use ::aws_lc_rs::{hkdf, hmac};
 use quinn::crypto::{HandshakeTokenKey, HmacKey};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 
-/// The provider of every TLS configuration and key in this crate.
-pub(crate) fn provider() -> Arc<CryptoProvider> {
+/// The provider of every TLS configuration and key in Atoll.
+pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider {
         cipher_suites: vec![
             aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256,
@@ -49,4 +49,14 @@ pub(crate) fn reset_key(secret: &[u8; 32]) -> Arc<dyn HmacKey> {
 /// The key behind the tokens of Retry packets.
 pub(crate) fn token_key(secret: &[u8; 32]) -> Arc<dyn HandshakeTokenKey> {
     Arc::new(hkdf::Salt::new(hkdf::HKDF_SHA256, &[]).extract(secret))
+}
+
+/// 256 bits from the cryptographic random number generator.
+///
+/// # Panics
+/// If the operating system has none.
+pub fn random_secret() -> [u8; 32] {
+    let mut secret = [0; 32];
+    ::aws_lc_rs::rand::fill(&mut secret).expect("the system has a random number generator");
+    secret
 }

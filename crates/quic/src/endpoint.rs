@@ -47,7 +47,7 @@ use crate::runtime::{Spawner, SpawnerRuntime, timeout};
 use crate::steering::socket_of;
 use crate::tls::{self, TlsError};
 use crate::transport::{LANES_MAX, PACKET_BYTES_MAX};
-use crate::validity::{Ended, Look, Open};
+use crate::validity::{Ended, Look, Open, PeerVerifier};
 
 /// How long an address is waited for before the next one of the same peer is dialled, too. Longer than most round trips, so that a peer
 /// that answers does not get two connections.
@@ -295,6 +295,11 @@ impl Endpoint {
     /// Closes connections whose peers would be refused if they connected at `now`, and tells them why.
     pub fn close_invalid(&self, now: WallTime, look: Look) -> Vec<Ended> {
         self.inner.open.close_invalid(now, look)
+    }
+
+    /// The current verifier. It sees later revocations, but is replaced when other roots are loaded.
+    pub fn peer_verifier(&self) -> PeerVerifier {
+        self.inner.open.verifier()
     }
 
     /// The address of the sockets; the way to learn a port of the system's choice.

@@ -64,7 +64,7 @@ pub use credentials::{
     CredentialFile, CredentialParts, CredentialPaths, Credentials, CredentialsError, NODE_CA_FILE,
     REVOKED_FILE, Stamp, is_private,
 };
-pub use crypto::fingerprint;
+pub use crypto::{fingerprint, provider as crypto_provider, random_secret};
 pub use emulator::{Blocked, LinkCounts, LinkEmulator, LinkRule};
 pub use endpoint::{Endpoint, ReloadError};
 pub use environment::{Environment, WallClock};
@@ -75,4 +75,4 @@ pub use tls::{SERVER_NAME, TlsError};
 pub use transport::{
     DATAGRAM_BUFFER_BYTES, DATAGRAM_BYTES_MAX, IDLE_TIMEOUT, KEEP_ALIVE, LANES_MAX, PathStatistics,
 };
-pub use validity::{Ended, Look};
+pub use validity::{Ended, Look, PeerVerifier};

@@ -23,6 +23,9 @@ use crate::handshake;
 /// Connections for which there is room before ended ones are looked for.
 const ROOM_FIRST: usize = 64;
 
+/// Verifies the certificates of connecting peers against the trusted roots and the revocation lists.
+pub type PeerVerifier = Arc<dyn ClientCertVerifier>;
+
 /// A connection that was closed because of its peer's certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ended {
@@ -64,6 +67,10 @@ impl Open {
     /// Goes by `verifier` from now on.
     pub(crate) fn verify_with(&self, verifier: Arc<dyn ClientCertVerifier>) {
         *self.verifier.write() = verifier;
+    }
+
+    pub(crate) fn verifier(&self) -> PeerVerifier {
+        self.verifier.read().clone()
     }
 
     /// Takes note of a connection.

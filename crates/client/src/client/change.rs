@@ -1,12 +1,15 @@
 //! Operator commands that a node checks as a whole and carries out as one decision.
 
 use atoll_protocol::change::Change;
-use atoll_protocol::topology::Topology;
+use atoll_protocol::ids::Name;
+use atoll_protocol::topology::{PasswordEdit, PasswordReport, Topology};
 use atoll_protocol::wire::{ChangeReport, Reply, Request};
 
 use super::Client;
 use crate::dispatch::Job;
 use crate::error::{Error, Operation};
+use crate::password::Password;
+use crate::runtime;
 
 impl Client {
     /// Makes `change` completely or not at all; returns what it has done, and the topology afterwards. It is safe to repeat. A removal
@@ -26,6 +29,29 @@ impl Client {
                 Ok((report.clone(), topology))
             }
             Reply::Changed(Err(rejection)) => Err(Error::Rejected(rejection.clone())),
+            _ => Err(answer.unexpected()),
+        }
+    }
+
+    /// Lets gateways accept `password` for the client `name`. Only its hash is sent. It is safe to retry with the same password.
+    /// To revoke it, use [`change`](Self::change). Needs an admin certificate.
+    ///
+    /// # Errors
+    /// As [`change`](Self::change).
+    pub async fn create_password(&self, name: Name, password: &Password) -> Result<(), Error> {
+        let edit = PasswordEdit::Create { name, hash: password.hash(), created: runtime::wall() };
+        self.change(Change::Password(edit)).await.map(drop)
+    }
+
+    /// Lists the gateway passwords, without their secrets. Needs an admin certificate.
+    ///
+    /// # Errors
+    /// Those of any read.
+    pub async fn passwords(&self) -> Result<Vec<PasswordReport>, Error> {
+        let job = Job::control(Request::Passwords, Operation::Read, &self.profile);
+        let answer = self.dispatcher.run(&job).await?;
+        match answer.reply {
+            Reply::Passwords(reports) => Ok(reports),
             _ => Err(answer.unexpected()),
         }
     }

@@ -11,6 +11,7 @@
 //! Invariant: no label has a key, a value or a client's address. Each costs memory in every monitoring system for ever.
 
 pub mod conditions;
+pub mod protocols;
 pub mod request_latency;
 pub mod counters;
 mod traces;

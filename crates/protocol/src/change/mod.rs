@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{Epoch, KeyspaceId, Name, NodeIndex};
 use crate::keyspace::KeyspaceMap;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::topology::{Edit, InternalEdit, KeyspaceEdit, Refusal, Topology};
+use crate::topology::{Edit, InternalEdit, KeyspaceEdit, PasswordEdit, Refusal, Topology};
 
 pub use depart::{describe_loss, due_steps};
 pub use rejection::{Reason, Rejection};
@@ -79,6 +79,8 @@ pub enum Change {
         /// How long it can be restored.
         keep: Duration,
     },
+    /// Creates or revokes gateway passwords.
+    Password(PasswordEdit),
 }
 
 /// How nodes leave the cluster.
@@ -117,6 +119,9 @@ pub struct Action {
 impl Action {
     /// The code of a revoke that named a client without a grant.
     pub const NO_SUCH_GRANT: &str = "no-such-grant";
+
+    /// The code of a revoke that matched no password.
+    pub const NO_SUCH_PASSWORD: &str = "no-such-password";
 
     /// An action with this code.
     pub fn new(code: &str, detail: impl Into<String>) -> Self {
@@ -165,6 +170,7 @@ pub fn plan(
         }
         Change::RemoveDc { dc, removal } => depart::remove_dc(dc, *removal, topology, keyspaces)?,
         Change::Revert { to } => revert(*to, topology)?,
+        Change::Password(edit) => return change_passwords(edit, topology),
         Change::AcknowledgeLoss => acknowledge_loss(topology, keyspaces),
         Change::Keyspace { .. } | Change::DropKeyspace { .. } => {
             return Err(
@@ -254,4 +260,25 @@ fn acknowledge_loss(topology: &Topology, keyspaces: &KeyspaceMap) -> Plan {
     let actions: Vec<Action> = topology.losses().iter().map(acknowledged).collect();
     let edit = (!actions.is_empty()).then_some(Edit::Internal(InternalEdit::AcknowledgeLosses));
     Plan { edits: edit.into_iter().collect(), actions, ..Plan::default() }
+}
+
+/// The edit is proposed even if it changes nothing here: this node may have missed the password that is to be revoked.
+fn change_passwords(edit: &PasswordEdit, topology: &Topology) -> Result<Plan, Rejection> {
+    let (PasswordEdit::Create { name, .. } | PasswordEdit::Revoke { name, .. }) = edit;
+    let edits = vec![Edit::Internal(InternalEdit::Password(edit.clone()))];
+    let (before, after) =
+        (topology.passwords_of(name), edited(topology, &edits)?.passwords_of(name));
+    let created = after.iter().filter(|id| !before.contains(id)).map(|id| ("created", id));
+    let revoked = before.iter().filter(|id| !after.contains(id)).map(|id| ("revoked", id));
+    let action = |(verb, id)| {
+        Action::new(&format!("password-{verb}"), format!("{verb} password {id} of `{name}`"))
+    };
+    let mut actions: Vec<Action> = created.chain(revoked).map(action).collect();
+    assert_eq!(actions.len(), before.len().abs_diff(after.len()), "an edit adds or removes");
+    if let (PasswordEdit::Revoke { id, .. }, true) = (edit, actions.is_empty()) {
+        let id = id.map(|id| format!(" {id}")).unwrap_or_default();
+        actions
+            .push(Action::new(Action::NO_SUCH_PASSWORD, format!("`{name}` has no password{id}")));
+    }
+    Ok(Plan { edits, actions, ..Plan::default() })
 }

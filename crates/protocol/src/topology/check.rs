@@ -70,6 +70,7 @@ impl TopologyFile {
                 scaling: Arc::default(),
                 keyspaces: Arc::default(),
                 intents: Arc::default(),
+                passwords: Arc::default(),
             };
             topology.dcs.sort_by(|a, b| a.name.cmp(&b.name));
             topology.nodes = nodes

@@ -14,9 +14,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Topology;
 use super::digest::Canonical;
 use super::edit::Refusal;
+use super::{PasswordEdit, Topology};
 use crate::codec;
 use crate::ids::{DcIndex, Epoch, KeyspaceId, Name, NodeIndex};
 
@@ -44,6 +44,8 @@ pub enum InternalEdit {
     AcknowledgeLosses,
     /// Marks the change of shares in this epoch as a revert of the one before.
     MarkRevert,
+    /// Creates or revokes passwords. Needs [`Feature::Passwords`](crate::wire::Feature::Passwords), too.
+    Password(PasswordEdit),
 }
 
 /// Keys whose last replicas were declared lost.
@@ -129,6 +131,7 @@ impl Topology {
                 intents.losses.push(loss.clone());
                 intents.losses.drain(..intents.losses.len().saturating_sub(LOSSES_MAX));
             }
+            InternalEdit::Password(edit) => self.change_passwords(edit)?,
             InternalEdit::AcknowledgeLosses => intents.losses.clear(),
             InternalEdit::MarkRevert => {
                 assert!(self.epoch.0 > 0, "edits are made in the next epoch");

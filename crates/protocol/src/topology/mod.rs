@@ -46,6 +46,7 @@ mod member;
 mod node_edits;
 mod numbers;
 mod owners;
+mod passwords;
 pub(crate) mod problem;
 mod raw;
 mod scaling;
@@ -60,6 +61,7 @@ use intents::Intents;
 use keyspaces::KeyspaceChanges;
 use member::Membership;
 use owners::Owners;
+use passwords::Passwords;
 use weight_history::Aims;
 
 pub use check::Addresses;
@@ -71,6 +73,7 @@ pub use intents::{InternalEdit, Loss};
 pub use keyspaces::{Dropped, KeyspaceEdit, Right};
 pub use member::{DirectoryVersion, Member};
 pub use owners::{DcPartition, Handover, Move};
+pub use passwords::{PasswordEdit, PasswordHash, PasswordId, PasswordReport};
 pub use problem::{Problem, Problems};
 pub use raw::TopologyInvalid;
 pub use scaling::Provided;
@@ -104,6 +107,7 @@ pub struct Topology {
     scaling: Arc<Scaling>,
     keyspaces: Arc<KeyspaceChanges>,
     intents: Arc<Intents>,
+    passwords: Arc<Passwords>,
 }
 
 /// A datacenter.
@@ -296,6 +300,7 @@ impl Topology {
         self.describe_scaling(&mut canonical);
         self.describe_keyspaces(&mut canonical);
         self.intents.describe(&mut canonical);
+        self.passwords.describe(&mut canonical);
         if self.epoch > Epoch(1) {
             let Membership { parent, members, voters } = &*self.membership;
             canonical.number(*parent).number(voters.len() as u64);

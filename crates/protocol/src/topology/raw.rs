@@ -106,6 +106,7 @@ impl RawTopology {
             scaling,
             keyspaces,
             intents: Arc::default(),
+            passwords: Arc::default(),
         }
     }
 }
@@ -178,6 +179,7 @@ pub(super) fn broken_rule(topology: &Topology) -> Option<&'static str> {
         (topology.has_legal_factors(), "replication factors of keyspaces are within bounds"),
         (nodes.iter().all(|node| node.capacity <= CAPACITY_MAX), "capacities are in range"),
         (topology.has_legal_intents(), "departing nodes and datacenters exist"),
+        (topology.has_legal_passwords(), "the number of passwords is within its limits"),
         (topology.has_legal_keyspaces(), "changes of keyspaces are within bounds"),
         (topology.scaling().is_legal(), "scaling has rules, and servers with numbers that ascend"),
         (

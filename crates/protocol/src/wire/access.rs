@@ -82,6 +82,7 @@ impl Request {
             Self::Repair(RepairCommand::Restore) => Rule::Admin("restoring refused values"),
             Self::Hints(HintsCommand::Replay) => Rule::Admin("replaying hints"),
             Self::Hints(HintsCommand::Drop { .. }) => Rule::Admin("dropping hints"),
+            Self::Passwords => Rule::Admin("listing passwords"),
             Self::Change(change) => rule_of(change),
         };
         Access { rule, class: Class::Control }
@@ -96,6 +97,7 @@ fn rule_of(change: &Change) -> Rule<'_> {
         Change::Keyspace { keyspace, .. } | Change::DropKeyspace { keyspace, .. } => {
             Rule::Grant(keyspace, Right::Administer)
         }
+        Change::Password(_) => Rule::Admin("changing passwords"),
         Change::Edits(_)
         | Change::Remove { .. }
         | Change::Replace { .. }

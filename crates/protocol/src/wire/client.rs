@@ -17,7 +17,7 @@ use crate::keyspace::{Conflict, Keyspace, KeyspaceMap};
 use crate::quorum::Level;
 use crate::time::WallTime;
 use crate::token::Grouping;
-use crate::topology::{Edit, KeyspaceEdit, Right, Topology};
+use crate::topology::{Edit, KeyspaceEdit, PasswordReport, Right, Topology};
 use crate::trace::TraceContext;
 use crate::version::{Dot, Timestamp};
 
@@ -111,6 +111,8 @@ pub enum Request {
     Touch(GetRequest, Duration),
     /// Carry out an operator's command. Only for nodes with [`Feature::Changes`](super::Feature::Changes).
     Change(Change),
+    /// List the gateway passwords. Needs an admin certificate, and [`Feature::Passwords`](super::Feature::Passwords).
+    Passwords,
 }
 
 /// Read a key.
@@ -262,6 +264,8 @@ pub enum Reply {
     Keyspaces(Vec<KeyspaceReport>),
     /// The answer to [`Request::Change`]. After a change, the payload is the [topology](Topology::to_operator_document).
     Changed(Result<ChangeReport, Rejection>),
+    /// The answer to [`Request::Passwords`].
+    Passwords(Vec<PasswordReport>),
 }
 
 /// What an operator's command has done.

@@ -35,6 +35,8 @@ pub enum Feature {
     Scatter = 9,
     /// Operator commands that the nodes carry out: topologies with intents, internal edits, and questions about third nodes.
     Changes = 10,
+    /// Topologies with gateway passwords.
+    Passwords = 11,
 }
 
 /// A set of [features](Feature).
@@ -71,7 +73,8 @@ impl Features {
         .with(Feature::Scans)
         .with(Feature::Keyspaces)
         .with(Feature::Scatter)
-        .with(Feature::Changes);
+        .with(Feature::Changes)
+        .with(Feature::Passwords);
 
     /// These, and `feature`.
     #[must_use]
@@ -97,12 +100,12 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0b111_1111_1111));
+        assert_eq!(Features::OWN, Features(0b1111_1111_1111));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");
         // A later version knows more.
-        assert_eq!(Features(0b1111_1111_1111).common(Features::OWN), Features::OWN);
-        assert_eq!(Features(0b1000_0000_0000).common(Features::OWN), Features::NONE);
+        assert_eq!(Features(0b1_1111_1111_1111).common(Features::OWN), Features::OWN);
+        assert_eq!(Features(0b1_0000_0000_0000).common(Features::OWN), Features::NONE);
     }
 }

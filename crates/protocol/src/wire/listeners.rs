@@ -7,6 +7,12 @@ use crate::ids::Name;
 /// The name of the HTTP server for monitoring and operators.
 pub const ADMIN_LISTENER: &str = "admin";
 
+/// The name of the HTTP gateway without TLS.
+pub const HTTP_LISTENER: &str = "http";
+
+/// The name of the HTTP gateway with TLS.
+pub const HTTPS_LISTENER: &str = "https";
+
 /// One socket of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListenerStatus {
@@ -14,6 +20,16 @@ pub struct ListenerStatus {
     pub name: String,
     /// `IP:port`, as the node has bound it.
     pub address: String,
+}
+
+impl ListenerStatus {
+    /// Its URL, if it is the HTTP gateway.
+    pub fn http_url(&self) -> Option<String> {
+        let Self { name, address } = self;
+        [HTTP_LISTENER, HTTPS_LISTENER]
+            .contains(&name.as_str())
+            .then(|| format!("{name}://{address}"))
+    }
 }
 
 /// The sockets of one node.

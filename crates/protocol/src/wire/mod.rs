@@ -63,7 +63,9 @@ pub use handoff::{
     HandoffReply, HandoffRequest, HintsCommand, HintsReport, HintsStatus, HintsWaiting,
 };
 pub use introduction::{Feature, Features, Introduction};
-pub use listeners::{ADMIN_LISTENER, ListenerStatus, ListenersReport};
+pub use listeners::{
+    ADMIN_LISTENER, HTTP_LISTENER, HTTPS_LISTENER, ListenerStatus, ListenersReport,
+};
 pub use moves::{KeyspaceProgress, MoveProgress, MoveReply, MoveRequest};
 pub use peer::{ApplyOutcome, Gossip, Known, PeerNotice, PeerReply, PeerRequest};
 pub use purge::{

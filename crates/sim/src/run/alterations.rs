@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 
 use super::admin::Admin;
 use super::keyspaces::{creation, wanted};
+use super::passwords::Rotation;
 use super::visitor::PATIENCE;
 use crate::check::keyspaces::Deposit;
 use crate::record::Recorder;
@@ -78,6 +79,7 @@ struct Alterer {
     erased: Keyspace,
     limit: Possible<u32>,
     is_dropped: Possible<bool>,
+    passwords: Rotation,
     deposits: Vec<Deposit>,
     /// By key: which running nodes stored a value of the first keyspace when its put was acknowledged.
     holdings: BTreeMap<Bytes, BTreeMap<NodeIndex, bool>>,
@@ -98,6 +100,7 @@ pub(super) fn alter_keyspaces(world: &World, span: Duration) -> Altered {
         erased: define("erased")?,
         limit: Possible::new(LIMITS[0]),
         is_dropped: Possible::new(false),
+        passwords: Rotation::new(Name::new("shop").ok()?),
         deposits: Vec::new(),
         holdings: BTreeMap::new(),
     };
@@ -110,6 +113,7 @@ pub(super) fn alter_keyspaces(world: &World, span: Duration) -> Altered {
             if *shared.lock() == Stage::UnderFaults {
                 env.sleep(env.jitter(span / (2 * count))).await;
                 alterer.change().await;
+                alterer.passwords.step(&mut alterer.admin, alterer.nodes).await;
             }
             if number == count / 2 {
                 alterer.drop_for_good().await;
@@ -120,6 +124,7 @@ pub(super) fn alter_keyspaces(world: &World, span: Duration) -> Altered {
         }
         alterer.check_erased().await;
         alterer.check_kept().await;
+        alterer.passwords.check(&mut alterer.admin, alterer.nodes, &alterer.recorder).await;
         *shared.lock() = Stage::Checked;
     };
     world.exec.spawn(owner, "admin", Box::pin(work));

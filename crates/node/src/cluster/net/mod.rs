@@ -79,6 +79,10 @@ pub trait Link: Send + Sync + 'static {
     fn protocol(&self) -> Protocol;
     /// Address of the other end, for logs.
     fn remote(&self) -> String;
+    /// Whether the other end is in this process, as a gateway is.
+    fn is_in_process(&self) -> bool {
+        false
+    }
     /// Queues a frame. Frames keep no order.
     ///
     /// # Errors

@@ -118,6 +118,7 @@ impl Changes {
     fn check_releases(&self, plan: &mut Plan) -> Result<(), Rejection> {
         let needed = [
             (plan.edits.iter().any(Edit::changes_keyspace), Feature::Keyspaces),
+            (plan.edits.iter().any(Edit::changes_passwords), Feature::Passwords),
             (plan.edits.iter().any(Edit::scales), Feature::Scaling),
             (plan.edits.iter().any(Edit::moves_data), Feature::Moves),
             (true, Feature::Epochs),

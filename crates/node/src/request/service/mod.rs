@@ -42,6 +42,7 @@ use bytes::Bytes;
 
 use crate::cluster::membership::Input;
 use crate::cluster::net::{ClientLink, Handler, Link, LinkChange, PeerLink};
+use crate::telemetry::protocols::Protocols;
 
 use admin::AdminService;
 use client::ClientService;
@@ -68,7 +69,11 @@ impl Service {
     /// A service on `parts`.
     pub fn new(parts: ServiceParts) -> Self {
         let parts = Arc::new(parts);
-        let reports = Arc::new(Reports { parts: parts.clone(), clients: AtomicU32::new(0) });
+        let reports = Arc::new(Reports {
+            parts: parts.clone(),
+            clients: AtomicU32::new(0),
+            protocols: Protocols::default(),
+        });
         let keyspaces = Arc::new(KeyspaceSync::new(parts.clone()));
         let puts = Arc::new(PutRouter { parts: parts.clone() });
         let replies = Arc::new(ReplyContext { parts: parts.clone(), keyspaces: keyspaces.clone() });
@@ -81,10 +86,18 @@ impl Service {
         let peers = Arc::new(PeerService::new(parts.clone(), reports.clone(), keyspaces, puts));
         Self { parts, reports, clients, peers }
     }
+
+    /// Its traffic by protocol.
+    pub fn protocols(&self) -> &Protocols {
+        &self.reports.protocols
+    }
 }
 
 impl Handler for Service {
     fn on_client_frame(&self, client: &Arc<ClientLink>, frame: Frame) {
+        if !client.link().is_in_process() {
+            self.protocols().count_quic_request();
+        }
         self.clients.serve_client(client, frame);
     }
 

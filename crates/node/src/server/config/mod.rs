@@ -1,14 +1,16 @@
 //! The configuration of one node: a TOML file, checked as a whole.
 //!
-//! 1. [`Config::load`] reads the file; unknown keys are errors.
+//! 1. [`ConfigFile::load`] reads the file; unknown keys are errors.
 //! 2. Every problem is reported at once, with the key, what was found and the fix.
 //! 3. Paths are relative to the file, or to `~`.
-//! 4. `storage.rs`, `handoff.rs`, `repair.rs`, `scale.rs` and `telemetry.rs` have a section each, with the bounds of its values.
+//! 4. `storage.rs`, `gateway.rs`, `handoff.rs`, `repair.rs`, `scale.rs` and `telemetry.rs` have a section each, with the bounds of its values.
 //! 5. `installed.rs` writes the file for a node of the package.
 //!
 //! The file describes one node; keyspaces and placement live in the cluster. The certificate says who the node is; the
 //! configuration repeats it so that a mix-up is noticed at start.
 
+mod file;
+mod gateway;
 mod handoff;
 mod installed;
 mod repair;
@@ -26,6 +28,8 @@ use atoll_protocol::ids::Name;
 use atoll_protocol::units::expand_home;
 use serde::{Deserialize, Serialize};
 
+pub use file::ConfigFile;
+pub use gateway::{GatewayConfig, GatewayTls};
 pub use handoff::{HandoffConfig, RawHandoff};
 pub use installed::installed;
 pub use repair::{RawRepair, RepairConfig};
@@ -70,7 +74,7 @@ pub struct Config {
     pub scale: ScaleConfig,
 }
 
-/// The file as it is written.
+/// The node's sections as they are written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawConfig {
@@ -174,17 +178,7 @@ impl Config {
     /// # Errors
     /// [`ConfigError`] names every problem at once.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        let shown = path.display().to_string();
-        let text = std::fs::read_to_string(path).map_err(|error| ConfigError::Unreadable {
-            path: shown.clone(),
-            detail: error.to_string(),
-        })?;
-        let raw: RawConfig = toml::from_str(&text).map_err(|error| ConfigError::Syntax {
-            path: shown.clone(),
-            detail: error.to_string(),
-        })?;
-        let base = path.parent().unwrap_or_else(|| Path::new("."));
-        raw.check(base).map_err(|problems| ConfigError::Invalid { path: shown, problems })
+        ConfigFile::load(path).map(|file| file.node)
     }
 
     /// The configuration as a file, with every default filled in, for display.

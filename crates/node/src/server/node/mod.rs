@@ -20,6 +20,7 @@
 
 mod check;
 mod join;
+mod gateway;
 mod local;
 mod start;
 mod topology;
@@ -72,6 +73,7 @@ use parts::deps;
 pub use check::{Checked, check};
 pub use data::{Claim, Data, DataDisks};
 pub use error::StartError;
+pub use gateway::GatewayHost;
 pub use join::join;
 pub use local::LocalConnector;
 pub use opening::StartState;

@@ -4,13 +4,14 @@
 //! offset size
 //!      0    1 version          1, or 2 if owners were written down, or replication factors or shares changed, or 3 if datacenters
 //!                              scale by themselves, or 4 if keyspaces were changed, or 5 if there are intents or more than
-//!                              1 024 node numbers
+//!                              1 024 node numbers, or 6 if there are passwords
 //!      1    8 xxh3_64 of the rest
 //!      9    4 length of the next part; not in version 1
 //!      …    … the topology, as the control-plane codec writes it; from version 2 on with the changed factors
 //!                              and the earlier shares of nodes (`weight_history.rs`), from version 3 on with what was agreed about
 //!                              scaling (`scale/agreed.rs`) behind them, and in version 4 with what was changed about
-//!                              keyspaces (`keyspaces.rs`), and in version 5 with the intents (`intents.rs`) after that
+//!                              keyspaces (`keyspaces.rs`), and in version 5 with the intents (`intents.rs`) after that;
+//!                              version 6 adds the passwords (`passwords`)
 //!      …    … the owners (`owners/encoding.rs`); not in version 1
 //! ```
 //!
@@ -33,6 +34,7 @@ use super::intents::Intents;
 use super::keyspaces::KeyspaceChanges;
 use super::member::{Member, Membership};
 use super::owners::Owners;
+use super::passwords::Passwords;
 use super::raw::{RawTopology, TopologyInvalid, broken_rule};
 use super::weight_history::Aims;
 use super::{Node, Topology};
@@ -50,6 +52,9 @@ const VERSION_WITH_KEYSPACES: u8 = 4;
 /// The first byte of a document that also says what operators have asked for. It may be longer than a message.
 const VERSION_WITH_INTENTS: u8 = 5;
 
+/// The first byte of a document that also has the hashes of passwords.
+const VERSION_WITH_PASSWORDS: u8 = 6;
+
 /// What stands before everything else.
 const HEADER_BYTES: usize = 9;
 
@@ -58,7 +63,7 @@ const HEADER_BYTES: usize = 9;
 pub enum DocumentError {
     /// A later release has written it.
     #[error(
-        "version {0} of a topology document is unknown; this release reads {VERSION} to {VERSION_WITH_INTENTS}"
+        "version {0} of a topology document is unknown; this release reads {VERSION} to {VERSION_WITH_PASSWORDS}"
     )]
     Version(u8),
     /// They have changed since they were written.
@@ -90,13 +95,20 @@ impl Topology {
         let mut rest = BytesMut::new();
         let scales = *self.scaling != Scaling::default();
         let changes = self.has_changed_keyspaces();
-        let intends = !self.intents.is_empty() || self.nodes.len() > NODES_MAX;
+        let intends =
+            !self.intents.is_empty() || self.nodes.len() > NODES_MAX || self.has_passwords();
         let version =
             if intends || changes || scales || self.has_moved() || *self.aims != Aims::default() {
                 let with_owners = (nodes, &*self.factors, &*self.aims);
                 let (encoded, version) = if intends {
                     let all = (((with_owners, &*self.scaling), &*self.keyspaces), &*self.intents);
-                    (codec::encode_payload(&all)?, VERSION_WITH_INTENTS)
+                    match self.has_passwords() {
+                        true => (
+                            codec::encode_payload(&(all, &*self.passwords))?,
+                            VERSION_WITH_PASSWORDS,
+                        ),
+                        false => (codec::encode_payload(&all)?, VERSION_WITH_INTENTS),
+                    }
                 } else if changes {
                     let all = ((with_owners, &*self.scaling), &*self.keyspaces);
                     (codec::encode(&all)?, VERSION_WITH_KEYSPACES)
@@ -139,7 +151,12 @@ impl Topology {
 
     /// What is left in version 3.
     fn for_operators(&self) -> Self {
-        let mut told = Self { keyspaces: Arc::default(), intents: Arc::default(), ..self.clone() };
+        let mut told = Self {
+            keyspaces: Arc::default(),
+            intents: Arc::default(),
+            passwords: Arc::default(),
+            ..self.clone()
+        };
         for (index, dc) in
             self.dc_indices().zip(&mut told.dcs).filter(|(dc, _)| self.is_shrinking(*dc))
         {
@@ -182,7 +199,7 @@ impl Topology {
     /// [`DocumentError`].
     pub fn from_document(document: &[u8]) -> Result<Self, DocumentError> {
         let (&version, rest) = document.split_first().ok_or(DocumentError::Damaged)?;
-        if !(VERSION..=VERSION_WITH_INTENTS).contains(&version) {
+        if !(VERSION..=VERSION_WITH_PASSWORDS).contains(&version) {
             return Err(DocumentError::Version(version));
         }
         let (sum, rest) = rest.split_first_chunk().ok_or(DocumentError::Damaged)?;
@@ -194,11 +211,13 @@ impl Topology {
             topology.with(membership)
         } else {
             let (encoded, owners) = split(rest).ok_or(DocumentError::Damaged)?;
-            let (decoded, intents): (((WithOwners, Scaling), KeyspaceChanges), Intents) =
-                match version {
-                    VERSION_WITH_INTENTS => codec::decode_payload(encoded)?,
-                    _ => (decode_released(version, encoded)?, Intents::default()),
-                };
+            let ((decoded, intents), passwords): (WithIntents, Passwords) = match version {
+                VERSION_WITH_PASSWORDS => codec::decode_payload(encoded)?,
+                VERSION_WITH_INTENTS => (codec::decode_payload(encoded)?, Passwords::default()),
+                _ => {
+                    ((decode_released(version, encoded)?, Intents::default()), Passwords::default())
+                }
+            };
             let ((decoded, keyspaces), intents) = (decoded, Arc::new(intents));
             let (decoded, scaling) = decoded;
             let (Document { topology, membership }, factors, aims) = decoded;
@@ -213,6 +232,7 @@ impl Topology {
                 scaling,
                 keyspaces,
                 intents,
+                passwords: Arc::new(passwords),
                 ..topology.with(membership)
             }
         };
@@ -225,6 +245,9 @@ impl Topology {
 
 /// What comes before the owners.
 type WithOwners = (Document, FactorChanges, Aims);
+
+/// The same in version 5.
+type WithIntents = (((WithOwners, Scaling), KeyspaceChanges), Intents);
 
 /// The first part of a document of version 2, 3 or 4.
 fn decode_released(

@@ -236,6 +236,7 @@ impl Topology {
             && self.scaling == other.scaling
             && self.keyspaces == other.keyspaces
             && self.intents == other.intents
+            && self.passwords == other.passwords
     }
 
     fn make(&mut self, edit: &Edit, counting: Counting) -> Result<(), Refusal> {

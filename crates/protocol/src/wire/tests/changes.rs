@@ -5,8 +5,9 @@ use super::{SECOND, bytes, name, purge};
 use crate::change::{Action, Change, NewNode, Reason, Rejection, Removal};
 use crate::ids::{Epoch, Incarnation, KeyspaceId, NodeIndex};
 use crate::merkle::PlacementGroup;
+use crate::time::WallTime;
 use crate::token::Partition;
-use crate::topology::{Edit, KeyspaceEdit};
+use crate::topology::{Edit, KeyspaceEdit, PasswordEdit, PasswordId, PasswordReport};
 
 pub(super) fn changes() -> Vec<Change> {
     let new =
@@ -24,20 +25,25 @@ pub(super) fn changes() -> Vec<Change> {
             factors: vec![(name("eu"), 2)],
         },
         Change::DropKeyspace { keyspace: name("k"), keep: SECOND },
+        Change::Password(PasswordEdit::Revoke { name: name("shop"), id: Some(PasswordId(7)) }),
     ]
 }
 
 pub(super) fn requests() -> impl Iterator<Item = Request> {
-    changes().into_iter().map(Request::Change)
+    changes().into_iter().map(Request::Change).chain([Request::Passwords])
 }
 
-pub(super) fn replies() -> [Reply; 2] {
+pub(super) fn replies() -> [Reply; 3] {
     let report = ChangeReport {
         actions: vec![Action::new("node-lost", "n1")],
         departing: vec![name("n1")],
         keyspace: None,
     };
-    [Ok(report), Err(Rejection::new(Reason::LastReplicas, "why"))].map(Reply::Changed)
+    let [made, rejected] =
+        [Ok(report), Err(Rejection::new(Reason::LastReplicas, "why"))].map(Reply::Changed);
+    let password =
+        PasswordReport { name: name("shop"), created: WallTime::from_micros(1), id: PasswordId(7) };
+    [made, rejected, Reply::Passwords(vec![password])]
 }
 
 pub(super) fn peer_replies() -> [PeerReply; 2] {

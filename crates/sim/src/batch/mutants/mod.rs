@@ -56,6 +56,8 @@ const NEEDS: &[(&str, &[&str])] = &[
     ("refused-mint-forgotten", &["disk_full"]),
     ("relay-acks-before-write", &[THREE_REGIONS, "disk_full"]),
     ("stale-node-skips-change", &[ALTERATIONS]),
+    ("stale-node-skips-revoke", &[ALTERATIONS, "split"]),
+    ("revoke-takes-both", &[ALTERATIONS]),
     ("stray-frontier-kept", &[ELASTIC, MOVES, PURGES]),
     ("touch-shortens", &[TOUCHES]),
     ("trim-not-synced", &["kill_at_disk_call"]),

@@ -97,6 +97,10 @@ impl Link for LocalLink {
         "this process".to_owned()
     }
 
+    fn is_in_process(&self) -> bool {
+        true
+    }
+
     fn send(&self, frame: Frame) -> Result<(), SendFailure> {
         let length = frame.encoded_len();
         let mut queue = self.outgoing.queue.lock();

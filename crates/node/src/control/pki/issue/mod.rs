@@ -15,6 +15,7 @@
 //! ca.key     0600  Ed25519, PKCS #8 version 1
 //! NAME.crt   0644  node NAME                               URI atoll://…, DNS atoll-node; serverAuth, clientAuth
 //!                  client or admin NAME                    URI atoll://…; clientAuth
+//!                  gateway NAME                            DNS names and IP addresses; serverAuth
 //! NAME.key   0600  Ed25519, PKCS #8 version 1
 //! revoked.crl 0644 signed lists of revoked certificates
 //! ```
@@ -49,7 +50,7 @@ pub use missing::{Present, issue_missing};
 pub use revoke::{Revocation, read_revoked, revoke, write_revoked};
 pub use show::hex;
 pub use show::{CertificateKind, CertificateSummary, show};
-pub use sign::{create_ca, issue};
+pub use sign::{create_ca, issue, issue_for_gateway};
 
 /// Default life of a CA: it is replaced by hand, with both roots trusted for a while.
 pub const CA_DAYS: u32 = 10 * 365;

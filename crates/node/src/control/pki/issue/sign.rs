@@ -65,7 +65,6 @@ pub fn issue(
     validity: Validity,
 ) -> Result<IssuedPaths, CertError> {
     let issuer = read_ca(ca_dir, identity, validity)?;
-    let key = generate_key()?;
     let mut params = params_of(validity)?;
     let (name, usages) = match &identity.role {
         Role::Node { node, .. } => {
@@ -79,11 +78,43 @@ pub fn issue(
     };
     params.subject_alt_names.push(SanType::URI(ia5(&identity.to_string())?));
     params.extended_key_usages = usages;
+    sign_leaf(params, &issuer, &identity.cluster, name, out_dir)
+}
+
+/// Issues a server certificate for gateways that clients reach at `hosts`, which are DNS names or IP addresses. It has no Atoll
+/// identity, so it grants no access to the cluster.
+///
+/// # Errors
+/// As [`issue`].
+pub fn issue_for_gateway(
+    ca_dir: &Path,
+    out_dir: &Path,
+    cluster: &Name,
+    name: &Name,
+    hosts: &[String],
+    validity: Validity,
+) -> Result<IssuedPaths, CertError> {
+    let holder = Identity { cluster: cluster.clone(), role: Role::Client { name: name.clone() } };
+    let issuer = read_ca(ca_dir, &holder, validity)?;
+    let mut params = params_of(validity)?;
+    params.subject_alt_names = CertificateParams::new(hosts).map_err(crypto)?.subject_alt_names;
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    sign_leaf(params, &issuer, cluster, name, out_dir)
+}
+
+fn sign_leaf(
+    mut params: CertificateParams,
+    issuer: &Issuer<'_, KeyPair>,
+    cluster: &Name,
+    name: &Name,
+    out_dir: &Path,
+) -> Result<IssuedPaths, CertError> {
+    let key = generate_key()?;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.use_authority_key_identifier_extension = true;
     params.distinguished_name.push(DnType::CommonName, name.as_str());
-    params.distinguished_name.push(DnType::OrganizationName, identity.cluster.as_str());
-    let certificate = params.signed_by(&key, &issuer).map_err(crypto)?;
+    params.distinguished_name.push(DnType::OrganizationName, cluster.as_str());
+    let certificate = params.signed_by(&key, issuer).map_err(crypto)?;
     write_pair(out_dir, paths_of(out_dir, name), &certificate, &key)
 }
 

@@ -23,7 +23,9 @@ use std::time::Duration;
 
 use atoll_protocol::identity::Identity;
 use atoll_protocol::time::{MonoTime, WallTime};
-use atoll_quic::{CredentialPaths, Credentials, Ended, Endpoint, Look, Revoked, Stamp};
+use atoll_quic::{
+    CredentialPaths, Credentials, Ended, Endpoint, Look, PeerVerifier, Revoked, Stamp,
+};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -127,6 +129,11 @@ impl Certificates {
         self.inner.asked.notify_one();
     }
 
+    /// The current verifier of client certificates.
+    pub fn peer_verifier(&self) -> PeerVerifier {
+        self.inner.endpoint.peer_verifier()
+    }
+
     /// When the node's certificate ends.
     pub fn not_after(&self) -> WallTime {
         self.inner.own.lock().not_after()
@@ -155,7 +162,7 @@ impl Certificates {
     }
 
     /// A condition while a certificate ends soon, and another once it has ended.
-    fn warn_of(&self, subject: &str, whose: &str, fix: &str, not_after: WallTime) {
+    pub(crate) fn warn_of(&self, subject: &str, whose: &str, fix: &str, not_after: WallTime) {
         let Deps { env, conditions, .. } = &self.inner.deps;
         let (now, end) = (env.wall(), rfc3339(not_after));
         let has_ended = not_after < now;

@@ -92,7 +92,7 @@ impl AdminService {
     }
 
     /// Has the connected nodes fetch `topology`, so that the client's next request meets it at any of them.
-    async fn spread(&self, topology: &Topology, deadline: MonoTime) {
+    pub(super) async fn spread(&self, topology: &Topology, deadline: MonoTime) {
         let Deps { env, peers, .. } = &self.parts.deps;
         let until = deadline.min(env.mono().after(SPREAD_MAX));
         let alive = topology.node_indices().filter(|&of| peers.liveness(of) == Liveness::Alive);

@@ -65,6 +65,10 @@ impl AdminService {
             | Request::Revocations { .. }
             | Request::Scaling
             | Request::Storage) => self.report(request, deadline, reply_to),
+            Request::Passwords => {
+                let passwords = self.parts.deps.cluster.view().topology.passwords();
+                reply_to.send(&Reply::Passwords(passwords), Bytes::new());
+            }
             Request::Keyspaces => self.send_keyspace_reports(reply_to),
             Request::ChangeKeyspace { keyspace, edit } => {
                 let change = Change::Keyspace { keyspace, edits: vec![edit], factors: Vec::new() };
@@ -111,6 +115,8 @@ impl AdminService {
             let is_founder = |node| topology.member(node).added.is_none();
             let has_nodes = |dc| topology.holders_in(dc).next().is_some();
             !topology.has_moved()
+// The gateways of a node without data must find it.
+&& topology.holders().any(|node| node == self.parts.deps.cluster.own())
                 && topology.holders().all(is_founder)
                 && topology.dc_indices().all(has_nodes)
         };

@@ -26,6 +26,6 @@ impl Reports {
             name: ADMIN_LISTENER.to_owned(),
             address: address.to_string(),
         });
-        admin.into_iter().collect()
+        admin.into_iter().chain(self.protocols.listeners()).collect()
     }
 }

@@ -21,6 +21,7 @@ use atoll_protocol::wire::{PeerReply, PeerRequest, Reply, Request};
 use futures_util::future::{join, join_all};
 
 use super::ServiceParts;
+use crate::telemetry::protocols::Protocols;
 
 pub use metrics::metric_definitions;
 
@@ -29,6 +30,7 @@ pub(super) struct Reports {
     pub(super) parts: Arc<ServiceParts>,
     /// Connections of clients.
     pub(super) clients: AtomicU32,
+    pub(super) protocols: Protocols,
 }
 
 /// What one node said, or why it said nothing.

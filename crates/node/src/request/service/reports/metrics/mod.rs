@@ -26,7 +26,7 @@ use crate::request::service::Service;
 use crate::runtime::disk::DiskSpace;
 use crate::runtime::logging;
 use crate::telemetry::counters::Counters;
-use crate::telemetry::{Family, Metric, Snapshot};
+use crate::telemetry::{Family, Metric, Snapshot, protocols};
 
 use catalogue::{
     BUILD, CLIENTS, CLOCK_DIFFERENCE, COMPACTED_BYTES, CONDITION, DATA_BYTES, DISK_FREE, DISK_SIZE,
@@ -42,7 +42,12 @@ type Labels = Vec<(&'static str, String)>;
 
 /// Every metric that a node has: names, units and explanations, for documentation, dashboards and alerts.
 pub fn metric_definitions() -> Vec<Metric> {
-    catalogue::ALL.iter().copied().chain(Counters::definitions()).collect()
+    catalogue::ALL
+        .iter()
+        .copied()
+        .chain(protocols::DEFINITIONS)
+        .chain(Counters::definitions())
+        .collect()
 }
 
 impl Service {
@@ -60,6 +65,7 @@ impl Service {
         families.extend(self.of_background());
         let samples = self.parts.scaling.durations().samples();
         families.push(Family { metric: REQUESTS, samples });
+        families.extend(self.protocols().metrics());
         families.extend(self.parts.deps.counters.metrics());
         let dc = view.dc_name(self.parts.deps.cluster.own_dc()).map(ToString::to_string);
         let node = vec![("node", facts.node.to_string()), ("dc", dc.unwrap_or_default())];

@@ -1,0 +1,48 @@
+//! Generates and hashes gateway passwords.
+
+use std::fmt;
+
+use atoll_protocol::topology::PasswordHash;
+
+/// Marks the text as an Atoll password for people and secret scanners.
+const PREFIX: &str = "atoll_";
+
+/// A gateway password. `Debug` does not show it.
+#[derive(Clone)]
+pub struct Password(String);
+
+impl Password {
+    /// A new password with 256 random bits. It needs no quoting in URLs or shells.
+    pub fn generate() -> Self {
+        let digits = atoll_quic::random_secret().map(|byte| format!("{byte:02x}"));
+        Self(format!("{PREFIX}{}", digits.concat()))
+    }
+
+    /// The hash that the cluster stores for the password `text`.
+    pub fn hash_of(text: &[u8]) -> PasswordHash {
+        PasswordHash(atoll_quic::fingerprint(text))
+    }
+
+    /// The hash of this password.
+    pub fn hash(&self) -> PasswordHash {
+        Self::hash_of(self.0.as_bytes())
+    }
+
+    /// The password itself.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl From<String> for Password {
+    /// A password that was [generated](Self::generate) earlier. The hash is too fast to protect one that a person has chosen.
+    fn from(text: String) -> Self {
+        Self(text)
+    }
+}
+
+impl fmt::Debug for Password {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Password({})", self.hash().id())
+    }
+}

@@ -1,0 +1,100 @@
+//! The configuration file as a whole: the sections of the node, and that of its gateways.
+
+use std::net::SocketAddr;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use super::gateway::{GatewayConfig, RawGateway};
+use super::{
+    Config, ConfigError, RawConfig, RawHandoff, RawListen, RawNode, RawRepair, RawScale,
+    RawStorage, RawTelemetry, RawTls,
+};
+
+/// A checked configuration file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ConfigFile {
+    /// The settings of the node.
+    pub node: Config,
+    /// The settings of its gateways.
+    pub gateway: GatewayConfig,
+}
+
+/// All sections. [`RawConfig`] cannot gain a field, because released programs construct it, and flattening it would lose the line
+/// numbers in errors.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Sections {
+    node: RawNode,
+    listen: RawListen,
+    tls: RawTls,
+    #[serde(default)]
+    storage: RawStorage,
+    #[serde(default)]
+    handoff: RawHandoff,
+    #[serde(default)]
+    repair: RawRepair,
+    #[serde(default)]
+    telemetry: RawTelemetry,
+    #[serde(default)]
+    scale: RawScale,
+    #[serde(default)]
+    gateway: RawGateway,
+}
+
+#[derive(Serialize)]
+struct Printed {
+    #[serde(flatten)]
+    node: RawConfig,
+    gateway: Option<RawGateway>,
+}
+
+impl ConfigFile {
+    /// Reads and checks a configuration file.
+    ///
+    /// # Errors
+    /// [`ConfigError`] names every problem at once.
+    pub fn load(path: &Path) -> Result<Self, ConfigError> {
+        let shown = || path.display().to_string();
+        let text = std::fs::read_to_string(path).map_err(|error| ConfigError::Unreadable {
+            path: shown(),
+            detail: error.to_string(),
+        })?;
+        let Sections { node, listen, tls, storage, handoff, repair, telemetry, scale, gateway } =
+            toml::from_str(&text).map_err(|error| ConfigError::Syntax {
+                path: shown(),
+                detail: error.to_string(),
+            })?;
+        let base = path.parent().unwrap_or_else(|| Path::new("."));
+        let node =
+            RawConfig { node, listen, tls, storage, handoff, repair, telemetry, scale }.check(base);
+        let mut problems = node.as_ref().err().cloned().unwrap_or_default();
+        let gateway = gateway.check(base, &mut problems);
+        let admin = node.as_ref().ok().and_then(|node| node.admin);
+        if admin.zip(gateway.http).is_some_and(|(admin, http)| overlap(admin, http)) {
+            problems.push(
+                "  gateway.http: this is the port of listen.admin; the gateway needs its own"
+                    .to_owned(),
+            );
+        }
+        match node {
+            Ok(node) if problems.is_empty() => Ok(Self { node, gateway }),
+            _ => Err(ConfigError::Invalid { path: shown(), problems }),
+        }
+    }
+
+    /// The file with every default filled in.
+    ///
+    /// # Errors
+    /// A path is not UTF-8.
+    pub fn to_toml(&self) -> Result<String, toml::ser::Error> {
+        toml::to_string(&Printed { node: self.node.to_raw(), gateway: self.gateway.to_raw() })
+    }
+}
+
+/// Whether only one of two TCP sockets could be bound.
+fn overlap(a: SocketAddr, b: SocketAddr) -> bool {
+    let share_ip = a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified();
+    a.port() != 0 && a.port() == b.port() && share_ip
+}

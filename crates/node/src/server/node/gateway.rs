@@ -1,0 +1,96 @@
+//! What a gateway may use of its node: authentication, in-process links, and telemetry. Data is reachable only through a link.
+
+use std::sync::Arc;
+
+use atoll_protocol::directory::ServingState;
+use atoll_protocol::ids::Name;
+use atoll_protocol::time::WallTime;
+use atoll_protocol::topology::PasswordHash;
+use atoll_protocol::wire::ListenerStatus;
+use atoll_quic::PeerVerifier;
+
+use super::{LocalConnector, Node};
+use crate::control::pki::reload::Certificates;
+use crate::deps::Deps;
+use crate::request::service::Service;
+use crate::runtime::env::Env;
+use crate::telemetry::conditions::ConditionKind;
+use crate::telemetry::protocols::GatewayMeter;
+
+/// The subject of conditions about the gateway certificate.
+const SUBJECT: &str = "gateway";
+
+/// A node as its gateways see it. Cheap to clone.
+#[derive(Clone)]
+pub struct GatewayHost {
+    deps: Deps,
+    service: Service,
+    connector: LocalConnector,
+    certificates: Option<Certificates>,
+}
+
+impl Node {
+    /// The handle for this node's gateways.
+    pub fn gateway_host(&self) -> GatewayHost {
+        GatewayHost {
+            deps: self.deps.clone(),
+            service: self.service.clone(),
+            connector: self.local_connector(),
+            certificates: self.certificates.clone(),
+        }
+    }
+}
+
+impl GatewayHost {
+    /// The node's clocks and threads.
+    pub fn env(&self) -> &Env {
+        &self.deps.env
+    }
+
+    /// Opens links for authenticated callers.
+    pub fn connector(&self) -> &LocalConnector {
+        &self.connector
+    }
+
+    /// The name of the cluster.
+    pub fn cluster(&self) -> Name {
+        self.deps.cluster.view().topology.cluster().clone()
+    }
+
+    /// The client name of the password with this hash, in the current topology.
+    pub fn password_owner(&self, hash: &PasswordHash) -> Option<Name> {
+        self.deps.cluster.view().topology.password_owner(hash).cloned()
+    }
+
+    /// Whether an unknown password may still be correct: a node with a new data directory has none until it hears from the cluster.
+    pub fn may_lack_passwords(&self) -> bool {
+        self.deps.replica.standing() != ServingState::Serving
+            && !self.deps.cluster.view().topology.has_passwords()
+    }
+
+    /// The current verifier of client certificates; `None` in the simulator.
+    pub fn peer_verifier(&self) -> Option<PeerVerifier> {
+        self.certificates.as_ref().map(Certificates::peer_verifier)
+    }
+
+    /// Adds a gateway to the metrics and the status.
+    pub fn register(&self, protocol: &'static str, listener: ListenerStatus) -> Arc<GatewayMeter> {
+        self.service.protocols().register(protocol, listener)
+    }
+
+    /// Updates the conditions of the gateway certificate: its expiry, and why changed files could not be loaded.
+    pub fn report_certificate(&self, not_after: WallTime, reload_error: Option<&str>) {
+        if let Some(certificates) = &self.certificates {
+            let fix = "replace its files, which are reloaded within seconds";
+            certificates.warn_of(SUBJECT, "the gateway certificate", fix, not_after);
+        }
+        let (conditions, kind) = (&self.deps.conditions, ConditionKind::CertificatesRefused);
+        match reload_error {
+            None => conditions.clear(kind, SUBJECT),
+            Some(error) => {
+                let detail = format!("the previous gateway certificate stays in use: {error}");
+                conditions.raise(kind, SUBJECT, detail);
+            }
+        }
+    }
+}
