@@ -10,7 +10,7 @@ groups:
           severity: critical
         annotations:
           summary: '{{ $value | humanizePercentage }} of the requests fail'
-          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/monitoring.md#atollrequestsfail
+          runbook_url: docs/monitoring.md#atollrequestsfail
   - name: 'Atoll: Nodes'
     rules:
       - alert: AtollNodeDown
@@ -20,7 +20,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $value }} node(s) of {{ $labels.peer_dc }} are down'
-          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/monitoring.md#atollnodedown
+          runbook_url: docs/monitoring.md#atollnodedown
       - alert: AtollQuorumLost
         expr: '(max by (peer_dc) (atoll_cluster_partitions{state="no_quorum"})) > 0'
         for: 1m
@@ -28,7 +28,7 @@ groups:
           severity: critical
         annotations:
           summary: '{{ $value }} partitions have no majority of their replicas in {{ $labels.peer_dc }}'
-          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/monitoring.md#atollquorumlost
+          runbook_url: docs/monitoring.md#atollquorumlost
       - alert: AtollNoMetrics
         expr: '((count(atoll_build_info) or vector(0))) < 1'
         for: 5m
@@ -36,7 +36,7 @@ groups:
           severity: critical
         annotations:
           summary: 'no node answers Prometheus'
-          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/monitoring.md#atollnometrics
+          runbook_url: docs/monitoring.md#atollnometrics
       - alert: AtollNodeNotReady
         expr: '(1 - atoll_node_ready) > 0'
         for: 10m
@@ -44,7 +44,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.node }} runs, but does not serve'
-          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/monitoring.md#atollnodenotready
+          runbook_url: docs/monitoring.md#atollnodenotready
       - alert: AtollNodeDegraded
         expr: '(sum by (node, code) (atoll_node_condition{severity="degraded"}) or vector(0)) > 0'
         for: 5m
@@ -52,7 +52,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.node }} reports {{ $labels.code }}'
-          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/monitoring.md#atollnodedegraded
+          runbook_url: docs/monitoring.md#atollnodedegraded
       - alert: AtollDataAtRisk
         expr: '(sum by (code) (atoll_node_condition{code=~"replicas-differ|data-lost"}) or vector(0)) > 0'
         for: 1m
@@ -60,7 +60,7 @@ groups:
           severity: critical
         annotations:
           summary: 'nodes report {{ $labels.code }}'
-          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/monitoring.md#atolldataatrisk
+          runbook_url: docs/monitoring.md#atolldataatrisk
       - alert: AtollCertificateExpires
         expr: '(min by (node) (atoll_tls_certificate_remaining_seconds)) < 1209600'
         for: 1m
@@ -68,7 +68,7 @@ groups:
           severity: warning
         annotations:
           summary: 'the certificate of {{ $labels.node }} expires in {{ $value | humanizeDuration }}'
-          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/monitoring.md#atollcertificateexpires
+          runbook_url: docs/monitoring.md#atollcertificateexpires
       - alert: AtollClockWrong
         expr: '(abs(atoll_clock_difference_seconds)) > 1'
         for: 5m
@@ -76,7 +76,7 @@ groups:
           severity: warning
         annotations:
           summary: 'the clock of {{ $labels.node }} is {{ $value | humanizeDuration }} off'
-          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/monitoring.md#atollclockwrong
+          runbook_url: docs/monitoring.md#atollclockwrong
   - name: 'Atoll: Datacenters'
     rules:
       - alert: AtollReplicationLag
@@ -86,7 +86,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.peer_dc }} is {{ $value | humanizeDuration }} behind {{ $labels.dc }}'
-          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/monitoring.md#atollreplicationlag
+          runbook_url: docs/monitoring.md#atollreplicationlag
   - name: 'Atoll: Hints, repair and purging'
     rules:
       - alert: AtollHintsNearlyFull
@@ -96,7 +96,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.node }} has little room left for what nodes of {{ $labels.peer_dc }} miss'
-          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/monitoring.md#atollhintsnearlyfull
+          runbook_url: docs/monitoring.md#atollhintsnearlyfull
       - alert: AtollRepairBehind
         expr: '(max by (node) (atoll_repair_last_round_seconds / atoll_repair_cycle_seconds)) > 3'
         for: 10m
@@ -104,7 +104,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.node }} has not compared its data with every replica for {{ $value }} cycles'
-          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/monitoring.md#atollrepairbehind
+          runbook_url: docs/monitoring.md#atollrepairbehind
       - alert: AtollPurgeBlocked
         expr: '(max by (node) (atoll_purge_blocked_seconds)) > 86400'
         for: 1m
@@ -112,7 +112,7 @@ groups:
           severity: warning
         annotations:
           summary: 'another node has kept {{ $labels.node }} from purging deletions for {{ $value | humanizeDuration }}'
-          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/monitoring.md#atollpurgeblocked
+          runbook_url: docs/monitoring.md#atollpurgeblocked
   - name: 'Atoll: Storage'
     rules:
       - alert: AtollDiskFilling
@@ -122,7 +122,7 @@ groups:
           severity: warning
         annotations:
           summary: 'the disk of {{ $labels.node }} has {{ $value | humanizePercentage }} left'
-          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/monitoring.md#atolldiskfilling
+          runbook_url: docs/monitoring.md#atolldiskfilling
       - alert: AtollSlowSyncs
         expr: '(max by (node) (atoll_storage_sync_p99_seconds)) > 0.5'
         for: 5m
@@ -130,7 +130,7 @@ groups:
           severity: warning
         annotations:
           summary: 'syncs of the log take {{ $value | humanizeDuration }} on {{ $labels.node }}'
-          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/monitoring.md#atollslowsyncs
+          runbook_url: docs/monitoring.md#atollslowsyncs
       - alert: AtollWritesStall
         expr: '(sum by (node) (rate(atoll_storage_stalls_total[5m]))) > 0'
         for: 10m
@@ -138,7 +138,7 @@ groups:
           severity: warning
         annotations:
           summary: 'writes wait for flushes and compactions on {{ $labels.node }}'
-          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/monitoring.md#atollwritesstall
+          runbook_url: docs/monitoring.md#atollwritesstall
       - alert: AtollFilesDamaged
         expr: '(max by (node) (atoll_storage_damaged_files)) > 0'
         for: 10m
@@ -146,4 +146,4 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $value }} file(s) of {{ $labels.node }} are damaged and not repaired'
-          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/monitoring.md#atollfilesdamaged
+          runbook_url: docs/monitoring.md#atollfilesdamaged

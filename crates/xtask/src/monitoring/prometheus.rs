@@ -10,8 +10,8 @@ const HEAD: &str = "\
 groups:
 ";
 
-/// Where the paragraph about an alert is.
-const RUNBOOK: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/monitoring.md#");
+/// Where the paragraph about an alert is, relative to the release archive.
+const RUNBOOK: &str = "docs/monitoring.md#";
 
 /// The file.
 pub(super) fn rules(sections: &[Section], spans: Spans) -> String {
