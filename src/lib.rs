@@ -11,9 +11,9 @@ mod compat;
 pub mod cli;
 pub mod demo;
 pub mod dev;
-pub mod local;
 mod operator;
 mod join;
 
+pub use atoll_gateway::local;
 #[doc(hidden)]
 pub use compat::*;

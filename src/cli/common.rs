@@ -15,7 +15,7 @@ use super::exit::Error;
 use super::output::ReportFormat;
 
 /// Heading of the options that say how to reach the cluster.
-const CONNECTION: &str = "Connection";
+pub(super) const CONNECTION: &str = "Connection";
 
 /// How to reach the cluster.
 #[derive(Clone, Debug, Args)]
@@ -35,7 +35,7 @@ pub(super) struct ConnectArgs {
 #[derive(Clone, Debug, Args)]
 pub(super) struct KeyspaceArg {
     /// Keyspace of the key
-    #[arg(long, value_name = "NAME", default_value = DEFAULT_KEYSPACE_NAME)]
+    #[arg(short, long, value_name = "NAME", env = "ATOLL_KEYSPACE", hide_env_values = true, default_value = DEFAULT_KEYSPACE_NAME)]
     pub(super) keyspace: Name,
 }
 

@@ -16,7 +16,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use atoll_node::runtime::env::Env;
-use atoll_node::server::config::{Config, installed};
+use atoll_node::server::config::{ConfigFile, installed};
 use atoll_node::server::node::{self, load_topology};
 use atoll_protocol::ids::Name;
 use clap::{Args, Subcommand};
@@ -77,8 +77,8 @@ fn new(NewArgs { node, topology }: &NewArgs, console: &mut Console) -> Result<()
 }
 
 fn print(file: &Path, console: &mut Console) -> Result<(), Error> {
-    let config = Config::load(file).map_err(Error::Config)?;
-    let text = toml::to_string(&config.to_raw()).map_err(|error| Error::Io {
+    let config = ConfigFile::load(file).map_err(Error::Config)?;
+    let text = config.to_toml().map_err(|error| Error::Io {
         action: "print the configuration".to_owned(),
         source: io::Error::other(error),
     })?;
@@ -86,14 +86,16 @@ fn print(file: &Path, console: &mut Console) -> Result<(), Error> {
 }
 
 fn check(file: PathBuf, env: &Env, console: &mut Console) -> Result<(), Error> {
-    let config = Config::load(&file).map_err(Error::Config)?;
-    let checked = node::check(&config, env.wall());
+    let config = ConfigFile::load(&file).map_err(Error::Config)?;
+    let checked = node::check(&config.node, env.wall());
     for warning in &checked.warnings {
         console.talk(format!("warning: {warning}"));
     }
-    if checked.problems.is_empty() {
+    let gateway = atoll_gateway::check(&config.gateway, env.wall()).err().map(Error::Gateway);
+    let problems: Vec<Error> =
+        checked.problems.into_iter().map(Error::Node).chain(gateway).collect();
+    if problems.is_empty() {
         return console.data(format!("{}: OK", file.display()));
     }
-    let problems = checked.problems.into_iter().map(Error::Node).collect();
     Err(Error::Check { path: file, problems })
 }

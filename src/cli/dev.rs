@@ -51,6 +51,8 @@ pub(super) struct DevArgs {
 /// What to do to nodes of the cluster that runs.
 #[derive(Debug, Subcommand)]
 enum DevCommand {
+    /// Print the profile, HTTP URLs and password as shell exports: eval "$(atoll dev env)"
+    Env,
     /// End nodes with SIGKILL and keep them down
     Kill(TargetArgs),
     /// Stop the whole cluster, as Ctrl-C does; or stop nodes cleanly and keep them down
@@ -116,6 +118,10 @@ pub(super) async fn dev(args: DevArgs, console: &mut Console) -> Result<(), Erro
     let (verb, target) = match command {
         DevCommand::Add(AddArgs { node }) => return add(&options.dir, node, console).await,
         DevCommand::Remove(NodeArgs { node }) => return remove(&options.dir, node, console).await,
+        DevCommand::Env => {
+            let environment = Box::pin(dev::Environment::of(&options.dir)).await;
+            return console.data(environment.map_err(Error::Dev)?.exports());
+        }
         DevCommand::Provide => return provide(&options.dir, console).await,
         DevCommand::Stop(StopArgs { target: None }) => {
             stop_all(&options.dir).await.map_err(Error::Dev)?;

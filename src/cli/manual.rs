@@ -9,6 +9,7 @@ use clap_mangen::Man;
 use super::args::Cli;
 use super::exit::Error;
 use super::output::Console;
+use super::reference;
 
 /// Print completions for a shell
 #[derive(Debug, Args)]
@@ -23,6 +24,9 @@ pub(super) struct CompletionsArgs {
 pub(super) struct ManArgs {
     /// The page of one command, such as `keyspace`; else that of atoll
     command: Option<String>,
+    /// Print the reference of all commands as Markdown
+    #[arg(long, conflicts_with = "command")]
+    markdown: bool,
 }
 
 /// `atoll completions`.
@@ -36,6 +40,9 @@ pub(super) fn completions(args: &CompletionsArgs, console: &mut Console) -> Resu
 pub(super) fn man(args: &ManArgs, console: &mut Console) -> Result<(), Error> {
     let mut cli = Cli::command();
     cli.build();
+    if args.markdown {
+        return console.bytes(reference::markdown(&cli).as_bytes());
+    }
     let page = match &args.command {
         None => cli,
         Some(name) => cli.find_subcommand(name).cloned().ok_or_else(|| {

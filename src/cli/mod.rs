@@ -35,9 +35,11 @@ mod load;
 mod log;
 mod log_targets;
 mod manual;
+mod reference;
 mod meter;
 mod node;
 mod output;
+mod password;
 mod hints;
 mod repair;
 mod tombstones;
@@ -133,6 +135,7 @@ fn execute(command: Command, console: &mut Console) -> Result<(), Error> {
             Command::Topology(args) => topology::topology(args, console).await,
             Command::Explain(args) => explain::explain(args, console).await,
             Command::Keyspace(args) => keyspace::keyspace(args, console).await,
+            Command::Password(args) => password::password(args, console).await,
             Command::Hints(args) => hints::hints(args, console).await,
             Command::Repair(args) => repair::repair(args, console).await,
             Command::Tombstones(args) => tombstones::tombstones(args, console).await,

@@ -11,12 +11,14 @@
 //! - A process that started this one can end it by closing its stdin, even by dying (`atoll dev` does).
 
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use atoll_gateway::{BoundGateway, GatewayError};
 use atoll_node::cluster::net::FaultPolicy;
 use atoll_node::runtime::env::{RealEnv, spare_processors, stop_at_panics};
-use atoll_node::server::config::{Config, ScaleConfig, check_log_level};
+use atoll_node::server::config::{Config, ConfigFile, GatewayConfig, ScaleConfig, check_log_level};
 use atoll_node::server::node::{self, NodeOptions, Wan};
 use atoll_quic::Stamp;
 use clap::{ArgAction, Args};
@@ -72,6 +74,24 @@ impl NodeArgs {
         self.workers.map_or_else(|| spare_processors(1), usize::from)
     }
 
+    /// Binds the configured gateway. Without one, a node of `atoll dev` serves HTTP on loopback: on the number of its QUIC port, which
+    /// survives restarts, or on any port if that is taken.
+    fn bind_gateway(
+        &self,
+        mut gateway: GatewayConfig,
+        config: &Config,
+    ) -> Result<Option<BoundGateway>, GatewayError> {
+        if self.dev_dir.is_none() || gateway.http.is_some() {
+            return BoundGateway::bind(&gateway);
+        }
+        let mut bind = |port| {
+            gateway.http = Some((Ipv4Addr::LOCALHOST, port).into());
+            BoundGateway::bind(&gateway)
+        };
+        let is_admin_port = config.admin.is_some_and(|admin| admin.port() == config.listen.port());
+        bind(if is_admin_port { 0 } else { config.listen.port() }).or_else(|_| bind(0))
+    }
+
     /// Has a node of `atoll dev` scale with its supervisor.
     fn adjust(&self, scale: &mut ScaleConfig) {
         scale.requests_per_second_max = self.requests_max.or(scale.requests_per_second_max);
@@ -95,7 +115,8 @@ pub(super) async fn node(args: NodeArgs) -> Result<(), Error> {
     let filter = log::start_node(level, args.log_format, env.clone())?;
     stop_at_panics();
     let mut hangups = signal(SignalKind::hangup()).map_err(Error::io("listen for signals"))?;
-    let mut config = Config::load(&args.config).map_err(Error::Config)?;
+    let ConfigFile { node: mut config, gateway, .. } =
+        ConfigFile::load(&args.config).map_err(Error::Config)?;
     args.adjust(&mut config.scale);
     let mut level = LogLevel::begin(&args, filter, &config);
     let mut stops = Stops::listen(args.watch_stdin.then(watch_stdin))?;
@@ -108,7 +129,12 @@ pub(super) async fn node(args: NodeArgs) -> Result<(), Error> {
             return Ok(());
         }
     }
+    let gateway = args.bind_gateway(gateway, &config).map_err(Error::Gateway)?;
     let node = node::start(env, &config, options).await?;
+    let gateway = gateway
+        .map(|bound| bound.serve(node.gateway_host()))
+        .transpose()
+        .map_err(Error::Gateway)?;
     let reason = loop {
         tokio::select! {
             reason = &mut stop => break reason,
@@ -122,8 +148,14 @@ pub(super) async fn node(args: NodeArgs) -> Result<(), Error> {
     };
     drop(stop);
     tracing::info!(reason, "asked to stop");
+    let stopped = async {
+        if let Some(gateway) = gateway {
+            gateway.stop().await;
+        }
+        node.stop().await
+    };
     tokio::select! {
-        stopped = node.stop() => Ok(stopped?),
+        stopped = stopped => Ok(stopped?),
         reason = stops.next_signal() => {
             tracing::error!(reason, "asked again while stopping: ending at once");
             let source = io::Error::from(io::ErrorKind::Interrupted);

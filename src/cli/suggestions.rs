@@ -36,12 +36,18 @@ pub(super) fn instead_of(word: &str) -> Option<&'static str> {
 
 /// The arguments in the order in which they are parsed.
 ///
-/// - `atoll set -h` asks for help; behind a key, `-h` is a value.
+/// - `atoll set -h` asks for help; behind a key, `-h` is a value. So is a `-k` at the end.
 /// - `atoll fault delay eu us 50ms` names the links first, as `atoll fault partition` does.
 pub(super) fn arranged(mut arguments: Vec<OsString>) -> Vec<OsString> {
+    let has_separator = arguments.iter().any(|word| word == "--");
     match arguments.as_mut_slice() {
         [_, command, last] if (command == "set" || command == "put") && last == "-h" => {
             *last = "--help".into();
+        }
+        [_, command, .., last]
+            if (command == "set" || command == "put") && last == "-k" && !has_separator =>
+        {
+            arguments.insert(arguments.len() - 1, "--".into());
         }
         [_, fault, kind, sides @ ..] if fault == "fault" && (kind == "delay" || kind == "loss") => {
             let is_amount = |text: &OsString| {
@@ -80,6 +86,8 @@ mod tests {
         let rows = [
             ("atoll set -h", "atoll set --help"),
             ("atoll set k -h", "atoll set k -h"),
+            ("atoll set k -k", "atoll set k -- -k"),
+            ("atoll set k -k users v", "atoll set k -k users v"),
             ("atoll get -h", "atoll get -h"),
             ("atoll fault delay eu us 50ms", "atoll fault delay 50ms eu us"),
             ("atoll fault delay 50ms eu us", "atoll fault delay 50ms eu us"),

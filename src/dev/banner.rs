@@ -8,11 +8,18 @@ use atoll_node::cluster::net::FaultPolicy;
 use atoll_node::server::node::Wan;
 use atoll_protocol::topology::{Dc, Node, Topology};
 
+use super::DevError;
 use super::cluster::DevCluster;
+use super::environment::Environment;
 use super::life::NodeState;
 
 /// The banner of `cluster`, several lines.
-pub(super) fn banner(cluster: &DevCluster, wan: Wan, faults: FaultPolicy) -> String {
+pub(super) fn banner(
+    cluster: &DevCluster,
+    environment: &Result<Environment, DevError>,
+    wan: Wan,
+    faults: FaultPolicy,
+) -> String {
     let topology = cluster.topology();
     let profile = cluster.layout().profile();
     let mut text = nodes(topology, &cluster.states());
@@ -34,6 +41,15 @@ pub(super) fn banner(cluster: &DevCluster, wan: Wan, faults: FaultPolicy) -> Str
             profile.display(),
             cluster.layout().root().display()
         ));
+    }
+    text.push_str(
+        "\nOver HTTP (`atoll dev env` prints the URL and password as shell variables):\n",
+    );
+    match environment {
+        Ok(environment) => {
+            text.extend(environment.curl_examples().map(|line| format!("  {line}\n")))
+        }
+        Err(error) => text.push_str(&format!("  not available yet: {error}\n")),
     }
     text.push_str("\nCtrl-C stops everything; the data stays.\n");
     text

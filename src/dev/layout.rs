@@ -8,6 +8,7 @@
 //! DIR/nodes/NODE/data/       data directory
 //! DIR/nodes/NODE/log         everything that the node's processes said
 //! DIR/client.toml            profile of a client and an admin, once the cluster is ready
+//! DIR/password               the password of `client` for the HTTP API
 //! DIR/nodes.json             processes and addresses of the nodes, while the cluster runs
 //! DIR/control.sock           socket for `atoll dev kill|start|stop`
 //! DIR/lock                   held by the supervisor
@@ -113,6 +114,11 @@ impl Layout {
     /// The profile of clients.
     pub fn profile(&self) -> PathBuf {
         self.root.join("client.toml")
+    }
+
+    /// The password that `atoll dev env` prints.
+    pub(super) fn password(&self) -> PathBuf {
+        self.root.join("password")
     }
 
     /// Processes and addresses of the nodes.

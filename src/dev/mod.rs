@@ -28,6 +28,7 @@ mod addresses;
 mod banner;
 mod cluster;
 mod control;
+mod environment;
 mod error;
 mod faults;
 mod grow;
@@ -60,4 +61,5 @@ pub use run::{Interrupts, print_states, run, steer};
 pub use stop::stop_all;
 pub use supervisor::Event;
 
+pub(crate) use environment::Environment;
 pub(crate) use run::own_binary;

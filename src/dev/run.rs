@@ -16,6 +16,7 @@ use tokio::sync::mpsc;
 
 use super::banner::banner;
 use super::cluster::{DevCluster, DevOptions};
+use super::environment::Environment;
 use super::layout::Layout;
 use super::life::{NodeState, Verb};
 use super::names::expand;
@@ -83,9 +84,13 @@ async fn live(
         signal = interrupts.next() => return Err(DevError::Interrupted { signal }),
     }
     cluster.publish().await?;
+    let environment = tokio::select! {
+        environment = Box::pin(Environment::of(cluster.layout().root())) => environment,
+        _ = interrupts.next() => return Ok(()),
+    };
     // What happened until now is in the banner.
     while events.try_recv().is_ok() {}
-    write!(out, "{}", banner(cluster, options.wan, options.faults))?;
+    write!(out, "{}", banner(cluster, &environment, options.wan, options.faults))?;
     out.flush()?;
     loop {
         tokio::select! {

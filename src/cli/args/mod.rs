@@ -9,8 +9,8 @@
 use clap::{ColorChoice, Parser, Subcommand};
 
 use super::{
-    cert, config, data, demo, dev, explain, fault, hints, keyspace, load, manual, node, repair,
-    ring, scale, sim, status, storage, tombstones, topology,
+    cert, config, data, demo, dev, explain, fault, hints, keyspace, load, manual, node, password,
+    repair, ring, scale, sim, status, storage, tombstones, topology,
 };
 
 /// Exit codes, for the end of the help.
@@ -59,6 +59,8 @@ pub(super) enum Command {
     Explain(explain::ExplainArgs),
     /// Create, show, change and drop keyspaces, and say who may use them
     Keyspace(keyspace::KeyspaceArgs),
+    /// Create, list and revoke passwords for the HTTP API
+    Password(password::PasswordArgs),
     /// Show, deliver and drop hints: writes that a node missed while it was away. They are delivered automatically
     Hints(hints::HintsArgs),
     /// Show, start and pause anti-entropy: the comparison of replicas. It runs automatically

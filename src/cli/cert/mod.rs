@@ -1,10 +1,11 @@
-//! `atoll cert all|ca|node|client|admin|show|revoke|revoked`.
+//! `atoll cert all|ca|node|client|admin|gateway|show|revoke|revoked`.
 //!
 //! The work is done by [`atoll_node::control::pki::issue`]; here are its defaults: a CA lives for ten years in `certs/`, a leaf for one year
 //! beside it. Private keys are written with mode 0600 and nothing is ever overwritten.
 
 mod revoke;
 
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use atoll_client::{ProfileFile, find_profile};
@@ -45,6 +46,8 @@ enum CertCommand {
     Client(HolderArgs),
     /// Issue a certificate for an operator
     Admin(HolderArgs),
+    /// Issue a server certificate for the HTTP gateway
+    Gateway(GatewayArgs),
     /// Show what a certificate says
     Show(ShowArgs),
     /// Have all nodes refuse certificates from now on, also on open connections
@@ -131,6 +134,27 @@ struct HolderArgs {
     leaf: LeafArgs,
 }
 
+/// Issue a server certificate for the HTTP gateway
+#[derive(Debug, Args)]
+struct GatewayArgs {
+    /// DNS names and IP addresses that clients use in their URLs
+    #[arg(required = true, value_name = "HOST", value_parser = parse_host)]
+    hosts: Vec<String>,
+    /// Name of the certificate and key files
+    #[arg(long, value_name = "NAME", default_value = "gateway")]
+    name: Name,
+    #[command(flatten)]
+    leaf: LeafArgs,
+}
+
+/// [`LeafArgs`] with its defaults filled in.
+struct Leaf {
+    cluster: Name,
+    ca_dir: PathBuf,
+    out: PathBuf,
+    validity: Validity,
+}
+
 /// Show what a certificate says
 #[derive(Debug, Args)]
 struct ShowArgs {
@@ -152,6 +176,10 @@ pub(super) async fn cert(args: CertArgs, env: &Env, console: &mut Console) -> Re
         }
         CertCommand::Client(HolderArgs { name, leaf }) => issue(leaf, Role::Client { name }, env)?,
         CertCommand::Admin(HolderArgs { name, leaf }) => issue(leaf, Role::Admin { name }, env)?,
+        CertCommand::Gateway(GatewayArgs { hosts, name, leaf }) => {
+            let Leaf { cluster, ca_dir, out, validity } = resolve(leaf, env)?;
+            issue::issue_for_gateway(&ca_dir, &out, &cluster, &name, &hosts, validity)?
+        }
         CertCommand::Revoke(args) => return revoke::revoke(args, env, console).await,
         CertCommand::Revoked(args) => return revoke::revoked(args, console).await,
         CertCommand::Show(ShowArgs { file, output }) => {
@@ -195,6 +223,23 @@ fn print_paths(issued: &IssuedPaths, console: &mut Console) -> Result<(), Error>
 }
 
 fn issue(leaf: LeafArgs, role: Role, env: &Env) -> Result<IssuedPaths, Error> {
+    let Leaf { cluster, ca_dir, out, validity } = resolve(leaf, env)?;
+    Ok(issue::issue(&ca_dir, &out, &Identity { cluster, role }, validity)?)
+}
+
+fn parse_host(text: &str) -> Result<String, &'static str> {
+    let is_label = |label: &str| {
+        !label.is_empty()
+            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+    };
+    let is_name = text.strip_prefix("*.").unwrap_or(text).split('.').all(is_label);
+    match is_name || text.parse::<IpAddr>().is_ok() {
+        true => Ok(text.to_owned()),
+        false => Err("expected a DNS name or an IP address, without scheme or port"),
+    }
+}
+
+fn resolve(leaf: LeafArgs, env: &Env) -> Result<Leaf, Error> {
     let LeafArgs { cluster, ca_dir, profile, out, days } = leaf;
     let is_named = profile.is_some();
     let profile = match find_profile(profile.as_deref()).and_then(|path| ProfileFile::load(&path)) {
@@ -212,9 +257,8 @@ fn issue(leaf: LeafArgs, role: Role, env: &Env) -> Result<IssuedPaths, Error> {
     let beside_profile =
         || Some(profile.as_ref().filter(|_| !has_own_ca)?.ca.parent()?.to_path_buf());
     let ca_dir = ca_dir.or_else(beside_profile).unwrap_or_else(|| DIRECTORY.into());
-    let out = out.as_ref().unwrap_or(&ca_dir);
-    let identity = Identity { cluster, role };
-    Ok(issue::issue(&ca_dir, out, &identity, Validity::days(env.wall(), days))?)
+    let out = out.unwrap_or_else(|| ca_dir.clone());
+    Ok(Leaf { cluster, ca_dir, out, validity: Validity::days(env.wall(), days) })
 }
 
 fn print(summary: &CertificateSummary, console: &mut Console) -> Result<(), Error> {

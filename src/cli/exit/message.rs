@@ -42,6 +42,7 @@ fn parts(error: &Error) -> (String, Vec<String>) {
             ("the client is not configured correctly".to_owned(), problems.clone())
         }
         Error::Client { error, intent } => parts_of_client(error, *intent),
+        Error::Gateway(error) => plain(error),
         Error::NotFound { what } => plain(what),
         Error::Siblings { what, fix } => (what.clone(), vec![fix.clone()]),
         Error::Degraded { problems } => ("the cluster is degraded".to_owned(), problems.clone()),

@@ -23,6 +23,7 @@ use std::io;
 use std::path::PathBuf;
 
 use atoll_client::{Error as ClientError, ErrorKind, ProfileError};
+use atoll_gateway::GatewayError;
 use atoll_node::control::pki::issue::CertError;
 use atoll_node::server::config::ConfigError;
 use atoll_node::server::node::StartError;
@@ -75,6 +76,8 @@ pub(super) enum Error {
     LoadStopped { hint: String, cause: Box<Error> },
     /// A node did not start, or did not stop cleanly.
     Node(StartError),
+    /// A gateway did not start.
+    Gateway(GatewayError),
     /// A configuration file is wrong.
     Config(ConfigError),
     /// `config check` found problems.
@@ -171,11 +174,12 @@ pub(super) fn exit_code(error: &Error) -> u8 {
         Error::Degraded { .. } | Error::Damaged { .. } => 8,
         Error::Row { cause, .. } | Error::LoadStopped { cause, .. } => exit_code(cause),
         Error::Node(error) => code_of_start(error),
+        Error::Gateway(GatewayError::Certificate(_)) => 7,
         Error::Cert(error) => code_of_cert(error),
         Error::Dev(error) => code_of_dev(error),
         Error::Fault(error) => code_of_fault(error),
         Error::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => 0,
-        Error::Demo(_) | Error::Io { .. } | Error::Output(_) => 1,
+        Error::Gateway(_) | Error::Demo(_) | Error::Io { .. } | Error::Output(_) => 1,
     }
 }
 

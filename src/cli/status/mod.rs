@@ -35,7 +35,7 @@ use super::output::{Align, Columns, Console, Mark, NOTHING, ReportFormat, round_
 use super::topology::{PendingFactors, pending_factors};
 use conditions::NodeCondition;
 use health::{DcHealth, Health};
-use listeners::AdminPorts;
+use listeners::Listeners;
 
 #[cfg(test)]
 mod tests;
@@ -80,7 +80,7 @@ struct Status {
     reports: Vec<NodeReport>,
     health: Health,
     conditions: Vec<NodeCondition>,
-    admin_ports: AdminPorts,
+    listeners: Listeners,
     changes: Changes,
 }
 
@@ -135,14 +135,14 @@ pub(super) async fn status(args: StatusArgs, console: &mut Console) -> Result<()
     }
     let view = client.cluster().await.map_err(Error::read)?;
     let mut reports = client.status().await.map_err(Error::read)?;
-    let (conditions, admin_ports) = join(conditions::ask(&client), listeners::ask(&client)).await;
+    let (conditions, listeners) = join(conditions::ask(&client), listeners::ask(&client)).await;
     let changes = changes_in_progress(&client).await;
     client.close().await;
     let mut conditions = conditions?;
     far_side::complete(&args.connect, &view, &mut reports, &mut conditions).await;
     let mut status = Status::new(view, reports, conditions);
     status.changes = changes;
-    status.admin_ports = admin_ports?;
+    status.listeners = listeners?;
     match args.output.output {
         ReportFormat::Table => console.marked(status.lines())?,
         ReportFormat::Json => console.json(&report::of(&status))?,
@@ -163,7 +163,7 @@ impl Status {
             reports,
             health,
             conditions,
-            admin_ports: AdminPorts::new(),
+            listeners: Listeners::new(),
             changes: Changes::default(),
         }
     }

@@ -5,12 +5,13 @@
 
 use atoll_client::NodeReport;
 use atoll_protocol::ids::Name;
+use atoll_protocol::wire::ADMIN_LISTENER;
 use atoll_protocol::wire::{NodeState, NodeStatus, SuspicionState};
 use serde::Serialize;
 
 use super::Status;
 use super::conditions::{ConditionJson, NodeCondition};
-use super::listeners::AdminPorts;
+use super::listeners::Listeners;
 use crate::cli::output::{micros, millis};
 use crate::cli::topology::PendingFactors;
 
@@ -48,6 +49,9 @@ struct NodeJson<'a> {
     /// Where its admin port is; absent in nodes of a version without one.
     #[serde(skip_serializing_if = "Option::is_none")]
     admin: Option<&'a str>,
+    /// The URL of its HTTP gateway, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    http: Option<String>,
     owns_per_mille: u16,
     #[serde(flatten)]
     state: StateJson<'a>,
@@ -129,13 +133,14 @@ pub(super) fn of(status: &Status) -> StatusJson<'_> {
         health: if health.problems.is_empty() { "ok" } else { "degraded" },
         problems: &health.problems,
         dcs: dcs.collect(),
-        nodes: status.reports.iter().map(|report| node(report, &status.admin_ports)).collect(),
+        nodes: status.reports.iter().map(|report| node(report, &status.listeners)).collect(),
         conditions: status.conditions.iter().map(NodeCondition::json).collect(),
         factor_changes: &status.changes.factors,
     }
 }
 
-fn node<'a>(report: &'a NodeReport, admin_ports: &'a AdminPorts) -> NodeJson<'a> {
+fn node<'a>(report: &'a NodeReport, listeners: &'a Listeners) -> NodeJson<'a> {
+    let sockets = || listeners.get(&report.node).into_iter().flatten();
     let state = match &report.state {
         NodeState::Up(status) => StateJson::Up(up(status)),
         NodeState::Down { silent_for, reason } => {
@@ -147,7 +152,8 @@ fn node<'a>(report: &'a NodeReport, admin_ports: &'a AdminPorts) -> NodeJson<'a>
         dc: report.dc.as_str(),
         rack: report.rack.as_str(),
         address: &report.address,
-        admin: admin_ports.get(&report.node).map(String::as_str),
+        admin: sockets().find(|of| of.name == ADMIN_LISTENER).map(|of| of.address.as_str()),
+        http: sockets().find_map(|of| of.http_url()),
         owns_per_mille: report.owns_per_mille,
         state,
     }

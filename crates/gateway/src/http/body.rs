@@ -1,0 +1,78 @@
+//! Receives a request body within its limits of size, time and memory.
+//!
+//! Invariant: a body is used only if it is complete, and means what its bytes say.
+
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody};
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use hyper::HeaderMap;
+use hyper::header::{
+    CONTENT_ENCODING, CONTENT_RANGE, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE,
+};
+
+use super::problem::{Code, Problem};
+use crate::memory::Reservation;
+
+/// Time for the whole body: the largest value at 1 Mbit/s.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Refuses headers that would change the meaning of a write if they were honoured.
+pub(super) fn check_write_headers(headers: &HeaderMap) -> Result<(), Problem> {
+    if headers.get_all(CONTENT_ENCODING).iter().any(|encoding| encoding != "identity") {
+        return Err(Problem::new(
+            Code::UnsupportedEncoding,
+            "the body is stored as it is sent; remove Content-Encoding",
+        ));
+    }
+    let unsupported = [IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE, CONTENT_RANGE];
+    match unsupported.iter().find(|name| headers.contains_key(*name)) {
+        None => Ok(()),
+        Some(name) => Err(Problem::invalid(format!(
+            "`{name}` is not supported: writes are neither conditional nor partial; to keep concurrent writes, send Atoll-Context"
+        ))),
+    }
+}
+
+/// Reads at most `limit` bytes. Memory is reserved as they arrive, so announcing a length holds none.
+pub(super) async fn read(
+    mut body: Body,
+    limit: usize,
+    memory: &mut Reservation,
+) -> Result<Bytes, Problem> {
+    let too_large = || match limit {
+        0 => Problem::invalid("this request takes no body; put its parameters into the query"),
+        _ => Problem::new(Code::TooLarge, format!("the body exceeds the limit of {limit} bytes")),
+    };
+    if body.size_hint().lower() > limit as u64 {
+        return Err(too_large());
+    }
+    let received = async {
+        let mut bytes = Vec::new();
+        while let Some(frame) = body.frame().await {
+            let frame = frame
+                .map_err(|error| Problem::invalid(format!("the body is incomplete: {error}")))?;
+            let Ok(chunk) = frame.into_data() else { continue };
+            let length = bytes.len() + chunk.len();
+            if length > limit {
+                return Err(too_large());
+            }
+            if length > bytes.capacity() {
+                let remaining =
+                    body.size_hint().exact().and_then(|left| usize::try_from(left).ok());
+                let capacity = limit.min(length + remaining.unwrap_or(length).min(length));
+                memory.grow(capacity - bytes.capacity())?;
+                bytes.reserve_exact(capacity - bytes.len());
+            }
+            bytes.extend_from_slice(&chunk);
+        }
+        Ok(bytes.into())
+    };
+    tokio::time::timeout(BODY_TIMEOUT, received).await.unwrap_or_else(|_| {
+        Err(Problem::new(
+            Code::BodyTimeout,
+            format!("the body did not arrive within {BODY_TIMEOUT:?}"),
+        ))
+    })
+}

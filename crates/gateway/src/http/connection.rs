@@ -1,0 +1,190 @@
+//! One HTTP connection: TLS, the choice between HTTP/1.1 and HTTP/2, and a close that loses no response.
+
+use std::io;
+use std::net::IpAddr;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_node::runtime::tasks::Tasks;
+use atoll_node::server::node::GatewayHost;
+use atoll_node::telemetry::protocols::GatewayMeter;
+use axum::Router;
+use hyper::Request;
+use hyper::body::Incoming;
+use hyper::server::conn::{http1, http2};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tower_service::Service;
+
+use super::router::{Peer, router};
+use crate::connections::Slot;
+use crate::login::Caller;
+use crate::tls::Tls;
+
+/// The protocols to offer in a TLS handshake, the preferred one first.
+pub(crate) const ALPN: &[&[u8]] = &[b"h2", b"http/1.1"];
+
+/// The request line and all headers: a percent-encoded key of 3 KiB, a session of 8 KiB, a context, and those of proxies.
+const HEADER_BYTES_MAX: u16 = 32 << 10;
+
+/// Concurrent requests on one HTTP/2 connection.
+const STREAMS_MAX: u32 = 256;
+
+/// Time for requests in flight when a connection is to close: twice their default timeout.
+const DRAIN_MAX: Duration = Duration::from_secs(2);
+
+/// Time for which input is discarded after the last response. A close with unread input sends a reset, and a client that is still
+/// uploading would never see why it was refused.
+const LINGER_MAX: Duration = Duration::from_secs(2);
+
+const USE_TLS: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\nthis port uses TLS; use https://\n";
+
+/// Serves the connections of one listener.
+pub(crate) struct HttpServer {
+    router: Router,
+    tls: Option<Arc<Tls>>,
+    tasks: Tasks,
+}
+
+#[derive(Clone, Copy)]
+enum Version {
+    Http1,
+    Http2,
+}
+
+/// TCP or TLS, as one type, so that hyper is compiled once.
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+impl HttpServer {
+    pub(crate) fn new(
+        host: GatewayHost,
+        meter: Arc<GatewayMeter>,
+        tls: Option<Arc<Tls>>,
+        tasks: Tasks,
+    ) -> Self {
+        Self { router: router(host, meter), tls, tasks }
+    }
+
+    /// Serves a connection until it ends, times out or is evicted.
+    pub(crate) async fn serve(self: Arc<Self>, mut tcp: TcpStream, remote: IpAddr, slot: Slot) {
+        let slot = Arc::new(slot);
+        let served = async {
+            // Buffers are allocated only once the client has sent something.
+            let mut first = [0; 3];
+            self.unless_closing(&slot, tcp.peek(&mut first)).await?;
+            let result = Box::pin(self.negotiate(&mut tcp, first, remote, &slot)).await;
+            tcp.shutdown().await?;
+            let mut sink = tokio::io::sink();
+            let linger = self.unless_closing(&slot, tokio::io::copy(&mut tcp, &mut sink));
+            let _ = timeout(LINGER_MAX, linger).await;
+            result
+        };
+        tokio::select! {
+            biased;
+            () = slot.evicted() => {}
+            result = served => {
+                if let Err(error) = result {
+                    tracing::debug!(%remote, %error, "HTTP connection ended");
+                }
+            }
+        }
+    }
+
+    /// Serves a connection whose first bytes are `first`.
+    async fn negotiate(
+        &self,
+        tcp: &mut TcpStream,
+        first: [u8; 3],
+        remote: IpAddr,
+        slot: &Arc<Slot>,
+    ) -> io::Result<()> {
+        tcp.set_nodelay(true)?;
+        let peer =
+            |chain| Arc::new(Peer { caller: Caller::new(remote, chain), slot: slot.clone() });
+        let Some(tls) = &self.tls else {
+            let version = if first == *b"PRI" { Version::Http2 } else { Version::Http1 };
+            return self.exchange(tcp, version, peer(Vec::new())).await;
+        };
+        if first.iter().all(u8::is_ascii_uppercase) {
+            return tcp.write_all(USE_TLS).await;
+        }
+        let mut stream = self.unless_closing(slot, Box::pin(tls.acceptor().accept(tcp))).await?;
+        let (_, session) = stream.get_ref();
+        let version =
+            if session.alpn_protocol() == Some(b"h2") { Version::Http2 } else { Version::Http1 };
+        let peer = peer(session.peer_certificates().unwrap_or_default().to_vec());
+        self.exchange(&mut stream, version, peer).await
+    }
+
+    async fn exchange(
+        &self,
+        stream: &mut dyn Stream,
+        version: Version,
+        peer: Arc<Peer>,
+    ) -> io::Result<()> {
+        let (router, slot, stream) = (self.router.clone(), peer.slot.clone(), TokioIo::new(stream));
+        let service = service_fn(move |mut request: Request<Incoming>| {
+            request.extensions_mut().insert(peer.clone());
+            router.clone().call(request)
+        });
+        match version {
+            Version::Http1 => {
+                let connection = http1::Builder::new()
+                    .half_close(true)
+                    .header_read_timeout(None)
+                    .max_buf_size(HEADER_BYTES_MAX.into())
+                    .serve_connection(stream, service);
+                self.drive(&slot, pin!(connection), |it| it.graceful_shutdown()).await
+            }
+            Version::Http2 => {
+                let connection = http2::Builder::new(TokioExecutor::new())
+                    .max_concurrent_streams(STREAMS_MAX)
+                    .max_header_list_size(HEADER_BYTES_MAX.into())
+                    .serve_connection(stream, service);
+                self.drive(&slot, pin!(connection), |it| it.graceful_shutdown()).await
+            }
+        }
+    }
+
+    /// Runs `connection`. When it is to close, `shutdown` tells the client, and the requests in flight may finish.
+    async fn drive<C: Future<Output = hyper::Result<()>>>(
+        &self,
+        slot: &Slot,
+        mut connection: Pin<&mut C>,
+        shutdown: impl FnOnce(Pin<&mut C>),
+    ) -> io::Result<()> {
+        tokio::select! {
+            biased;
+            ended = connection.as_mut() => return ended.map_err(io::Error::other),
+            () = self.closing(slot) => shutdown(connection.as_mut()),
+        }
+        timeout(DRAIN_MAX, connection).await?.map_err(io::Error::other)
+    }
+
+    async fn unless_closing<T>(
+        &self,
+        slot: &Slot,
+        work: impl Future<Output = io::Result<T>>,
+    ) -> io::Result<T> {
+        tokio::select! {
+            biased;
+            () = self.closing(slot) => Err(io::ErrorKind::TimedOut.into()),
+            result = work => result,
+        }
+    }
+
+    /// Resolves when the connection has timed out, or the node stops.
+    async fn closing(&self, slot: &Slot) {
+        tokio::select! {
+            biased;
+            () = slot.timed_out() => {}
+            () = self.tasks.cancelled() => {}
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! The table of endpoints.
+
+use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
+use hyper::Method;
+
+use super::params::Param::{
+    self, Context, Cursor, From, Key, KeysOnly, Level, Limit, Prefix, Session, Sloppy, Timeout, To,
+    Ttl,
+};
+
+/// The body of a batch: two values of the largest size in base64, or a thousand of 4 KiB.
+const BATCH_BYTES_MAX: usize = 4 << 20;
+
+/// What an endpoint does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Operation {
+    Get,
+    Put,
+    Delete,
+    Touch,
+    Batch,
+    Scan,
+    Keyspaces,
+    Keyspace,
+    Status,
+}
+
+/// An operation with one of its paths.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Endpoint {
+    pub(super) operation: Operation,
+    pub(super) path: &'static str,
+}
+
+pub(super) const ENDPOINTS: [Endpoint; 13] = [
+    Operation::Get.at("/v1/keyspaces/{keyspace}/keys/{key}"),
+    Operation::Put.at("/v1/keyspaces/{keyspace}/keys/{key}"),
+    Operation::Delete.at("/v1/keyspaces/{keyspace}/keys/{key}"),
+    Operation::Touch.at("/v1/keyspaces/{keyspace}/touch/{key}"),
+    Operation::Get.at("/v1/keyspaces/{keyspace}/keys"),
+    Operation::Put.at("/v1/keyspaces/{keyspace}/keys"),
+    Operation::Delete.at("/v1/keyspaces/{keyspace}/keys"),
+    Operation::Touch.at("/v1/keyspaces/{keyspace}/touch"),
+    Operation::Batch.at("/v1/keyspaces/{keyspace}/batch"),
+    Operation::Scan.at("/v1/keyspaces/{keyspace}/scan"),
+    Operation::Keyspace.at("/v1/keyspaces/{keyspace}"),
+    Operation::Keyspaces.at("/v1/keyspaces"),
+    Operation::Status.at("/v1/status"),
+];
+
+impl Operation {
+    const fn at(self, path: &'static str) -> Endpoint {
+        Endpoint { operation: self, path }
+    }
+
+    /// Its name in metrics and in the OpenAPI document.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Get => "get",
+            Self::Put => "put",
+            Self::Delete => "delete",
+            Self::Touch => "touch",
+            Self::Batch => "batch",
+            Self::Scan => "scan",
+            Self::Keyspaces => "keyspaces",
+            Self::Keyspace => "keyspace",
+            Self::Status => "status",
+        }
+    }
+
+    pub(super) fn summary(self) -> &'static str {
+        match self {
+            Self::Get => "Read a value. Concurrent values are a 409 that lists them",
+            Self::Put => "Write a value. Without a context it replaces the current ones",
+            Self::Delete => "Delete a key. This succeeds for a key that does not exist",
+            Self::Touch => "Extend a key's TTL, and read its value",
+            Self::Batch => {
+                "Run several operations, each with its own result. A batch is not atomic"
+            }
+            Self::Scan => {
+                "List a page of keys. Continue until there is no cursor, even after an empty page"
+            }
+            Self::Keyspaces => "List the keyspaces that the caller may use",
+            Self::Keyspace => "Show the settings of a keyspace",
+            Self::Status => "Show the nodes of the cluster and their conditions",
+        }
+    }
+
+    pub(super) fn method(self) -> Method {
+        match self {
+            Self::Put => Method::PUT,
+            Self::Delete => Method::DELETE,
+            Self::Touch | Self::Batch => Method::POST,
+            Self::Get | Self::Scan | Self::Keyspaces | Self::Keyspace | Self::Status => Method::GET,
+        }
+    }
+
+    /// Its parameters; the key is first.
+    pub(super) fn params(self) -> &'static [Param] {
+        match self {
+            Self::Get => &[Key, Level, Timeout, Session],
+            Self::Put => &[Key, Level, Timeout, Session, Ttl, Context, Sloppy],
+            Self::Delete => &[Key, Level, Timeout, Session, Context, Sloppy],
+            Self::Touch => &[Key, Level, Timeout, Session, Ttl],
+            Self::Batch => &[Level, Timeout, Session, Sloppy],
+            Self::Scan => &[Level, Timeout, Prefix, From, To, Limit, Cursor, KeysOnly],
+            Self::Keyspaces | Self::Keyspace | Self::Status => &[],
+        }
+    }
+
+    pub(super) fn body_bytes_max(self) -> usize {
+        match self {
+            Self::Put => RECORD_BYTES_MAX_CEILING,
+            Self::Batch => BATCH_BYTES_MAX,
+            _ => 0,
+        }
+    }
+}
+
+impl Endpoint {
+    pub(super) fn has_key_in_path(self) -> bool {
+        self.path.ends_with("{key}")
+    }
+
+    /// The parameters that are not in the path.
+    pub(super) fn params(self) -> &'static [Param] {
+        match self.operation.params() {
+            [Key, others @ ..] if self.has_key_in_path() => others,
+            all => all,
+        }
+    }
+}

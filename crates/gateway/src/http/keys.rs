@@ -1,0 +1,150 @@
+//! Operations on one key, alone or in a batch.
+
+use atoll_client::{Client, Context, ErrorKind, Keyspace, Session, Versions, Written};
+use bytes::Bytes;
+
+use super::endpoints::Operation;
+use super::json::{rfc3339, values_of};
+use super::params::{Options, Replaces};
+use super::problem::{Code, Problem};
+use super::reply::{BINARY, CONTEXT, EXPIRES_AT, Reply, SESSION, SIBLINGS};
+
+/// The result of an operation that succeeded.
+pub(super) enum Outcome {
+    Found(Versions),
+    Written(Written),
+    Deleted(Context),
+}
+
+/// Applies to an SDK request the options that all have, and those that are named. The builders share no trait.
+macro_rules! configured {
+    ($request:expr, $options:ident $(, $extra:ident)* $(; $sloppy:ident)?) => {{
+        let mut request = $request;
+        if let Some(level) = $options.level {
+            request = request.level(level);
+        }
+        if let Some(timeout) = $options.timeout {
+            request = request.deadline(timeout);
+        }
+        if let Some(trace) = $options.trace {
+            request = request.trace(trace);
+        }
+        $(if let Some(value) = $options.$extra {
+            request = request.$extra(value);
+        })*
+        $(if $options.is_sloppy {
+            request = request.$sloppy();
+        })?
+        request.into_future()
+    }};
+}
+
+/// Serves a request for one key.
+pub(super) async fn serve(
+    client: &Client,
+    keyspace: &str,
+    operation: Operation,
+    options: &mut Options,
+    value: Bytes,
+) -> Reply {
+    let session = options.take_session(client);
+    let keyspace = open(client, session.as_ref(), keyspace);
+    let reply = match execute(&keyspace, operation, options, value).await {
+        Ok(Outcome::Found(found)) => reply_of(found, operation),
+        Ok(Outcome::Written(written)) => Reply::no_content()
+            .with(CONTEXT, written.context().to_base64url())
+            .with(SIBLINGS, written.siblings().to_string()),
+        Ok(Outcome::Deleted(context)) => Reply::no_content().with(CONTEXT, context.to_base64url()),
+        Err(problem) => problem.into(),
+    };
+    reply.with(SESSION, session.map(|session| session.token().to_string()))
+}
+
+pub(super) fn open(client: &Client, session: Option<&Session>, keyspace: &str) -> Keyspace {
+    session.map_or_else(|| client.keyspace(keyspace), |session| session.keyspace(keyspace))
+}
+
+/// Executes a put, delete, touch or get.
+pub(super) async fn execute(
+    keyspace: &Keyspace,
+    operation: Operation,
+    options: &Options,
+    value: Bytes,
+) -> Result<Outcome, Problem> {
+    let key = options.key.as_deref().ok_or_else(|| {
+        Problem::invalid("the key is missing; append /KEY or ?key=KEY. To list keys, use /v1/keyspaces/KEYSPACE/scan")
+    })?;
+    match operation {
+        Operation::Put => {
+            let write = match &options.replaces {
+                Replaces::Current => configured!(keyspace.set(key, value), options, ttl; sloppy),
+                Replaces::Nothing => configured!(keyspace.put(key, value), options, ttl; sloppy),
+                Replaces::Seen(seen) => {
+                    configured!(keyspace.put(key, value).after(seen), options, ttl; sloppy)
+                }
+            };
+            Ok(Outcome::Written(write.await?))
+        }
+        Operation::Delete => {
+            let delete = match &options.replaces {
+                Replaces::Current => configured!(keyspace.delete(key), options; sloppy),
+                Replaces::Seen(seen) => {
+                    configured!(keyspace.delete(key).after(seen), options; sloppy)
+                }
+                Replaces::Nothing => {
+                    return Err(Problem::new(
+                        Code::TokenMismatch,
+                        "the context `none` would delete nothing; omit it",
+                    ));
+                }
+            };
+            Ok(Outcome::Deleted(delete.await?.context().clone()))
+        }
+        Operation::Touch => {
+            let ttl = options
+                .ttl
+                .ok_or_else(|| Problem::invalid("a touch needs `ttl`, such as ttl=30m"))?;
+            configured!(keyspace.touch(key, ttl), options).await.map(Outcome::Found).map_err(
+                |error| {
+                    // The SDK treats a touch as a read, but some replicas may have stored the new TTL.
+                    let was_refused =
+                        matches!(error.kind(), ErrorKind::Invalid | ErrorKind::Denied);
+                    Problem::from(error).after(if was_refused { Operation::Get } else { operation })
+                },
+            )
+        }
+        _ => Ok(Outcome::Found(configured!(keyspace.get(key), options).await?)),
+    }
+}
+
+impl Problem {
+    /// This problem, which arose after `operation` was executed.
+    pub(super) fn after(mut self, operation: Operation) -> Self {
+        self.may_have_applied |= !operation.method().is_safe();
+        self
+    }
+}
+
+fn reply_of(found: Versions, operation: Operation) -> Reply {
+    let context = found.context().to_base64url();
+    let mut problem = match found {
+        Versions::One { value, .. } => {
+            let expires_at = value.expires_at().map(rfc3339);
+            return Reply::ok(BINARY, value.into_bytes())
+                .with(CONTEXT, context)
+                .with(EXPIRES_AT, expires_at);
+        }
+        Versions::None { .. } => Problem::new(Code::KeyNotFound, "the key has no value"),
+        Versions::Many { ref values, .. } => {
+            let detail = format!(
+                "the key has {} concurrent values; merge them, and PUT the result with this context",
+                values.len()
+            );
+            let mut problem = Problem::new(Code::Siblings, detail).after(operation);
+            problem.values = Some(values_of(&found));
+            problem
+        }
+    };
+    problem.context = Some(context);
+    problem.into()
+}

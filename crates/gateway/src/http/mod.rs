@@ -1,0 +1,21 @@
+//! The HTTP API (`docs/http.md`).
+//!
+//! The table in `endpoints.rs` drives the routes, the accepted parameters and the OpenAPI document, so they cannot disagree.
+//!
+//! Invariant: a stored value leaves only as `application/octet-stream` or inside JSON, and always with `nosniff`.
+
+mod connection;
+mod router;
+mod openapi;
+mod batch;
+mod keys;
+mod scan;
+mod cluster;
+mod body;
+mod endpoints;
+mod params;
+mod reply;
+mod problem;
+mod json;
+
+pub(crate) use connection::{ALPN, HttpServer};

@@ -1,0 +1,324 @@
+//! Request parameters: their names and schemas, and how they are read from the query and the headers.
+//!
+//! Invariant: a parameter that an endpoint does not know is an error. A mistyped TTL or level must not be ignored.
+
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+use std::fmt::Display;
+use std::str::FromStr;
+use std::time::Duration;
+
+use atoll_client::{Client, Context, Cursor, Level, Session, SessionToken, TraceContext};
+use atoll_protocol::limits::{DCS_MAX, KEY_BYTES_MAX};
+use hyper::HeaderMap;
+use serde_json::{Value, json};
+
+use super::problem::{Code, Problem};
+use crate::login::TIMEOUT_MAX;
+
+/// A parameter with a header has the name `Atoll-NAME` there.
+pub(super) const HEADER_PREFIX: &str = "atoll-";
+
+/// The longest session token in a query or header. Node and most proxies refuse headers that are much longer.
+const SESSION_BYTES_MAX: usize = 8_000;
+
+/// Keys in a page of a scan.
+const PAGE_MAX: u32 = 10_000;
+
+/// The form of contexts, sessions and cursors: base64url of a version byte and a checksum at least.
+const TOKEN_PATTERN: &str = "A[A-Za-z0-9_-]{15,}";
+
+/// A parameter of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Param {
+    Key,
+    Level,
+    Timeout,
+    Ttl,
+    Context,
+    Session,
+    Sloppy,
+    Prefix,
+    From,
+    To,
+    Limit,
+    Cursor,
+    KeysOnly,
+}
+
+/// The parameters of one request.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Options {
+    pub(super) key: Option<Vec<u8>>,
+    pub(super) level: Option<Level>,
+    pub(super) timeout: Option<Duration>,
+    pub(super) ttl: Option<Duration>,
+    pub(super) replaces: Replaces,
+    pub(super) session: Option<SessionStart>,
+    pub(super) is_sloppy: bool,
+    pub(super) trace: Option<TraceContext>,
+    pub(super) scan: ScanOptions,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct ScanOptions {
+    pub(super) prefix: Vec<u8>,
+    pub(super) from: Vec<u8>,
+    pub(super) to: Vec<u8>,
+    pub(super) limit: Option<u32>,
+    pub(super) cursor: Option<Cursor>,
+    pub(super) is_keys_only: bool,
+}
+
+/// The values that a write replaces.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) enum Replaces {
+    /// Those that a read finds now.
+    #[default]
+    Current,
+    Nothing,
+    Seen(Context),
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum SessionStart {
+    New,
+    Resume(SessionToken),
+}
+
+impl Param {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Key => "key",
+            Self::Level => "level",
+            Self::Timeout => "timeout",
+            Self::Ttl => "ttl",
+            Self::Context => "context",
+            Self::Session => "session",
+            Self::Sloppy => "sloppy",
+            Self::Prefix => "prefix",
+            Self::From => "from",
+            Self::To => "to",
+            Self::Limit => "limit",
+            Self::Cursor => "cursor",
+            Self::KeysOnly => "keys_only",
+        }
+    }
+
+    pub(super) fn has_header(self) -> bool {
+        matches!(self, Self::Level | Self::Timeout | Self::Ttl | Self::Context | Self::Session)
+    }
+
+    pub(super) fn description(self) -> &'static str {
+        match self {
+            Self::Key => "The key: 1 to 1024 bytes, percent-encoded.",
+            Self::Level => {
+                "The consistency level. Default: LOCAL_QUORUM. LOCAL is the datacenter of this node."
+            }
+            Self::Timeout => {
+                "Seconds, or a number with a unit, such as `500ms`. Default: 1s, for scans 10s. Capped at 60s."
+            }
+            Self::Ttl => "Time to live: seconds, or a number with a unit, such as `30m`.",
+            Self::Context => {
+                "The `Atoll-Context` of an earlier response: replace only the values seen there. `none` replaces nothing."
+            }
+            Self::Session => {
+                "`new`, or the `Atoll-Session` of the previous response: never read anything older than the session has seen."
+            }
+            Self::Sloppy => "Let other nodes acknowledge the write for replicas that are down.",
+            Self::Prefix => "Only keys with this prefix.",
+            Self::From => "Start key (inclusive).",
+            Self::To => "End key (exclusive).",
+            Self::Limit => "The most keys in the page. Default: 1000.",
+            Self::Cursor => "The cursor of the previous page. Repeat its prefix and range.",
+            Self::KeysOnly => "Omit values and contexts.",
+        }
+    }
+
+    pub(super) fn schema(self) -> Value {
+        let matching =
+            |pattern: &str| json!({"type": "string", "pattern": format!("^({pattern})$")});
+        match self {
+            Self::Key => json!({"type": "string", "minLength": 1, "maxLength": KEY_BYTES_MAX}),
+            Self::Level => {
+                let others = (1..).take(DCS_MAX - 1).map(Level::LocalQuorumPlus);
+                json!({"type": "string", "enum": Vec::from_iter(Level::NAMED.into_iter().chain(others))})
+            }
+            Self::Timeout | Self::Ttl => matching("[1-9][0-9]{0,9}(ms|s|m|h|d)?"),
+            Self::Context => matching(&format!("none|{TOKEN_PATTERN}")),
+            Self::Session => matching(&format!("new|{TOKEN_PATTERN}")),
+            Self::Cursor => matching(TOKEN_PATTERN),
+            Self::Sloppy | Self::KeysOnly => json!({"type": "boolean"}),
+            Self::Prefix | Self::From | Self::To => {
+                json!({"type": "string", "maxLength": KEY_BYTES_MAX})
+            }
+            Self::Limit => json!({"type": "integer", "minimum": 1, "maximum": PAGE_MAX}),
+        }
+    }
+}
+
+impl Options {
+    /// Reads the `accepted` parameters. The query overrides the headers.
+    pub(super) fn parse(
+        accepted: &[Param],
+        query: &str,
+        headers: &HeaderMap,
+    ) -> Result<Self, Problem> {
+        let mut options = Self::default();
+        let (mut in_headers, mut in_query) = (0_u32, 0_u32);
+        let once = |seen: &mut u32, param: Param, value: &[u8]| {
+            if param == Param::Session && value.len() > SESSION_BYTES_MAX {
+                let detail = format!(
+                    "the session token exceeds {SESSION_BYTES_MAX} bytes; start a new session, or send it in the body of a batch"
+                );
+                return Err(Problem::new(Code::SessionTooLarge, detail));
+            }
+            let before = std::mem::replace(seen, *seen | 1 << param as u8);
+            match before == *seen {
+                true => Err(Problem::invalid(format!("`{}` is given twice", param.name()))),
+                false => Ok(param),
+            }
+        };
+        for (name, value) in headers {
+            if name == "traceparent" {
+                // W3C Trace Context asks to ignore an invalid one.
+                options.trace = value.to_str().ok().and_then(|text| text.parse().ok());
+            } else if let Some(short) = name.as_str().strip_prefix(HEADER_PREFIX) {
+                let with_header = accepted.iter().filter(|param| param.has_header());
+                let param = find(with_header, "header", HEADER_PREFIX, short)?;
+                options.set(once(&mut in_headers, param, value.as_bytes())?, value.as_bytes())?;
+            }
+        }
+        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            let param = find(accepted.iter(), "query parameter", "", name)?;
+            // No level has a space, and `LOCAL_QUORUM+1` is often sent unescaped.
+            let has_spaces = param != Param::Level && value.contains('+');
+            let value = if has_spaces { Cow::from(value.replace('+', " ")) } else { value.into() };
+            let value = percent_decode(&value)?;
+            options.set(once(&mut in_query, param, &value)?, &value)?;
+        }
+        Ok(options)
+    }
+
+    /// Sets one parameter from its decoded value.
+    pub(super) fn set(&mut self, param: Param, value: &[u8]) -> Result<(), Problem> {
+        let text = std::str::from_utf8(value).unwrap_or("\u{fffd}");
+        let wrong = |expected: &str| {
+            Problem::invalid(format!("`{}` must be {expected}, not `{text:.64}`", param.name()))
+        };
+        let key = || match value.len() {
+            ..=KEY_BYTES_MAX => Ok(value.to_vec()),
+            length => Err(Problem::invalid(format!(
+                "`{}` has {length} bytes; the limit is {KEY_BYTES_MAX}",
+                param.name()
+            ))),
+        };
+        let flag = || text.to_ascii_lowercase().parse().map_err(|_| wrong("true or false"));
+        let duration = || {
+            parse_duration(text).ok_or_else(|| {
+                wrong("a positive whole number of seconds, or one with the unit ms, s, m, h or d")
+            })
+        };
+        match param {
+            Param::Key => self.key = Some(key()?),
+            Param::Level => {
+                self.level = Some(
+                    Level::from_str(text).map_err(|error| Problem::invalid(error.to_string()))?,
+                )
+            }
+            Param::Timeout => self.timeout = Some(duration()?.min(TIMEOUT_MAX)),
+            Param::Ttl => self.ttl = Some(duration()?),
+            Param::Context if text == "none" => self.replaces = Replaces::Nothing,
+            Param::Context => {
+                self.replaces = Replaces::Seen(
+                    parse_token(text)
+                        .ok_or_else(|| wrong("`none` or the context of a response"))??,
+                )
+            }
+            Param::Session if text == "new" => self.session = Some(SessionStart::New),
+            Param::Session => {
+                self.session = Some(SessionStart::Resume(
+                    parse_token(text)
+                        .ok_or_else(|| wrong("`new` or the session of a response"))??,
+                ))
+            }
+            Param::Sloppy => self.is_sloppy = flag()?,
+            Param::Prefix => self.scan.prefix = key()?,
+            Param::From => self.scan.from = key()?,
+            Param::To => self.scan.to = key()?,
+            Param::Limit => {
+                let limit = text.parse().ok().filter(|limit| (1..=PAGE_MAX).contains(limit));
+                self.scan.limit = Some(limit.ok_or_else(|| wrong(&format!("1 to {PAGE_MAX}")))?);
+            }
+            Param::Cursor => {
+                self.scan.cursor =
+                    Some(parse_token(text).ok_or_else(|| wrong("the cursor of a page"))??)
+            }
+            Param::KeysOnly => self.scan.is_keys_only = flag()?,
+        }
+        Ok(())
+    }
+
+    /// Opens the session that the request names, if any.
+    pub(super) fn take_session(&mut self, client: &Client) -> Option<Session> {
+        self.session.take().map(|start| match start {
+            SessionStart::New => client.session(),
+            SessionStart::Resume(token) => client.session_from(token),
+        })
+    }
+}
+
+/// Decodes `%XX`. A stray `%` is refused: a client that does not escape it would address the wrong key for `50%25`.
+pub(super) fn percent_decode(text: &str) -> Result<Cow<'_, [u8]>, Problem> {
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(is_escape) {
+        return Err(Problem::invalid(
+            "the URL has a `%` without two hexadecimal digits; write `%25` for a percent sign",
+        ));
+    }
+    Ok(percent_encoding::percent_decode_str(text).into())
+}
+
+fn find<'a>(
+    accepted: impl Iterator<Item = &'a Param> + Clone,
+    kind: &str,
+    prefix: &str,
+    name: &str,
+) -> Result<Param, Problem> {
+    accepted.clone().find(|param| param.name() == name).copied().ok_or_else(|| {
+        let names = Vec::from_iter(accepted.map(|param| format!("{prefix}{}", param.name())));
+        let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+        Problem::invalid(format!(
+            "unknown {kind} `{prefix}{name:.64}`; this request accepts: {names}"
+        ))
+    })
+}
+
+fn parse_duration(text: &str) -> Option<Duration> {
+    let (digits, unit) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
+    let millis = match unit {
+        "ms" => 1,
+        "" | "s" => 1_000,
+        "m" => 60_000,
+        "h" => 3_600_000,
+        "d" => 86_400_000,
+        _ => return None,
+    };
+    let count: u64 =
+        digits.parse().ok().filter(|_| digits.len() <= 10 && !digits.starts_with('0'))?;
+    // The limit of the command line. Later times cannot be printed as dates.
+    let century = Duration::from_hours(100 * 365 * 24);
+    Some(Duration::from_millis(count * millis).min(century))
+}
+
+/// `None` if `text` does not have the form of a token; an error if it has, but is damaged.
+fn parse_token<T: FromStr<Err: Display>>(text: &str) -> Option<Result<T, Problem>> {
+    let is_base64url = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    let has_form = text.starts_with('A') && text.len() >= 16 && text.bytes().all(is_base64url);
+    has_form.then(|| {
+        T::from_str(text).map_err(|error| Problem::new(Code::TokenMismatch, error.to_string()))
+    })
+}

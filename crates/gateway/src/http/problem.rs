@@ -1,0 +1,211 @@
+//! Errors as problem details (RFC 9457), and how those of the SDK map to them.
+
+use atoll_client::{Error, ErrorKind, Failure, Invalid};
+use hyper::StatusCode;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::json::Value;
+use crate::login::LoginError;
+use crate::memory::Exhausted;
+
+/// Characters of a detail, which may quote the request.
+const DETAIL_MAX: usize = 1_000;
+
+macro_rules! codes {
+    ($($code:ident = $name:literal, $status:ident;)+) => {
+        /// The kind of an error. Released names never change.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(super) enum Code {
+            $($code,)+
+        }
+
+        impl Code {
+            pub(super) const ALL: &[Self] = &[$(Self::$code),+];
+
+            pub(super) fn name(self) -> &'static str {
+                match self {
+                    $(Self::$code => $name,)+
+                }
+            }
+
+            pub(super) fn status(self) -> StatusCode {
+                match self {
+                    $(Self::$code => StatusCode::$status,)+
+                }
+            }
+        }
+    };
+}
+
+codes! {
+    Invalid = "invalid-request", BAD_REQUEST;
+    SessionTooLarge = "session-too-large", BAD_REQUEST;
+    Unauthenticated = "unauthenticated", UNAUTHORIZED;
+    Denied = "denied", FORBIDDEN;
+    KeyNotFound = "key-not-found", NOT_FOUND;
+    KeyspaceNotFound = "keyspace-not-found", NOT_FOUND;
+    RouteNotFound = "route-not-found", NOT_FOUND;
+    MethodNotAllowed = "method-not-allowed", METHOD_NOT_ALLOWED;
+    BodyTimeout = "body-timeout", REQUEST_TIMEOUT;
+    Siblings = "siblings", CONFLICT;
+    TooManySiblings = "too-many-siblings", CONFLICT;
+    TokenMismatch = "token-mismatch", CONFLICT;
+    LevelImpossible = "level-impossible", CONFLICT;
+    TooLarge = "too-large", PAYLOAD_TOO_LARGE;
+    UnsupportedEncoding = "unsupported-encoding", UNSUPPORTED_MEDIA_TYPE;
+    LoginThrottled = "too-many-failed-logins", TOO_MANY_REQUESTS;
+    Internal = "internal", INTERNAL_SERVER_ERROR;
+    Storage = "storage", SERVICE_UNAVAILABLE;
+    Unavailable = "unavailable", SERVICE_UNAVAILABLE;
+    Overloaded = "overloaded", SERVICE_UNAVAILABLE;
+    SessionBehind = "session-behind", SERVICE_UNAVAILABLE;
+    Timeout = "timeout", GATEWAY_TIMEOUT;
+    OutcomeUnknown = "outcome-unknown", GATEWAY_TIMEOUT;
+}
+
+/// An error, as problem details (RFC 9457).
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct Problem {
+    /// The name of the HTTP status.
+    title: &'static str,
+    /// The HTTP status.
+    pub(super) status: u16,
+    /// A stable name for the kind of error. Later releases may add names.
+    pub(super) code: &'static str,
+    /// The cause and the fix, for people.
+    detail: String,
+    /// Whether the write may have been applied, or may still be.
+    pub(super) may_have_applied: bool,
+    /// Seconds to wait before a retry; absent if a retry does not help.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) retry_after: Option<u32>,
+    /// With `siblings` and `key-not-found`: a write with this context replaces exactly what was read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) context: Option<String>,
+    /// With `siblings`: the concurrent values.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) values: Option<Vec<Value>>,
+}
+
+impl Problem {
+    pub(super) fn new(code: Code, detail: impl AsRef<str>) -> Self {
+        let status = code.status();
+        Self {
+            title: status.canonical_reason().unwrap_or_default(),
+            status: status.as_u16(),
+            code: code.name(),
+            detail: detail.as_ref().chars().take(DETAIL_MAX).collect(),
+            may_have_applied: false,
+            retry_after: matches!(status.as_u16(), 408 | 429 | 503 | 504).then_some(1),
+            context: None,
+            values: None,
+        }
+    }
+
+    pub(super) fn invalid(detail: impl AsRef<str>) -> Self {
+        Self::new(Code::Invalid, detail)
+    }
+}
+
+impl From<Error> for Problem {
+    fn from(error: Error) -> Self {
+        let mut problem = Self::new(code_of(&error), error.to_string());
+        problem.may_have_applied = error.may_have_applied();
+        let asked =
+            error.retry_after().and_then(|wait| wait.as_millis().div_ceil(1_000).try_into().ok());
+        problem.retry_after = problem.retry_after.max(asked);
+        problem
+    }
+}
+
+impl From<LoginError> for Problem {
+    fn from(error: LoginError) -> Self {
+        let refused = |detail: &str| Self::new(Code::Unauthenticated, detail);
+        match error {
+            LoginError::NoCredentials => refused(
+                "send the header `Authorization: Bearer PASSWORD`; `atoll password create NAME` creates a password",
+            ),
+            LoginError::WrongPassword => refused(
+                "the password is wrong or revoked; `atoll password create NAME` creates a new one",
+            ),
+            LoginError::Certificate(reason) => {
+                refused(&format!("the client certificate is refused: {reason}"))
+            }
+            LoginError::Throttled => Self::new(
+                Code::LoginThrottled,
+                "too many wrong or revoked passwords from this address; a correct one is still accepted",
+            ),
+            LoginError::NotReady => Self::new(
+                Code::Unavailable,
+                "this node is starting and knows no passwords yet; retry, or use another node",
+            ),
+        }
+    }
+}
+
+impl From<Exhausted> for Problem {
+    fn from(_: Exhausted) -> Self {
+        Self::new(Code::Overloaded, "the gateway's buffers are full; retry, or use another node")
+    }
+}
+
+fn code_of(error: &Error) -> Code {
+    if let Error::Invalid(invalid) | Error::Failed { failure: Failure::Invalid(invalid), .. } =
+        error
+    {
+        return match invalid {
+            Invalid::TooLarge { .. } => Code::TooLarge,
+            Invalid::UnknownKeyspace { .. } => Code::KeyspaceNotFound,
+            Invalid::Level { .. } => Code::LevelImpossible,
+            Invalid::Context { .. } => Code::TokenMismatch,
+            Invalid::TooManySiblings { .. } => Code::TooManySiblings,
+            _ => Code::Invalid,
+        };
+    }
+    match error.kind() {
+        ErrorKind::Invalid if matches!(error, Error::SessionFull(_)) => Code::SessionTooLarge,
+        ErrorKind::Invalid => Code::Invalid,
+        ErrorKind::Denied => Code::Denied,
+        ErrorKind::Unavailable | ErrorKind::Unreachable | ErrorKind::Closed => Code::Unavailable,
+        ErrorKind::Unknown => Code::OutcomeUnknown,
+        ErrorKind::Deadline => Code::Timeout,
+        ErrorKind::Overloaded => Code::Overloaded,
+        ErrorKind::SessionBehind => Code::SessionBehind,
+        ErrorKind::Storage => Code::Storage,
+        _ => Code::Internal,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use atoll_client::{Level, Operation};
+
+    use super::*;
+
+    #[test]
+    fn only_a_write_with_an_unknown_outcome_may_have_applied() {
+        let unknown = Failure::Unknown { level: Level::All, dc: None, needed: 3, acked: 2 };
+        let refused = Failure::Unavailable { level: Level::All, dc: None, needed: 3, alive: 2 };
+        for (operation, failure, expected) in [
+            (Operation::Write, unknown.clone(), ("outcome-unknown", true, Some(1))),
+            (Operation::Read, unknown, ("timeout", false, Some(1))),
+            (Operation::Write, refused, ("unavailable", false, Some(1))),
+            (Operation::Write, Invalid::EmptyKey.into(), ("invalid-request", false, None)),
+        ] {
+            let problem =
+                Problem::from(Error::Failed { node: "n".parse().unwrap(), operation, failure });
+            assert_eq!((problem.code, problem.may_have_applied, problem.retry_after), expected);
+        }
+    }
+
+    #[test]
+    fn the_manual_names_every_code() {
+        let page =
+            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/http.md"))
+                .unwrap();
+        for code in Code::ALL {
+            assert!(page.contains(&format!("`{}`", code.name())), "{code:?}");
+        }
+    }
+}

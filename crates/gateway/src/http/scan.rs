@@ -1,0 +1,83 @@
+//! One page of a scan.
+
+use atoll_client::{Error, Failure, Invalid, Item, Keyspace};
+use atoll_protocol::scan::CursorError;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::json::{Value, text_or_base64, values_of};
+use super::params::{Options, ScanOptions};
+use super::problem::{Code, Problem};
+use super::reply::Reply;
+
+/// A page of a scan.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Page {
+    /// Sorted only within a group. May be empty although the scan continues.
+    items: Vec<PageItem>,
+    /// Pass it to get the next page; null at the end.
+    cursor: Option<String>,
+}
+
+/// A key with its values.
+#[derive(Serialize, JsonSchema)]
+struct PageItem {
+    /// The key, if it is UTF-8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
+    /// The key in base64, if it is not UTF-8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_base64: Option<String>,
+    /// More than one are siblings. Absent with `keys_only`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    values: Option<Vec<Value>>,
+    /// The context for the next write of the key. Absent with `keys_only`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    context: Option<String>,
+}
+
+pub(super) async fn serve(keyspace: Keyspace, options: &Options) -> Result<Reply, Problem> {
+    let ScanOptions { prefix, from, to, limit, cursor, is_keys_only } = &options.scan;
+    let mut scan = keyspace.scan().prefix(prefix).from(from).to(to);
+    if let Some(level) = options.level {
+        scan = scan.level(level);
+    }
+    if let Some(timeout) = options.timeout {
+        scan = scan.deadline(timeout);
+    }
+    if let Some(limit) = limit {
+        scan = scan.page_size(*limit);
+    }
+    if let Some(cursor) = cursor {
+        scan = scan.after(cursor.clone());
+    }
+    if *is_keys_only {
+        scan = scan.keys_only();
+    }
+    let page = scan.page().await.map_err(problem_of)?;
+    let item = |item: &Item| {
+        let (key, key_base64) = text_or_base64(item.key());
+        let found = (!is_keys_only).then(|| item.versions());
+        PageItem {
+            key,
+            key_base64,
+            values: found.map(values_of),
+            context: found.map(|found| found.context().to_base64url()),
+        }
+    };
+    Ok(Reply::json(&Page {
+        items: page.items().iter().map(item).collect(),
+        cursor: page.cursor().map(ToString::to_string),
+    }))
+}
+
+/// The released wire format carries cursor errors as text.
+fn problem_of(error: Error) -> Problem {
+    let of_cursors = [CursorError::Damaged, CursorError::OtherScan].map(|error| error.to_string());
+    match error.failure() {
+        Some(Failure::Invalid(Invalid::Message { detail })) if of_cursors.contains(detail) => {
+            Problem::new(Code::TokenMismatch, detail)
+        }
+        _ => error.into(),
+    }
+}

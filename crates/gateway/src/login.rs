@@ -1,0 +1,132 @@
+//! Authenticates callers by password or client certificate, and keeps one SDK client for each name.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use atoll_client::Client;
+use atoll_client::admin::Password;
+use atoll_node::server::node::GatewayHost;
+use atoll_protocol::identity::Role;
+use atoll_protocol::time::MonoTime;
+use parking_lot::{Mutex, RwLock};
+use rustls::pki_types::{CertificateDer, UnixTime};
+
+use crate::local;
+use crate::throttle::FailedLogins;
+
+/// How often the certificate of an open connection is checked for expiry and revocation.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// SDK clients that are kept. One that is dropped finishes its requests, and is created again on demand.
+const CLIENTS_MAX: usize = 256;
+
+/// The longest timeout that a caller can ask for.
+pub(crate) const TIMEOUT_MAX: Duration = Duration::from_secs(60);
+
+/// The logins of one gateway.
+pub(crate) struct Logins {
+    host: GatewayHost,
+    failures: FailedLogins,
+    clients: RwLock<BTreeMap<Role, Client>>,
+}
+
+/// The other end of a connection.
+pub(crate) struct Caller {
+    address: IpAddr,
+    /// Its certificate chain, leaf first; empty if it has shown none.
+    chain: Vec<CertificateDer<'static>>,
+    /// The result of the last check of the chain, and its time.
+    checked: Mutex<Option<(MonoTime, Result<Role, LoginError>)>>,
+}
+
+/// Why a caller is not authenticated.
+#[derive(Clone, Debug)]
+pub(crate) enum LoginError {
+    NoCredentials,
+    WrongPassword,
+    /// The password is wrong, and its address is over the rate limit.
+    Throttled,
+    /// The node cannot tell yet whether the password is correct.
+    NotReady,
+    Certificate(String),
+}
+
+impl Caller {
+    pub(crate) fn new(address: IpAddr, chain: Vec<CertificateDer<'static>>) -> Self {
+        Self { address, chain, checked: Mutex::default() }
+    }
+}
+
+impl Logins {
+    pub(crate) fn new(host: GatewayHost) -> Self {
+        Self { host, failures: FailedLogins::default(), clients: RwLock::default() }
+    }
+
+    /// The role of `caller`. A password takes precedence over the certificate, which may be that of a proxy.
+    pub(crate) fn authenticate(
+        &self,
+        caller: &Caller,
+        password: Option<&[u8]>,
+        now: MonoTime,
+    ) -> Result<Role, LoginError> {
+        if let Some(password) = password {
+            return self.check_password(caller.address, password, now);
+        }
+        let mut checked = caller.checked.lock();
+        checked.take_if(|(at, _)| now.since(*at) >= RECHECK_INTERVAL);
+        checked.get_or_insert_with(|| (now, self.check_chain(&caller.chain))).1.clone()
+    }
+
+    /// A client of this node with the rights of `role`.
+    pub(crate) async fn client(&self, role: Role) -> Result<Client, atoll_client::Error> {
+        if let Some(client) = self.clients.read().get(&role) {
+            return Ok(client.clone());
+        }
+        // There is no other node to try: the coordinator works around slow replicas.
+        let settings = Client::builder().attempt_timeout(TIMEOUT_MAX);
+        let client =
+            Box::pin(local::connect(self.host.connector(), role.clone(), settings)).await?;
+        let mut clients = self.clients.write();
+        if clients.len() >= CLIENTS_MAX {
+            let index = usize::try_from(self.host.env().random_u64()).unwrap_or(0) % clients.len();
+            let dropped = clients.keys().nth(index).cloned();
+            clients.retain(|role, _| Some(role) != dropped.as_ref());
+        }
+        Ok(clients.entry(role).or_insert(client).clone())
+    }
+
+    fn check_password(
+        &self,
+        address: IpAddr,
+        password: &[u8],
+        now: MonoTime,
+    ) -> Result<Role, LoginError> {
+        if let Some(name) = self.host.password_owner(&Password::hash_of(password)) {
+            self.failures.reset(address);
+            return Ok(Role::Client { name });
+        }
+        if self.host.may_lack_passwords() {
+            return Err(LoginError::NotReady);
+        }
+        if !self.failures.allow(address, now) {
+            return Err(LoginError::Throttled);
+        }
+        tracing::warn!(%address, "gateway login failed: wrong or revoked password");
+        Err(LoginError::WrongPassword)
+    }
+
+    fn check_chain(&self, chain: &[CertificateDer<'_>]) -> Result<Role, LoginError> {
+        let ((leaf, intermediates), verifier) =
+            chain.split_first().zip(self.host.peer_verifier()).ok_or(LoginError::NoCredentials)?;
+        let refused = |reason: &dyn ToString| LoginError::Certificate(reason.to_string());
+        let now =
+            UnixTime::since_unix_epoch(Duration::from_micros(self.host.env().wall().as_micros()));
+        verifier.verify_client_cert(leaf, intermediates, now).map_err(|error| refused(&error))?;
+        let identity = atoll_quic::identity_of(leaf).map_err(|error| refused(&error))?;
+        if identity.is_node() || identity.cluster != self.host.cluster() {
+            return Err(refused(&format!("{identity} is not a client or admin of this cluster")));
+        }
+        Ok(identity.role)
+    }
+}

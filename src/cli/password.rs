@@ -1,0 +1,131 @@
+//! `atoll password create|list|revoke`.
+//!
+//! A new password is generated here and printed once. The cluster gets only its hash.
+
+use atoll_client::admin::{Action, Change, Password, PasswordEdit, PasswordId, PasswordReport};
+use atoll_client::{Client, Role};
+use atoll_protocol::ids::Name;
+use clap::{Args, Subcommand};
+use serde_json::json;
+
+use super::common::ReachArgs;
+use super::context::connect;
+use super::exit::Error;
+use super::output::{Align, Columns, Console, ReportFormat, wall_moment};
+
+/// Create, list and revoke passwords for the HTTP API
+#[derive(Debug, Args)]
+pub(super) struct PasswordArgs {
+    #[command(subcommand)]
+    command: PasswordCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum PasswordCommand {
+    /// Create a random password and print it once. A name can have two, for rotation
+    Create {
+        /// Client name; it has the same grants as a client certificate of that name
+        name: Name,
+        #[command(flatten)]
+        reach: ReachArgs,
+    },
+    /// List passwords by name and ID, without their secrets
+    List {
+        /// Only those of this client
+        name: Option<Name>,
+        #[command(flatten)]
+        reach: ReachArgs,
+    },
+    /// Revoke all passwords of a client, or one of them
+    Revoke {
+        /// Client name
+        name: Name,
+        /// Revoke only this password, as shown by `atoll password list`
+        #[arg(long, value_name = "ID")]
+        id: Option<PasswordId>,
+        #[command(flatten)]
+        reach: ReachArgs,
+    },
+}
+
+/// `atoll password …`.
+pub(super) async fn password(args: PasswordArgs, console: &mut Console) -> Result<(), Error> {
+    use PasswordCommand::{Create, List, Revoke};
+    let (Create { reach, .. } | List { reach, .. } | Revoke { reach, .. }) = &args.command;
+    let (client, format) = (connect(&reach.connect, Role::Admin).await?, reach.output.output);
+    let result = match args.command {
+        Create { name, .. } => create(&client, name, format, console).await,
+        List { name, .. } => list(&client, name, format, console).await,
+        Revoke { name, id, .. } => revoke(&client, name, id, format, console).await,
+    };
+    client.close().await;
+    result
+}
+
+async fn create(
+    client: &Client,
+    name: Name,
+    format: ReportFormat,
+    console: &mut Console,
+) -> Result<(), Error> {
+    let password = Password::generate();
+    let id = password.hash().id();
+    if let Err(error) = client.create_password(name.clone(), &password).await {
+        if error.may_have_applied() {
+            console.talk(format!("an unusable password may remain; remove it with: atoll password revoke {name} --id {id}"));
+        }
+        return Err(Error::change(error));
+    }
+    if format == ReportFormat::Json {
+        return console
+            .json(&json!({"name": name, "id": id.to_string(), "password": password.as_str()}));
+    }
+    console
+        .talk(format!("created password {id} of `{name}`; store it now, it cannot be shown again"));
+    console.data(password.as_str())
+}
+
+async fn list(
+    client: &Client,
+    name: Option<Name>,
+    format: ReportFormat,
+    console: &mut Console,
+) -> Result<(), Error> {
+    let mut passwords = match client.passwords().await {
+        // A cluster with an older node has none.
+        Err(error) if error.is_not_understood() => Vec::new(),
+        listed => listed.map_err(Error::read)?,
+    };
+    passwords.retain(|password| name.as_ref().is_none_or(|name| *name == password.name));
+    let rows = passwords.iter().map(|PasswordReport { name, created, id }| {
+        [name.to_string(), id.to_string(), wall_moment(*created)]
+    });
+    if format == ReportFormat::Json {
+        return console.json(&Vec::from_iter(
+            rows.map(|[name, id, created]| json!({"name": name, "id": id, "created": created})),
+        ));
+    }
+    const COLUMNS: [(&str, Align); 3] =
+        [("NAME", Align::Left), ("ID", Align::Left), ("CREATED", Align::Left)];
+    let mut table = Columns::new(&COLUMNS);
+    rows.for_each(|row| table.row(row));
+    console.data(table.render(0))
+}
+
+async fn revoke(
+    client: &Client,
+    name: Name,
+    id: Option<PasswordId>,
+    format: ReportFormat,
+    console: &mut Console,
+) -> Result<(), Error> {
+    let change = Change::Password(PasswordEdit::Revoke { name, id });
+    let actions = client.change(change).await.map_err(Error::change)?.0.actions;
+    if let Some(action) = actions.iter().find(|action| action.code == Action::NO_SUCH_PASSWORD) {
+        return Err(Error::usage(&action.detail, "`atoll password list` shows the names and IDs"));
+    }
+    match format {
+        ReportFormat::Json => console.json(&json!({"actions": actions})),
+        ReportFormat::Table => actions.iter().try_for_each(|action| console.data(&action.detail)),
+    }
+}
