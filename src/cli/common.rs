@@ -20,14 +20,14 @@ pub(super) const CONNECTION: &str = "Connection";
 /// How to reach the cluster.
 #[derive(Clone, Debug, Args)]
 pub(super) struct ConnectArgs {
-    /// How to reach the cluster and as whom; else $ATOLL_PROFILE, ./.atoll/client.toml, ~/.config/atoll/client.toml
+    /// Client profile (addresses, certificates) [default: $ATOLL_PROFILE, ./.atoll/client.toml or ~/.config/atoll/client.toml]
     #[arg(long, value_name = "FILE", help_heading = CONNECTION)]
     pub(super) profile: Option<PathBuf>,
-    /// The datacenter that LOCAL means; else the profile's, else the nearest
+    /// Datacenter for LOCAL consistency levels [default: from the profile, or the nearest]
     #[arg(long, value_name = "DC", help_heading = CONNECTION)]
     pub(super) dc: Option<Name>,
-    /// Time that a request may take, such as 500ms; else the profile's, else 1s
-    #[arg(long, value_name = "SPAN", value_parser = parse_positive_span, help_heading = CONNECTION)]
+    /// Request timeout, such as 500ms [default: from the profile, or 1s]
+    #[arg(long, value_name = "DURATION", value_parser = parse_positive_span, help_heading = CONNECTION)]
     pub(super) deadline: Option<Duration>,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct KeyspaceArg {
 /// How to print a report.
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct ReportArg {
-    /// How to print
+    /// Output format
     #[arg(short, long, value_enum, ignore_case = true, value_name = "FORMAT", default_value_t = ReportFormat::Table)]
     pub(super) output: ReportFormat,
 }

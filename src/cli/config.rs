@@ -34,11 +34,11 @@ pub(super) struct ConfigArgs {
 /// What to do with a configuration.
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {
-    /// Print the configuration of a node that the package runs
+    /// Print a configuration for a node installed from the package
     New(NewArgs),
-    /// Say OK, or everything that is wrong
+    /// Validate a configuration; prints OK or all errors
     Check(FileArgs),
-    /// Print it with every default filled in
+    /// Print a configuration with all defaults filled in
     Print(FileArgs),
 }
 
@@ -47,7 +47,7 @@ enum ConfigCommand {
 struct NewArgs {
     /// The node's name, as in the topology
     node: Name,
-    /// The cluster's topology
+    /// Topology file
     #[arg(long, value_name = "FILE")]
     topology: PathBuf,
 }
@@ -55,7 +55,7 @@ struct NewArgs {
 /// Which one.
 #[derive(Debug, Args)]
 struct FileArgs {
-    /// The configuration of one node, TOML
+    /// Node configuration file (TOML)
     file: PathBuf,
 }
 

@@ -10,7 +10,7 @@ use crate::demo::{Show, run};
 /// See what Atoll does, in two minutes: three datacenters, an ocean, a disaster
 #[derive(Debug, Args)]
 pub(super) struct DemoArgs {
-    /// Show how servers come and go while traffic grows tenfold and falls again, in three minutes
+    /// Run the three-minute autoscaling demo: traffic grows tenfold and falls again
     #[arg(long = "scale", action = ArgAction::SetTrue, value_parser = flag(Show::Tour, Show::Scaling))]
     show: Show,
 }

@@ -31,19 +31,19 @@ const DIRECTORY: &str = ".atoll";
 pub(super) struct DevArgs {
     #[command(subcommand)]
     command: Option<DevCommand>,
-    /// The topology; else that of the folder, else three datacenters of three nodes
+    /// Topology file [default: the one in --dir, or three datacenters of three nodes]
     #[arg(long, value_name = "FILE")]
     topology: Option<PathBuf>,
-    /// Folder of the cluster's certificates, data and logs
+    /// Directory for the cluster's certificates, data and logs
     #[arg(long, value_name = "DIR", default_value = DIRECTORY, global = true)]
     dir: PathBuf,
     /// Emulate the round-trip times between the topology's datacenters
     #[arg(long, action = ArgAction::SetTrue, value_parser = flag(Wan::Real, Wan::Emulated))]
     wan: Wan,
-    /// Leave nodes that die dead
+    /// Do not restart nodes that crash
     #[arg(long = "no-restart", action = ArgAction::SetTrue, value_parser = flag(Restart::AfterPause, Restart::Never))]
     restart: Restart,
-    /// Requests a second that each node carries out: so that it stands for a small machine
+    /// Limit the requests per second of each node, to emulate a small machine
     #[arg(long, value_name = "PER_SECOND", value_parser = clap::value_parser!(u32).range(1..))]
     requests_max: Option<u32>,
 }
@@ -53,19 +53,19 @@ pub(super) struct DevArgs {
 enum DevCommand {
     /// Print the profile, HTTP URLs and password as shell exports: eval "$(atoll dev env)"
     Env,
-    /// End nodes with SIGKILL and keep them down
+    /// Kill nodes with SIGKILL and keep them down
     Kill(TargetArgs),
-    /// Stop the whole cluster, as Ctrl-C does; or stop nodes cleanly and keep them down
+    /// Stop the whole cluster, like Ctrl-C, or stop nodes gracefully and keep them down
     Stop(StopArgs),
-    /// Start nodes again
+    /// Start stopped or killed nodes
     Start(TargetArgs),
-    /// Add a node to the cluster that runs; it takes its share of the data over
+    /// Add a node to the running cluster and rebalance data onto it
     Add(AddArgs),
-    /// Have a node hand over its data, then stop it and remove it from the cluster
+    /// Drain a node, stop it and remove it from the cluster
     Remove(NodeArgs),
-    /// Remove all data of the cluster, which must not run; its topology and certificates stay
+    /// Delete all data of a stopped cluster, keeping its topology and certificates
     Reset,
-    /// Start and end servers as the JSON on stdin says: for `scale.command`
+    /// Start and stop servers according to the JSON on stdin; used as `scale.command`
     #[command(hide = true)]
     Provide,
 }
@@ -73,7 +73,7 @@ enum DevCommand {
 /// Which nodes, if not all.
 #[derive(Debug, Args)]
 struct StopArgs {
-    /// A node, or a datacenter for all its nodes; everything without one
+    /// A node, or a datacenter for all its nodes [default: the whole cluster]
     #[arg(value_name = "NODE|DC")]
     target: Option<String>,
 }
@@ -81,14 +81,14 @@ struct StopArgs {
 /// The node that joins.
 #[derive(Debug, Args)]
 struct AddArgs {
-    /// Its name; one that begins with a datacenter's stands there. Without one it is the next of the smallest datacenter
+    /// Node name; a datacenter name as its prefix selects that datacenter [default: the next name in the smallest datacenter]
     node: Option<Name>,
 }
 
 /// The node that leaves.
 #[derive(Debug, Args)]
 struct NodeArgs {
-    /// Its name
+    /// Node name
     node: Name,
 }
 

@@ -24,16 +24,16 @@ pub(super) struct FaultArgs {
 /// What to do to links.
 #[derive(Debug, Subcommand)]
 enum FaultCommand {
-    /// Let nothing through
+    /// Partition the network: drop all traffic between the two sides
     Partition {
         #[command(flatten)]
         sides: SidesArgs,
         #[command(flatten)]
         how: HowArgs,
     },
-    /// Make datagrams take longer, in each direction
+    /// Add latency in each direction
     Delay {
-        /// How much longer, one way, such as 50ms
+        /// Added one-way latency, such as 50ms
         #[arg(value_parser = parse_positive_span)]
         delay: Duration,
         #[command(flatten)]
@@ -41,9 +41,9 @@ enum FaultCommand {
         #[command(flatten)]
         how: HowArgs,
     },
-    /// Lose datagrams, in each direction
+    /// Add packet loss in each direction
     Loss {
-        /// How many, such as 5% or 0.1%
+        /// Loss rate, such as 5% or 0.1%
         #[arg(value_parser = percent)]
         loss: u16,
         #[command(flatten)]
@@ -51,12 +51,12 @@ enum FaultCommand {
         #[command(flatten)]
         how: HowArgs,
     },
-    /// Take back every fault; the delays of --wan stay
+    /// Clear all faults; latency emulated by --wan remains
     Heal {
         #[command(flatten)]
         how: HowArgs,
     },
-    /// Show what is in force
+    /// Show active faults
     Show {
         #[command(flatten)]
         how: HowArgs,
@@ -69,7 +69,7 @@ struct SidesArgs {
     /// A node or a datacenter
     #[arg(value_name = "NODE|DC")]
     one: String,
-    /// Another one [default: all other nodes]
+    /// Node or datacenter on the other side [default: all other nodes]
     #[arg(value_name = "NODE|DC")]
     other: Option<String>,
 }

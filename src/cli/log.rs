@@ -21,11 +21,11 @@ pub(super) const VARIABLE: &str = "ATOLL_LOG";
 /// How to log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum LogFormat {
-    /// A line of text for each event.
+    /// One line of text per event.
     Human,
-    /// A JSON object for each event.
+    /// One JSON object per event.
     Json,
-    /// Human on a terminal, JSON elsewhere.
+    /// Human-readable on a terminal, JSON otherwise.
     Auto,
 }
 

@@ -14,7 +14,7 @@ use super::reference;
 /// Print completions for a shell
 #[derive(Debug, Args)]
 pub(super) struct CompletionsArgs {
-    /// Which shell; put the output where it looks for completions, or `source` it
+    /// Target shell; save the output in its completions directory, or `source` it
     #[arg(ignore_case = true)]
     shell: Shell,
 }
@@ -22,7 +22,7 @@ pub(super) struct CompletionsArgs {
 /// Print the man page
 #[derive(Debug, Args)]
 pub(super) struct ManArgs {
-    /// The page of one command, such as `keyspace`; else that of atoll
+    /// Command whose page to print, such as `keyspace` [default: atoll itself]
     command: Option<String>,
     /// Print the reference of all commands as Markdown
     #[arg(long, conflicts_with = "command")]

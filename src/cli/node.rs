@@ -39,31 +39,31 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Run one node
 #[derive(Debug, Args)]
 pub(super) struct NodeArgs {
-    /// The node's configuration, TOML
+    /// Node configuration file (TOML)
     #[arg(short, long, value_name = "FILE")]
     config: PathBuf,
-    /// Let admins break and slow this node's links at run time; never in production
+    /// Allow admins to inject network faults into this node at run time; never use in production
     #[arg(long, action = ArgAction::SetTrue, value_parser = flag(FaultPolicy::Refused, FaultPolicy::Allowed))]
     allow_faults: FaultPolicy,
     /// Emulate the round-trip times between the topology's datacenters
     #[arg(long, action = ArgAction::SetTrue, value_parser = flag(Wan::Real, Wan::Emulated))]
     wan: Wan,
-    /// Stop when stdin ends, as at SIGTERM
+    /// Shut down when stdin is closed, as on SIGTERM
     #[arg(long)]
     watch_stdin: bool,
-    /// Threads that serve requests; else one less than there are processors
+    /// Number of worker threads that serve requests [default: number of CPUs minus one]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=WORKERS_MAX))]
     workers: Option<u16>,
-    /// The folder of the `atoll dev` that starts and ends servers, unless the configuration has a command for that
+    /// Directory of the `atoll dev` cluster that starts and stops servers, unless `scale.command` is configured
     #[arg(long, value_name = "DIR", hide = true)]
     dev_dir: Option<PathBuf>,
-    /// Requests a second that this node carries out; else the configuration's
+    /// Maximum requests per second on this node [default: from the configuration]
     #[arg(long, value_name = "PER_SECOND", hide = true)]
     requests_max: Option<u32>,
-    /// How to log: auto is human on a terminal, json elsewhere
+    /// Log format; auto selects human on a terminal and json otherwise
     #[arg(long, value_enum, ignore_case = true, value_name = "FORMAT", default_value_t = LogFormat::Human)]
     log_format: LogFormat,
-    /// What to log: a level, or directives such as info,atoll_quic=debug; else the configuration's, else info
+    /// Log level, or filter directives such as info,atoll_quic=debug [default: from the configuration, or info]
     #[arg(long, value_name = "LEVEL", env = log::VARIABLE, value_parser = check_log_level)]
     log: Option<String>,
 }

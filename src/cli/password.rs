@@ -31,7 +31,7 @@ enum PasswordCommand {
     },
     /// List passwords by name and ID, without their secrets
     List {
-        /// Only those of this client
+        /// List only this client's passwords
         name: Option<Name>,
         #[command(flatten)]
         reach: ReachArgs,

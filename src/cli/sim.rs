@@ -25,7 +25,7 @@ pub(super) struct SimArgs {
 /// What to simulate.
 #[derive(Debug, Subcommand)]
 enum What {
-    /// Show how a datacenter would scale with its traffic, beside one of fixed size
+    /// Simulate an autoscaling datacenter and compare it with one of fixed size
     Scale(ScaleArgs),
 }
 
@@ -34,29 +34,29 @@ enum What {
 /// Without a file: three days, with ten times as many requests at noon as at midnight.
 #[derive(Debug, Args)]
 struct ScaleArgs {
-    /// Lines of SECONDS,REQUESTS_PER_SECOND
+    /// Traffic file with lines of SECONDS,REQUESTS_PER_SECOND
     #[arg(value_name = "TRAFFIC.csv")]
     traffic: Option<PathBuf>,
-    /// Requests a second that one server can carry out: those of `loadgen run` without --rate, divided by the servers
+    /// Capacity of one server in requests per second: the throughput of `loadgen run --closed N` divided by the number of servers
     #[arg(long, value_name = "N", default_value_t = 60_000, value_parser = clap::value_parser!(u32).range(1..))]
     server_requests: u32,
-    /// The 99th percentile of an idle cluster
-    #[arg(long, value_name = "SPAN", default_value = "4ms", value_parser = parse_positive_span)]
+    /// p99 latency of an idle cluster
+    #[arg(long, value_name = "DURATION", default_value = "4ms", value_parser = parse_positive_span)]
     idle: Duration,
-    /// What 99 of 100 requests are to stay below
-    #[arg(long, value_name = "SPAN", default_value = "25ms", value_parser = parse_positive_span)]
+    /// Target p99 latency
+    #[arg(long, value_name = "DURATION", default_value = "25ms", value_parser = parse_positive_span)]
     objective: Duration,
-    /// Size of all records, once
+    /// Total size of all records, before replication
     #[arg(long, value_name = "SIZE", default_value = "100GiB", value_parser = parse_size)]
     data: u64,
-    /// Racks of the datacenter
+    /// Number of racks in the datacenter
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(3..=16))]
     racks: u8,
-    /// Most servers in each rack
+    /// Maximum number of servers per rack
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..=100))]
     most: u16,
-    /// From the wish for a server to its start
-    #[arg(long, value_name = "SPAN", default_value = "90s", value_parser = parse_positive_span)]
+    /// Provisioning time, from requesting a server until it starts
+    #[arg(long, value_name = "DURATION", default_value = "90s", value_parser = parse_positive_span)]
     start: Duration,
     #[command(flatten)]
     output: ReportArg,

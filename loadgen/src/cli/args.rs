@@ -28,19 +28,19 @@ pub(super) struct Cli {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Write every key of a key space once, into an empty keyspace
+    /// Populate an empty keyspace, writing every key once
     Load(Box<LoadArgs>),
-    /// Send requests at a rate, and measure
+    /// Run a benchmark at a given request rate
     Run(Box<RunArgs>),
-    /// Find the highest rate that meets objectives
+    /// Find the highest rate that meets the given SLOs
     Sweep(Box<SweepArgs>),
     /// Print the report of a run
     Show(ShowArgs),
-    /// Compare two runs; exit 8 if the second one is worse
+    /// Compare two runs; exit with code 8 if the second is a regression
     Compare(CompareArgs),
     /// Print the percentiles of an .hlog or .hgrm file
     Hdr(HdrArgs),
-    /// One process of a run; started by the others
+    /// Worker process of a run; started by the other commands
     #[command(hide = true)]
     Agent,
 }
@@ -48,9 +48,9 @@ pub(super) enum Command {
 /// How to print.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Format {
-    /// For people.
+    /// Human-readable table.
     Table,
-    /// For programs: one JSON document.
+    /// One JSON document.
     Json,
 }
 
@@ -58,19 +58,19 @@ pub(super) enum Format {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Cluster")]
 pub(super) struct TargetArgs {
-    /// How to reach the cluster, and with which certificate; else $ATOLL_PROFILE, ./.atoll/client.toml, ~/.config/atoll/client.toml
+    /// Client profile (addresses, certificates) [default: $ATOLL_PROFILE, ./.atoll/client.toml or ~/.config/atoll/client.toml]
     #[arg(long, value_name = "FILE")]
     pub(super) profile: Option<PathBuf>,
-    /// Keyspace of the keys
+    /// Keyspace name
     #[arg(long, value_name = "NAME", default_value = "default")]
     pub(super) keyspace: String,
-    /// Datacenters that have a client in every process, such as us,eu; requests are dealt to them in turn
+    /// Datacenters for which each process runs a client, such as us,eu; requests are distributed round-robin
     #[arg(long, value_name = "DC,…", value_delimiter = ',')]
     pub(super) client_dc: Vec<String>,
-    /// Time that a request may take, such as 500ms; else the profile's, else 1s
-    #[arg(long, value_name = "SPAN", value_parser = units::positive_span)]
+    /// Request timeout, such as 500ms [default: from the profile, or 1s]
+    #[arg(long, value_name = "DURATION", value_parser = units::positive_span)]
     pub(super) deadline: Option<Duration>,
-    /// Answer every request here, at once, instead of asking a cluster: what the generator itself can do
+    /// Answer requests locally and immediately, without a cluster, to measure the generator's own limit
     #[arg(
         long = "no-cluster",
         conflicts_with = "profile",
@@ -84,19 +84,19 @@ pub(super) struct TargetArgs {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Workload")]
 pub(super) struct WorkloadArgs {
-    /// Keys of the key space, such as 10M
+    /// Number of keys, such as 10M
     #[arg(long, value_name = "COUNT", default_value = "100k", value_parser = units::count)]
     pub(super) keys: u64,
-    /// Values: fixed:1k or uniform:100..4k
+    /// Value size distribution, such as fixed:1k or uniform:100..4k
     #[arg(long, value_name = "KIND", default_value = "fixed:1k")]
     pub(super) value: Lengths,
     /// Consistency level: LEVEL for all operations, or get=LOCAL_ONE:90,QUORUM:10; repeatable
     #[arg(long = "level", value_name = "LEVELS")]
     pub(super) levels: Vec<LevelOption>,
-    /// Write values that prove their origin, and check what is read: corruption, stale reads
+    /// Write self-verifying values, and check for corruption and stale reads
     #[arg(long, action = ArgAction::SetTrue, value_parser = flag(Check::Nothing, Check::Values))]
     pub(super) validate: Check,
-    /// Where all random choices begin
+    /// Random seed
     #[arg(long, value_name = "NUMBER", default_value_t = 1)]
     pub(super) seed: u64,
 }
@@ -108,13 +108,13 @@ pub(super) struct ChoiceArgs {
     /// YCSB core workload: a, b, c, d, e or f
     #[arg(long, value_name = "NAME", conflicts_with = "mix")]
     pub(super) workload: Option<String>,
-    /// Operations with weights, such as get=95,put=5; of get, put, insert, update, delete, scan
+    /// Weighted operation mix, such as get=95,put=5; operations: get, put, insert, update, delete, scan
     #[arg(long, value_name = "MIX")]
     pub(super) mix: Option<Mix>,
-    /// Popularity of keys: uniform, zipf:0.99, latest, hotspot:0.2:0.8; else the workload's, else uniform
-    #[arg(long, value_name = "LAW")]
+    /// Key distribution: uniform, zipf:0.99, latest or hotspot:0.2:0.8 [default: from the workload, or uniform]
+    #[arg(long, value_name = "DISTRIBUTION")]
     pub(super) dist: Option<Distribution>,
-    /// Write without contexts: puts of one key then pile up as siblings
+    /// Write without contexts (blind writes); puts to the same key accumulate as siblings
     #[arg(long, action = ArgAction::SetTrue, value_parser = flag(Writes::Informed, Writes::Blind))]
     pub(super) blind: Writes,
 }
@@ -123,13 +123,13 @@ pub(super) struct ChoiceArgs {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Load")]
 pub(super) struct PaceArgs {
-    /// How arrivals are spaced: constant or poisson
+    /// Arrival process: constant or poisson
     #[arg(long, value_name = "SPACING", default_value_t = Spacing::Constant)]
     pub(super) arrivals: Spacing,
-    /// Requests under way at once; as many again wait, and further ones are dropped
+    /// Maximum number of requests in flight; the same number can be queued, and further ones are dropped
     #[arg(long, value_name = "COUNT", default_value = "1k", value_parser = units::count)]
     pub(super) max_inflight: u64,
-    /// Processes that share the load
+    /// Number of load-generating processes
     #[arg(long, value_name = "COUNT", default_value_t = 1)]
     pub(super) processes: u64,
 }
@@ -138,16 +138,16 @@ pub(super) struct PaceArgs {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Load")]
 pub(super) struct ExtentArgs {
-    /// Length of the measured phase
-    #[arg(long, value_name = "SPAN", default_value = "30s", value_parser = units::positive_span)]
+    /// Duration of the measurement phase
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = units::positive_span)]
     pub(super) duration: Duration,
-    /// Requests of the measured phase, instead of its length
+    /// Number of requests to measure, instead of --duration
     #[arg(long, value_name = "COUNT", conflicts_with = "duration", value_parser = units::count)]
     pub(super) ops: Option<u64>,
-    /// Length of the phase before, which is logged and not counted
-    #[arg(long, value_name = "SPAN", default_value = "5s", value_parser = units::span)]
+    /// Duration of the warm-up phase, which is logged but excluded from the results
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = units::span)]
     pub(super) warmup: Duration,
-    /// Measure for less than 10 s all the same
+    /// Allow a measurement phase shorter than 10s
     #[arg(
         long,
         action = ArgAction::SetTrue,
@@ -160,13 +160,13 @@ pub(super) struct ExtentArgs {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Watching")]
 pub(super) struct WatchArgs {
-    /// Run a command at a time of the measured phase: 30s:'atoll fault partition us eu'; repeatable
+    /// Run a command at an offset into the measurement phase, such as 30s:'atoll fault partition us eu'; repeatable
     #[arg(long = "event", value_name = "TIME:COMMAND")]
     pub(super) events: Vec<EventOrder>,
-    /// Processor time and memory of this node's process on this machine; repeatable
+    /// Record CPU time and memory of this local node process; repeatable
     #[arg(long = "node-pid", value_name = "PID")]
     pub(super) node_pids: Vec<u32>,
-    /// Those of all nodes of the `atoll dev` that runs in this folder
+    /// Record CPU time and memory of all nodes of the `atoll dev` cluster in this directory
     #[arg(long, value_name = "DIR")]
     pub(super) dev: Option<PathBuf>,
 }
@@ -175,10 +175,10 @@ pub(super) struct WatchArgs {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Output")]
 pub(super) struct OutputArgs {
-    /// Folder for the report; else out/<UTC time>
+    /// Report directory [default: out/TIMESTAMP, in UTC]
     #[arg(long, value_name = "DIR")]
     pub(super) out: Option<PathBuf>,
-    /// How to print
+    /// Output format
     #[arg(short, long, value_enum, ignore_case = true, value_name = "FORMAT", default_value_t = Format::Table)]
     pub(super) output: Format,
 }
@@ -186,10 +186,10 @@ pub(super) struct OutputArgs {
 /// `load`.
 #[derive(Debug, Args)]
 pub(super) struct LoadArgs {
-    /// Puts per second, of all processes together; without it, --closed callers load as fast as they can
+    /// Total puts per second across all processes [default: as fast as the --closed clients can write]
     #[arg(long, value_name = "RATE", value_parser = units::count, help_heading = "Load")]
     pub(super) rate: Option<u64>,
-    /// Callers of a load without a rate
+    /// Number of closed-loop clients, used without --rate
     #[arg(
         long,
         value_name = "COUNT",
@@ -228,7 +228,7 @@ pub(super) struct MeasuredArgs {
 /// `run`.
 #[derive(Debug, Args)]
 pub(super) struct RunArgs {
-    /// Requests per second, of all processes together
+    /// Total requests per second across all processes
     #[arg(
         long,
         value_name = "RATE",
@@ -238,14 +238,14 @@ pub(super) struct RunArgs {
         help_heading = "Load"
     )]
     pub(super) rate: Option<u64>,
-    /// So many callers that wait for answers, instead of a rate; latencies are then not those of users
+    /// Number of closed-loop clients, instead of --rate; latencies then differ from what users see (coordinated omission)
     #[arg(long, value_name = "COUNT", value_parser = units::count, help_heading = "Load")]
     pub(super) closed: Option<u64>,
     #[command(flatten)]
     pub(super) measured: MeasuredArgs,
     #[command(flatten)]
     pub(super) watch: WatchArgs,
-    /// Exit 8 if this is not met, such as p99<10ms or errors<0.1%; repeatable
+    /// Exit with code 8 if this SLO is missed, such as p99<10ms or errors<0.1%; repeatable
     #[arg(long = "slo", value_name = "OBJECTIVE", help_heading = "Output")]
     pub(super) objectives: Vec<Objective>,
     #[command(flatten)]
@@ -255,13 +255,13 @@ pub(super) struct RunArgs {
 /// `sweep`.
 #[derive(Debug, Args)]
 pub(super) struct SweepArgs {
-    /// What a rate must meet, such as p99<10ms or errors<0.1%; repeatable
+    /// SLO that a rate must meet, such as p99<10ms or errors<0.1%; repeatable
     #[arg(long = "slo", value_name = "OBJECTIVE", required = true, help_heading = "Load")]
     pub(super) objectives: Vec<Objective>,
     /// Rates to try, such as 1k..200k:x1.25 or 10k..50k:+5k
     #[arg(long, value_name = "RANGE", help_heading = "Load")]
     pub(super) rates: Range,
-    /// Bisect until the rates that met and missed are so close
+    /// Bisect until the passing and failing rates are within this percentage
     #[arg(
         long,
         value_name = "PERCENT",
@@ -279,10 +279,10 @@ pub(super) struct SweepArgs {
 /// `show`.
 #[derive(Debug, Args)]
 pub(super) struct ShowArgs {
-    /// Folder of a run, or its report.json
+    /// Directory of a run, or its report.json
     #[arg(value_name = "DIR")]
     pub(super) report: PathBuf,
-    /// How to print
+    /// Output format
     #[arg(short, long, value_enum, ignore_case = true, value_name = "FORMAT", default_value_t = Format::Table)]
     pub(super) output: Format,
 }
@@ -290,16 +290,16 @@ pub(super) struct ShowArgs {
 /// `compare`.
 #[derive(Debug, Args)]
 pub(super) struct CompareArgs {
-    /// The run before: a folder, or its report.json
+    /// Baseline run: a directory, or its report.json
     #[arg(value_name = "BEFORE")]
     pub(super) before: PathBuf,
-    /// The run after
+    /// Run to compare with the baseline
     #[arg(value_name = "AFTER")]
     pub(super) after: PathBuf,
-    /// Exit 8 if something is worse by more than this, and surely worse
+    /// Exit with code 8 if a metric shows a significant regression of more than this percentage
     #[arg(long, value_name = "PERCENT", default_value = "5%", value_parser = units::percent)]
     pub(super) fail_over: f64,
-    /// How to print
+    /// Output format
     #[arg(short, long, value_enum, ignore_case = true, value_name = "FORMAT", default_value_t = Format::Table)]
     pub(super) output: Format,
 }
@@ -310,7 +310,7 @@ pub(super) struct HdrArgs {
     /// An interval log (.hlog) or a percentile distribution (.hgrm)
     #[arg(value_name = "FILE")]
     pub(super) file: PathBuf,
-    /// How to print
+    /// Output format
     #[arg(short, long, value_enum, ignore_case = true, value_name = "FORMAT", default_value_t = Format::Table)]
     pub(super) output: Format,
 }

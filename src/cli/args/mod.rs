@@ -14,8 +14,9 @@ use super::{
 };
 
 /// Exit codes, for the end of the help.
-const AFTER_HELP: &str = "Exit codes: 0 done, 1 internal, 2 usage, 3 not found, 4 unavailable, 5 deadline (of a write: \
-    outcome unknown), 6 conflict (siblings where one value was asked), 7 certificates or TLS, 8 degraded or damaged.";
+const AFTER_HELP: &str = "Exit codes: 0 success, 1 internal error, 2 usage error, 3 not found, 4 unavailable, \
+    5 deadline exceeded (outcome of a write unknown), 6 conflict (siblings where one value was expected), \
+    7 certificate or TLS error, 8 degraded or damaged.";
 
 /// Atoll: a geo-replicated key-value store.
 #[derive(Debug, Parser)]
@@ -28,60 +29,60 @@ pub(super) struct Cli {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Write a value over what is there
+    /// Write a value, replacing the current one
     #[command(disable_help_flag = true)]
     Set(data::SetArgs),
-    /// Read a value, or all siblings
+    /// Read a key's value, or all its siblings
     Get(data::GetArgs),
-    /// Delete what a read sees, or what a context covers
+    /// Delete a key: the versions that a read returns, or those that a context covers
     #[command(visible_aliases = ["del", "rm"])]
     Delete(data::DeleteArgs),
-    /// Write a value beside what is there, or over what a context covers
+    /// Write a value as a sibling, or replace the versions that a context covers
     #[command(disable_help_flag = true)]
     Put(data::PutArgs),
-    /// Have a key live longer
+    /// Extend a key's TTL
     Touch(data::TouchArgs),
-    /// Find keys: a group, a range, a prefix, or all of a keyspace
+    /// Scan a key group, a range, a prefix or a whole keyspace
     Scan(data::ScanArgs),
-    /// Write keys and values as rows that `atoll load` reads back, siblings and expiry included
+    /// Export keys and values for `atoll load`, including siblings and expiry times
     Export(data::ExportArgs),
     /// Load rows from a file or a pipe: CSV, TSV, JSON, or an export of another store
     Load(load::LoadArgs),
-    /// Show every node of the cluster
+    /// Show the status of every node
     Status(status::StatusArgs),
-    /// Show which partitions each node owns, or where one key lives
+    /// Show partition ownership, or the replicas of one key
     Ring(ring::RingArgs),
-    /// Show and change which nodes the cluster has
+    /// Show and change the cluster topology
     Topology(topology::TopologyArgs),
-    /// Show and change how datacenters get more and fewer servers with their traffic
+    /// Show and configure autoscaling of datacenters
     Scale(scale::ScaleArgs),
     /// Show the versions of one key at every replica
     Explain(explain::ExplainArgs),
-    /// Create, show, change and drop keyspaces, and say who may use them
+    /// Create, show, alter and drop keyspaces, and manage access to them
     Keyspace(keyspace::KeyspaceArgs),
     /// Create, list and revoke passwords for the HTTP API
     Password(password::PasswordArgs),
-    /// Show, deliver and drop hints: writes that a node missed while it was away. They are delivered automatically
+    /// List, replay and drop hints (writes that a node missed while unreachable). Hints are replayed automatically
     Hints(hints::HintsArgs),
-    /// Show, start and pause anti-entropy: the comparison of replicas. It runs automatically
+    /// Show, start and pause anti-entropy repair, which compares replicas. It runs automatically
     Repair(repair::RepairArgs),
-    /// Show which deletions and expired values wait to be purged, and for which node
+    /// Show tombstones and expired values that are not yet purged, and which node they are waiting for
     Tombstones(tombstones::TombstonesArgs),
     /// Run one node
     Node(node::NodeArgs),
-    /// Check a node's configuration
+    /// Generate, validate and print a node's configuration
     Config(config::ConfigArgs),
-    /// Check and show a store on disk, without a node
+    /// Verify and inspect storage files offline
     Storage(storage::StorageArgs),
-    /// Make and show certificates
+    /// Issue, inspect and revoke certificates
     Cert(cert::CertArgs),
-    /// See what Atoll does, in two minutes: three datacenters, an ocean, a disaster
+    /// Run a two-minute demo: three datacenters, WAN latency and an outage
     Demo(demo::DemoArgs),
-    /// Run a whole cluster on this machine, or steer the one that runs
+    /// Run a local development cluster, or control the running one
     Dev(dev::DevArgs),
-    /// Simulate how a cluster would scale with its traffic, without starting one
+    /// Simulate autoscaling without starting a cluster
     Sim(sim::SimArgs),
-    /// Break and heal the links of a cluster that allows it
+    /// Inject and clear network faults in a cluster that allows fault injection
     Fault(fault::FaultArgs),
     /// Print completions for bash, zsh, fish and other shells
     Completions(manual::CompletionsArgs),

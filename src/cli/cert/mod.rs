@@ -36,7 +36,7 @@ pub(super) struct CertArgs {
 /// What to do with certificates.
 #[derive(Debug, Subcommand)]
 enum CertCommand {
-    /// Make every certificate that a cluster lacks: CA, nodes, a client, an admin
+    /// Create all missing certificates of a cluster: CA, nodes, a client and an admin
     All(AllArgs),
     /// Create the CA of a new cluster
     Ca(CaArgs),
@@ -48,21 +48,21 @@ enum CertCommand {
     Admin(HolderArgs),
     /// Issue a server certificate for the HTTP gateway
     Gateway(GatewayArgs),
-    /// Show what a certificate says
+    /// Show the details of a certificate
     Show(ShowArgs),
-    /// Have all nodes refuse certificates from now on, also on open connections
+    /// Revoke certificates on all nodes; also applies to open connections
     Revoke(revoke::RevokeArgs),
-    /// List the certificates that the nodes refuse
+    /// List revoked certificates
     Revoked(revoke::RevokedArgs),
 }
 
 /// Make every certificate that a cluster lacks
 #[derive(Debug, Args)]
 struct AllArgs {
-    /// The cluster's topology; each of its nodes gets a certificate
+    /// Topology file; each node in it gets a certificate
     #[arg(long, value_name = "FILE")]
     topology: PathBuf,
-    /// Where they are written; what is there stays as it is
+    /// Output directory; existing files are kept
     #[arg(long, value_name = "DIR", default_value = DIRECTORY)]
     dir: PathBuf,
     /// Name of the client
@@ -71,7 +71,7 @@ struct AllArgs {
     /// Name of the admin
     #[arg(long, value_name = "NAME", default_value = "admin")]
     admin: Name,
-    /// How long the certificates are valid; a new CA is for ten years
+    /// Validity period of the certificates; a new CA is valid for ten years
     #[arg(long, value_name = "DAYS", default_value_t = LEAF_DAYS, value_parser = clap::value_parser!(u32).range(1..))]
     days: u32,
 }
@@ -82,10 +82,10 @@ struct CaArgs {
     /// Name of the cluster
     #[arg(long, value_name = "NAME")]
     cluster: Name,
-    /// Where ca.crt and ca.key are written
+    /// Output directory for ca.crt and ca.key
     #[arg(long, value_name = "DIR", default_value = DIRECTORY)]
     dir: PathBuf,
-    /// How long it is valid
+    /// Validity period
     #[arg(long, value_name = "DAYS", default_value_t = CA_DAYS, value_parser = clap::value_parser!(u32).range(1..))]
     days: u32,
 }
@@ -93,19 +93,19 @@ struct CaArgs {
 /// What every leaf has.
 #[derive(Debug, Args)]
 struct LeafArgs {
-    /// Name of the cluster; the CA must be its own [default: that of the profile]
+    /// Cluster name; must match the CA [default: from the profile]
     #[arg(long, value_name = "NAME")]
     cluster: Option<Name>,
-    /// Where ca.crt and ca.key lie [default: certs, if it has a CA; else beside the CA of the profile]
+    /// Directory with ca.crt and ca.key [default: certs if it has a CA, or the directory of the profile's CA]
     #[arg(long, value_name = "DIR")]
     ca_dir: Option<PathBuf>,
-    /// The client profile that the defaults come from
+    /// Client profile that provides the defaults
     #[arg(long, value_name = "FILE")]
     profile: Option<PathBuf>,
-    /// Where NAME.crt and NAME.key are written [default: the CA's directory]
+    /// Output directory for NAME.crt and NAME.key [default: the CA's directory]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// How long it is valid
+    /// Validity period
     #[arg(long, value_name = "DAYS", default_value_t = LEAF_DAYS, value_parser = clap::value_parser!(u32).range(1..))]
     days: u32,
 }
@@ -115,10 +115,10 @@ struct LeafArgs {
 struct NodeArgs {
     /// The node's name, as in the topology
     node: Name,
-    /// Its datacenter
+    /// Datacenter of the node
     #[arg(long, value_name = "DC")]
     dc: Name,
-    /// Its rack
+    /// Rack of the node
     #[arg(long, value_name = "RACK")]
     rack: Name,
     #[command(flatten)]
@@ -128,7 +128,7 @@ struct NodeArgs {
 /// Issue a certificate for an application or an operator
 #[derive(Debug, Args)]
 struct HolderArgs {
-    /// The holder's name, for logs
+    /// Name of the certificate holder, shown in logs
     name: Name,
     #[command(flatten)]
     leaf: LeafArgs,
@@ -158,7 +158,7 @@ struct Leaf {
 /// Show what a certificate says
 #[derive(Debug, Args)]
 struct ShowArgs {
-    /// The certificate, PEM
+    /// Certificate file (PEM)
     file: PathBuf,
     #[command(flatten)]
     output: ReportArg,

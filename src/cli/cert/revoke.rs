@@ -27,16 +27,16 @@ use crate::cli::output::{Align, Columns, Console, NOTHING, ReportFormat};
 /// Have all nodes refuse certificates
 #[derive(Debug, Args)]
 pub(super) struct RevokeArgs {
-    /// The certificates, PEM
+    /// Certificate files (PEM)
     #[arg(value_name = "FILE", required_unless_present = "serial")]
     certificates: Vec<PathBuf>,
-    /// Serial number of a certificate whose file is lost, hexadecimal
+    /// Hexadecimal serial number of a certificate whose file is lost
     #[arg(long, value_name = "HEX", value_parser = serial)]
     serial: Vec<Serial>,
-    /// Where ca.crt and ca.key lie; revoked.crl is written there
+    /// Directory with ca.crt and ca.key; revoked.crl is written there
     #[arg(long, value_name = "DIR", default_value = DIRECTORY)]
     ca_dir: PathBuf,
-    /// Write revoked.crl, and tell no node
+    /// Write revoked.crl without sending it to the nodes
     #[arg(long, action = ArgAction::SetTrue, value_parser = flag(Tell::Nodes, Tell::NoOne))]
     offline: Tell,
     #[command(flatten)]
@@ -46,7 +46,7 @@ pub(super) struct RevokeArgs {
 /// List the certificates that the nodes refuse
 #[derive(Debug, Args)]
 pub(super) struct RevokedArgs {
-    /// Where certificates lie, to name whose they are
+    /// Certificate directory, used to look up holder names
     #[arg(long, value_name = "DIR", default_value = DIRECTORY)]
     dir: PathBuf,
     #[command(flatten)]

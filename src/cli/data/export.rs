@@ -21,10 +21,10 @@ use crate::cli::retry;
 pub(in crate::cli) struct ExportArgs {
     #[command(flatten)]
     which: WhichArgs,
-    /// How rows are written
+    /// Output format
     #[arg(long, value_enum, ignore_case = true, default_value_t = ExportFormat::Jsonl)]
     format: ExportFormat,
-    /// Go on where an earlier export has ended
+    /// Resume an earlier export from this cursor
     #[arg(long, value_name = "CURSOR")]
     after: Option<Cursor>,
     #[command(flatten)]
@@ -34,9 +34,9 @@ pub(in crate::cli) struct ExportArgs {
 /// How rows are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum ExportFormat {
-    /// One JSON object on each line.
+    /// One JSON object per line.
     Jsonl,
-    /// Separated by commas, with a header.
+    /// Comma-separated values with a header.
     Csv,
 }
 

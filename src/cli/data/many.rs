@@ -27,10 +27,10 @@ const SHOWN_MAX: usize = 10;
 /// All keys that begin alike.
 #[derive(Debug, Args)]
 pub(super) struct PrefixArgs {
-    /// Delete all keys that begin with this; without --yes they are only shown
+    /// Delete all keys with this prefix; without --yes, only show them (dry run)
     #[arg(long, value_name = "PREFIX", conflicts_with_all = ["keys", "context", "session"])]
     prefix: Option<OsString>,
-    /// Delete them
+    /// Confirm deletion by --prefix
     #[arg(long, requires = "prefix")]
     yes: bool,
 }

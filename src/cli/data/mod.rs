@@ -63,16 +63,16 @@ struct KeyArgs {
 struct RequestArgs {
     #[command(flatten)]
     keyspace: KeyspaceArg,
-    /// ONE, TWO, THREE, LOCAL_ONE, LOCAL_QUORUM, QUORUM, EACH_QUORUM, ALL or LOCAL_QUORUM+k; else the profile's
+    /// Consistency level: ONE, TWO, THREE, LOCAL_ONE, LOCAL_QUORUM, QUORUM, EACH_QUORUM, ALL or LOCAL_QUORUM+k [default: from the profile]
     #[arg(long, value_name = "LEVEL")]
     level: Option<Level>,
-    /// How to print
+    /// Output format
     #[arg(short, long, value_enum, ignore_case = true, value_name = "FORMAT", default_value_t = Format::Table)]
     output: Format,
-    /// Go on with the session in this file, or begin one: see at least what its commands saw and wrote, in any datacenter
+    /// Session file, created if missing: gives the commands that share it read-your-writes and monotonic reads in any datacenter
     #[arg(long, value_name = "FILE")]
     session: Option<PathBuf>,
-    /// Have the nodes record a trace of it, and say which; or make it a part of this W3C traceparent
+    /// Trace the request on the nodes and print the trace ID; with a W3C traceparent, join that trace
     #[arg(long, value_name = "TRACEPARENT", num_args = 0..=1, require_equals = true)]
     trace: Option<Option<TraceContext>>,
     #[command(flatten)]
@@ -95,7 +95,7 @@ pub(super) struct PutArgs {
     at: KeyArgs,
     #[command(flatten)]
     value: ValueArgs,
-    /// Supersede what this context covers; without one the value becomes a sibling of what is there
+    /// Replace the versions that this causal context covers; without it, the value becomes a sibling of existing ones
     #[arg(long, value_name = "CONTEXT")]
     context: Option<Context>,
 }
@@ -106,14 +106,14 @@ struct ValueArgs {
     /// Print help
     #[arg(long, action = ArgAction::Help)]
     help: Option<bool>,
-    /// The value; `-` or nothing reads stdin, every byte of it
+    /// The value; if `-` or omitted, it is read verbatim from stdin
     #[arg(allow_hyphen_values = true)]
     value: Option<OsString>,
     /// Read the value from a file
     #[arg(long, value_name = "FILE", conflicts_with = "value")]
     file: Option<PathBuf>,
-    /// Time until the value expires, such as 7d; else the keyspace's
-    #[arg(long, value_name = "SPAN", value_parser = parse_positive_span)]
+    /// Time to live, such as 7d [default: the keyspace's TTL]
+    #[arg(long, value_name = "DURATION", value_parser = parse_positive_span)]
     ttl: Option<Duration>,
     #[command(flatten)]
     sloppy: SloppyArg,
@@ -122,7 +122,7 @@ struct ValueArgs {
 /// Whether fallbacks count.
 #[derive(Clone, Copy, Debug, Args)]
 struct SloppyArg {
-    /// Let other nodes of a replica's datacenter keep the write while the replica is away, and count them
+    /// Use a sloppy quorum: other nodes in an unreachable replica's datacenter may store the write, and count toward the level
     #[arg(long)]
     sloppy: bool,
 }
@@ -132,7 +132,7 @@ struct SloppyArg {
 /// With `-o json`, one key gives one JSON document, and several keys give JSON Lines: one document on a line for each key.
 #[derive(Debug, Args)]
 pub(super) struct GetArgs {
-    /// The key, 1 to 1024 bytes, or several
+    /// One or more keys, 1 to 1024 bytes each
     #[arg(value_name = "KEY", required = true)]
     keys: Vec<OsString>,
     #[command(flatten)]
@@ -142,14 +142,14 @@ pub(super) struct GetArgs {
 /// Delete what a read sees, or what a context covers
 #[derive(Debug, Args)]
 pub(super) struct DeleteArgs {
-    /// The key, 1 to 1024 bytes, or several
+    /// One or more keys, 1 to 1024 bytes each
     #[arg(value_name = "KEY", required_unless_present = "prefix")]
     keys: Vec<OsString>,
     #[command(flatten)]
     all: PrefixArgs,
     #[command(flatten)]
     how: RequestArgs,
-    /// Delete what this context covers; without one, what a read at the level sees
+    /// Delete the versions that this causal context covers [default: those that a read at --level returns]
     #[arg(long, value_name = "CONTEXT")]
     context: Option<Context>,
     #[command(flatten)]
@@ -163,8 +163,8 @@ pub(super) struct DeleteArgs {
 pub(super) struct TouchArgs {
     #[command(flatten)]
     at: KeyArgs,
-    /// How long it lives from now on at least, such as 30m
-    #[arg(long, value_name = "SPAN", value_parser = parse_positive_span)]
+    /// Minimum time to live from now, such as 30m
+    #[arg(long, value_name = "DURATION", value_parser = parse_positive_span)]
     ttl: Duration,
 }
 

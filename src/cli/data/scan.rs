@@ -23,15 +23,15 @@ use crate::cli::retry;
 pub(in crate::cli) struct ScanArgs {
     #[command(flatten)]
     which: WhichArgs,
-    /// Only keys, no values
+    /// Print keys without values
     #[arg(long)]
     keys_only: bool,
     #[command(flatten)]
     count: CountArg,
-    /// End after so many keys; the cursor for the rest goes to stderr
+    /// Stop after N keys and print the cursor for resuming to stderr
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
-    /// Go on where an earlier scan has ended
+    /// Resume an earlier scan from this cursor
     #[arg(long, value_name = "CURSOR")]
     after: Option<Cursor>,
     #[command(flatten)]
@@ -43,7 +43,7 @@ pub(in crate::cli) struct ScanArgs {
 /// Whether keys are only counted.
 #[derive(Clone, Copy, Debug, Args)]
 struct CountArg {
-    /// Only how many keys there are
+    /// Print only the number of keys
     #[arg(long, conflicts_with = "keys_only")]
     count: bool,
 }
@@ -60,23 +60,23 @@ pub(super) enum Shown {
 /// Which keys.
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct WhichArgs {
-    /// What the keys begin with, not a pattern; all keys if it is left out
+    /// Literal key prefix, not a pattern [default: all keys]
     prefix: Option<OsString>,
     #[command(flatten)]
     pub(super) keyspace: KeyspaceArg,
-    /// The least key
+    /// Start key (inclusive)
     #[arg(long, value_name = "KEY")]
     from: Option<OsString>,
-    /// Only keys that are less than this one
+    /// End key (exclusive)
     #[arg(long, value_name = "KEY")]
     to: Option<OsString>,
-    /// One of several parts of equal size, from 0, such as 3/16: for several readers at once
+    /// Read segment I of N equal segments, numbered from 0, such as 3/16; for parallel scans
     #[arg(long, value_name = "I/N", value_parser = parse_segment)]
     segment: Option<(u32, u32)>,
-    /// How many replicas must answer; else the profile's read level
+    /// Consistency level [default: the profile's read level]
     #[arg(long, value_name = "LEVEL")]
     level: Option<Level>,
-    /// Do not let gets and puts go first; they take longer meanwhile
+    /// Do not give priority to gets and puts; increases their latency during the scan
     #[arg(long)]
     fast: bool,
 }

@@ -28,18 +28,18 @@ pub(super) struct HintsArgs {
 /// What to do with them.
 #[derive(Debug, Subcommand)]
 enum What {
-    /// Show what every node keeps, and for which node
+    /// List the hints stored on each node, by target node
     List(ReachArgs),
-    /// Try again now what waits for its next attempt; needs the profile's admin certificate
+    /// Retry delivery of pending hints now; needs the profile's admin certificate
     Replay(ReachArgs),
-    /// Forget hints; what they cover is compared by anti-entropy. Needs the profile's admin certificate
+    /// Discard hints and leave their writes to anti-entropy repair; needs the profile's admin certificate
     Drop(DropArgs),
 }
 
 /// The node whose hints are dropped.
 #[derive(Debug, Args)]
 struct DropArgs {
-    /// The node that they are for; all nodes if none is named
+    /// Target node of the hints [default: all nodes]
     #[arg(value_name = "NODE")]
     target: Option<String>,
     #[command(flatten)]

@@ -22,7 +22,7 @@ use crate::operator;
 /// What is not named stays as it is. Stored values keep their expiry, and longer ones stay readable.
 #[derive(Debug, Args)]
 pub(super) struct AlterArgs {
-    /// Its name
+    /// Keyspace name
     name: Name,
     #[command(flatten)]
     settings: SettingsArgs,
@@ -34,13 +34,13 @@ pub(super) struct AlterArgs {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
 struct SettingsArgs {
-    /// Time until a value expires that is put without one, such as 30d; `none` for never
-    #[arg(long, value_name = "SPAN", value_parser = parse_ttl)]
+    /// Default TTL for values written without one, such as 30d; `none` for no expiry
+    #[arg(long, value_name = "DURATION", value_parser = parse_ttl)]
     ttl: Option<Ttl>,
-    /// Most bytes of key and value together, such as 64KiB; 1MiB at most
+    /// Maximum record size (key plus value), such as 64KiB; up to 1MiB
     #[arg(long, value_name = "BYTES", value_parser = parse_record_bytes)]
     record_bytes_max: Option<u32>,
-    /// Replicas in a datacenter, such as eu=5,us=0; waits until they are there. Needs the profile's admin certificate
+    /// Replication factor per datacenter, such as eu=5,us=0; waits until the replicas are in place; needs the profile's admin certificate
     #[arg(long, value_name = "DC=N,…", value_delimiter = ',', value_parser = parse_replicas)]
     rf: Vec<(Name, u8)>,
 }
@@ -63,11 +63,11 @@ fn parse_ttl(text: &str) -> Result<Ttl, String> {
 /// A client without a grant is answered as if there were no such keyspace. Administrators may do everything.
 #[derive(Debug, Args)]
 pub(super) struct GrantArgs {
-    /// Name of the keyspace
+    /// Keyspace name
     name: Name,
-    /// The name in the client's certificate: `atoll cert client NAME` gives it
+    /// Name in the client's certificate, as passed to `atoll cert client NAME`
     client: Name,
-    /// read; write, which includes it; or administer, which includes both
+    /// Permission: read, write (includes read) or administer (includes both)
     #[arg(value_name = "read|write|administer", value_parser = parse_right)]
     right: Right,
     #[command(flatten)]
@@ -89,7 +89,7 @@ fn parse_right(text: &str) -> Result<Right, String> {
 /// client in.
 #[derive(Debug, Args)]
 pub(super) struct RevokeArgs {
-    /// Name of the keyspace
+    /// Keyspace name
     name: Name,
     /// The name in the client's certificate
     client: Name,
@@ -100,7 +100,7 @@ pub(super) struct RevokeArgs {
 /// Let every client use a keyspace, as before its first grant
 #[derive(Debug, Args)]
 pub(super) struct OpenArgs {
-    /// Name of the keyspace
+    /// Keyspace name
     name: Name,
     #[command(flatten)]
     reach: ReachArgs,

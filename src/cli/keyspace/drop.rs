@@ -20,12 +20,12 @@ use crate::cli::output::{Align, Columns, Console, ReportFormat, wall_moment};
 /// Asks for its name once more. Its name is free at once. Repeated with another --keep, it changes how long the data stays.
 #[derive(Debug, Args)]
 pub(super) struct DropArgs {
-    /// Its name
+    /// Keyspace name
     name: Name,
-    /// How long it can be restored, such as 30d; 0s gives the data up at once
-    #[arg(long, value_name = "SPAN", default_value = "7d", value_parser = parse_span)]
+    /// Retention period in which the keyspace can be restored, such as 30d; 0s discards the data immediately
+    #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = parse_span)]
     keep: Duration,
-    /// Its name once more, instead of typing it when asked
+    /// Repeat the keyspace name to skip the confirmation prompt
     #[arg(long, value_name = "NAME")]
     confirm: Option<Name>,
     #[command(flatten)]
@@ -35,9 +35,9 @@ pub(super) struct DropArgs {
 /// Have a dropped keyspace back, with its data
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
-    /// The name that it had
+    /// Name of the dropped keyspace
     name: Name,
-    /// Another name, if that one is taken
+    /// Restore under a different name, if the original is taken
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<Name>,
     #[command(flatten)]
@@ -49,9 +49,9 @@ pub(super) struct RestoreArgs {
 /// Asks for its name once more. A keyspace in use that has the same name stays as it is.
 #[derive(Debug, Args)]
 pub(super) struct EraseArgs {
-    /// The name that it had
+    /// Name of the dropped keyspace
     name: Name,
-    /// That name once more, instead of typing it when asked
+    /// Repeat the keyspace name to skip the confirmation prompt
     #[arg(long, value_name = "NAME")]
     confirm: Option<Name>,
     #[command(flatten)]

@@ -49,19 +49,19 @@ enum KeyspaceCommand {
     List(ListArgs),
     /// Show one keyspace
     Show(ShowArgs),
-    /// Count the keys and bytes of keyspaces, and name their largest groups
+    /// Show key counts, sizes and the largest key groups of keyspaces
     Usage(UsageArgs),
-    /// Change the settings or the replicas of a keyspace
+    /// Change the settings or replication factors of a keyspace
     Alter(AlterArgs),
-    /// Let a client use a keyspace; with the first grant, all others are kept out
+    /// Grant a client access to a keyspace; after the first grant, clients without one are denied
     Grant(GrantArgs),
-    /// Take the grant of a client back
+    /// Revoke a client's grant
     Revoke(RevokeArgs),
-    /// Let every client use a keyspace, as before its first grant
+    /// Open a keyspace to all clients, as before its first grant
     Open(OpenArgs),
-    /// Take a keyspace away from clients; for a week it can be restored
+    /// Drop a keyspace; by default it can be restored for a week
     Drop(DropArgs),
-    /// Have a dropped keyspace back, with its data
+    /// Restore a dropped keyspace with its data
     #[command(alias = "undrop")]
     Restore(RestoreArgs),
     /// Delete the data of a dropped keyspace now, permanently
@@ -71,18 +71,18 @@ enum KeyspaceCommand {
 /// Create a keyspace; needs the profile's admin certificate
 #[derive(Debug, Args)]
 struct CreateArgs {
-    /// Its name
+    /// Keyspace name
     name: Name,
-    /// Replicas per datacenter, such as eu=3,us=3; datacenters not named take the topology's default
+    /// Replication factor per datacenter, such as eu=3,us=3; unlisted datacenters use the topology's default
     #[arg(long, value_name = "DC=N,…", value_delimiter = ',', value_parser = parse_replicas)]
     rf: Vec<(Name, u8)>,
-    /// What becomes of concurrent writes: siblings keeps all, lww keeps the last
+    /// Conflict resolution for concurrent writes: siblings (keep all) or lww (last write wins)
     #[arg(long, value_name = "siblings|lww", default_value_t = Conflict::Siblings)]
     conflict: Conflict,
-    /// Time until a value expires that is put without one, such as 30d
-    #[arg(long, value_name = "SPAN", value_parser = parse_positive_span)]
+    /// Default TTL for values written without one, such as 30d
+    #[arg(long, value_name = "DURATION", value_parser = parse_positive_span)]
     ttl: Option<Duration>,
-    /// Most bytes of key and value together, such as 64KiB; 10KiB by default, 1MiB at most
+    /// Maximum record size (key plus value), such as 64KiB; up to 1MiB [default: 10KiB]
     #[arg(long, value_name = "BYTES", value_parser = parse_record_bytes)]
     record_bytes_max: Option<u32>,
     #[command(flatten)]
@@ -97,10 +97,10 @@ struct CreateArgs {
 #[derive(Clone, Copy, Debug, Args)]
 #[group(multiple = false)]
 struct GroupingArgs {
-    /// Keys that share what stands before this character lie together, in order: `atoll scan user:42/` finds them at once
+    /// Group keys by the prefix before this separator; a group is stored together and sorted, so `atoll scan user:42/` is fast
     #[arg(long, value_name = "CHARACTER", value_parser = parse_separator)]
     group_by: Option<u8>,
-    /// Keys that share so many first bytes lie together, in order
+    /// Group keys by their first N bytes; a group is stored together and sorted
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(GROUP_BYTES_MAX)))]
     group_bytes: Option<u8>,
 }
@@ -115,7 +115,7 @@ impl GroupingArgs {
 /// List all keyspaces
 #[derive(Debug, Args)]
 struct ListArgs {
-    /// Those that were dropped and can be restored; needs the profile's admin certificate
+    /// List dropped keyspaces that can be restored; needs the profile's admin certificate
     #[arg(long)]
     dropped: bool,
     #[command(flatten)]
@@ -127,7 +127,7 @@ struct ListArgs {
 /// Show one keyspace
 #[derive(Debug, Args)]
 struct ShowArgs {
-    /// Its name
+    /// Keyspace name
     name: Name,
     #[command(flatten)]
     output: ReportArg,

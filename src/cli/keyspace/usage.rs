@@ -27,7 +27,7 @@ const GROUPS_SHOWN: usize = 5;
 /// Bytes are those of keys and values, of one replica, before compression.
 #[derive(Debug, Args)]
 pub(super) struct UsageArgs {
-    /// A keyspace; all if it is left out
+    /// Keyspace name [default: all keyspaces]
     name: Option<Name>,
     /// Count every key; otherwise large keyspaces are estimated from 100000 keys or groups
     #[arg(long)]

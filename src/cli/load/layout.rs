@@ -31,20 +31,20 @@ const SHOWN_CHARS: usize = 60;
 /// How rows are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum FileFormat {
-    /// Separated by commas, semicolons, tabs or pipes, with a header.
+    /// Delimited by commas, semicolons, tabs or pipes, with a header.
     Csv,
-    /// The same.
+    /// Same as csv.
     Tsv,
-    /// An array of objects, or objects one after the other.
+    /// An array of objects, or concatenated objects.
     Json,
-    /// One JSON object on each line.
+    /// One JSON object per line.
     #[value(alias = "ndjson")]
     Jsonl,
-    /// COPY … TO of PostgreSQL, in its text format.
+    /// PostgreSQL COPY … TO output in text format.
     Postgres,
-    /// COPY … TO of Cassandra.
+    /// Cassandra COPY … TO output.
     Cassandra,
-    /// Commands of Redis, typed or in its protocol.
+    /// Redis commands, inline or in RESP.
     Redis,
 }
 

@@ -65,19 +65,19 @@ const BAR: &str = "{bar:40} {human_pos}/{human_len} rows  {per_sec}  {eta} left"
 /// Load rows from a file or a pipe: CSV, TSV, JSON, or an export of another store
 #[derive(Debug, Args)]
 pub(super) struct LoadArgs {
-    /// A file with the columns or members `key` and `value`; - is standard input. It may be compressed with gzip or zstd
+    /// Input file with `key` and `value` columns or fields, or - for stdin; may be compressed with gzip or zstd
     file: PathBuf,
     #[command(flatten)]
     reading: ReadingArgs,
     #[command(flatten)]
     keyspace: KeyspaceArg,
-    /// Level of each write; else the profile's
+    /// Consistency level of each write [default: from the profile]
     #[arg(long, value_name = "LEVEL")]
     level: Option<Level>,
-    /// Rows under way at once
+    /// Maximum number of rows in flight
     #[arg(long, value_name = "N", default_value_t = 512, value_parser = clap::value_parser!(u16).range(1..=1024))]
     concurrency: u16,
-    /// Where to note how far the load got [default: FILE.atoll-progress]
+    /// Checkpoint file that records the load's progress [default: FILE.atoll-progress]
     #[arg(long, value_name = "FILE")]
     progress: Option<PathBuf>,
     #[command(flatten)]
@@ -88,25 +88,25 @@ pub(super) struct LoadArgs {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Reading")]
 struct ReadingArgs {
-    /// How rows are written; else the content says it
+    /// Input format [default: detected from the content]
     #[arg(long, value_enum, ignore_case = true)]
     format: Option<FileFormat>,
-    /// Encoding of the text, such as windows-1252, or bytes to take values as they are; else the content says it
+    /// Text encoding, such as windows-1252, or `bytes` to load values unchanged [default: detected from the content]
     #[arg(long, value_name = "NAME")]
     encoding: Option<Charset>,
-    /// Column or member with the keys
+    /// Column or field that contains the key
     #[arg(long, value_name = "NAME", default_value = "key")]
     key_field: String,
-    /// Column or member with the values
+    /// Column or field that contains the value
     #[arg(long, value_name = "NAME", default_value = "value")]
     value_field: String,
-    /// The file has no header: the names of its columns, such as key,value
+    /// Column names for a file without a header, such as key,value
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     columns: Option<Vec<String>>,
-    /// Refuse files that have more than key and value
+    /// Reject files with columns or fields other than key and value
     #[arg(long)]
     strict: bool,
-    /// Write rows that cannot be stored to a file, with line and reason, and load the others
+    /// Write rejected rows to this file, with line number and reason, and load the rest
     #[arg(long, value_name = "FILE")]
     rejects: Option<PathBuf>,
 }

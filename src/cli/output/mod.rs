@@ -38,22 +38,22 @@ pub(super) const NOTHING: &str = "-";
 /// How data is printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Format {
-    /// For people: columns, long values cut.
+    /// Human-readable table; long values are truncated.
     Table,
-    /// For programs: one JSON document; of several keys, one on a line for each.
+    /// One JSON document; with several keys, one line per key.
     Json,
-    /// The bytes of the value alone; of a put or delete, the context.
+    /// Only the raw bytes of the value; for a put or delete, the context.
     Raw,
-    /// The context alone, for the --context of the write that follows.
+    /// Only the context, to pass to --context in the next write.
     Context,
 }
 
 /// How lists and reports are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum ReportFormat {
-    /// For people.
+    /// Human-readable table.
     Table,
-    /// For programs: one JSON document.
+    /// One JSON document.
     Json,
 }
 

@@ -26,15 +26,16 @@ pub(super) struct RepairArgs {
 /// What to do with it.
 #[derive(Debug, Subcommand)]
 enum What {
-    /// Show how far every node is
+    /// Show the repair progress of every node
     Status(ReachArgs),
-    /// Compare everything now, and go on if it was paused; needs the profile's admin certificate
+    /// Start a full repair now, resuming repair if it is paused; needs the profile's admin certificate
     Start(ReachArgs),
-    /// Begin no comparison until `start`, or until a node starts again; needs the profile's admin certificate
+    /// Start no new comparisons until `start` or a node restart; needs the profile's admin certificate
     Pause(ReachArgs),
-    /// Have replicas accept the values that they refuse (condition `replicas-differ`); needs the profile's admin certificate
+    /// Force replicas to accept the values that they reject (condition `replicas-differ`); needs the profile's admin certificate
     ///
-    /// First check the keys in the log of the node that reports it: a value that was deleted and purged, and that a replica still has, comes back.
+    /// First check the keys in the log of the node that reports the condition: a value that was deleted and purged is resurrected
+    /// if a replica still has it.
     Restore(ReachArgs),
 }
 

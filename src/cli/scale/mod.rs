@@ -38,17 +38,17 @@ pub(super) struct ScaleArgs {
 /// What to do with it.
 #[derive(Debug, Subcommand)]
 enum What {
-    /// Show how busy each datacenter is, and the last changes with their reasons
+    /// Show each datacenter's utilization, and recent scaling changes with their reasons
     Status(ReachArgs),
-    /// Show how many servers there would be for more traffic
+    /// Show how many servers higher traffic would need
     Plan(ReachArgs),
-    /// Have a datacenter scale by itself, or change its rules; needs the profile's admin certificate
+    /// Enable autoscaling for a datacenter, or change its policy; needs the profile's admin certificate
     Set(SetArgs),
-    /// Announce traffic, so that servers come before it; needs the profile's admin certificate
+    /// Announce a traffic peak, so that servers are added in advance; needs the profile's admin certificate
     Announce(AnnounceArgs),
-    /// Have no server come or leave, until `resume`; needs the profile's admin certificate
+    /// Pause autoscaling until `resume`; needs the profile's admin certificate
     Pause(DcArgs),
-    /// Have servers come and leave again; needs the profile's admin certificate
+    /// Resume autoscaling; needs the profile's admin certificate
     Resume(DcArgs),
 }
 
@@ -57,23 +57,23 @@ enum What {
 /// What is not named stays as it is. Its nodes need a command that starts and ends servers: `scale.command` in their configuration.
 #[derive(Debug, Args)]
 struct SetArgs {
-    /// The datacenter
+    /// Datacenter name
     #[arg(value_name = "DC")]
     name: Name,
-    /// Fewest servers in each rack
+    /// Minimum number of servers per rack
     #[arg(long, value_name = "SERVERS")]
     min: Option<u16>,
-    /// Most servers in each rack
+    /// Maximum number of servers per rack
     #[arg(long, value_name = "SERVERS")]
     max: Option<u16>,
-    /// 99 of 100 requests are to take less
-    #[arg(long, value_name = "SPAN", value_parser = parse_positive_span)]
+    /// Target p99 latency
+    #[arg(long, value_name = "DURATION", value_parser = parse_positive_span)]
     objective: Option<Duration>,
-    /// How long it takes until new servers have their data
-    #[arg(long, value_name = "SPAN", value_parser = parse_positive_span)]
+    /// Lead time until new servers have their data
+    #[arg(long, value_name = "DURATION", value_parser = parse_positive_span)]
     lead: Option<Duration>,
-    /// Shorten all spans of the rules so many times, for a trial
-    #[arg(long, value_name = "TIMES")]
+    /// Divide all durations of the scaling policy by this factor, for testing
+    #[arg(long, value_name = "FACTOR")]
     haste: Option<u32>,
     #[command(flatten)]
     reach: ReachArgs,
@@ -82,16 +82,16 @@ struct SetArgs {
 /// Announce traffic, so that servers come before it; needs the profile's admin certificate
 #[derive(Debug, Args)]
 struct AnnounceArgs {
-    /// How many times as much as now, such as 4x; `none` takes all announcements back
-    #[arg(value_name = "TIMES", value_parser = parse_times)]
+    /// Expected traffic as a multiple of the current traffic, such as 4x; `none` cancels all announcements
+    #[arg(value_name = "FACTOR", value_parser = parse_times)]
     times: Times,
-    /// When it begins: in so long (2h), at a time of the day in UTC (18:00), or 2027-01-31T18:00:00Z
+    /// Start time: a delay (2h), a UTC time of day (18:00) or a timestamp (2027-01-31T18:00:00Z)
     #[arg(value_name = "WHEN", default_value = "0s", value_parser = parse_moment)]
     when: when::Moment,
-    /// How long it lasts
-    #[arg(long = "for", value_name = "SPAN", value_parser = parse_positive_span, default_value = PEAK)]
+    /// Duration of the peak
+    #[arg(long = "for", value_name = "DURATION", value_parser = parse_positive_span, default_value = PEAK)]
     lasts: Duration,
-    /// The datacenter; else all that scale by themselves
+    /// Datacenter name [default: all datacenters with autoscaling]
     #[arg(long, value_name = "DC")]
     only: Option<Name>,
     #[command(flatten)]
@@ -108,7 +108,7 @@ enum Times {
 /// Which datacenter.
 #[derive(Debug, Args)]
 struct DcArgs {
-    /// The datacenter; all that scale by themselves without one
+    /// Datacenter name [default: all datacenters with autoscaling]
     #[arg(value_name = "DC")]
     name: Option<Name>,
     #[command(flatten)]

@@ -43,16 +43,16 @@ mod tests;
 /// Show every node of the cluster
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
-    /// Exit with code 8 if a node is down or has trouble, or a partition lacks a LOCAL_QUORUM
+    /// Exit with code 8 if a node is down or unhealthy, or a partition lacks a LOCAL_QUORUM
     #[arg(long)]
     check: bool,
-    /// Show the storage engines of the nodes instead: what they hold, do in the background and wait for
+    /// Show each node's storage engine instead: stored data, background work and stalls
     #[arg(long = "storage", action = ArgAction::SetTrue, conflicts_with_all = ["check", "workers", "counters"], value_parser = flag(Subject::Nodes, Subject::Storage))]
     subject: Subject,
-    /// Show what goes on in the background instead: compactions, repair, hints, gossip and the rest, with their errors
+    /// Show background workers and their errors instead: compaction, repair, hints, gossip and others
     #[arg(long, action = ArgAction::SetTrue, conflicts_with_all = ["check", "counters"], value_parser = flag(Subject::Nodes, Subject::Workers))]
     workers: Subject,
-    /// Show everything that the nodes have counted since they started
+    /// Show all counters of each node since it started
     #[arg(long, action = ArgAction::SetTrue, conflicts_with = "check", value_parser = flag(Subject::Nodes, Subject::Counters))]
     counters: Subject,
     #[command(flatten)]

@@ -23,7 +23,7 @@ use crate::cli::output::{Console, ReportFormat};
 pub(super) struct DumpArgs {
     /// CURRENT, or a .manifest, .wal, .vlog or .sst file
     file: PathBuf,
-    /// Structures to show; all of them if not given
+    /// Maximum number of structures to show [default: no limit]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
     #[command(flatten)]

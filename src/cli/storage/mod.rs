@@ -31,9 +31,9 @@ pub(super) struct StorageArgs {
 /// What to do with a store.
 #[derive(Debug, Subcommand)]
 enum StorageCommand {
-    /// Read all of a stopped node's store; exit with code 8 if anything is damaged
+    /// Verify a stopped node's entire store; exit with code 8 if anything is corrupt
     Verify(verify::VerifyArgs),
-    /// Show what one file of a store holds
+    /// Print the contents of one storage file
     Dump(dump::DumpArgs),
 }
 

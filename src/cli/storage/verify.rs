@@ -20,7 +20,7 @@ use crate::cli::output::{Align, Columns, Console, ReportFormat, size};
 /// Read all of a stopped node's store; exit with code 8 if anything is damaged
 #[derive(Debug, Args)]
 pub(super) struct VerifyArgs {
-    /// A node's data directory, or the directory `storage` in it
+    /// A node's data directory, or its `storage` subdirectory
     #[arg(value_name = "DIR")]
     directory: PathBuf,
     #[command(flatten)]

@@ -11,7 +11,7 @@ use crate::cli::common::ReachArgs;
 /// It has no nodes yet. Add them next, and then give keyspaces replicas there: `atoll topology factor KEYSPACE DC=N`.
 #[derive(Debug, Args)]
 pub(super) struct AddDcArgs {
-    /// Its name
+    /// Datacenter name
     #[arg(value_name = "DC")]
     pub(super) name: Name,
     #[command(flatten)]
@@ -24,7 +24,7 @@ pub(super) struct AddDcArgs {
 /// interrupted, the cluster finishes the removal.
 #[derive(Debug, Args)]
 pub(super) struct RemoveDcArgs {
-    /// Its name
+    /// Datacenter name
     #[arg(value_name = "DC")]
     pub(super) name: Name,
     #[command(flatten)]

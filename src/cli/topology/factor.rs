@@ -28,9 +28,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// interrupted, the change goes on. To take it back, write the numbers from before.
 #[derive(Debug, Args)]
 pub(super) struct FactorArgs {
-    /// Its name
+    /// Keyspace name
     keyspace: Name,
-    /// Replicas in a datacenter, such as eu=3. Datacenters that are not named keep theirs; 0 is none
+    /// Replication factor per datacenter, such as eu=3; 0 means no replicas. Unlisted datacenters are unchanged
     #[arg(value_name = "DC=N", required = true, value_parser = parse_replicas)]
     factors: Vec<(Name, u8)>,
     #[command(flatten)]

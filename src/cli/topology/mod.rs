@@ -42,39 +42,39 @@ pub(super) struct TopologyArgs {
 /// What to do with it.
 #[derive(Debug, Subcommand)]
 enum What {
-    /// Show every node and who decides on changes
+    /// Show all nodes and the voters that decide on topology changes
     Show(ShowArgs),
-    /// Show what several changes at once would move; with --apply, make them
+    /// Preview the data movement for a set of changes; with --apply, apply them
     Plan(PlanArgs),
-    /// Make several changes at once; needs the profile's admin certificate
+    /// Apply several changes at once; needs the profile's admin certificate
     Apply(Changes),
     /// Add a node; needs the profile's admin certificate
     Add(AddArgs),
-    /// Change how much data a node holds; needs the profile's admin certificate
+    /// Change a node's weight (its share of the data); needs the profile's admin certificate
     Weigh(WeighArgs),
-    /// Have a node hand over its data, and stay a member; needs the profile's admin certificate
+    /// Move all data off a node, keeping it as a member; needs the profile's admin certificate
     Drain(DrainArgs),
-    /// Have a node hand over its data, and remove it; needs the profile's admin certificate
+    /// Decommission a node: drain it, then remove it; needs the profile's admin certificate
     Remove(RemoveArgs),
     /// Remove a node whose machine is permanently gone; needs the profile's admin certificate
     Lost(LostArgs),
-    /// Have a new node take the place of another one; needs the profile's admin certificate
+    /// Replace a node with a new one; needs the profile's admin certificate
     Replace(ReplaceArgs),
-    /// Change how many replicas a keyspace has; needs the profile's admin certificate
+    /// Change a keyspace's replication factor; needs the profile's admin certificate
     Factor(FactorArgs),
     /// Add a datacenter; needs the profile's admin certificate
     AddDc(AddDcArgs),
-    /// Take all replicas and nodes out of a datacenter; needs the profile's admin certificate
+    /// Remove all replicas and nodes from a datacenter; needs the profile's admin certificate
     RemoveDc(RemoveDcArgs),
-    /// Copy no more data to new owners, until `resume`; needs the profile's admin certificate
+    /// Pause data transfers to new owners until `resume`; needs the profile's admin certificate
     Pause(ReachArgs),
-    /// Copy data to new owners again; needs the profile's admin certificate
+    /// Resume data transfers to new owners; needs the profile's admin certificate
     Resume(ReachArgs),
     /// Clear the condition `data-lost`; needs the profile's admin certificate
     AcknowledgeLoss(ReachArgs),
-    /// Give nodes the shares that they had before; needs the profile's admin certificate
+    /// Revert nodes to their earlier weights; needs the profile's admin certificate
     Revert(RevertArgs),
-    /// Have the others reach a node elsewhere; needs the profile's admin certificate
+    /// Change a node's address; needs the profile's admin certificate
     Address(AddressArgs),
     /// Replace voters that are permanently gone, without a vote; needs the profile's admin certificate
     Force(ForceArgs),
@@ -83,7 +83,7 @@ enum What {
 /// Show every node and who decides on changes
 #[derive(Debug, Args)]
 struct ShowArgs {
-    /// Wait until all data has moved, and tell how much is left
+    /// Wait until all data has moved, reporting how much remains
     #[arg(long, action = ArgAction::SetTrue, value_parser = flag(Moment::Now, Moment::Settled))]
     wait: Moment,
     #[command(flatten)]
@@ -102,13 +102,13 @@ enum Moment {
 /// It takes its share of the data over as soon as it runs, while the cluster serves.
 #[derive(Debug, Args)]
 struct AddArgs {
-    /// Its datacenter, which exists, its rack, and its name, as in its certificate
+    /// Datacenter (must exist), rack and name of the node, as in its certificate
     #[arg(value_name = "DC/RACK/NODE", value_parser = parse_place)]
     place: Place,
-    /// Where the others reach it
+    /// Address at which other nodes reach the new node
     #[arg(value_name = "HOST:PORT")]
     address: String,
-    /// Its share of the data, relative to an ordinary node. With 0 it only coordinates requests
+    /// Weight: share of the data relative to a standard node. With 0, the node only coordinates requests
     #[arg(long, value_name = "SHARE", value_parser = parse_capacity, default_value = "1")]
     capacity: u32,
     #[command(flatten)]
@@ -128,9 +128,9 @@ struct Place {
 /// Data moves while the cluster serves. `atoll topology show` tells how much is left.
 #[derive(Debug, Args)]
 struct WeighArgs {
-    /// Its name
+    /// Node name
     node: Name,
-    /// Its share of the data, relative to an ordinary node
+    /// Weight: share of the data relative to a standard node
     #[arg(value_name = "SHARE", value_parser = parse_capacity)]
     capacity: u32,
     #[command(flatten)]
@@ -142,7 +142,7 @@ struct WeighArgs {
 /// The same as `weigh NODE 0`. `atoll topology show --wait` waits until the data has moved.
 #[derive(Debug, Args)]
 struct DrainArgs {
-    /// Its name
+    /// Node name
     node: Name,
     #[command(flatten)]
     reach: ReachArgs,
@@ -154,9 +154,9 @@ struct DrainArgs {
 /// replicas. If too few nodes remain in its datacenter, the replication factors there are lowered.
 #[derive(Debug, Args)]
 struct LostArgs {
-    /// Its name
+    /// Node name
     node: Name,
-    /// Go on even if it has the last replicas of some keys. They are lost permanently
+    /// Proceed even if the node has the last replicas of some keys. Those keys are lost permanently
     #[arg(long, action = ArgAction::SetTrue, value_parser = flag(Removal::Lost, Removal::LostWithData))]
     accept_data_loss: Removal,
     #[command(flatten)]
@@ -168,7 +168,7 @@ struct LostArgs {
 /// Waits until other nodes have all of its data. If the command is interrupted, the cluster finishes the removal.
 #[derive(Debug, Args)]
 struct RemoveArgs {
-    /// Its name
+    /// Node name
     node: Name,
     #[command(flatten)]
     removal: RemovalArgs,
@@ -179,10 +179,10 @@ struct RemoveArgs {
 /// Where the data of removed nodes comes from.
 #[derive(Clone, Copy, Debug, Args)]
 struct RemovalArgs {
-    /// The old machines and their data are permanently gone: take the data from the other replicas
+    /// Treat the old machines and their data as permanently lost, and rebuild from the other replicas
     #[arg(long)]
     lost: bool,
-    /// Go on even if the lost machines have the last replicas of some keys. Those are lost permanently
+    /// Proceed even if the lost machines have the last replicas of some keys. Those keys are lost permanently
     #[arg(long, requires = "lost", action = ArgAction::SetTrue, value_parser = flag(Removal::Lost, Removal::LostWithData))]
     accept_data_loss: Removal,
 }
@@ -198,12 +198,12 @@ impl From<RemovalArgs> for Removal {
 /// Less data moves than if one is added and the other one removed later. Waits until the old node is removed.
 #[derive(Debug, Args)]
 struct ReplaceArgs {
-    /// The node that goes
+    /// Node to replace
     old: Name,
-    /// Datacenter, rack and name of the new one, as in its certificate
+    /// Datacenter, rack and name of the new node, as in its certificate
     #[arg(value_name = "DC/RACK/NODE", value_parser = parse_place)]
     place: Place,
-    /// Where the others reach it
+    /// Address at which other nodes reach the new node
     #[arg(value_name = "HOST:PORT")]
     address: String,
     #[command(flatten)]
@@ -217,7 +217,7 @@ struct ReplaceArgs {
 /// Data that has moved since moves back, while the cluster serves. Nodes that came later keep none.
 #[derive(Debug, Args)]
 struct RevertArgs {
-    /// An epoch in which the shares were as wanted; by default the last change is reverted, once
+    /// Epoch whose weights to restore [default: revert the last change, only once]
     #[arg(value_name = "EPOCH")]
     to: Option<u64>,
     #[command(flatten)]
@@ -227,9 +227,9 @@ struct RevertArgs {
 /// Have the others reach a node elsewhere; needs the profile's admin certificate
 #[derive(Debug, Args)]
 struct AddressArgs {
-    /// Its name
+    /// Node name
     node: Name,
-    /// Its new address
+    /// New address
     #[arg(value_name = "HOST:PORT")]
     address: String,
     #[command(flatten)]

@@ -36,7 +36,7 @@ use report::{Plan, print};
 pub(super) struct PlanArgs {
     #[command(flatten)]
     pub(super) changes: Changes,
-    /// Make the changes, as `atoll topology apply` does
+    /// Apply the changes, like `atoll topology apply`
     #[arg(long, action = ArgAction::SetTrue, value_parser = flag(Purpose::Show, Purpose::Apply))]
     pub(super) apply: Purpose,
 }
@@ -49,22 +49,22 @@ pub(super) struct Changes {
     /// Add a datacenter
     #[arg(long, value_name = "DC")]
     add_dc: Vec<Name>,
-    /// Add a node: where it stands, and where the others reach it
+    /// Add a node with this location and address
     #[arg(long, value_name = "DC/RACK/NODE=HOST:PORT", value_parser = parse_addition)]
     add: Vec<(Place, String)>,
-    /// Change the share of a node
+    /// Change a node's weight (its share of the data)
     #[arg(long, value_name = "NODE=SHARE", value_parser = parse_share)]
     weigh: Vec<(Name, u32)>,
-    /// Have a node hand over its data, and remove it
+    /// Drain and remove a node
     #[arg(long, value_name = "NODE")]
     remove: Vec<Name>,
-    /// Change how many replicas a keyspace has in a datacenter
+    /// Change a keyspace's replication factor in a datacenter
     #[arg(long, value_name = "KEYSPACE:DC=N", value_parser = parse_factor)]
     factor: Vec<(Name, (Name, u8))>,
-    /// Give nodes the shares again that they had in this epoch
+    /// Revert node weights to those of this epoch
     #[arg(long, value_name = "EPOCH")]
     revert: Option<u64>,
-    /// What a GiB between datacenters costs, to show the price of the changes
+    /// Price per GiB of cross-datacenter traffic, used to estimate the cost of the changes
     #[arg(long, value_name = "PRICE", value_parser = parse_price)]
     price: Option<f64>,
     #[command(flatten)]
