@@ -13,7 +13,7 @@ use crate::source::Source;
 const TEXT_BYTES_MAX: u64 = 2 * 1024 * 1024;
 
 /// What holds output, not sources. `.git` is a folder, or a file in a second work tree.
-const SKIPPED: [&str; 9] = [
+const SKIPPED: [&str; 10] = [
     ".venv",
     ".mypy_cache",
     ".ruff_cache",
@@ -21,6 +21,7 @@ const SKIPPED: [&str; 9] = [
     "target",
     ".atoll",
     "node_modules",
+    ".venv",
     "corpus",
     "artifacts",
 ];

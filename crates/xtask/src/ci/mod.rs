@@ -123,6 +123,7 @@ fn first_steps(scope: Scope) -> Vec<Step> {
     }
     if scope != Scope::WithoutTests {
         steps.push(Step::Cargo(&["test", "--workspace", "--no-run"]));
+        steps.push(Step::Script("bindings/python/tests/install"));
     }
     steps
 }
@@ -145,6 +146,7 @@ fn second_lane(scope: Scope) -> Vec<Step> {
         Step::Docs(&["doc", "--workspace", "--no-deps", "--keep-going"]),
         Step::Beside("benches/rivals", &["clippy", "--all-targets"]),
         Step::Beside("fuzz", &["clippy", "--all-targets"]),
+        Step::Beside("bindings/python", &["clippy"]),
         Step::Script("monitoring/tests/run quick"),
         Step::Deny(&["deny", "check", "--hide-inclusion-graph", "bans", "licenses", "sources"]),
     ]);

@@ -13,9 +13,10 @@ fn fast_leaves_out_the_tests_and_nothing_else() {
         described.contains("cargo test")
             || described.starts_with("cargo xtask sim")
             || described == "terraform/tests/run quick"
+            || described == "bindings/python/tests/install"
     };
     let mut full = plan(Scope::Full);
-    assert_eq!(full.iter().filter(|step| is_test(step)).count(), 6);
+    assert_eq!(full.iter().filter(|step| is_test(step)).count(), 7);
     full.retain(|step| !is_test(step));
     assert_eq!(full, plan(Scope::WithoutTests));
 }
@@ -46,6 +47,7 @@ fn every_step_says_what_it_runs() {
         "cargo tree: one set of features",
         "cargo xtask lint-scripts",
         "cargo test --workspace --no-run",
+        "bindings/python/tests/install",
         "cargo xtask sim run --seeds 1000",
         "cargo xtask sim run --tier quic --seeds 100",
         "cargo xtask sim enumerate --images 30000",
@@ -55,6 +57,7 @@ fn every_step_says_what_it_runs() {
         "RUSTDOCFLAGS='-D warnings -A rustdoc::private_intra_doc_links -A rustdoc::invalid_html_tags' cargo doc --workspace --no-deps --keep-going",
         "cd benches/rivals && cargo clippy --all-targets --no-default-features",
         "cd fuzz && cargo clippy --all-targets --no-default-features",
+        "cd bindings/python && cargo clippy --no-default-features",
         "monitoring/tests/run quick",
         "cargo deny check --hide-inclusion-graph bans licenses sources",
     ];

@@ -1,0 +1,69 @@
+"""Client for Atoll, a geo-replicated key-value store.
+
+Start with connect(), or with connect_async() for asyncio.
+"""
+
+from ._base import Session
+from ._native import VERSION
+from .aio import AsyncClient, AsyncKeyspace, connect_async
+from .arguments import Level
+from .blocking import Client, Keyspace, connect
+from .errors import (
+    AtollError,
+    AuthError,
+    BatchError,
+    ClosedError,
+    ConflictError,
+    DeadlineError,
+    DeniedError,
+    InternalError,
+    InvalidError,
+    OverloadedError,
+    SessionBehindError,
+    SiblingsError,
+    StorageError,
+    UnavailableError,
+    UnknownOutcomeError,
+    UnreachableError,
+)
+from .operations import Delete, Get, Operation, Put, Set, Touch
+from .results import Item, Value, Versions, Written
+
+__version__ = VERSION
+
+__all__ = [
+    "AsyncClient",
+    "AsyncKeyspace",
+    "AtollError",
+    "AuthError",
+    "BatchError",
+    "Client",
+    "ClosedError",
+    "ConflictError",
+    "DeadlineError",
+    "Delete",
+    "DeniedError",
+    "Get",
+    "InternalError",
+    "InvalidError",
+    "Item",
+    "Keyspace",
+    "Level",
+    "Operation",
+    "OverloadedError",
+    "Put",
+    "Session",
+    "SessionBehindError",
+    "Set",
+    "SiblingsError",
+    "StorageError",
+    "Touch",
+    "UnavailableError",
+    "UnknownOutcomeError",
+    "UnreachableError",
+    "Value",
+    "Versions",
+    "Written",
+    "connect",
+    "connect_async",
+]

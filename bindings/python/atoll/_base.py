@@ -1,0 +1,171 @@
+"""What the blocking and the asyncio client share.
+
+A call is a generator that yields requests and is sent their results, so it is written once for
+both clients.
+"""
+
+from collections.abc import Callable, Generator, Iterable
+from os import PathLike
+from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
+
+from ._native import Connection, Request
+from .arguments import Data, Duration, to_bytes, to_seconds
+from .errors import AtollError, BatchError, ConflictError, InvalidError
+from .operations import Delete, Get, Operation, Put
+from .results import Result, Versions, Written
+
+T = TypeVar("T")
+Call: TypeAlias = Generator[Request, Any, T]
+Resolver: TypeAlias = Callable[[list[bytes]], Data | None]
+
+# As in the Rust SDK.
+UPDATE_ROUNDS = 5
+PAGE_SIZE_MAX = 10_000
+
+
+class Target(NamedTuple):
+    keyspace: str
+    level: str | None
+    timeout: float | None
+    traceparent: str | None
+    sloppy: bool
+
+    def read(self, operation: Operation) -> Call[Versions]:
+        found: Versions = yield Request.one(self, operation._encoded)
+        return found
+
+    def write(self, operation: Operation) -> Call[Written]:
+        written: Written = yield Request.one(self, operation._encoded)
+        return written
+
+    def delete(self, operation: Delete) -> Call[None]:
+        yield Request.one(self, operation._encoded)
+
+    def get_many(self, keys: Iterable[Data]) -> Call[list[bytes | None]]:
+        if isinstance(keys, str):
+            raise TypeError("get_many() takes a list of keys, not one string")
+        results: list[Versions | AtollError]
+        results = yield Request.batch(self, [Get(key)._encoded for key in keys])
+        values = []
+        for result in results:
+            if isinstance(result, AtollError):
+                raise result
+            values.append(result.single())
+        return values
+
+    def batch(self, operations: Iterable[Operation]) -> Call[list[Result]]:
+        listed = list(operations)
+        if len({operation.key for operation in listed}) < len(listed):
+            raise InvalidError("the operations of a batch run concurrently; name each key once")
+        results = yield Request.batch(self, [operation._encoded for operation in listed])
+        errors = [result for result in results if isinstance(result, AtollError)]
+        if not errors:
+            return list(results)
+        error = BatchError(
+            f"{len(errors)} of {len(listed)} operations failed; the first: {errors[0]}",
+            len(errors) < len(listed) or any(error.may_have_applied for error in errors),
+            all(error.retryable for error in errors),
+        )
+        error.results = results
+        raise error
+
+    def update(self, key: Data, resolve: Resolver, ttl: Duration | None) -> Call[bytes | None]:
+        found = yield from self.read(Get(key))
+        has_written = False
+        try:
+            for _ in range(UPDATE_ROUNDS):
+                value = resolve([value.data for value in found.values])
+                if value is None:
+                    if found:
+                        yield from self.delete(Delete(key, context=found.context))
+                    return None
+                written = yield from self.write(Put(key, value, context=found.context, ttl=ttl))
+                if written.siblings <= 1:
+                    return to_bytes(value)
+                has_written = True
+                found = yield from self.read(Get(key))
+                if len(found.values) <= 1:
+                    return found.single()
+        except AtollError as error:
+            error.may_have_applied |= has_written
+            raise
+        raise ConflictError(
+            f"the update was written {UPDATE_ROUNDS} times, and other writers overtook it each "
+            "time; the siblings remain for the next update",
+            may_have_applied=True,
+            retryable=True,
+        )
+
+    def pages(
+        self, prefix: Data, start: Data, end: Data, page_size: int, *, keys_only: bool
+    ) -> Callable[[str | None], Request]:
+        """Return a function from a cursor to the request for its page."""
+        if not 1 <= page_size <= PAGE_SIZE_MAX:
+            raise InvalidError(f"page_size must be 1 to {PAGE_SIZE_MAX}, not {page_size}")
+        bounds = (to_bytes(prefix), to_bytes(start), to_bytes(end), page_size, keys_only)
+        return lambda cursor: Request.page(self, bounds, cursor)
+
+
+class BaseKeyspace:
+    def __init__(self, connection: Connection, target: Target) -> None:
+        self._connection = connection
+        self._target = target
+
+    @property
+    def name(self) -> str:
+        return self._target.keyspace
+
+    def _at(self, level: str | None) -> Target:
+        return self._target if level is None else self._target._replace(level=level)
+
+
+K = TypeVar("K", bound=BaseKeyspace)
+
+
+class Scope(Generic[K]):
+    _connection: Connection
+    _keyspace_class: type[K]
+
+    def keyspace(
+        self,
+        name: str = "default",
+        *,
+        level: str | None = None,
+        timeout: Duration | None = None,
+        sloppy: bool = False,
+        traceparent: str | None = None,
+    ) -> K:
+        """Return a handle whose requests use these options. This sends nothing."""
+        target = Target(name, level, to_seconds(timeout), traceparent, sloppy)
+        return self._keyspace_class(self._connection, target)
+
+
+class Session(Scope[K]):
+    """Requests that never read anything older than what the session has read or written."""
+
+    def __init__(self, connection: Connection, keyspace_class: type[K]) -> None:
+        self._connection = connection
+        self._keyspace_class = keyspace_class
+
+    @property
+    def token(self) -> str | None:
+        """The text that continues this session elsewhere; None while it is unused."""
+        return self._connection.token()
+
+
+class BaseClient(Scope[K]):
+    def __init__(
+        self,
+        profile: str | PathLike[str] | None = None,
+        *,
+        dc: str | None = None,
+        level: str | None = None,
+        timeout: Duration | None = None,
+        dc_failover: bool = False,
+    ) -> None:
+        """Read the profile; by default, the one that the command line would use."""
+        self._connection = Connection(profile, dc, level, to_seconds(timeout), dc_failover)
+
+    def session(self, token: str | None = None) -> Session[K]:
+        """Start a session, or continue the one that the token was taken from."""
+        return Session(self._connection.session(token), self._keyspace_class)

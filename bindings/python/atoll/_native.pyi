@@ -1,0 +1,48 @@
+from os import PathLike
+from typing import Any, TypeAlias, final
+
+VERSION: str
+
+# Keyspace, level, timeout, traceparent, sloppy.
+_Target: TypeAlias = tuple[str, str | None, float | None, str | None, bool]
+# Verb, key, value, TTL, context.
+_Operation: TypeAlias = tuple[str, bytes, bytes, float | None, str | None]
+# Prefix, start, end, page size, keys only.
+_Range: TypeAlias = tuple[bytes, bytes, bytes, int, bool]
+
+@final
+class Request:
+    @staticmethod
+    def connect() -> Request: ...
+    @staticmethod
+    def close() -> Request: ...
+    @staticmethod
+    def one(target: _Target, operation: _Operation) -> Request: ...
+    @staticmethod
+    def batch(target: _Target, operations: list[_Operation]) -> Request: ...
+    @staticmethod
+    def page(target: _Target, range: _Range, cursor: str | None) -> Request: ...
+
+@final
+class Connection:
+    def __init__(
+        self,
+        profile: str | PathLike[str] | None,
+        dc: str | None,
+        level: str | None,
+        timeout: float | None,
+        dc_failover: bool,
+    ) -> None: ...
+    def session(self, token: str | None) -> Connection: ...
+    def token(self) -> str | None: ...
+    def run(self, request: Request) -> Any: ...
+
+@final
+class _Running:
+    def cancel(self) -> None: ...
+
+@final
+class Completions:
+    def fileno(self) -> int: ...
+    def submit(self, connection: Connection, request: Request, ticket: int) -> _Running: ...
+    def drain(self) -> list[tuple[int, Any]]: ...

@@ -1,0 +1,151 @@
+"""The asyncio client."""
+
+from collections.abc import AsyncIterator, Callable, Iterable
+from os import PathLike
+from typing import TYPE_CHECKING, cast
+
+from . import _loop
+from ._base import BaseClient, BaseKeyspace, Call, Resolver, T
+from ._native import Request
+from .arguments import Data, Duration
+from .errors import AtollError
+from .operations import Delete, Get, Operation, Put, Set, Touch
+from .results import Item, Result, Versions, Written
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+
+class AsyncKeyspace(BaseKeyspace):
+    """The keys of one keyspace."""
+
+    async def get(self, key: Data, *, level: str | None = None) -> bytes | None:
+        """Return the value or None; raise SiblingsError if there are concurrent values."""
+        return (await self._run(self._at(level).read(Get(key)))).single()
+
+    async def get_versions(self, key: Data, *, level: str | None = None) -> Versions:
+        """Return all values of the key, with their context."""
+        return await self._run(self._at(level).read(Get(key)))
+
+    async def get_many(
+        self, keys: Iterable[Data], *, level: str | None = None
+    ) -> list[bytes | None]:
+        """Like get() for each key, concurrently."""
+        return await self._run(self._at(level).get_many(keys))
+
+    async def set(
+        self, key: Data, value: Data, *, ttl: Duration | None = None, level: str | None = None
+    ) -> Written:
+        """Replace the current values of the key."""
+        return await self._run(self._at(level).write(Set(key, value, ttl=ttl)))
+
+    async def put(
+        self,
+        key: Data,
+        value: Data,
+        *,
+        context: str | None = None,
+        ttl: Duration | None = None,
+        level: str | None = None,
+    ) -> Written:
+        """Replace only the values that the context covers; the others become siblings."""
+        return await self._run(self._at(level).write(Put(key, value, context=context, ttl=ttl)))
+
+    async def delete(
+        self, key: Data, *, context: str | None = None, level: str | None = None
+    ) -> None:
+        """Delete the current values, or those that the context covers."""
+        await self._run(self._at(level).delete(Delete(key, context=context)))
+
+    async def touch(self, key: Data, ttl: Duration, *, level: str | None = None) -> Versions:
+        """Extend the TTL to at least this duration, and return the values."""
+        return await self._run(self._at(level).read(Touch(key, ttl)))
+
+    async def update(
+        self, key: Data, resolve: Resolver, *, ttl: Duration | None = None, level: str | None = None
+    ) -> bytes | None:
+        """Store and return resolve(values); None deletes. resolve may be called several times."""
+        return await self._run(self._at(level).update(key, resolve, ttl))
+
+    async def batch(
+        self, operations: Iterable[Operation], *, level: str | None = None
+    ) -> list[Result]:
+        """Run operations concurrently, not atomically; raise BatchError if any fails."""
+        return await self._run(self._at(level).batch(operations))
+
+    def scan(
+        self,
+        prefix: Data = b"",
+        *,
+        start: Data = b"",
+        end: Data = b"",
+        page_size: int = 1000,
+        level: str | None = None,
+    ) -> AsyncIterator[Item]:
+        """Iterate over keys with their values, from start (inclusive) to end (exclusive)."""
+        return self._items(self._at(level).pages(prefix, start, end, page_size, keys_only=False))
+
+    def keys(
+        self,
+        prefix: Data = b"",
+        *,
+        start: Data = b"",
+        end: Data = b"",
+        page_size: int = 1000,
+        level: str | None = None,
+    ) -> AsyncIterator[bytes]:
+        """Like scan(), without transferring values."""
+        pages = self._at(level).pages(prefix, start, end, page_size, keys_only=True)
+        return (item.key async for item in self._items(pages))
+
+    async def _items(self, page_after: Callable[[str | None], Request]) -> AsyncIterator[Item]:
+        cursor = None
+        while True:
+            items, cursor = await _loop.run(self._connection, page_after(cursor))
+            for item in items:
+                yield item
+            if cursor is None:
+                return
+
+    async def _run(self, call: Call[T]) -> T:
+        try:
+            request = next(call)
+            while True:
+                try:
+                    result = await _loop.run(self._connection, request)
+                except AtollError as error:
+                    request = call.throw(error)
+                else:
+                    request = call.send(result)
+        except StopIteration as finished:
+            return cast(T, finished.value)
+
+
+class AsyncClient(BaseClient[AsyncKeyspace]):
+    """A client that connects on first use. Share it among event loops and forked processes."""
+
+    _keyspace_class = AsyncKeyspace
+
+    async def close(self) -> None:
+        """Close the connections of this process."""
+        await _loop.run(self._connection, Request.close())
+
+    async def __aenter__(self) -> "Self":
+        await _loop.run(self._connection, Request.connect())
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.close()
+
+
+async def connect_async(
+    profile: str | PathLike[str] | None = None,
+    *,
+    dc: str | None = None,
+    level: str | None = None,
+    timeout: Duration | None = None,
+    dc_failover: bool = False,
+) -> AsyncClient:
+    """Create a client and connect now, so that a wrong profile fails at startup."""
+    client = AsyncClient(profile, dc=dc, level=level, timeout=timeout, dc_failover=dc_failover)
+    return await client.__aenter__()

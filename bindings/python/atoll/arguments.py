@@ -1,0 +1,36 @@
+"""The types of arguments, and their conversion for the native module."""
+
+from datetime import timedelta
+from enum import Enum
+from typing import TypeAlias
+
+Data: TypeAlias = str | bytes | bytearray | memoryview
+"""A key or value. A str is encoded as UTF-8."""
+
+Duration: TypeAlias = float | timedelta
+"""Seconds, or a timedelta."""
+
+
+class Level(str, Enum):
+    """Consistency levels. Strings are accepted too, including "LOCAL_QUORUM+1"."""
+
+    ONE = "ONE"
+    TWO = "TWO"
+    THREE = "THREE"
+    LOCAL_ONE = "LOCAL_ONE"
+    LOCAL_QUORUM = "LOCAL_QUORUM"
+    QUORUM = "QUORUM"
+    EACH_QUORUM = "EACH_QUORUM"
+    ALL = "ALL"
+
+
+def to_bytes(data: Data) -> bytes:
+    if isinstance(data, str):
+        return data.encode()
+    if isinstance(data, (bytes, bytearray, memoryview)):
+        return bytes(data)
+    raise TypeError(f"keys and values are str or bytes, not {type(data).__name__}; serialize it")
+
+
+def to_seconds(duration: Duration | None) -> float | None:
+    return duration.total_seconds() if isinstance(duration, timedelta) else duration

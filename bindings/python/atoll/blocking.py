@@ -1,0 +1,143 @@
+"""The blocking client."""
+
+from collections.abc import Callable, Iterable, Iterator
+from os import PathLike
+from typing import TYPE_CHECKING, cast
+
+from ._base import BaseClient, BaseKeyspace, Call, Resolver, T
+from ._native import Request
+from .arguments import Data, Duration
+from .errors import AtollError
+from .operations import Delete, Get, Operation, Put, Set, Touch
+from .results import Item, Result, Versions, Written
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+
+class Keyspace(BaseKeyspace):
+    """The keys of one keyspace."""
+
+    def get(self, key: Data, *, level: str | None = None) -> bytes | None:
+        """Return the value or None; raise SiblingsError if there are concurrent values."""
+        return self._run(self._at(level).read(Get(key))).single()
+
+    def get_versions(self, key: Data, *, level: str | None = None) -> Versions:
+        """Return all values of the key, with their context."""
+        return self._run(self._at(level).read(Get(key)))
+
+    def get_many(self, keys: Iterable[Data], *, level: str | None = None) -> list[bytes | None]:
+        """Like get() for each key, concurrently."""
+        return self._run(self._at(level).get_many(keys))
+
+    def set(
+        self, key: Data, value: Data, *, ttl: Duration | None = None, level: str | None = None
+    ) -> Written:
+        """Replace the current values of the key."""
+        return self._run(self._at(level).write(Set(key, value, ttl=ttl)))
+
+    def put(
+        self,
+        key: Data,
+        value: Data,
+        *,
+        context: str | None = None,
+        ttl: Duration | None = None,
+        level: str | None = None,
+    ) -> Written:
+        """Replace only the values that the context covers; the others become siblings."""
+        return self._run(self._at(level).write(Put(key, value, context=context, ttl=ttl)))
+
+    def delete(self, key: Data, *, context: str | None = None, level: str | None = None) -> None:
+        """Delete the current values, or those that the context covers."""
+        self._run(self._at(level).delete(Delete(key, context=context)))
+
+    def touch(self, key: Data, ttl: Duration, *, level: str | None = None) -> Versions:
+        """Extend the TTL to at least this duration, and return the values."""
+        return self._run(self._at(level).read(Touch(key, ttl)))
+
+    def update(
+        self, key: Data, resolve: Resolver, *, ttl: Duration | None = None, level: str | None = None
+    ) -> bytes | None:
+        """Store and return resolve(values); None deletes. resolve may be called several times."""
+        return self._run(self._at(level).update(key, resolve, ttl))
+
+    def batch(self, operations: Iterable[Operation], *, level: str | None = None) -> list[Result]:
+        """Run operations concurrently, not atomically; raise BatchError if any fails."""
+        return self._run(self._at(level).batch(operations))
+
+    def scan(
+        self,
+        prefix: Data = b"",
+        *,
+        start: Data = b"",
+        end: Data = b"",
+        page_size: int = 1000,
+        level: str | None = None,
+    ) -> Iterator[Item]:
+        """Iterate over keys with their values, from start (inclusive) to end (exclusive)."""
+        return self._items(self._at(level).pages(prefix, start, end, page_size, keys_only=False))
+
+    def keys(
+        self,
+        prefix: Data = b"",
+        *,
+        start: Data = b"",
+        end: Data = b"",
+        page_size: int = 1000,
+        level: str | None = None,
+    ) -> Iterator[bytes]:
+        """Like scan(), without transferring values."""
+        pages = self._at(level).pages(prefix, start, end, page_size, keys_only=True)
+        return (item.key for item in self._items(pages))
+
+    def _items(self, page_after: Callable[[str | None], Request]) -> Iterator[Item]:
+        cursor = None
+        while True:
+            items, cursor = self._connection.run(page_after(cursor))
+            yield from items
+            if cursor is None:
+                return
+
+    def _run(self, call: Call[T]) -> T:
+        try:
+            request = next(call)
+            while True:
+                try:
+                    result = self._connection.run(request)
+                except AtollError as error:
+                    request = call.throw(error)
+                else:
+                    request = call.send(result)
+        except StopIteration as finished:
+            return cast(T, finished.value)
+
+
+class Client(BaseClient[Keyspace]):
+    """A client that connects on first use. Share it among threads and forked processes."""
+
+    _keyspace_class = Keyspace
+
+    def close(self) -> None:
+        """Close the connections of this process."""
+        self._connection.run(Request.close())
+
+    def __enter__(self) -> "Self":
+        self._connection.run(Request.connect())
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+
+def connect(
+    profile: str | PathLike[str] | None = None,
+    *,
+    dc: str | None = None,
+    level: str | None = None,
+    timeout: Duration | None = None,
+    dc_failover: bool = False,
+) -> Client:
+    """Create a client and connect now, so that a wrong profile fails at startup."""
+    client = Client(profile, dc=dc, level=level, timeout=timeout, dc_failover=dc_failover)
+    return client.__enter__()

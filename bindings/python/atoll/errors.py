@@ -1,0 +1,93 @@
+"""Exceptions: one class for each error kind of the Rust SDK. All of them can be pickled."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from .results import Result, Versions
+
+
+class AtollError(Exception):
+    """The base class of all errors."""
+
+    def __init__(
+        self,
+        message: str,
+        may_have_applied: bool = False,
+        retryable: bool = False,
+        retry_after: float | None = None,
+    ) -> None:
+        super().__init__(message)
+        self.may_have_applied = may_have_applied
+        """Whether the write may have been applied, or may still be."""
+        self.retryable = retryable
+        """Whether the same request can succeed later."""
+        self.retry_after = retry_after
+        """Seconds that an overloaded node asks to wait."""
+
+
+class InvalidError(AtollError, ValueError):
+    """An argument, the keyspace name or the profile is wrong."""
+
+
+class DeniedError(AtollError):
+    """The client has no grant for this operation."""
+
+
+class AuthError(AtollError):
+    """A certificate is unusable, expired or revoked."""
+
+
+class UnavailableError(AtollError):
+    """Too few replicas are up for the consistency level."""
+
+
+class UnreachableError(AtollError):
+    """No node could be reached."""
+
+
+class UnknownOutcomeError(AtollError):
+    """The write may or may not have been applied."""
+
+
+class DeadlineError(AtollError):
+    """The request timed out, and no value was written."""
+
+
+class OverloadedError(AtollError):
+    """The node refused the request before starting it."""
+
+
+class SessionBehindError(AtollError):
+    """The reachable replicas have less than the session has seen."""
+
+
+class StorageError(AtollError):
+    """A node could not read its storage."""
+
+
+class InternalError(AtollError):
+    """A defect in Atoll."""
+
+
+class ClosedError(AtollError):
+    """The client was closed."""
+
+
+class ConflictError(AtollError):
+    """The key has too many siblings, or other writers keep overtaking an update."""
+
+
+class SiblingsError(ConflictError):
+    """One value was asked for, and the key has concurrent ones."""
+
+    versions: Versions
+    """The values, and the context that replaces them."""
+
+
+class BatchError(AtollError):
+    """Some operations of a batch failed. The others were executed."""
+
+    results: list[Result | AtollError]
+    """The result or error of each operation, in their order."""

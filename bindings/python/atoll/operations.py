@@ -1,0 +1,58 @@
+"""The operations of a batch. Each is like the keyspace method of the same name."""
+
+from .arguments import Data, Duration, to_bytes, to_seconds
+
+
+class Operation:
+    """An operation on one key."""
+
+    def __init__(
+        self,
+        verb: str,
+        key: Data,
+        value: Data = b"",
+        ttl: Duration | None = None,
+        context: str | None = None,
+    ) -> None:
+        self.key = to_bytes(key)
+        self._encoded = (verb, self.key, to_bytes(value), to_seconds(ttl), context)
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.key!r}>"
+
+
+class Get(Operation):
+    """Read a key. The result is a Versions."""
+
+    def __init__(self, key: Data) -> None:
+        super().__init__("get", key)
+
+
+class Set(Operation):
+    """Replace the values of a key. The result is a Written."""
+
+    def __init__(self, key: Data, value: Data, *, ttl: Duration | None = None) -> None:
+        super().__init__("set", key, value, ttl)
+
+
+class Put(Operation):
+    """Replace only the values that the context covers. The result is a Written."""
+
+    def __init__(
+        self, key: Data, value: Data, *, context: str | None = None, ttl: Duration | None = None
+    ) -> None:
+        super().__init__("put", key, value, ttl, context)
+
+
+class Delete(Operation):
+    """Delete a key. The result is None."""
+
+    def __init__(self, key: Data, *, context: str | None = None) -> None:
+        super().__init__("delete", key, context=context)
+
+
+class Touch(Operation):
+    """Extend a key's TTL. The result is a Versions."""
+
+    def __init__(self, key: Data, ttl: Duration) -> None:
+        super().__init__("touch", key, ttl=ttl)

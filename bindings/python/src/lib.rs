@@ -1,0 +1,23 @@
+//! `atoll._native`: runs requests of the Rust SDK for the Python package. `atoll/_native.pyi` describes its interface.
+//!
+//! Requests run on one background thread per process, which never touches Python. A blocking caller waits without the GIL; an event
+//! loop is woken through a socket, and collects all finished requests at once.
+//!
+//! Modules are in layer order: a module uses only modules listed below itself.
+
+mod completions;
+mod connection;
+mod request;
+mod outcome;
+mod process;
+
+use pyo3::prelude::*;
+
+// Locks are taken only while the GIL is held, so `fork` never copies one in its locked state.
+#[pymodule(gil_used = true)]
+fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    module.add("VERSION", env!("CARGO_PKG_VERSION"))?;
+    module.add_class::<connection::Connection>()?;
+    module.add_class::<completions::Completions>()?;
+    module.add_class::<request::Request>()
+}

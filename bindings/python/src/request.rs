@@ -1,0 +1,225 @@
+//! Validated requests, and how the SDK executes them.
+
+use std::fmt::Display;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_client::{Batch, BatchRequest, Context, Cursor, Error, Keyspace, Level, TraceContext};
+use bytes::Bytes;
+use pyo3::prelude::*;
+
+use crate::outcome::{Outcome, invalid};
+
+/// A century, as on the command line.
+const SECONDS_MAX: f64 = 100.0 * 365.0 * 86_400.0;
+
+/// What to send. It holds no Python object.
+#[pyclass(frozen, module = "atoll._native")]
+pub(crate) struct Request(pub(crate) Arc<Plan>);
+
+pub(crate) enum Plan {
+    Connect,
+    Close,
+    Data { keyspace: String, options: Options, work: Work },
+}
+
+pub(crate) enum Work {
+    One(Operation),
+    Batch(Vec<Operation>),
+    Page(Range),
+}
+
+pub(crate) struct Options {
+    level: Option<Level>,
+    timeout: Option<Duration>,
+    trace: Option<TraceContext>,
+    is_sloppy: bool,
+}
+
+pub(crate) struct Operation {
+    verb: Verb,
+    key: Vec<u8>,
+    value: Bytes,
+    ttl: Option<Duration>,
+    after: Option<Context>,
+}
+
+enum Verb {
+    Get,
+    Set,
+    Put,
+    Delete,
+    Touch(Duration),
+}
+
+pub(crate) struct Range {
+    bounds: [Vec<u8>; 3],
+    page_size: u32,
+    is_keys_only: bool,
+    cursor: Option<Cursor>,
+}
+
+/// Keyspace, level, timeout, traceparent, sloppy.
+type RawTarget = (String, Option<String>, Option<f64>, Option<String>, bool);
+
+/// Verb, key, value, TTL, context.
+type RawOperation = (String, Vec<u8>, Vec<u8>, Option<f64>, Option<String>);
+
+/// Prefix, start, end, page size, keys only.
+type RawRange = (Vec<u8>, Vec<u8>, Vec<u8>, u32, bool);
+
+/// Calls each named method of an SDK builder whose argument is `Some`. The builders share no trait.
+macro_rules! with {
+    ($request:expr $(, $method:ident($value:expr))*) => {{
+        let mut request = $request;
+        $(if let Some(value) = $value {
+            request = request.$method(value);
+        })*
+        request
+    }};
+}
+pub(crate) use with;
+
+#[pymethods]
+impl Request {
+    #[staticmethod]
+    fn connect() -> Self {
+        Self(Arc::new(Plan::Connect))
+    }
+
+    #[staticmethod]
+    fn close() -> Self {
+        Self(Arc::new(Plan::Close))
+    }
+
+    #[staticmethod]
+    fn one(target: RawTarget, operation: RawOperation) -> PyResult<Self> {
+        Self::data(target, Work::One(Operation::parse(operation)?))
+    }
+
+    #[staticmethod]
+    fn batch(target: RawTarget, operations: Vec<RawOperation>) -> PyResult<Self> {
+        Self::data(
+            target,
+            Work::Batch(operations.into_iter().map(Operation::parse).collect::<PyResult<_>>()?),
+        )
+    }
+
+    #[staticmethod]
+    fn page(target: RawTarget, range: RawRange, cursor: Option<String>) -> PyResult<Self> {
+        let (prefix, start, end, page_size, is_keys_only) = range;
+        Self::data(
+            target,
+            Work::Page(Range {
+                bounds: [prefix, start, end],
+                page_size,
+                is_keys_only,
+                cursor: parse(cursor)?,
+            }),
+        )
+    }
+}
+
+impl Request {
+    fn data(target: RawTarget, work: Work) -> PyResult<Self> {
+        let (keyspace, level, timeout, trace, is_sloppy) = target;
+        // W3C Trace Context asks to ignore an invalid header.
+        let trace = trace.and_then(|text| text.parse().ok());
+        let options = Options {
+            level: parse(level)?,
+            timeout: duration("timeout", timeout)?,
+            trace,
+            is_sloppy,
+        };
+        Ok(Self(Arc::new(Plan::Data { keyspace, options, work })))
+    }
+}
+
+impl Work {
+    pub(crate) async fn execute(
+        &self,
+        keyspace: &Keyspace,
+        options: &Options,
+    ) -> Result<Outcome, Error> {
+        match self {
+            Self::One(operation) => {
+                let results = keyspace.batch().with(operation.build(keyspace, options)).await;
+                results.into_iter().next().expect("one result for each request").map(Outcome::Key)
+            }
+            Self::Batch(operations) => {
+                let requests =
+                    operations.iter().map(|operation| operation.build(keyspace, options));
+                let batch = requests.fold(keyspace.batch(), Batch::with);
+                Ok(Outcome::Batch(batch.await.into_iter().collect()))
+            }
+            Self::Page(Range { bounds: [prefix, start, end], page_size, is_keys_only, cursor }) => {
+                let scan = keyspace.scan().prefix(prefix).from(start).to(end).page_size(*page_size);
+                let scan = if *is_keys_only { scan.keys_only() } else { scan };
+                let scan = with!(
+                    scan,
+                    level(options.level),
+                    deadline(options.timeout),
+                    after(cursor.clone())
+                );
+                scan.page().await.map(Outcome::Page)
+            }
+        }
+    }
+}
+
+impl Operation {
+    fn parse(raw: RawOperation) -> PyResult<Self> {
+        let (verb, key, value, ttl, context) = raw;
+        let ttl = duration("ttl", ttl)?;
+        let verb = match verb.as_str() {
+            "get" => Verb::Get,
+            "set" => Verb::Set,
+            "put" => Verb::Put,
+            "delete" => Verb::Delete,
+            "touch" => Verb::Touch(ttl.ok_or_else(|| invalid("a touch needs a ttl"))?),
+            other => return Err(invalid(format!("unknown operation `{other}`"))),
+        };
+        Ok(Self { verb, key, value: value.into(), ttl, after: parse(context)? })
+    }
+
+    fn build(&self, keyspace: &Keyspace, options: &Options) -> BatchRequest {
+        macro_rules! read {
+            ($request:expr) => {
+                with!(
+                    $request,
+                    level(options.level),
+                    deadline(options.timeout),
+                    trace(options.trace)
+                )
+                .into()
+            };
+        }
+        macro_rules! write {
+            ($request:expr) => {
+                read!(if options.is_sloppy { $request.sloppy() } else { $request })
+            };
+        }
+        let Self { verb, key, value, ttl, after } = self;
+        match verb {
+            Verb::Get => read!(keyspace.get(key)),
+            Verb::Touch(ttl) => read!(keyspace.touch(key, *ttl)),
+            Verb::Set => write!(with!(keyspace.set(key, value.clone()), ttl(*ttl))),
+            Verb::Put => write!(with!(keyspace.put(key, value.clone()), ttl(*ttl), after(after))),
+            Verb::Delete => write!(with!(keyspace.delete(key), after(after))),
+        }
+    }
+}
+
+pub(crate) fn parse<T: FromStr<Err: Display>>(text: Option<String>) -> PyResult<Option<T>> {
+    text.map(|text| text.parse().map_err(invalid)).transpose()
+}
+
+pub(crate) fn duration(name: &str, seconds: Option<f64>) -> PyResult<Option<Duration>> {
+    match seconds {
+        Some(seconds) if !(1e-6..=SECONDS_MAX).contains(&seconds) => Err(invalid(format!(
+            "{name} must be positive and at most a century, not {seconds} seconds"
+        ))),
+        _ => Ok(seconds.map(Duration::from_secs_f64)),
+    }
+}
