@@ -14,6 +14,9 @@
 //! | `keyspaces_apart` | created on both sides of a cut, nothing is lost; refused by a disk, nothing is there |
 //! | `altered` | keyspaces are altered, dropped and restored, and stay so |
 //! | `grants` | a client without a grant gets nothing of a keyspace, not even its name |
+//! | `gateway` | the HTTP API, its logins and its limits |
+//! | `languages` | the Python package works, and the examples survive the loss of a datacenter |
+//! | `manual` | the commands of the tutorials work as written |
 //! | `scans` | keys are found, exported and loaded again |
 //! | `batches` | each item has its result; a touch reaches all replicas |
 //! | `faults` | only on nodes that allow them, only for admins |
@@ -82,6 +85,10 @@ mod scans;
 mod batches;
 mod altered;
 mod grants;
+
+mod gateway;
+mod languages;
+mod manual;
 
 mod bursts;
 mod threads;

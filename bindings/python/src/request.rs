@@ -18,6 +18,7 @@ const SECONDS_MAX: f64 = 100.0 * 365.0 * 86_400.0;
 #[pyclass(frozen, module = "atoll._native")]
 pub(crate) struct Request(pub(crate) Arc<Plan>);
 
+#[expect(clippy::large_enum_variant, reason = "the large one is the usual one")]
 pub(crate) enum Plan {
     Connect,
     Close,

@@ -24,6 +24,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme};
 use tokio_rustls::TlsAcceptor;
 
+/// Time between two checks of the files, as for the node's own certificate.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A loaded server certificate.

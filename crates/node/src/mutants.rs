@@ -421,6 +421,6 @@ atoll_seeded_bug::mutants! {
 
     /// A node that does not know a password confirms its revocation without a vote (`control/topology/decide`).
     /// Circumstance: the node was cut off when the password was created.
-    StaleNodeSkipsRevoke = "stale-node-skips-revoke", "Atoll 2026-12", "P10", Cluster,
+    StaleNodeSkipsRevoke = "stale-node-skips-revoke", "Atoll 2026-12", "P10", Tests("atoll_node", "control::topology::decide::"),
         "a password stays valid after its revocation was acknowledged";
 }

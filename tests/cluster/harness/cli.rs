@@ -60,7 +60,9 @@ impl Cli {
     pub(crate) fn command<A: AsRef<OsStr>>(&self, arguments: &[A]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_atoll"));
         // Nothing of the developer's own environment may leak in.
-        for variable in ["ATOLL_PROFILE", "XDG_CONFIG_HOME", "RUST_LOG", "ATOLL_LOG"] {
+        for variable in
+            ["ATOLL_PROFILE", "ATOLL_KEYSPACE", "XDG_CONFIG_HOME", "RUST_LOG", "ATOLL_LOG"]
+        {
             command.env_remove(variable);
         }
         command.env("HOME", &self.directory).current_dir(&self.directory).args(arguments);

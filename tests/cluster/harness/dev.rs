@@ -42,7 +42,7 @@ impl DevCluster {
         fs::write(self.profile_path(), profile.to_toml()).unwrap();
     }
 
-    fn profile_path(&self) -> PathBuf {
+    pub(crate) fn profile_path(&self) -> PathBuf {
         self.root.path().join("client.toml")
     }
 

@@ -29,6 +29,7 @@ use super::reply::Reply;
 use crate::login::TIMEOUT_MAX;
 use crate::memory::Reservation;
 
+/// Operations in one batch: as many as the keys in a default page of a scan.
 const OPERATIONS_MAX: usize = 1_000;
 
 /// Keys in flight for one batch.

@@ -4,6 +4,7 @@
 //! Client and nodes share the machine, as the two sides of the ceiling do. Rounds alternate, and medians are printed.
 
 mod calls;
+mod clients;
 mod scans;
 mod ceiling;
 mod commit;
@@ -83,6 +84,8 @@ enum Scene {
     Fsync,
     /// Three nodes, RF 3, scans of everything, and requests beside them; only if it is named
     Scans,
+    /// Three nodes, RF 3, gets over HTTP and from Python; only if it is named
+    Clients,
 }
 
 /// One request, and how much of which ceiling it is to reach.
@@ -135,7 +138,7 @@ async fn run(arguments: &RunArguments) -> Result<(), Failure> {
         println!(
             "request              allocations: client   nodes  clock readings: client   nodes"
         );
-    } else if arguments.scenes != [Scene::Scans] {
+    } else if !matches!(arguments.scenes[..], [Scene::Scans | Scene::Clients]) {
         println!(
             "request               rate/s   p50 us   p99 us  CPU us  errors  ceiling/s  ceiling p99 us  ratio  p99 ratio"
         );
@@ -155,7 +158,7 @@ impl Scene {
     fn requests(self) -> Vec<Request> {
         let (put, get) = (Asked::Put, Asked::Get);
         match self {
-            Self::Scans => Vec::new(),
+            Self::Scans | Self::Clients => Vec::new(),
             Self::Node => vec![Request {
                 name: "get ONE, 1 node",
                 asked: get,
@@ -199,6 +202,7 @@ async fn measure(arguments: &RunArguments, scene: Scene) -> Result<(), Failure> 
     cluster.configure("storage", &settings).await?;
     let measured = match scene {
         Scene::Scans => scans::measure(arguments, &cluster).await,
+        Scene::Clients => clients::measure(arguments, &cluster).await,
         _ => measure_cluster(arguments, scene, &cluster).await,
     };
     cluster.stop().await?;

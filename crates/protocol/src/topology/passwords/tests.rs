@@ -72,6 +72,7 @@ fn an_older_document_gains_and_loses_passwords() {
     assert_eq!(revoked.to_document().unwrap()[0], 5);
 }
 
+// format: topology document v6
 #[test]
 fn golden_bytes_of_a_document_with_passwords() {
     let document = three_passwords().to_document().unwrap();

@@ -56,7 +56,6 @@ const NEEDS: &[(&str, &[&str])] = &[
     ("refused-mint-forgotten", &["disk_full"]),
     ("relay-acks-before-write", &[THREE_REGIONS, "disk_full"]),
     ("stale-node-skips-change", &[ALTERATIONS]),
-    ("stale-node-skips-revoke", &[ALTERATIONS, "split"]),
     ("revoke-takes-both", &[ALTERATIONS]),
     ("stray-frontier-kept", &[ELASTIC, MOVES, PURGES]),
     ("touch-shortens", &[TOUCHES]),

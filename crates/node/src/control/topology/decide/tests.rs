@@ -1,7 +1,7 @@
 //! What a proposer concludes without the voters.
 
 use atoll_protocol::ids::DEFAULT_KEYSPACE_ID;
-use atoll_protocol::topology::{Addresses, KeyspaceEdit, Right, TopologyFile};
+use atoll_protocol::topology::{Addresses, KeyspaceEdit, PasswordEdit, Right, TopologyFile};
 
 use super::*;
 use crate::deps::tests::first_of_three;
@@ -85,4 +85,16 @@ fn an_earlier_attempt_that_was_decided_is_recognized() {
         proposed.add(&retry);
         assert_eq!(proposed.led_to(decided), Some(is_ours));
     }
+}
+
+/// The others may have created the password in an epoch that this node has missed.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_reaches_no_voter_acknowledges_no_revocation() {
+    let folder = tempfile::tempdir().unwrap();
+    let deps = first_of_three(&folder);
+    let revoke = PasswordEdit::Revoke { name: "app".parse().unwrap(), id: None };
+    let epochs = Epochs::start(&deps, serving(&deps));
+    let edits = vec![Edit::Internal(InternalEdit::Password(revoke))];
+    let changed = epochs.change(edits, deps.env.mono()).await;
+    assert!(matches!(changed, Err(ChangeError::Undecided { .. })), "{changed:?}");
 }

@@ -1,0 +1,92 @@
+//! Gets from other languages on three nodes: HTTP against the Rust SDK, and asyncio Python against `redis.asyncio` on Redis.
+
+use std::path::Path;
+use std::time::Duration;
+
+use atoll_client::Level;
+use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, key, median};
+use tokio::process::Command;
+
+use crate::RunArguments;
+
+/// HTTP/2 connections, which share the requests in flight.
+const HTTP2_CONNECTIONS: usize = 2;
+
+pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {
+    let RunArguments { under_way, keys, value_bytes, seconds, rounds, .. } = *arguments;
+    let mut askers = AtollAsker::deal(&[cluster.client().await?], under_way.try_into()?);
+    let (status, created) = (
+        cluster.command(&["status"]).await?,
+        cluster.command(&["password", "create", "bench"]).await?,
+    );
+    let url = status["nodes"][0]["http"].as_str().ok_or("the node has no HTTP gateway")?;
+    let password = created["password"].as_str().ok_or("no password")?;
+    println!("get      SDK/s  HTTP/2/s  ratio  HTTP/1.1/s  ratio");
+    for level in [Level::One, Level::Quorum] {
+        let span = Duration::from_secs(seconds);
+        let lap = Loop {
+            asked: Asked::Get,
+            level,
+            askers: under_way.try_into()?,
+            keys,
+            value_bytes,
+            span,
+        };
+        lap.fill(&mut askers).await?;
+        let (file, line) = (arguments.dir.join("urls"), |number| {
+            format!("{url}/v1/keyspaces/default/keys/{}?level={level}\n", key(number))
+        });
+        std::fs::write(&file, String::from_iter((0..keys).map(line)))?;
+        let (mut sdk, mut http2, mut http1) = (Vec::new(), Vec::new(), Vec::new());
+        for _ in 0..rounds {
+            sdk.push(lap.run(&mut askers).await?.rate());
+            let streams = under_way.div_ceil(HTTP2_CONNECTIONS);
+            http2.push(
+                h2load(
+                    &format!("-D {seconds} -c {HTTP2_CONNECTIONS} -m {streams}"),
+                    &file,
+                    password,
+                )
+                .await?,
+            );
+            http1
+                .push(h2load(&format!("-D {seconds} --h1 -c {under_way}"), &file, password).await?);
+        }
+        let [sdk, http2, http1] = [sdk, http2, http1].map(median);
+        println!(
+            "{level:<6} {sdk:>7.0} {http2:>9.0} {:>6.2} {http1:>11.0} {:>6.2}",
+            http2 / sdk,
+            http1 / sdk
+        );
+    }
+    let mut python = Command::new("python3");
+    python
+        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/asyncio_gets.py"))
+        .arg(arguments.dir.join("cluster/client.toml"));
+    python.args(format!("{under_way} {keys} {rounds} {seconds}").split(' '));
+    if python.kill_on_drop(true).status().await?.success() {
+        Ok(())
+    } else {
+        Err("the Python benchmark has failed".into())
+    }
+}
+
+/// Requests per second. Any response but a success is an error.
+async fn h2load(options: &str, urls: &Path, password: &str) -> Result<f64, Failure> {
+    let mut command = Command::new("h2load");
+    command
+        .args(options.split(' '))
+        .arg("-i")
+        .arg(urls)
+        .args(["-H", &format!("authorization: Bearer {password}")]);
+    let output = command
+        .kill_on_drop(true)
+        .output()
+        .await
+        .map_err(|error| format!("h2load (package nghttp2-client): {error}"))?;
+    let report = String::from_utf8(output.stdout)?;
+    let rate = report.split(", ").find_map(|part| part.strip_suffix(" req/s")?.parse().ok());
+    Ok(rate
+        .filter(|_| report.contains(" 0 failed") && report.contains(" 0 4xx, 0 5xx"))
+        .ok_or(report)?)
+}

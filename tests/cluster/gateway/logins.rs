@@ -1,0 +1,159 @@
+//! Passwords, grants and TLS.
+
+use std::sync::Arc;
+
+use rustls::{ClientConfig, RootCertStore};
+use rustls_pki_types::pem::PemObject;
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+use super::{Gateway, KEYS, atoll};
+use crate::harness::{Cluster, DevCluster, Seats, is_available, shell, until};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_endpoint_needs_a_password_and_obeys_its_grants() {
+    let mut cluster = Cluster::single().await;
+    let (reader, cli) = (Gateway::enable(&mut cluster, "").await, cluster.cli());
+    let (anonymous, wrong) = (reader.with_password(None), reader.with_password(Some("wrong")));
+    for (path, methods) in
+        anonymous.get("/v1/openapi.json").await.json()["paths"].as_object().unwrap()
+    {
+        let path = path.replace("{keyspace}", "default").replace("{key}", "k");
+        for method in methods.as_object().unwrap().keys() {
+            anonymous
+                .send(&format!("{} {path}", method.to_uppercase()), "")
+                .await
+                .refused(401, "unauthenticated");
+        }
+    }
+    atoll(&cli, "set k v").await;
+    atoll(&cli, "keyspace grant default app read").await;
+    for write in [
+        &format!("PUT {KEYS}/k"),
+        &format!("DELETE {KEYS}/k"),
+        "POST /v1/keyspaces/default/touch/k?ttl=1",
+    ] {
+        reader.send(write, "").await.refused(403, "denied");
+    }
+    let batch = reader
+        .send(
+            "POST /v1/keyspaces/default/batch",
+            r#"{"operations": [{"op": "delete", "key": "k"}]}"#,
+        )
+        .await;
+    assert_eq!(batch.json()["results"][0]["error"]["code"], "denied");
+    let namesake = reader.login(&cli, "admin").await;
+    for path in [&format!("{KEYS}/k"), "/v1/keyspaces/default/scan", "/v1/keyspaces/default"] {
+        namesake.get(path).await.refused(404, "keyspace-not-found");
+    }
+    wrong.get("/v1/status").await.refused(401, "unauthenticated");
+    wrong.answers(429).await;
+    assert_eq!(reader.get(&format!("{KEYS}/k")).await.body, b"v");
+    assert!(cluster.client().await.passwords().await.is_err(), "only admins list them");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rotation_reaches_all_nodes_even_one_that_was_down() {
+    let cluster = DevCluster::start(
+        Seats::one().await,
+        include_str!("../../../topology/single-dc.toml"),
+        &[],
+    )
+    .await;
+    let cli = cluster.cli();
+    let old = Gateway::of(&cli, 0).await.login(&cli, "shop").await;
+    let id = atoll(&cli, "password list shop -o json").await.json()[0]["id"].clone();
+    let new = old.login(&cli, "shop").await;
+    cli.run(&["password", "create", "shop"]).await.expect_code(2).expect_words(&["--id"]);
+    old.answers(200).await;
+    if is_available("curl --version", "the banner's commands") {
+        let output = cluster.output();
+        let lines = output.lines().filter(|line| line.starts_with("  curl"));
+        let script = String::from_iter(lines.map(|line| format!("{line} --retry 9 --fail\n")));
+        assert_eq!(shell(&script).output().unwrap().stdout, b"world");
+    }
+    atoll(&cli, "dev stop eu-3 --dir dev").await;
+    let refused = new.get(&format!("{KEYS}/k?level=ALL")).await;
+    assert_eq!((refused.status / 100, refused.header("retry-after")), (5, "1"));
+    atoll(&cli, &format!("password revoke shop --id {}", id.as_str().unwrap())).await;
+    atoll(&cli, "dev start eu-3 --dir dev").await;
+    for node in 0..3 {
+        let gateway = Gateway::of(&cli, node).await;
+        gateway.with_password(old.password.as_deref()).answers(401).await;
+        gateway.with_password(new.password.as_deref()).answers(200).await;
+    }
+    let search =
+        shell(&format!("grep -rq {} .", new.password.unwrap())).current_dir(cluster.dir()).status();
+    assert_eq!(search.unwrap().code(), Some(1), "no log or data file has the password");
+}
+
+/// A TLS connection to `host`, with the client certificate of `holder` if there is one.
+async fn connect(
+    cluster: &Cluster,
+    gateway: &Gateway,
+    host: &'static str,
+    holder: Option<&str>,
+) -> Result<TlsStream<TcpStream>, String> {
+    let certificate =
+        |name| CertificateDer::from_pem_file(cluster.path(&format!("certs/{name}.crt"))).unwrap();
+    let key =
+        |name| PrivateKeyDer::from_pem_file(cluster.path(&format!("certs/{name}.key"))).unwrap();
+    let mut roots = RootCertStore::empty();
+    roots.add(certificate("ca")).unwrap();
+    let config = ClientConfig::builder().with_root_certificates(roots);
+    let config = match holder {
+        Some(name) => config.with_client_auth_cert(vec![certificate(name)], key(name)).unwrap(),
+        None => config.with_no_client_auth(),
+    };
+    let handshake = TlsConnector::from(Arc::new(config))
+        .connect(host.try_into().unwrap(), gateway.connect().await);
+    handshake.await.map_err(|error| error.to_string())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn certificates_are_reloaded_and_revoked_without_a_restart() {
+    let mut cluster = Cluster::single().await;
+    let cli = cluster.cli();
+    for line in ["cert gateway old.test", "cert gateway new.test --name next", "cert client shop"] {
+        atoll(&cli, line).await;
+    }
+    let gateway = Gateway::enable(
+        &mut cluster,
+        "certificate = 'certs/gateway.crt'\nkey = 'certs/gateway.key'",
+    )
+    .await;
+    let (anonymous, request) = (gateway.with_password(None), "GET /v1/keyspaces");
+    gateway.send(request, "").await.is(400);
+    for (client, holder, status) in
+        [(&gateway, None, 200), (&anonymous, None, 401), (&anonymous, Some("eu-0"), 401)]
+    {
+        let mut stream = connect(&cluster, &gateway, "old.test", holder).await.unwrap();
+        client.send_on(&mut stream, request, b"").await.is(status);
+    }
+    let mut shop = connect(&cluster, &gateway, "old.test", Some("shop")).await.unwrap();
+    anonymous.send_on(&mut shop, request, b"").await.is(200);
+
+    let replace = |kind| {
+        std::fs::rename(
+            cluster.path(&format!("certs/next.{kind}")),
+            cluster.path(&format!("certs/gateway.{kind}")),
+        )
+    };
+    replace("crt").unwrap();
+    cluster.node(0).prints(&["the previous gateway certificate stays in use"]).await;
+    connect(&cluster, &gateway, "old.test", None).await.unwrap();
+    replace("key").unwrap();
+    until("the new certificate is in use", async || {
+        connect(&cluster, &gateway, "new.test", None).await
+    })
+    .await;
+
+    atoll(&cli, "cert revoke certs/shop.crt").await;
+    until("the open connection is refused", async || {
+        let response = anonymous.send_on(&mut shop, request, b"").await;
+        if response.status == 401 { Ok(()) } else { Err(response.head) }
+    })
+    .await;
+}

@@ -1,0 +1,146 @@
+//! The HTTP gateway, through a client that can also send broken requests.
+
+mod data;
+mod limits;
+mod logins;
+
+use serde_json::Value;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use crate::harness::{Cli, Cluster, Outcome, PATIENCE, until};
+
+const KEYS: &str = "/v1/keyspaces/default/keys";
+
+/// One gateway, and the password to send.
+#[derive(Clone)]
+struct Gateway {
+    address: String,
+    password: Option<String>,
+}
+
+#[derive(Debug)]
+struct Response {
+    status: u16,
+    head: String,
+    body: Vec<u8>,
+}
+
+async fn atoll(cli: &Cli, line: &str) -> Outcome {
+    cli.ok(&Vec::from_iter(line.split(' '))).await
+}
+
+impl Gateway {
+    /// Restarts the first node with a gateway that has these `settings`, and creates a password for `app`.
+    async fn enable(cluster: &mut Cluster, settings: &str) -> Self {
+        let config = std::fs::read_to_string(cluster.config("eu-0")).unwrap();
+        cluster
+            .write("eu-0.toml", format!("{config}\n[gateway]\nhttp = '127.0.0.1:0'\n{settings}"));
+        assert!(cluster.stop(0).await.success());
+        cluster.restart(0).await;
+        Self::of(&cluster.cli(), 0).await.login(&cluster.cli(), "app").await
+    }
+
+    async fn of(cli: &Cli, node: usize) -> Self {
+        let address = until("the gateway is open", async || {
+            let status = atoll(cli, "status -o json").await.json();
+            let url = status["nodes"][node]["http"].as_str().ok_or_else(|| status.to_string())?;
+            Ok(url.split_once("://").unwrap().1.to_owned())
+        });
+        Self { address: address.await, password: None }
+    }
+
+    async fn login(&self, cli: &Cli, name: &str) -> Self {
+        let created = atoll(cli, &format!("password create {name}")).await;
+        self.with_password(Some(created.text().trim()))
+    }
+
+    fn with_password(&self, password: Option<&str>) -> Self {
+        Self { password: password.map(str::to_owned), ..self.clone() }
+    }
+
+    async fn connect(&self) -> TcpStream {
+        TcpStream::connect(&self.address).await.unwrap()
+    }
+
+    /// The head of a request. `lines` has the method and path, and then any headers.
+    fn head(&self, lines: &str) -> String {
+        let mut lines = Vec::from_iter(lines.lines().map(str::to_owned));
+        if lines[0].matches('/').count() > 3 {
+            lines.push("Atoll-Timeout: 30s".to_owned());
+        }
+        lines[0] += " HTTP/1.1\r\nHost: atoll";
+        lines.extend(
+            self.password.iter().map(|password| format!("Authorization: Bearer {password}")),
+        );
+        lines.join("\r\n") + "\r\n\r\n"
+    }
+
+    async fn send(&self, lines: &str, body: impl AsRef<[u8]>) -> Response {
+        self.send_on(&mut self.connect().await, lines, body.as_ref()).await
+    }
+
+    async fn send_on(
+        &self,
+        stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+        lines: &str,
+        body: &[u8],
+    ) -> Response {
+        let head = self.head(&format!("{lines}\nContent-Length: {}", body.len()));
+        stream.write_all(&[head.as_bytes(), body].concat()).await.unwrap();
+        Response::read(stream).await
+    }
+
+    async fn get(&self, path: &str) -> Response {
+        self.send(&format!("GET {path}"), "").await
+    }
+
+    /// Waits until the password has the given effect.
+    async fn answers(&self, status: u16) {
+        until("the node has the current passwords", async || {
+            let response = self.get("/v1/keyspaces").await;
+            if response.status == status { Ok(()) } else { Err(response.head) }
+        })
+        .await;
+    }
+}
+
+impl Response {
+    async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Self {
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            head.push(
+                tokio::time::timeout(PATIENCE, stream.read_u8()).await.unwrap().unwrap().into(),
+            );
+        }
+        let mut response = Self { status: head[9..12].parse().unwrap(), head, body: Vec::new() };
+        response.body = vec![0; response.header("content-length").parse().unwrap_or(0)];
+        stream.read_exact(&mut response.body).await.unwrap();
+        response
+    }
+
+    /// Empty if there is none.
+    fn header(&self, name: &str) -> &str {
+        self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": ")).unwrap_or("")
+    }
+
+    fn json(&self) -> Value {
+        serde_json::from_slice(&self.body).unwrap()
+    }
+
+    #[track_caller]
+    fn is(self, status: u16) -> Self {
+        assert_eq!(self.status, status, "{}{}", self.head, String::from_utf8_lossy(&self.body));
+        self
+    }
+
+    /// Asserts a problem of this `code` that has written nothing.
+    #[track_caller]
+    fn refused(self, status: u16, code: &str) -> Self {
+        let response = self.is(status);
+        assert_eq!(response.header("content-type"), "application/problem+json");
+        assert_eq!(response.json()["code"], code);
+        assert_eq!(response.json()["may_have_applied"], false);
+        response
+    }
+}

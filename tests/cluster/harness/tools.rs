@@ -1,0 +1,32 @@
+//! Programs other than Atoll, which a machine may lack.
+
+use std::io::Write;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+/// The repository.
+pub(crate) const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+
+/// Succeeds once the package is installed.
+pub(crate) const HAS_PYTHON_PACKAGE: &str =
+    "python3 -c 'import atoll._native, pytest' # see bindings/python/tests/install";
+
+/// Bash with `atoll` and the Python environment of `bindings/python/tests/install` on its path.
+pub(crate) fn shell(script: &str) -> Command {
+    let binaries = Path::new(env!("CARGO_BIN_EXE_atoll")).parent().unwrap().display();
+    let path = format!("{binaries}:{binaries}/../python/bin:{}", std::env::var("PATH").unwrap());
+    let mut command = Command::new("bash");
+    command.args(["-c", script]).env("PATH", path).env("no_proxy", "*").stdin(Stdio::null());
+    command.env_remove("ATOLL_PROFILE").env_remove("ATOLL_KEYSPACE").env_remove("XDG_CONFIG_HOME");
+    command
+}
+
+/// Whether `probe` succeeds. If not, says that `what` is skipped, bypassing the capture of test output.
+pub(crate) fn is_available(probe: &str, what: &str) -> bool {
+    let succeeds = shell(probe).output().is_ok_and(|output| output.status.success());
+    if !succeeds {
+        let mut stderr = std::io::stderr();
+        writeln!(stderr, "skipped {what}, because this fails: {probe}").unwrap();
+    }
+    succeeds
+}
