@@ -87,7 +87,9 @@ def main(store: SessionStore) -> None:
         while prompt.is_alive():
             visit_all()
     visit_all()
-    for key in expected:
+    for key, fields in expected.items():
+        if store.load(key) != fields:
+            sys.exit(f"{key} has lost its last update")
         store.log_out(key)
         if store.load(key) is not None:
             sys.exit(f"{key} has survived its logout")

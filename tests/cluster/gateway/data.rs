@@ -67,7 +67,7 @@ async fn a_batch_has_a_result_for_each_operation_and_a_scan_finds_each_key_once(
     let mut cluster = Cluster::single().await;
     let gateway = Gateway::enable(&mut cluster, "").await;
     let mut operations = vec![
-        json!({"op": "put", "key_base64": "/w==", "value": "first", "ttl": 600}),
+        json!({"op": "put", "key_base64": "/w==", "value": "first", "ttl": 600.0}),
         json!({"op": "get", "key_base64": "/w=="}),
         json!({"op": "delete", "key_base64": "/w=="}),
         json!({"op": "touch", "key_base64": "/w==", "ttl": "1h"}),

@@ -5,8 +5,6 @@
 //! Invariant: once the first operation has started, the response is a 200 with the result of every write.
 
 use std::collections::BTreeMap;
-use std::num::NonZeroU32;
-use std::time::Duration;
 
 use atoll_client::{Client, Keyspace};
 use atoll_node::runtime::env::Env;
@@ -55,7 +53,7 @@ pub(super) struct Batch<'a> {
     session: Option<String>,
 }
 
-/// One operation. A mistake in its members fails only this operation.
+/// One operation. A member with an unknown name or a wrong type fails the batch; a missing or invalid one fails this operation.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct BatchOperation {
@@ -85,14 +83,14 @@ enum Verb {
     Touch,
 }
 
-/// Seconds, or a number with a unit, such as `30m`.
+/// Whole seconds, or a number with a unit, such as `30m`.
 #[derive(Deserialize, JsonSchema)]
 #[serde(
     untagged,
     expecting = "`ttl` must be a positive whole number of seconds, or a string such as \"30m\""
 )]
 enum Ttl {
-    Seconds(#[schemars(range(max = u32::MAX))] NonZeroU32),
+    Seconds(f64),
     Text(String),
 }
 
@@ -249,7 +247,7 @@ impl BatchOperation {
         options.set(Param::Key, &bytes_of("key", self.key, self.key_base64)?)?;
         match self.ttl {
             Some(Ttl::Seconds(seconds)) => {
-                options.ttl = Some(Duration::from_secs(seconds.get().into()))
+                options.set(Param::Ttl, seconds.to_string().as_bytes())?
             }
             Some(Ttl::Text(text)) => options.set(Param::Ttl, text.as_bytes())?,
             None => {}
