@@ -105,7 +105,12 @@ async fn a_batch_has_a_result_for_each_operation_and_a_scan_finds_each_key_once(
     let cli = cluster.cli();
     atoll(&cli, "keyspace create other").await;
     atoll(&cli, "set -k other k chosen").await;
-    let read = cli.command(&["get", "k"]).env("ATOLL_KEYSPACE", "other").output().await.unwrap();
+    let read = cli
+        .command(&["get", "k", "-o", "raw"])
+        .env("ATOLL_KEYSPACE", "other")
+        .output()
+        .await
+        .unwrap();
     assert!(read.stdout.starts_with(b"chosen"), "{read:?}");
     assert_eq!(gateway.get("/v1/keyspaces/other/keys/k").await.body, b"chosen");
     assert_eq!(gateway.get("/v1/status").await.json()["nodes"][0]["up"], true);
