@@ -1,7 +1,7 @@
 //! What applications need to reach a development cluster: its profile, its HTTP gateways and a password.
 //!
 //! The password is an ordinary one of the name `client`, so it has the grants of the profile's certificate. It is kept in the folder,
-//! and replaced if the cluster no longer has it.
+//! and replaced after a revocation or a reset.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

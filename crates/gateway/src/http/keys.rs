@@ -109,7 +109,8 @@ pub(super) async fn execute(
                     // The SDK treats a touch as a read, but some replicas may have stored the new TTL.
                     let was_refused =
                         matches!(error.kind(), ErrorKind::Invalid | ErrorKind::Denied);
-                    Problem::from(error).after(if was_refused { Operation::Get } else { operation })
+                    let problem = Problem::from(error);
+                    if was_refused { problem } else { problem.after(operation) }
                 },
             )
         }

@@ -1,4 +1,4 @@
-//! The steps of every request: route, authenticate, receive, parse, execute, and account for the response.
+//! The steps of every request: route, authenticate, parse, receive, execute, and account for the response.
 
 use std::sync::{Arc, LazyLock};
 

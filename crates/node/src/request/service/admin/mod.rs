@@ -115,8 +115,8 @@ impl AdminService {
             let is_founder = |node| topology.member(node).added.is_none();
             let has_nodes = |dc| topology.holders_in(dc).next().is_some();
             !topology.has_moved()
-// The gateways of a node without data must find it.
-&& topology.holders().any(|node| node == self.parts.deps.cluster.own())
+                // The gateways of a node without data must find it.
+                && topology.holders().any(|node| node == self.parts.deps.cluster.own())
                 && topology.holders().all(is_founder)
                 && topology.dc_indices().all(has_nodes)
         };
