@@ -51,6 +51,12 @@ impl TopologyFile {
         let mut check = Check { file: self, problems: Problems::default() };
         let cluster = check.name("cluster", &self.cluster);
         let partitions = check.partitions();
+        // Beyond the limits, indexes would overflow and the remaining checks take quadratic time.
+        let dcs_fit = check.count("dc", "datacenters", self.dc.len(), DCS_MAX);
+        let nodes_fit = check.count("node", "nodes", self.node.len(), NODES_MAX);
+        if !(dcs_fit && nodes_fit) {
+            return Err(check.problems);
+        }
         let dcs = check.dcs();
         let nodes = check.nodes(addresses);
         let dcs = check.replication_factors(dcs);
@@ -115,6 +121,15 @@ impl Check<'_> {
         }
     }
 
+    /// Returns whether `count` is within `limit`, and notes a problem if not.
+    fn count(&mut self, path: &str, items: &str, count: usize, limit: usize) -> bool {
+        if count > limit {
+            let found = format!("{count} {items}, the limit is {limit}");
+            self.problems.add(path, found, format!("remove {}", count - limit));
+        }
+        count <= limit
+    }
+
     fn partitions(&mut self) -> Option<Partitions> {
         let Some(written) = self.file.partitions else {
             return Some(Partitions::DEFAULT);
@@ -129,13 +144,8 @@ impl Check<'_> {
 
     /// Names and written replication factors of the datacenters, by name.
     fn dcs(&mut self) -> BTreeMap<Name, usize> {
-        let count = self.file.dc.len();
-        if count == 0 {
+        if self.file.dc.is_empty() {
             self.problems.add("dc", "no datacenter", "add a [[dc]] with a name");
-        }
-        if count > DCS_MAX {
-            let found = format!("{count} datacenters, the limit is {DCS_MAX}");
-            self.problems.add("dc", found, format!("remove {}", count - DCS_MAX));
         }
         let mut positions = BTreeMap::new();
         for (position, dc) in self.file.dc.iter().enumerate() {
@@ -158,10 +168,6 @@ impl Check<'_> {
         let count = self.file.node.len();
         if count == 0 {
             self.problems.add("node", "no node", "add a [[node]] with id, dc and rack");
-        }
-        if count > NODES_MAX {
-            let found = format!("{count} nodes, the limit is {NODES_MAX}");
-            self.problems.add("node", found, format!("remove {}", count - NODES_MAX));
         }
         let mut ids = BTreeMap::new();
         let mut known_addresses = BTreeMap::new();

@@ -290,6 +290,12 @@ fn too_many_of_everything() {
     let expected = "dc: 33 datacenters, the limit is 32\n  fix: remove 1\n\
                     node: 1025 nodes, the limit is 1024\n  fix: remove 1";
     assert_eq!(file.check(Addresses::Optional).unwrap_err().to_string(), expected);
+
+    // More datacenters than a `DcIndex` can number.
+    let node = (0..300).map(|n| NodeEntry { dc: format!("d{n}"), ..node(n) }).collect();
+    let file = TopologyFile { dc: (0..300).map(entry).collect(), node, ..file };
+    let expected = "dc: 300 datacenters, the limit is 32\n  fix: remove 268";
+    assert_eq!(file.check(Addresses::Optional).unwrap_err().to_string(), expected);
 }
 
 #[test]
