@@ -11,7 +11,7 @@
 //! - No key and no configuration is ever overwritten.
 //! - The topology file is written before the first certificate, so that addresses are chosen once.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{File, TryLockError};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
@@ -172,7 +172,7 @@ fn settle_topology(
     };
     let asked = match asked {
         Some(path) => {
-            let text = fs::read_to_string(path).map_err(DevError::io("read", path))?;
+            let text = atoll_quic::read_config_file(path).map_err(DevError::io("read", path))?;
             Some((path.to_path_buf(), parse(path, &text)?))
         }
         None => None,
@@ -205,7 +205,7 @@ fn settle_topology(
 }
 
 pub(super) fn remembered(path: &Path) -> Result<Option<TopologyFile>, DevError> {
-    match fs::read_to_string(path) {
+    match atoll_quic::read_config_file(path) {
         Ok(text) => parse(path, &text).map(Some),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(DevError::io("read", path)(error)),

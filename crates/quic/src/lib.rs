@@ -47,6 +47,7 @@ mod certified;
 mod crypto;
 mod runtime;
 mod close;
+mod config_file;
 
 #[cfg(test)]
 mod tests;
@@ -57,6 +58,7 @@ pub use certified::{CertifiedError, identity_of};
 pub use clients::ClientLimits;
 pub use close::{CloseCode, CloseReason, ClosedBy};
 pub use config::{BindError, EndpointConfig, LANES_CLIENT, LANES_NODE, OUTBOX_FRAMES};
+pub use config_file::read_config_file;
 pub use congestion::Profile;
 pub use connect::{CONNECT_DEADLINE, ConnectError, ExpectedPeer};
 pub use connection::{Connection, SendError};

@@ -8,7 +8,6 @@
 //! - Paths are relative to the file until [`ProfileFile::load`] has read it; then they can be opened from anywhere.
 
 use std::fmt;
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -16,7 +15,7 @@ use std::time::Duration;
 use atoll_protocol::ids::Name;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::units::{expand_home, is_host_and_port, parse_positive_span};
-use atoll_quic::CredentialPaths;
+use atoll_quic::{CredentialPaths, read_config_file};
 use serde::{Deserialize, Serialize};
 
 /// Which of a profile's certificates to show.
@@ -154,7 +153,7 @@ impl ProfileFile {
     /// [`ProfileError`] with the path, the keys and what to write instead.
     pub fn load(path: &Path) -> Result<Self, ProfileError> {
         let unreadable = |source| ProfileError::Read { path: path.to_owned(), source };
-        let text = fs::read_to_string(path).map_err(unreadable)?;
+        let text = read_config_file(path).map_err(unreadable)?;
         let absolute = std::path::absolute(path).map_err(unreadable)?;
         let mut file = check(&text)
             .map_err(|problems| ProfileError::Content { path: Some(path.to_owned()), problems })?;

@@ -57,7 +57,7 @@ impl ConfigFile {
     /// [`ConfigError`] names every problem at once.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
         let shown = || path.display().to_string();
-        let text = std::fs::read_to_string(path).map_err(|error| ConfigError::Unreadable {
+        let text = atoll_quic::read_config_file(path).map_err(|error| ConfigError::Unreadable {
             path: shown(),
             detail: error.to_string(),
         })?;

@@ -65,9 +65,8 @@ pub(super) fn stored(config: &Config) -> Result<Option<Topology>, StartError> {
 /// [`StartError::TopologyUnreadable`], or [`StartError::Topology`] with every problem.
 pub fn load_topology(path: &Path) -> Result<Topology, StartError> {
     let shown = path.display().to_string();
-    let text = std::fs::read_to_string(path).map_err(|error| StartError::TopologyUnreadable {
-        path: shown.clone(),
-        detail: error.to_string(),
+    let text = atoll_quic::read_config_file(path).map_err(|error| {
+        StartError::TopologyUnreadable { path: shown.clone(), detail: error.to_string() }
     })?;
     TopologyFile::parse(&text)
         .and_then(|file| file.check(Addresses::Required))
