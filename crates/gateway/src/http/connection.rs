@@ -20,6 +20,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tower_service::Service;
 
+use super::corked::Corked;
 use super::router::{Peer, router};
 use crate::connections::Slot;
 use crate::login::Caller;
@@ -128,7 +129,7 @@ impl HttpServer {
         version: Version,
         peer: Arc<Peer>,
     ) -> io::Result<()> {
-        let (router, slot, stream) = (self.router.clone(), peer.slot.clone(), TokioIo::new(stream));
+        let (router, slot) = (self.router.clone(), peer.slot.clone());
         let service = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(peer.clone());
             router.clone().call(request)
@@ -139,15 +140,17 @@ impl HttpServer {
                     .half_close(true)
                     .header_read_timeout(None)
                     .max_buf_size(HEADER_BYTES_MAX.into())
-                    .serve_connection(stream, service);
+                    .serve_connection(TokioIo::new(stream), service);
                 self.drive(&slot, pin!(connection), |it| it.graceful_shutdown()).await
             }
             Version::Http2 => {
+                let corked = Corked::new(stream);
                 let connection = http2::Builder::new(TokioExecutor::new())
                     .max_concurrent_streams(STREAMS_MAX)
                     .max_header_list_size(HEADER_BYTES_MAX.into())
-                    .serve_connection(stream, service);
-                self.drive(&slot, pin!(connection), |it| it.graceful_shutdown()).await
+                    .serve_connection(TokioIo::new(&corked), service);
+                let connection = pin!(connection);
+                corked.run(pin!(self.drive(&slot, connection, |it| it.graceful_shutdown()))).await
             }
         }
     }

@@ -5,6 +5,7 @@
 //! Invariant: a stored value leaves only as `application/octet-stream` or inside JSON, and always with `nosniff`.
 
 mod connection;
+mod corked;
 mod router;
 mod openapi;
 mod batch;
