@@ -21,6 +21,9 @@ use crate::login::TIMEOUT_MAX;
 /// A parameter with a header has the name `Atoll-NAME` there.
 pub(super) const HEADER_PREFIX: &str = "atoll-";
 
+/// Shorter timeouts are raised to this. A healthy node can miss them by waiting for one fsync, which leaves a write's outcome unknown.
+const TIMEOUT_MIN: Duration = Duration::from_millis(100);
+
 /// The longest session token in a query or header. Node and most proxies refuse headers that are much longer.
 const SESSION_BYTES_MAX: usize = 8_000;
 
@@ -118,7 +121,7 @@ impl Param {
                 "The consistency level. Default: LOCAL_QUORUM. LOCAL is the datacenter of this node."
             }
             Self::Timeout => {
-                "Seconds, or a number with a unit, such as `500ms`. Default: 1s, for scans 10s. Capped at 60s."
+                "Seconds, or a number with a unit, such as `500ms`. Default: 1s, for scans 10s. Clamped to the range from 100ms to 60s."
             }
             Self::Ttl => "Time to live: seconds, or a number with a unit, such as `30m`.",
             Self::Context => {
@@ -229,7 +232,7 @@ impl Options {
                     Level::from_str(text).map_err(|error| Problem::invalid(error.to_string()))?,
                 )
             }
-            Param::Timeout => self.timeout = Some(duration()?.min(TIMEOUT_MAX)),
+            Param::Timeout => self.timeout = Some(duration()?.clamp(TIMEOUT_MIN, TIMEOUT_MAX)),
             Param::Ttl => self.ttl = Some(duration()?),
             Param::Context if text == "none" => self.replaces = Replaces::Nothing,
             Param::Context => {
