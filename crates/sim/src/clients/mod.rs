@@ -254,6 +254,7 @@ impl Client {
             }
         };
         let op = self.invoke(node, key, level, OpKind::Get);
+        self.recorder.state().history.touches.extend(ttl.map(|_| op));
         let index = self.nodes.get(node).map_or(NodeIndex(0), |(index, _)| *index);
         let (before, began, start) = (self.recorder.wall(index), self.env.mono(), self.exec.now());
         // A node with a wrong clock goes by the others while most of them agree, which may be for a moment only.

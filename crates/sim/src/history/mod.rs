@@ -256,6 +256,8 @@ pub struct History {
     pub items: BTreeSet<OpId>,
     /// Keys that a client has tried to touch: replicas may have different expiries of one value.
     pub touched: BTreeSet<KeyId>,
+    /// The gets that are touches.
+    pub touches: BTreeSet<OpId>,
     /// Every cell that was ever seen.
     pub cells: BTreeMap<(KeyId, Dot), Sighting>,
     /// Cells whose dot was bound before.
