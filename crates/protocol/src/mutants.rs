@@ -269,4 +269,9 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: the older of two passwords is revoked during a rotation.
     RevokeTakesBoth = "revoke-takes-both", "Atoll 2026-12", "P10", Cluster,
         "revoking one password of a client revokes the other one too";
+
+    /// A keyspace keeps its default TTL while it is restored (`protocol::change`).
+    /// Circumstance: a value without expiry in a keyspace that got a TTL later.
+    RestoreTakesDefaultTtl = "restore-takes-default-ttl", "backups Atoll design", "P1", Cluster,
+        "a restored value expires although it had no TTL";
 }

@@ -225,7 +225,10 @@ impl Shared {
                 let document = self.topology.lock().to_document().unwrap();
                 return Ok((Reply::Topology, document));
             }
-            Request::Change(_) | Request::Passwords => {
+            Request::Change(_)
+            | Request::Passwords
+            | Request::Catalog { .. }
+            | Request::Records(_) => {
                 let unknown = Invalid::Message { detail: "unknown variant".to_owned() };
                 return Ok((Reply::Failed(unknown.into()), empty));
             }

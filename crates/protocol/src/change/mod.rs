@@ -11,6 +11,7 @@
 
 mod depart;
 mod factors;
+mod restore;
 mod rejection;
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,7 @@ use crate::topology::{Edit, InternalEdit, KeyspaceEdit, PasswordEdit, Refusal, T
 
 pub use depart::{describe_loss, due_steps};
 pub use rejection::{Reason, Rejection};
+pub use restore::{RestoreMarker, RestoreStep, RestoredKeyspace};
 
 /// An operator's command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,6 +83,8 @@ pub enum Change {
     },
     /// Creates or revokes gateway passwords.
     Password(PasswordEdit),
+    /// Closes or publishes the keyspaces of a restore.
+    Restore(RestoreStep),
 }
 
 /// How nodes leave the cluster.
@@ -171,6 +175,7 @@ pub fn plan(
         Change::RemoveDc { dc, removal } => depart::remove_dc(dc, *removal, topology, keyspaces)?,
         Change::Revert { to } => revert(*to, topology)?,
         Change::Password(edit) => return change_passwords(edit, topology),
+        Change::Restore(step) => restore::plan(step, topology, keyspaces)?,
         Change::AcknowledgeLoss => acknowledge_loss(topology, keyspaces),
         Change::Keyspace { .. } | Change::DropKeyspace { .. } => {
             return Err(

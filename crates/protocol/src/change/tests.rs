@@ -270,3 +270,37 @@ fn golden_bytes_of_a_document_with_intents() {
         "released clients read it"
     );
 }
+
+#[test]
+fn only_the_restore_that_closed_a_keyspace_publishes_it_and_only_under_a_free_name() {
+    let mut cluster = Cluster::of(&[("eu", 3, 3)]).with_single_replica_in("eu");
+    let (id, own, other) = (KeyspaceId(2), RestoreMarker(1), RestoreMarker(2));
+    let begin = |marker| Change::Restore(RestoreStep::Begin { marker, id, name: name("single") });
+    let publish = |marker, called| {
+        let keyspace = RestoredKeyspace {
+            id,
+            name: name(called),
+            ttl: None,
+            record_bytes_max: 7,
+            grants: Some([].into()),
+        };
+        Change::Restore(RestoreStep::Publish {
+            marker,
+            keyspaces: vec![keyspace],
+            passwords: Vec::new(),
+        })
+    };
+    cluster.make(&publish(own, "mail")).unwrap_err();
+    cluster.make(&begin(own)).unwrap();
+    cluster.assert_repeating_changes_nothing(&begin(own));
+    assert_eq!(RestoreMarker::in_grants(cluster.topology.grants_of(id)), Some(own));
+    for refused in [begin(other), publish(other, "mail"), publish(own, "default")] {
+        cluster.make(&refused).unwrap_err();
+    }
+    cluster.make(&publish(own, "mail")).unwrap();
+    cluster.assert_repeating_changes_nothing(&publish(own, "mail"));
+    cluster.make(&begin(own)).expect_err("a late duplicate closes nothing");
+    assert_eq!(cluster.topology.name_of(id), Some(&name("mail")));
+    assert_eq!(cluster.topology.grants_of(id), Some(&[].into()), "closed without any grant");
+    assert_eq!(cluster.topology.record_bytes_max_of(id, 0), 7);
+}

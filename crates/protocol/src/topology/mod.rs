@@ -73,7 +73,7 @@ pub use intents::{InternalEdit, Loss};
 pub use keyspaces::{Dropped, KeyspaceEdit, Right};
 pub use member::{DirectoryVersion, Member};
 pub use owners::{DcPartition, Handover, Move};
-pub use passwords::{PasswordEdit, PasswordHash, PasswordId, PasswordReport};
+pub use passwords::{PasswordEdit, PasswordHash, PasswordId, PasswordReport, StoredPassword};
 pub use problem::{Problem, Problems};
 pub use raw::TopologyInvalid;
 pub use scaling::Provided;

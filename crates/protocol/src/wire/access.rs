@@ -49,12 +49,18 @@ impl Request {
         let rule = match self {
             Self::Get(get) | Self::TracedGet(_, get) => return data(&get.keyspace, Right::Read),
             Self::Scan(scan) => return data(&scan.keyspace, Right::Read),
+            Self::Records(records) => return data(&records.keyspace, Right::Read),
             Self::Put(put) | Self::TracedPut(_, put) => return data(&put.keyspace, Right::Write),
             Self::Touch(get, _) => return data(&get.keyspace, Right::Write),
             Self::Cluster | Self::Features => {
                 return Access { rule: Rule::Anyone, class: Class::Discovery };
             }
-            Self::Explain { keyspace, .. } => Rule::Grant(keyspace, Right::Read),
+            Self::Catalog { keyspace: None, .. } => {
+                Rule::Admin("backing up all keyspaces, or restoring")
+            }
+            Self::Explain { keyspace, .. } | Self::Catalog { keyspace: Some(keyspace), .. } => {
+                Rule::Grant(keyspace, Right::Read)
+            }
             Self::ChangeKeyspace { keyspace, .. } | Self::DropKeyspace { keyspace, .. } => {
                 Rule::Grant(keyspace, Right::Administer)
             }
@@ -98,6 +104,7 @@ fn rule_of(change: &Change) -> Rule<'_> {
             Rule::Grant(keyspace, Right::Administer)
         }
         Change::Password(_) => Rule::Admin("changing passwords"),
+        Change::Restore(_) => Rule::Admin("restoring a backup"),
         Change::Edits(_)
         | Change::Remove { .. }
         | Change::Replace { .. }

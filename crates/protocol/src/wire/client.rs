@@ -7,9 +7,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ActivityReport, ConditionsReport, Failure, FaultCommand, Features, HintsCommand, HintsReport,
-    Kind, ListenersReport, Message, NodeReport, RepairCommand, RepairReport, Revocations,
-    ScalingStatus, ScanItem, ScanRequest, StorageReport, TombstonesReport,
+    ActivityReport, Catalog, ConditionsReport, Failure, FaultCommand, Features, HintsCommand,
+    HintsReport, Kind, ListenersReport, Message, NodeReport, RecordsReply, RecordsRequest,
+    RepairCommand, RepairReport, Revocations, ScalingStatus, ScanItem, ScanRequest, StorageReport,
+    TombstonesReport,
 };
 use crate::change::{Action, Change, Rejection};
 use crate::ids::Name;
@@ -113,6 +114,15 @@ pub enum Request {
     Change(Change),
     /// List the gateway passwords. Needs an admin certificate, and [`Feature::Passwords`](super::Feature::Passwords).
     Passwords,
+    /// The definitions for a backup, after the node has synchronized them with its peers.
+    Catalog {
+        /// One keyspace; `None` for all keyspaces and passwords, which needs an admin certificate.
+        keyspace: Option<Name>,
+        /// A majority of all nodes must answer, or at a local level a majority of the node's datacenter.
+        level: Level,
+    },
+    /// Records for a backup.
+    Records(RecordsRequest),
 }
 
 /// Read a key.
@@ -266,6 +276,10 @@ pub enum Reply {
     Changed(Result<ChangeReport, Rejection>),
     /// The answer to [`Request::Passwords`].
     Passwords(Vec<PasswordReport>),
+    /// The answer to [`Request::Catalog`].
+    Catalog(Catalog),
+    /// The answer to [`Request::Records`].
+    Records(RecordsReply),
 }
 
 /// What an operator's command has done.

@@ -18,6 +18,7 @@
 mod access;
 mod traced;
 mod activity;
+mod backup;
 mod client;
 mod condition;
 mod datagram;
@@ -51,6 +52,10 @@ use crate::limits::{META_BYTES_MAX, PAYLOAD_BYTES_MAX};
 
 pub use access::{Access, Class, Rule};
 pub use activity::{Activity, ActivityReport, CounterStatus, Unit, WorkerError, WorkerStatus};
+pub use backup::{
+    Catalog, FETCH_KEYS_MAX, RecordDetail, RecordItem, RecordSelection, RecordsReply,
+    RecordsRequest,
+};
 pub use client::{
     Acknowledged, CellMeta, ChangeReport, ClusterView, Explanation, GetRequest, KeyspaceReport,
     KeyspaceRequest, PutBody, PutRequest, QuorumKind, ReplicaReport, ReplicaState, Reply, Request,

@@ -73,7 +73,7 @@ pub use budget::{GETS_PER_READ, IN_ADVANCE};
 pub(crate) use failure::overloaded;
 pub use operations::Operations;
 pub use request::{Get, GetAnswer, Put};
-pub use scan::{Found, Scan, ScanPage};
+pub use scan::{Found, Scan, ScanPage, ScanPurpose};
 pub use slots::{OPERATIONS_MAX, OperationSlot};
 pub use target::Target;
 

@@ -159,15 +159,16 @@ impl KeyspaceSync {
         self.parts.deps.conditions.clear(ConditionKind::DiskFull, METADATA);
     }
 
-    pub(super) async fn push_keyspaces(self: &Arc<Self>, deadline: MonoTime) -> u16 {
+    /// Exchanges definitions with all live peers; returns those that answered.
+    pub(super) async fn exchange_with_all(self: &Arc<Self>, deadline: MonoTime) -> Vec<NodeIndex> {
         let view = self.parts.deps.cluster.view();
         let alive = view
             .topology
             .node_indices()
             .filter(|&node| self.parts.deps.peers.liveness(node) == Liveness::Alive);
-        let exchanges = alive.map(|node| self.exchange_keyspaces(node, deadline));
-        let told = join_all(exchanges).await.into_iter().filter(Option::is_some).count();
-        u16::try_from(told).unwrap_or(u16::MAX)
+        let exchange =
+            |node| async move { self.exchange_keyspaces(node, deadline).await.map(|()| node) };
+        join_all(alive.map(exchange)).await.into_iter().flatten().collect()
     }
 
     /// Has this node and `peer` know the same keyspaces.

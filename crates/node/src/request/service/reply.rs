@@ -144,7 +144,7 @@ impl ReplyTo {
         let sent = link.send(frame);
         if sent == Err(SendFailure::Full) {
             let again = match reply {
-                Reply::Get { .. } | Reply::Page { .. } | Reply::Cluster(_) => {
+                Reply::Get { .. } | Reply::Page { .. } | Reply::Records(_) | Reply::Cluster(_) => {
                     failed(overloaded(Limit::OutboxFrames))
                 }
                 // Only what was read has a payload.

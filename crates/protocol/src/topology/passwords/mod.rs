@@ -5,7 +5,7 @@
 //!
 //! Invariants
 //! - A name has at most [`PASSWORDS_PER_NAME`] passwords, and a hash has one name.
-//! - No document for clients or operators contains a hash.
+//! - No document for clients or operators contains a hash. Admins get them for backups.
 
 #[cfg(test)]
 mod tests;
@@ -42,6 +42,17 @@ pub struct PasswordReport {
     pub created: WallTime,
     /// Its ID.
     pub id: PasswordId,
+}
+
+/// A password as a backup stores it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredPassword {
+    /// The client name.
+    pub name: Name,
+    /// The hash.
+    pub hash: PasswordHash,
+    /// When it was created.
+    pub created: WallTime,
 }
 
 /// A change of passwords. Repeating it changes nothing.
@@ -116,9 +127,22 @@ impl Topology {
         reports
     }
 
+    /// All passwords with their hashes.
+    pub fn stored_passwords(&self) -> Vec<StoredPassword> {
+        let stored = |(hash, (name, created)): (&PasswordHash, &(Name, WallTime))| StoredPassword {
+            name: name.clone(),
+            hash: *hash,
+            created: *created,
+        };
+        self.passwords.0.iter().map(stored).collect()
+    }
+
     /// The IDs of the passwords of `name`, the oldest first.
     pub fn passwords_of(&self, name: &Name) -> Vec<PasswordId> {
-        self.passwords().into_iter().filter(|of| of.name == *name).map(|of| of.id).collect()
+        let own = self.passwords.0.iter().filter(|(_, (of, _))| of == name);
+        let mut own: Vec<_> = own.map(|(hash, (_, created))| (*created, hash.id())).collect();
+        own.sort_unstable();
+        own.into_iter().map(|(_, id)| id).collect()
     }
 
     pub(super) fn change_passwords(&mut self, edit: &PasswordEdit) -> Result<(), Refusal> {

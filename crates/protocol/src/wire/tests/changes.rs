@@ -2,7 +2,9 @@
 
 use super::super::{ChangeReport, Features, PeerReply, RepairReply, RepairRequest, Reply, Request};
 use super::{SECOND, bytes, name, purge};
-use crate::change::{Action, Change, NewNode, Reason, Rejection, Removal};
+use crate::change::{
+    Action, Change, NewNode, Reason, Rejection, Removal, RestoreMarker, RestoreStep,
+};
 use crate::ids::{Epoch, Incarnation, KeyspaceId, NodeIndex};
 use crate::merkle::PlacementGroup;
 use crate::time::WallTime;
@@ -26,6 +28,11 @@ pub(super) fn changes() -> Vec<Change> {
         },
         Change::DropKeyspace { keyspace: name("k"), keep: SECOND },
         Change::Password(PasswordEdit::Revoke { name: name("shop"), id: Some(PasswordId(7)) }),
+        Change::Restore(RestoreStep::Begin {
+            marker: RestoreMarker(3),
+            id: KeyspaceId(2),
+            name: name("k"),
+        }),
     ]
 }
 

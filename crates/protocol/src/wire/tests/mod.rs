@@ -1,6 +1,7 @@
 //! Round trips, truncations and extensions of every variant of every message.
 
 mod activity;
+mod backup;
 mod changes;
 mod epochs;
 mod introduction;
@@ -124,6 +125,7 @@ fn requests() -> Vec<Request> {
     all.extend(scan::requests());
     all.extend(keyspaces::requests());
     all.extend(changes::requests());
+    all.extend(backup::requests());
     all
 }
 
@@ -371,6 +373,7 @@ fn replies() -> Vec<Reply> {
     ];
     all.extend(failures().into_iter().map(Reply::Failed));
     all.extend(changes::replies());
+    all.extend(backup::replies());
     all
 }
 

@@ -15,9 +15,7 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::put::{Liveness, Replica as ReplicaSlot};
 use atoll_protocol::quorum::{QuorumSpec, Shortfall, Tally};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{
-    Failure, PeerReply, PeerRequest, RangeReply, RangeRequest, Told, Wanted,
-};
+use atoll_protocol::wire::{Failure, PeerReply, PeerRequest, RangeReply, RangeRequest, Told};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -99,10 +97,10 @@ impl Listers {
         self.overdue = self.replicas.iter().filter(|of| is_waited_for(of.node)).copied().collect();
     }
 
-    /// The lists, one with records first, once they meet the level.
-    fn complete(&mut self) -> Option<Vec<ReplicaList>> {
+    /// The lists, one that tells `whole` first, once they meet the level.
+    fn complete(&mut self, whole: Told) -> Option<Vec<ReplicaList>> {
         let mut nodes = self.choose(|node| self.lists.contains_key(&node)).ok()?;
-        let has_records = |node: &NodeIndex| self.asked.get(node) != Some(&Told::Digests);
+        let has_records = |node: &NodeIndex| self.asked.get(node) == Some(&whole);
         let first = nodes.iter().position(has_records)?;
         nodes.swap(0, first);
         Some(nodes.iter().filter_map(|node| self.lists.remove(node)).collect())
@@ -157,7 +155,7 @@ impl Coordinator {
         let ask_all_at = began.after(allowed / 3);
         let (mut timer, mut pending) =
             (began.after(patience).min(ask_all_at), FuturesUnordered::new());
-        let whole = if scan.wanted == Wanted::Values { Told::Records } else { Told::Sizes };
+        let whole = scan.told();
         loop {
             let mut wanted =
                 listers.wanted().map_err(|short| unavailable(target, scan.level, short))?;
@@ -194,7 +192,7 @@ impl Coordinator {
                 }
                 _ => return Err(listers.too_late(scan)),
             }
-            if let Some(lists) = listers.complete() {
+            if let Some(lists) = listers.complete(whole) {
                 return Ok(lists);
             }
         }

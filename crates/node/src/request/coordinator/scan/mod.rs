@@ -30,9 +30,10 @@ use atoll_protocol::record::{PIECE_BYTES_MIN, Record};
 use atoll_protocol::scan::KeyFilter;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::{Partition, Token};
-use atoll_protocol::wire::{Failure, Pace, Wanted};
+use atoll_protocol::wire::{Failure, Pace, Told, Wanted};
 use bytes::Bytes;
 use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt};
 
 use super::{Coordinator, Target, quorum_spec};
 use crate::mutants::{Mutant, seeded_bug};
@@ -83,6 +84,8 @@ pub struct Scan {
     pub keys: KeyFilter,
     /// What is told of each.
     pub wanted: Wanted,
+    /// Who reads it.
+    pub purpose: ScanPurpose,
     /// How many replicas must answer.
     pub level: Level,
     /// The datacenter that `LOCAL` means.
@@ -95,7 +98,32 @@ pub struct Scan {
     pub deadline: MonoTime,
 }
 
-/// A key with a value.
+/// Who reads a scan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScanPurpose {
+    /// An application: it gets the keys that have a value now.
+    Application,
+    /// A backup: it gets every record, and with [`Wanted::Keys`] no replica reads a value.
+    Backup,
+}
+
+impl Scan {
+    /// What at least one replica must list.
+    fn told(&self) -> Told {
+        match (self.wanted, self.purpose) {
+            (Wanted::Values, _) => Told::Records,
+            (Wanted::Keys, ScanPurpose::Application) => Told::Sizes,
+            (Wanted::Keys, ScanPurpose::Backup) => Told::Digests,
+        }
+    }
+
+    /// The size to report for a key whose live values have `bytes`; `None` leaves the key out.
+    fn reported(&self, bytes: Option<u32>) -> Option<u32> {
+        bytes.or((self.purpose == ScanPurpose::Backup).then_some(0))
+    }
+}
+
+/// A key that a scan returns.
 #[derive(Clone, Debug)]
 pub struct Found {
     /// The key.
@@ -104,6 +132,8 @@ pub struct Found {
     pub record: Option<Record>,
     /// Bytes of its values.
     pub value_bytes: u32,
+    /// The digest of its record.
+    pub digest: u64,
 }
 
 /// A page of a scan.
@@ -149,6 +179,12 @@ struct Filling {
 }
 
 impl Filling {
+    fn new(next: Option<Vec<u8>>, whole: PageBudget) -> Self {
+        let (page, used) =
+            (ScanPage { next, ..ScanPage::default() }, PageBudget { items: 0, bytes: 0 });
+        Self { page, whole, used, partitions: 0, short_lists: 0 }
+    }
+
     fn room(&self) -> PageBudget {
         let Self { whole, used, .. } = self;
         PageBudget {
@@ -222,18 +258,37 @@ impl Coordinator {
         Ok(page)
     }
 
+    /// What `scan` would return for `keys`, in their order, as far as it fits into a page.
+    ///
+    /// # Errors
+    /// Those of a get.
+    pub async fn scan_keys(
+        &self,
+        scan: &Scan,
+        keys: Vec<StoredKey>,
+    ) -> Result<Vec<Found>, Failure> {
+        let _slot = self.enter()?;
+        let target = self.target_at(scan, &[]);
+        let reads = stream::iter(keys).map(|stored| self.read_one(scan, &target, stored));
+        let mut reads = reads.buffered(partition::READS_AT_ONCE);
+        let mut filling =
+            Filling::new(None, PageBudget { items: scan.items_max, bytes: BYTES_MAX });
+        while let Some(found) = reads.next().await {
+            if !filling.add(ScanPage { items: Vec::from_iter(found?), ..ScanPage::default() }, None)
+            {
+                break;
+            }
+        }
+        Ok(filling.page.items)
+    }
+
     async fn fill_page(&self, scan: &Scan) -> Result<ScanPage, Failure> {
         let env = &self.inner.env;
         let began = env.mono();
         let bytes =
             if self.inner.replica.throttles(scan.pace) { BYTES_THROTTLED } else { BYTES_MAX };
-        let mut filling = Filling {
-            page: ScanPage { next: Some(scan.range.start.clone()), ..ScanPage::default() },
-            whole: PageBudget { items: scan.items_max.max(1), bytes },
-            used: PageBudget { items: 0, bytes: 0 },
-            partitions: 0,
-            short_lists: 0,
-        };
+        let whole = PageBudget { items: scan.items_max.max(1), bytes };
+        let mut filling = Filling::new(Some(scan.range.start.clone()), whole);
         let rtt = self.round_trip_of(scan);
         let until = began.after((WORK_MAX + rtt * ROUND_TRIPS).min(scan.deadline.since(began) / 3));
         let (mut at_once, mut rounds) = (1, 0);

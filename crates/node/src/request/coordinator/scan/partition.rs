@@ -6,6 +6,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use atoll_protocol::merkle::record_digest;
 use atoll_protocol::record::Record;
 use atoll_protocol::scan::{Listed, Listing, merge};
 use atoll_protocol::time::WallTime;
@@ -21,7 +22,7 @@ use crate::store::replica::StoredKey;
 use crate::telemetry::Arrival;
 
 /// Keys that are read at once because replicas differ.
-const READS_AT_ONCE: usize = 64;
+pub(super) const READS_AT_ONCE: usize = 64;
 
 /// Such keys after which a page ends.
 const READS_MAX: usize = 256;
@@ -38,7 +39,7 @@ impl Coordinator {
         let malformed =
             || Failure::Storage { detail: "a replica lists what is no record".to_owned() };
         let (mut page, unread) =
-            agreed(lists, scan.wanted, self.inner.env.wall()).ok_or_else(malformed)?;
+            agreed(lists, scan, self.inner.env.wall()).ok_or_else(malformed)?;
         page.next =
             page.next.and_then(|next| place::in_keyspace(next, scan.keyspace.id, &range.end));
         if unread.is_empty() {
@@ -53,8 +54,8 @@ impl Coordinator {
         Ok(page)
     }
 
-    /// Reads a key of which replicas have different records; `None` if it has no value.
-    async fn read_one(
+    /// Reads a key of which replicas have different records; `None` if the scan leaves it out.
+    pub(super) async fn read_one(
         &self,
         scan: &Scan,
         target: &Target,
@@ -74,16 +75,17 @@ impl Coordinator {
         // A scan that is given up needs no answer.
         self.get(get, move |found| drop(sender.send(found)));
         let found = answer.await.map_err(|_| self.stopping())??;
-        let value_bytes = found.record.value_bytes(self.inner.env.wall());
+        let value_bytes = scan.reported(found.record.value_bytes(self.inner.env.wall()));
+        let digest = record_digest(&found.record.encode());
         let record = (scan.wanted == Wanted::Values).then_some(found.record);
-        Ok(value_bytes.map(|value_bytes| Found { stored, record, value_bytes }))
+        Ok(value_bytes.map(|value_bytes| Found { stored, record, value_bytes, digest }))
     }
 }
 
 /// The page of the keys on which all lists agree, and the keys within it that have to be read; `None` if a list is malformed.
 fn agreed(
     lists: Vec<ReplicaList>,
-    wanted: Wanted,
+    scan: &Scan,
     now: WallTime,
 ) -> Option<(ScanPage, Vec<StoredKey>)> {
     let examined = lists.iter().map(|(reply, _)| reply.examined).max()?;
@@ -105,15 +107,16 @@ fn agreed(
             Listed::Different(key) => key,
             Listed::Same(place) => match entries.find(|(index, _)| *index == place)?.1 {
                 // Its record was too long for the list.
-                (entry, None) if wanted == Wanted::Values => entry.key,
+                (entry, None) if scan.wanted == Wanted::Values => entry.key,
                 (entry, record) => {
                     let record = record.map(Record::decode).transpose().ok()?;
                     let bytes = record.as_ref().map_or(entry.bytes, |of| of.value_bytes(now));
                     let stored = StoredKey::parse(entry.key)?;
-                    page.items.extend(bytes.map(|value_bytes| Found {
+                    page.items.extend(scan.reported(bytes).map(|value_bytes| Found {
                         stored,
                         record,
                         value_bytes,
+                        digest: entry.digest,
                     }));
                     continue;
                 }

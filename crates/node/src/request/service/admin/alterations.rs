@@ -134,7 +134,9 @@ impl AdminService {
         if let Some(existing) = view.keyspace(&wanted.name) {
             return Err(exists(existing));
         }
-        if view.keyspaces.by_name(&wanted.name).is_none() {
+        if view.keyspaces.by_name(&wanted.name).is_none()
+            && view.dropped_keyspace(&wanted.name).is_none()
+        {
             return Ok(wanted);
         }
         self.parts.check_versions(Feature::Keyspaces)?;
@@ -218,7 +220,7 @@ fn exists(existing: &Arc<Keyspace>) -> Failure {
 }
 
 /// What is told of a keyspace, whose `definition` has what was changed already.
-fn report(definition: Keyspace, topology: &Topology) -> KeyspaceReport {
+pub(super) fn report(definition: Keyspace, topology: &Topology) -> KeyspaceReport {
     let mut dropped = topology.dropped_keyspaces();
     let dropped = dropped.find(|(id, _)| *id == definition.id);
     KeyspaceReport {

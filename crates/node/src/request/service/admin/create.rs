@@ -46,7 +46,8 @@ impl AdminService {
             Err(ChangeError::Meta(error)) => return Err(self.keyspaces.not_stored(&error)),
         }
         tracing::info!(keyspace = %name, "keyspace created");
-        let told = self.keyspaces.push_keyspaces(deadline).await;
+        let told = self.keyspaces.exchange_with_all(deadline).await.len();
+        let told = u16::try_from(told).unwrap_or(u16::MAX);
         if defined_as != name {
             self.name_keyspace(id, &name, deadline).await?;
             return Ok(Reply::KeyspaceCreated { known_by: 1 + told });

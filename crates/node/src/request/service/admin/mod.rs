@@ -1,5 +1,6 @@
 //! Requests of clients that are about the cluster and its keyspaces, not about the values of keys.
 
+mod catalog;
 mod create;
 mod topology;
 mod alterations;
@@ -69,6 +70,9 @@ impl AdminService {
                 let passwords = self.parts.deps.cluster.view().topology.passwords();
                 reply_to.send(&Reply::Passwords(passwords), Bytes::new());
             }
+            Request::Catalog { keyspace, level } => {
+                self.send_catalog(keyspace, level, deadline, reply_to)
+            }
             Request::Keyspaces => self.send_keyspace_reports(reply_to),
             Request::ChangeKeyspace { keyspace, edit } => {
                 let change = Change::Keyspace { keyspace, edits: vec![edit], factors: Vec::new() };
@@ -95,6 +99,7 @@ impl AdminService {
             | Request::Touch(..)
             | Request::Put(_)
             | Request::TracedPut(..)
+            | Request::Records(_)
             | Request::Scan(_) => unreachable!("the client service executes data requests"),
         }
     }

@@ -51,7 +51,9 @@ impl AdminService {
                 }
                 change => service.parts.changes.execute(change, deadline).await,
             };
-            if let (Change::Password(_), Ok((_, topology))) = (&change, &changed) {
+            if let (Change::Password(_) | Change::Restore(_), Ok((_, topology))) =
+                (&change, &changed)
+            {
                 service.spread(topology, deadline).await;
             }
             // The CLI repeats a removal until the node has left; the repeats are not logged.

@@ -1,5 +1,6 @@
 //! The entry for every client request: limits, authorization and draining, and then gets, puts and scans.
 
+mod records;
 mod scan;
 mod removed;
 mod stopping;
@@ -28,6 +29,7 @@ use crate::cluster::net::ClientLink;
 use crate::request::coordinator::{Get, Target, overloaded};
 use crate::telemetry::request_latency::RequestKind;
 
+use records::BusyUntil;
 use stopping::Stopping;
 
 /// Serves clients.
@@ -37,6 +39,7 @@ pub(super) struct ClientService {
     puts: Arc<PutRouter>,
     replies: Arc<ReplyContext>,
     stopping: Stopping,
+    busy: BusyUntil,
 }
 
 impl ClientService {
@@ -46,7 +49,14 @@ impl ClientService {
         puts: Arc<PutRouter>,
         replies: Arc<ReplyContext>,
     ) -> Self {
-        Self { parts, admin, puts, replies, stopping: Stopping::default() }
+        Self {
+            parts,
+            admin,
+            puts,
+            replies,
+            stopping: Stopping::default(),
+            busy: BusyUntil::default(),
+        }
     }
 
     /// Begins gets and puts where their frame arrives; everything else gets a task of its own.
@@ -127,6 +137,7 @@ impl ClientService {
             Request::Touch(get, ttl) => self.touch(get, ttl, params, reply_to),
             Request::Put(put) => self.put_for(put, payload, params, reply_to),
             Request::Scan(scan) => self.scan(scan, params, reply_to),
+            Request::Records(records) => self.records(records, params, reply_to),
             request => self.admin.execute(request, params.deadline, reply_to),
         }
     }
@@ -154,6 +165,7 @@ impl ClientService {
         reply_to: ReplyTo,
     ) {
         let RequestParams { local, deadline, arrival } = params;
+        self.busy.extend(arrival.at);
         let target = check_key(&get.key)
             .and_then(|()| Target::locate(&self.parts.deps.cluster, &get.keyspace, get.key))
             .and_then(|target| {
@@ -184,6 +196,7 @@ impl ClientService {
         {
             return reply_to.fail(failure);
         }
+        self.busy.extend(params.arrival.at);
         let answer = reply_to.into_put_answer(put.level, params.arrival.at);
         self.puts.put(put, value, params, Origin::Client, answer);
     }

@@ -10,7 +10,7 @@ use atoll_protocol::wire::{Failure, Feature, Invalid, Pace, Reply, ScanItem, Sca
 use bytes::{Bytes, BytesMut};
 
 use super::ClientService;
-use crate::request::coordinator::{Found, Scan, ScanPage};
+use crate::request::coordinator::{Found, Scan, ScanPage, ScanPurpose};
 use crate::request::service::params::RequestParams;
 use crate::request::service::reply::{ReplyTo, visible_cells};
 use crate::store::replica::StoredKey;
@@ -59,7 +59,7 @@ impl ClientService {
     }
 
     /// Checks a request for a page; what is to be scanned, and the cursor of its beginning.
-    fn begin_scan(
+    pub(super) fn begin_scan(
         &self,
         request: ScanRequest,
         params: RequestParams,
@@ -107,6 +107,7 @@ impl ClientService {
             range,
             keys,
             wanted,
+            purpose: ScanPurpose::Application,
             level,
             local: params.local,
             items_max: items_max as usize,
@@ -119,7 +120,7 @@ impl ClientService {
 
 /// What a client is told of a key; its values are appended to `values`. `None` if they have expired since it was read.
 fn item(found: Found, now: WallTime, values: &mut BytesMut) -> Option<ScanItem> {
-    let Found { stored, record, value_bytes } = found;
+    let Found { stored, record, value_bytes, .. } = found;
     let key = stored.user_key();
     let Some(mut record) = record else {
         return Some(ScanItem { key, context: Bytes::new(), cells: Vec::new(), value_bytes });

@@ -1,0 +1,71 @@
+//! Wire requests with the SDK's routing and retries, for Atoll's own tools.
+
+use std::time::Duration;
+
+use atoll_protocol::scan::Cursor;
+use atoll_protocol::token::Token;
+use atoll_protocol::wire::{RecordSelection, Reply, Request};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+
+use super::Client;
+use crate::dispatch::{Aim, Job, Limits};
+use crate::error::{Error, Operation};
+use crate::routing;
+
+impl Client {
+    /// Sends `request` to a suitable node, and returns the reply with its payload. Not a stable interface.
+    ///
+    /// # Errors
+    /// Those of any request.
+    #[doc(hidden)]
+    pub fn send_raw(
+        &self,
+        request: Request,
+        payload: Bytes,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<(Reply, Bytes), Error>> {
+        let near = |keyspace, (key, token), level| Aim::Key {
+            keyspace,
+            key,
+            token,
+            reach: routing::reach(level, self.profile.dc_failover),
+        };
+        let (operation, aim) = match &request {
+            Request::Put(put) => {
+                (Operation::Write, near(put.keyspace.clone(), (put.key.clone(), None), put.level))
+            }
+            Request::Get(get) => {
+                (Operation::Read, near(get.keyspace.clone(), (get.key.clone(), None), get.level))
+            }
+            Request::Records(read) => (
+                Operation::Read,
+                near(read.keyspace.clone(), start_of(&read.selection), read.level),
+            ),
+            Request::Catalog { .. } => (Operation::Read, Aim::Anyone),
+            _ => (Operation::Write, Aim::Anyone),
+        };
+        let limits =
+            Limits { attempt_timeout: timeout / 2, ..Limits::begin(&self.profile, timeout) };
+        Box::pin(async move {
+            let answer = self
+                .dispatcher
+                .run(&Job { request, payload, operation, aim, limits, trace: None })
+                .await?;
+            Ok((answer.reply, answer.payload))
+        })
+    }
+}
+
+/// The first key or token that `selection` reads.
+fn start_of(selection: &RecordSelection) -> (Bytes, Option<Token>) {
+    match selection {
+        RecordSelection::Keys { keys, .. } => (keys.first().cloned().unwrap_or_default(), None),
+        RecordSelection::Page { cursor: Some(cursor), .. } => {
+            (Bytes::new(), Cursor::token_in(cursor))
+        }
+        RecordSelection::Page { segment, .. } => {
+            (Bytes::new(), segment.tokens().map(|(first, _)| first))
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! The catalog for a backup: keyspaces, grants and password hashes.
+//!
+//! Invariant: a node that is cut off or behind refuses, because it could omit a keyspace or report a revoked grant.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use atoll_protocol::identity::Identity;
+use atoll_protocol::ids::Name;
+use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::quorum::Level;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::Right;
+use atoll_protocol::wire::{Catalog, Failure, Invalid, Reply};
+
+use super::alterations::report;
+use super::{AdminService, late};
+use crate::deps::Deps;
+use crate::request::service::grants::right_to;
+use crate::request::service::reply::ReplyTo;
+
+impl AdminService {
+    pub(super) fn send_catalog(
+        self: &Arc<Self>,
+        keyspace: Option<Name>,
+        level: Level,
+        deadline: MonoTime,
+        reply_to: ReplyTo,
+    ) {
+        let (service, client) = (self.clone(), reply_to.client().clone());
+        let ask = async move {
+            let synchronized = service.synchronize(level, deadline).await;
+            synchronized
+                .and_then(|()| service.catalog(keyspace, &client))
+                .map_or_else(Reply::Failed, Reply::Catalog)
+        };
+        reply_to.ask_all(ask, deadline, late());
+    }
+
+    /// Exchanges definitions with all live peers, and checks that they are a majority.
+    async fn synchronize(&self, level: Level, deadline: MonoTime) -> Result<(), Failure> {
+        let Deps { env, cluster, peers, .. } = &self.parts.deps;
+        let now = env.mono();
+        let mut heard = self.keyspaces.exchange_with_all(now.after(deadline.since(now) / 2)).await;
+        heard.push(cluster.own());
+        let topology = cluster.view().topology.clone();
+        let dc_of = |node| topology.node(node).map(|node| node.dc);
+        let counts = |node: &_| {
+            !topology.is_lost(*node) && (!level.is_local() || dc_of(*node) == dc_of(cluster.own()))
+        };
+        let counted: Vec<_> = topology.holders().filter(counts).collect();
+        let (answered, nodes) =
+            (counted.iter().filter(|node| heard.contains(node)).count(), counted.len());
+        if 2 * answered <= nodes {
+            return Err(self.parts.not_serving(&format!(
+                "it reaches only {answered} of {nodes} nodes, and may not know all keyspaces"
+            )));
+        }
+        if peers.latest_epoch() > topology.epoch() {
+            return Err(self.parts.not_serving("it is fetching a newer topology"));
+        }
+        Ok(())
+    }
+
+    fn catalog(&self, only: Option<Name>, client: &Identity) -> Result<Catalog, Failure> {
+        let view = self.parts.deps.cluster.view();
+        let topology = &view.topology;
+        let nodes = |dc| u16::try_from(topology.candidates(dc).len()).unwrap_or(u16::MAX);
+        let datacenters = topology
+            .dc_indices()
+            .zip(topology.dcs())
+            .map(|(index, dc)| (dc.name.clone(), nodes(index)));
+        let mut catalog = Catalog {
+            cluster: topology.cluster().clone(),
+            now: self.parts.deps.env.wall(),
+            datacenters: datacenters.collect(),
+            keyspaces: Vec::new(),
+            hides_grants: false,
+            passwords: Vec::new(),
+        };
+        let describe = |keyspace: &Arc<Keyspace>| report(Keyspace::clone(keyspace), topology);
+        let Some(name) = only else {
+            // A keyspace whose name was defined twice has two names.
+            let mut seen = BTreeSet::new();
+            let keyspaces = view
+                .in_use
+                .iter()
+                .filter(|keyspace| seen.insert(keyspace.id))
+                .map(describe)
+                .collect();
+            return Ok(Catalog { keyspaces, passwords: topology.stored_passwords(), ..catalog });
+        };
+        let found = view.keyspace(&name).and_then(|keyspace| {
+            Some((describe(keyspace), right_to(topology, keyspace.id, client)?))
+        });
+        let (mut keyspace, right) = found.ok_or(Invalid::UnknownKeyspace { name })?;
+        if right < Right::Administer && keyspace.grants.is_some() {
+            (keyspace.grants, catalog.hides_grants) = (Some(BTreeMap::new()), true);
+        }
+        catalog.keyspaces.push(keyspace);
+        Ok(catalog)
+    }
+}

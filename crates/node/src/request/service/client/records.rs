@@ -1,0 +1,139 @@
+//! Reads records with their digests for a backup: a page of a scan, or a list of keys.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
+use atoll_protocol::record::CellBody;
+use atoll_protocol::scan::{KeyFilter, Segment};
+use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::wire::{
+    FETCH_KEYS_MAX, Failure, Invalid, Pace, RecordDetail, RecordItem, RecordSelection,
+    RecordsReply, RecordsRequest, Reply, ScanRequest, Wanted,
+};
+use bytes::{Bytes, BytesMut};
+
+use super::ClientService;
+use crate::request::coordinator::{Found, Scan, ScanPurpose};
+use crate::request::service::check::check_key;
+use crate::request::service::params::RequestParams;
+use crate::request::service::reply::ReplyTo;
+use crate::store::replica::StoredKey;
+
+/// A node counts as busy for at least this long after a get or put, and at most twice as long.
+const BUSY_FOR: Duration = Duration::from_millis(100);
+
+/// Until when the node counts as busy with gets and puts of clients. The reads of a backup do not count.
+#[derive(Default)]
+pub(super) struct BusyUntil(AtomicU64);
+
+impl BusyUntil {
+    /// Notes a request. It rarely writes, so that cores do not contend.
+    pub(super) fn extend(&self, now: MonoTime) {
+        if !self.covers(now.after(BUSY_FOR)) {
+            self.0.store(now.after(2 * BUSY_FOR).as_nanos(), Ordering::Relaxed);
+        }
+    }
+
+    fn covers(&self, at: MonoTime) -> bool {
+        at.as_nanos() < self.0.load(Ordering::Relaxed)
+    }
+}
+
+impl ClientService {
+    pub(super) fn records(
+        self: &Arc<Self>,
+        request: RecordsRequest,
+        params: RequestParams,
+        reply_to: ReplyTo,
+    ) {
+        let service = self.clone();
+        self.parts.deps.tasks.spawn("scan", async move {
+            match service.read_records(request, params).await {
+                Ok((reply, values)) => reply_to.send(&Reply::Records(reply), values),
+                Err(failure) => reply_to.fail(failure),
+            }
+        });
+    }
+
+    async fn read_records(
+        &self,
+        request: RecordsRequest,
+        params: RequestParams,
+    ) -> Result<(RecordsReply, Bytes), Failure> {
+        let (scan, beginning) = self.begin_scan(as_scan(&request), params)?;
+        if scan.keyspace.id != request.id {
+            return Err(Invalid::UnknownKeyspace { name: request.keyspace }.into());
+        }
+        let (scan, coordinator) =
+            (Scan { purpose: ScanPurpose::Backup, ..scan }, &self.parts.coordinator);
+        let (found, next, mut skip) = match request.selection {
+            RecordSelection::Page { .. } if scan.range.is_empty() => (Vec::new(), None, 0),
+            RecordSelection::Page { .. } => {
+                let page = coordinator.scan(scan).await?;
+                (page.items, page.next, 0)
+            }
+            RecordSelection::Keys { keys, skip_values } => {
+                let stored = |key: &Bytes| check_key(key).map(|()| StoredKey::new(request.id, key));
+                let keys =
+                    keys.iter().take(FETCH_KEYS_MAX).map(stored).collect::<Result<_, _>>()?;
+                (coordinator.scan_keys(&scan, keys).await?, None, skip_values as usize)
+            }
+        };
+        let bytes: usize = found
+            .iter()
+            .filter(|found| found.record.is_some())
+            .map(|found| found.value_bytes as usize)
+            .sum();
+        let mut values = BytesMut::with_capacity(bytes.min(PAYLOAD_BYTES_MAX));
+        let items =
+            found.iter().map(|found| item(found, std::mem::take(&mut skip), &mut values)).collect();
+        let cursor = next.map(|next| beginning.at(next.into()).encode());
+        let is_busy = self.busy.covers(self.parts.deps.env.mono());
+        Ok((RecordsReply { items, cursor, is_busy }, values.freeze()))
+    }
+}
+
+/// The scan that has the checks and the deadline of `request`.
+fn as_scan(request: &RecordsRequest) -> ScanRequest {
+    let whole = ScanRequest {
+        keyspace: request.keyspace.clone(),
+        keys: KeyFilter::default(),
+        segment: Segment::default(),
+        level: request.level,
+        cursor: None,
+        items_max: 0,
+        wanted: Wanted::Values,
+        pace: Pace::Prompt,
+    };
+    let RecordSelection::Page { segment, ref cursor, items_max, detail, pace } = request.selection
+    else {
+        return whole;
+    };
+    let wanted = if detail == RecordDetail::Values { Wanted::Values } else { Wanted::Keys };
+    ScanRequest { segment, cursor: cursor.clone(), items_max, wanted, pace, ..whole }
+}
+
+/// Describes a record, and appends its values after the first `skip` to `payload`.
+fn item(found: &Found, skip: usize, payload: &mut BytesMut) -> RecordItem {
+    let mut item = RecordItem {
+        key: found.stored.user_key(),
+        digest: found.digest,
+        values: Vec::new(),
+        is_truncated: false,
+    };
+    let Some(record) = &found.record else { return item };
+    let mut cells = record.distinct_values(WallTime::default());
+    cells.sort_unstable_by_key(|(dot, cell)| (cell.timestamp, *dot));
+    for (_, cell) in cells.into_iter().skip(skip) {
+        let CellBody::Value(value) = &cell.body else { continue };
+        item.is_truncated = payload.len() + value.len() > PAYLOAD_BYTES_MAX;
+        if item.is_truncated {
+            break;
+        }
+        item.values.push((u32::try_from(value.len()).unwrap_or(u32::MAX), cell.expires_at));
+        payload.extend_from_slice(value);
+    }
+    item
+}
