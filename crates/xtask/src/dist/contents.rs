@@ -25,8 +25,9 @@ pub(super) const PROGRAM: u32 = 0o755;
 pub(super) const FILE: u32 = 0o644;
 
 /// The package's files: where they are in the repository, and where they are installed.
-const INSTALLED: [(&str, &str); 5] = [
+const INSTALLED: [(&str, &str); 6] = [
     ("packaging/atoll.service", "usr/lib/systemd/system/atoll.service"),
+    ("packaging/atoll-backup.service", "usr/lib/systemd/system/atoll-backup.service"),
     ("packaging/60-atoll.conf", "usr/lib/sysctl.d/60-atoll.conf"),
     ("packaging/debian/copyright", "usr/share/doc/atoll/copyright"),
     ("LICENSE-MIT", "usr/share/doc/atoll/LICENSE-MIT"),
