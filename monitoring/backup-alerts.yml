@@ -1,0 +1,33 @@
+# Alerts for `atoll backup create --every`, scraped as the job `atoll-backup`. Runbooks: docs/monitoring.md.
+# Unlike alerts.yml, this file is not generated.
+groups:
+  - name: 'Atoll: Backups'
+    rules:
+      # Without any backup, the age counts from the earliest process start, so that restarts do not postpone the alert.
+      - alert: AtollBackupOverdue
+        expr: |
+          time() - (atoll_backup_last_success_timestamp_seconds > 0 or min_over_time(atoll_backup_start_timestamp_seconds[30d]))
+            > 2 * atoll_backup_interval_seconds
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.instance }} reports no complete backup for {{ $value | humanizeDuration }}'
+          runbook_url: docs/monitoring.md#atollbackupoverdue
+      # The long window catches a failing prune, which is retried only once per interval.
+      - alert: AtollBackupsFail
+        expr: round(increase(atoll_backup_failures_total[3d])) >= 3 and increase(atoll_backup_failures_total[90m]) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'backups or prunes fail repeatedly on {{ $labels.instance }}'
+          runbook_url: docs/monitoring.md#atollbackupsfail
+      - alert: AtollBackupJobDown
+        expr: up{job="atoll-backup"} == 0 or absent(up{job="atoll-backup"})
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'Prometheus cannot scrape the backup job'
+          runbook_url: docs/monitoring.md#atollbackupjobdown

@@ -1,0 +1,103 @@
+# Run by monitoring/tests/run.
+rule_files: [../backup-alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: overdue after two intervals, until the next success
+    interval: 1m
+    input_series:
+      - { series: 'atoll_backup_last_success_timestamp_seconds{job="atoll-backup",instance="ops"}', values: '60x39 2400x20' }
+      - { series: 'atoll_backup_start_timestamp_seconds{job="atoll-backup",instance="ops"}', values: '0x60' }
+      - { series: 'atoll_backup_interval_seconds{job="atoll-backup",instance="ops"}', values: '600x60' }
+    alert_rule_test:
+      - { alertname: AtollBackupOverdue, eval_time: 25m }
+      - alertname: AtollBackupOverdue
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: atoll-backup, instance: ops }
+            exp_annotations:
+              summary: ops reports no complete backup for 30m 0s
+              runbook_url: docs/monitoring.md#atollbackupoverdue
+      - { alertname: AtollBackupOverdue, eval_time: 41m }
+  - name: the same age is not overdue with a longer interval
+    interval: 1m
+    input_series:
+      - { series: 'atoll_backup_last_success_timestamp_seconds{job="atoll-backup",instance="ops"}', values: '60x60' }
+      - { series: 'atoll_backup_start_timestamp_seconds{job="atoll-backup",instance="ops"}', values: '0x60' }
+      - { series: 'atoll_backup_interval_seconds{job="atoll-backup",instance="ops"}', values: '3600x60' }
+    alert_rule_test:
+      - { alertname: AtollBackupOverdue, eval_time: 60m }
+  - name: no backup yet, and a restart does not postpone the alert
+    interval: 1m
+    input_series:
+      - { series: 'atoll_backup_last_success_timestamp_seconds{job="atoll-backup",instance="ops"}', values: '_x30 0x39 4200x9' }
+      - { series: 'atoll_backup_start_timestamp_seconds{job="atoll-backup",instance="ops"}', values: '_x30 1800x19 3000x29' }
+      - { series: 'atoll_backup_interval_seconds{job="atoll-backup",instance="ops"}', values: '_x30 600x49' }
+    alert_rule_test:
+      - { alertname: AtollBackupOverdue, eval_time: 49m }
+      - alertname: AtollBackupOverdue
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: atoll-backup, instance: ops }
+            exp_annotations:
+              summary: ops reports no complete backup for 30m 0s
+              runbook_url: docs/monitoring.md#atollbackupoverdue
+      - { alertname: AtollBackupOverdue, eval_time: 71m }
+  - name: retries fail for ten minutes
+    interval: 1m
+    input_series:
+      - { series: 'atoll_backup_failures_total{job="atoll-backup",instance="ops"}', values: '0x29 1+1x9 10x100' }
+    alert_rule_test:
+      - { alertname: AtollBackupsFail, eval_time: 29m }
+      - alertname: AtollBackupsFail
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: atoll-backup, instance: ops }
+            exp_annotations:
+              summary: backups or prunes fail repeatedly on ops
+              runbook_url: docs/monitoring.md#atollbackupsfail
+      - { alertname: AtollBackupsFail, eval_time: 135m }
+  - name: an hourly prune fails three times
+    interval: 1m
+    input_series:
+      - { series: 'atoll_backup_failures_total{job="atoll-backup",instance="ops"}', values: '0x59 1x59 2x59 3x59' }
+    alert_rule_test:
+      - { alertname: AtollBackupsFail, eval_time: 179m }
+      - alertname: AtollBackupsFail
+        eval_time: 190m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: atoll-backup, instance: ops }
+            exp_annotations:
+              summary: backups or prunes fail repeatedly on ops
+              runbook_url: docs/monitoring.md#atollbackupsfail
+      - alertname: AtollBackupsFail
+        eval_time: 239m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: atoll-backup, instance: ops }
+            exp_annotations:
+              summary: backups or prunes fail repeatedly on ops
+              runbook_url: docs/monitoring.md#atollbackupsfail
+  - name: the job stops and returns
+    interval: 1m
+    input_series:
+      - { series: 'up{job="atoll-backup",instance="ops"}', values: '1x29 0x29 1x9' }
+    alert_rule_test:
+      - { alertname: AtollBackupJobDown, eval_time: 35m }
+      - alertname: AtollBackupJobDown
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: atoll-backup, instance: ops }
+            exp_annotations:
+              summary: Prometheus cannot scrape the backup job
+              runbook_url: docs/monitoring.md#atollbackupjobdown
+      - { alertname: AtollBackupJobDown, eval_time: 61m }
+  - name: the job has no scrape target
+    interval: 1m
+    input_series: []
+    alert_rule_test:
+      - alertname: AtollBackupJobDown
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: atoll-backup }
+            exp_annotations:
+              summary: Prometheus cannot scrape the backup job
+              runbook_url: docs/monitoring.md#atollbackupjobdown
