@@ -1,0 +1,20 @@
+variable "bucket" {
+  description = "Globally unique name of the new bucket. It cannot be changed later."
+  type        = string
+  nullable    = false
+  validation {
+    condition     = can(regex("^[a-z0-9][a-z0-9-]{1,61}[a-z0-9]$", var.bucket))
+    error_message = "`bucket` must have 3 to 63 lowercase letters, digits or hyphens, with no hyphen at either end."
+  }
+}
+
+variable "noncurrent_days" {
+  description = "Days for which deleted or overwritten objects can be recovered."
+  type        = number
+  default     = 30
+  nullable    = false
+  validation {
+    condition     = var.noncurrent_days >= 1 && var.noncurrent_days == floor(var.noncurrent_days)
+    error_message = "`noncurrent_days` must be a whole number, at least 1."
+  }
+}
