@@ -17,6 +17,7 @@
 //! - A closed pipe ends a command quietly.
 
 mod args;
+mod backup;
 mod cert;
 mod common;
 mod config;
@@ -130,6 +131,7 @@ fn execute(command: Command, console: &mut Console) -> Result<(), Error> {
             Command::Scan(args) => data::scan(args, console).await,
             Command::Export(args) => data::export(args, console).await,
             Command::Load(args) => load::load(args, console).await,
+            Command::Backup(args) => backup::backup(args, console).await,
             Command::Status(args) => status::status(args, console).await,
             Command::Ring(args) => ring::ring(args, console).await,
             Command::Topology(args) => topology::topology(args, console).await,
@@ -161,6 +163,8 @@ fn execute(command: Command, console: &mut Console) -> Result<(), Error> {
 fn runtime_for(command: &Command) -> std::io::Result<Runtime> {
     let workers = match command {
         Command::Node(args) => args.workers(),
+        // Compression runs on the main thread, and must not hold up the connections.
+        Command::Backup(_) => 1,
         Command::Load(_) | Command::Dev(_) | Command::Demo(_) => WORKERS,
         _ => return Builder::new_current_thread().enable_all().build(),
     };

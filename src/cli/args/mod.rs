@@ -9,8 +9,8 @@
 use clap::{ColorChoice, Parser, Subcommand};
 
 use super::{
-    cert, config, data, demo, dev, explain, fault, hints, keyspace, load, manual, node, password,
-    repair, ring, scale, sim, status, storage, tombstones, topology,
+    backup, cert, config, data, demo, dev, explain, fault, hints, keyspace, load, manual, node,
+    password, repair, ring, scale, sim, status, storage, tombstones, topology,
 };
 
 /// Exit codes, for the end of the help.
@@ -48,6 +48,8 @@ pub(super) enum Command {
     Export(data::ExportArgs),
     /// Load rows from a file or a pipe: CSV, TSV, JSON, or an export of another store
     Load(load::LoadArgs),
+    /// Create, verify, prune and restore backups in a folder or in S3
+    Backup(backup::BackupArgs),
     /// Show the status of every node
     Status(status::StatusArgs),
     /// Show partition ownership, or the replicas of one key

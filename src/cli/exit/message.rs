@@ -42,6 +42,7 @@ fn parts(error: &Error) -> (String, Vec<String>) {
             ("the client is not configured correctly".to_owned(), problems.clone())
         }
         Error::Client { error, intent } => parts_of_client(error, *intent),
+        Error::Backup(error) => (error.cause.clone(), error.fixes.clone()),
         Error::Gateway(error) => plain(error),
         Error::NotFound { what } => plain(what),
         Error::Siblings { what, fix } => (what.clone(), vec![fix.clone()]),

@@ -10,7 +10,7 @@
 //! | 5 | the deadline passed; of a write the outcome is unknown |
 //! | 6 | conflict: siblings where one value was asked |
 //! | 7 | certificates, TLS, or the role does not allow it |
-//! | 8 | degraded: `status --check` or `storage verify` found something |
+//! | 8 | degraded: `status --check` or `storage verify` found something, or a backup is damaged |
 //!
 //! 1. Commands return [`Error`]; what lower layers said stays inside, word for word.
 //! 2. [`exit_code`] maps it to a number, exhaustively and in one place.
@@ -74,6 +74,8 @@ pub(super) enum Error {
     Row { place: String, cause: Box<Error> },
     /// A load stopped in the middle.
     LoadStopped { hint: String, cause: Box<Error> },
+    /// A backup command failed.
+    Backup(atoll_backup::Error),
     /// A node did not start, or did not stop cleanly.
     Node(StartError),
     /// A gateway did not start.
@@ -144,6 +146,12 @@ impl From<Incomplete> for Error {
     }
 }
 
+impl From<atoll_backup::Error> for Error {
+    fn from(error: atoll_backup::Error) -> Self {
+        Self::Backup(error)
+    }
+}
+
 impl From<ProfileError> for Error {
     fn from(error: ProfileError) -> Self {
         Self::Profile(error)
@@ -173,6 +181,7 @@ pub(super) fn exit_code(error: &Error) -> u8 {
         Error::Siblings { .. } => 6,
         Error::Degraded { .. } | Error::Damaged { .. } => 8,
         Error::Row { cause, .. } | Error::LoadStopped { cause, .. } => exit_code(cause),
+        Error::Backup(error) => code_of_backup(error.kind),
         Error::Node(error) => code_of_start(error),
         Error::Gateway(GatewayError::Certificate(_)) => 7,
         Error::Cert(error) => code_of_cert(error),
@@ -195,6 +204,18 @@ fn code_of_kind(kind: ErrorKind) -> u8 {
         ErrorKind::Denied | ErrorKind::Auth => 7,
         // The SDK may learn new kinds; all that are known and not above are internal.
         _ => 1,
+    }
+}
+
+fn code_of_backup(kind: atoll_backup::ErrorKind) -> u8 {
+    use atoll_backup::ErrorKind as Kind;
+    match kind {
+        Kind::Store | Kind::Interrupted => 1,
+        Kind::Invalid => 2,
+        Kind::NotFound => 3,
+        Kind::Unavailable => 4,
+        Kind::Denied => 7,
+        Kind::Damaged => 8,
     }
 }
 

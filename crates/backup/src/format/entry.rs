@@ -1,0 +1,103 @@
+//! The content of data objects: entries ordered by token and then by key. Numbers are little-endian.
+//!
+//! ```text
+//! every entry      u16 key length, key, u8 state (0 removed, 1 deleted, 2 live)
+//! in a key list    u64 record digest, u64 size of key and values
+//! with values      u32 count; for each: u64 expiry time in microseconds (all bits set: none), u32 length, bytes
+//! ```
+
+use atoll_protocol::time::WallTime;
+use bytes::{Buf, BufMut, Bytes};
+
+use crate::cluster::{Record, Value, Values, size_of};
+
+const NO_EXPIRY: u64 = u64::MAX;
+
+/// The two copies of a run's entries. An incremental backup reads only the first, and a restore only the second.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Part {
+    Keys,
+    Values,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum State {
+    /// The cluster has no record any more. This hides the entries of earlier runs.
+    Removed = 0,
+    /// The record has no value. Its digest is kept, so that it is not fetched again.
+    Deleted = 1,
+    Live = 2,
+}
+
+/// One key in a run.
+#[derive(Clone, Debug)]
+pub(crate) struct Entry {
+    pub(crate) key: Bytes,
+    pub(crate) state: State,
+    /// Zero if it was read from [`Part::Values`].
+    pub(crate) digest: u64,
+    /// The size of key and values.
+    pub(crate) size: u64,
+    /// Empty if it was read from [`Part::Keys`].
+    pub(crate) values: Values,
+}
+
+impl Entry {
+    pub(crate) fn removed(key: Bytes) -> Self {
+        Self {
+            size: key.len() as u64,
+            key,
+            state: State::Removed,
+            digest: 0,
+            values: Values::new(),
+        }
+    }
+
+    pub(crate) fn encode(&self, part: Part, out: &mut Vec<u8>) {
+        out.put_uint_le(self.key.len() as u64, 2);
+        out.put_slice(&self.key);
+        out.put_u8(self.state as u8);
+        if part == Part::Keys {
+            out.put_u64_le(self.digest);
+            return out.put_u64_le(self.size);
+        }
+        out.put_uint_le(self.values.len() as u64, 4);
+        for Value { bytes, expires_at } in &self.values {
+            out.put_u64_le(expires_at.map_or(NO_EXPIRY, WallTime::as_micros));
+            out.put_uint_le(bytes.len() as u64, 4);
+            out.put_slice(bytes);
+        }
+    }
+
+    /// Takes the first entry off `input`; `None` if it is malformed.
+    pub(crate) fn decode(part: Part, input: &mut Bytes) -> Option<Self> {
+        let key = take(input, 2)?;
+        let state = *[State::Removed, State::Deleted, State::Live]
+            .get(usize::from(input.try_get_u8().ok()?))?;
+        let mut values = Values::new();
+        if part == Part::Keys {
+            let (digest, size) = (input.try_get_u64_le().ok()?, input.try_get_u64_le().ok()?);
+            return Some(Self { key, state, digest, size, values });
+        }
+        for _ in 0..input.try_get_u32_le().ok()? {
+            let expires_at = Some(input.try_get_u64_le().ok()?)
+                .filter(|at| *at != NO_EXPIRY)
+                .map(WallTime::from_micros);
+            values.push(Value { bytes: take(input, 4)?, expires_at });
+        }
+        Some(Self { size: size_of(&key, &values), key, state, digest: 0, values })
+    }
+}
+
+impl From<Record> for Entry {
+    fn from(Record { key, digest, values, .. }: Record) -> Self {
+        let state = if values.is_empty() { State::Deleted } else { State::Live };
+        Self { size: size_of(&key, &values), key, state, digest, values }
+    }
+}
+
+/// Takes a length of `width` bytes, and then that many bytes.
+fn take(input: &mut Bytes, width: usize) -> Option<Bytes> {
+    let length = usize::try_from(input.try_get_uint_le(width).ok()?).ok()?;
+    (length <= input.len()).then(|| input.split_to(length))
+}

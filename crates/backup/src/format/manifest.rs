@@ -1,0 +1,141 @@
+//! The manifest: a JSON document that describes one backup, and names every object that it needs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use atoll_protocol::ids::Name;
+use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::scan::Segment;
+use atoll_protocol::time::WallTime;
+use atoll_protocol::topology::{Right, StoredPassword};
+use serde::{Deserialize, Serialize};
+
+use super::entry::{Entry, State};
+
+/// One backup. It shares objects with others, but needs no other manifest.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Manifest {
+    /// The start time in UTC and a random suffix. IDs sort by time.
+    pub id: String,
+    /// The name of the cluster.
+    pub cluster: Name,
+    /// The keyspaces that were asked for, sorted; empty for all.
+    pub selection: Vec<Name>,
+    /// The consistency level of the scan.
+    pub level: String,
+    /// Writes that were acknowledged before this time are included.
+    pub started: WallTime,
+    /// When the scan ended.
+    pub finished: WallTime,
+    /// The size of the objects that this backup added.
+    pub added_bytes: u64,
+    /// What was left out or repaired.
+    pub warnings: Vec<String>,
+    /// The keyspaces.
+    pub keyspaces: Vec<KeyspaceBackup>,
+    /// Password hashes; only in a backup of all keyspaces.
+    pub passwords: Vec<StoredPassword>,
+}
+
+/// One keyspace in a backup.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct KeyspaceBackup {
+    /// Its name and settings.
+    pub definition: Keyspace,
+    /// `None` if it is open to all clients.
+    pub grants: Option<BTreeMap<Name, Right>>,
+    /// They cover all tokens, in order.
+    pub(crate) segments: Vec<SegmentBackup>,
+}
+
+/// A token range: the unit of parallel work, of resuming, and of rewriting.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct SegmentBackup {
+    pub(crate) segment: Segment,
+    /// Of the merged runs.
+    pub(crate) totals: Totals,
+    /// Oldest first. The first has all keys, and each later one has changes.
+    pub(crate) runs: Vec<Run>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Totals {
+    /// Keys with a value.
+    pub(crate) keys: u64,
+    /// The size of keys and values, including deleted keys.
+    pub(crate) bytes: u64,
+}
+
+/// The sorted entries that one backup wrote for one segment.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Run {
+    /// The size of its keys and values.
+    pub(crate) bytes: u64,
+    pub(crate) keys: Vec<ObjectRef>,
+    pub(crate) values: Vec<ObjectRef>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ObjectRef {
+    pub(crate) name: String,
+    /// Its size in the store.
+    pub(crate) bytes: u64,
+}
+
+impl Manifest {
+    /// The number of keys with a value.
+    pub fn keys(&self) -> u64 {
+        self.keyspaces.iter().map(KeyspaceBackup::keys).sum()
+    }
+
+    /// The size of all objects that it needs.
+    pub fn stored_bytes(&self) -> u64 {
+        self.objects().map(|object| object.bytes).sum()
+    }
+
+    /// Backups of the same cluster and selection form a series. Retention applies to each series separately.
+    pub fn series(&self) -> (&Name, &[Name]) {
+        (&self.cluster, &self.selection)
+    }
+
+    /// Whether exactly these keyspaces were asked for, in any order.
+    pub fn has_selection(&self, keyspaces: &[Name]) -> bool {
+        BTreeSet::from_iter(keyspaces).into_iter().eq(&self.selection)
+    }
+
+    pub(crate) fn keyspace(&self, name: &Name) -> Option<&KeyspaceBackup> {
+        self.keyspaces.iter().find(|keyspace| keyspace.definition.name == *name)
+    }
+
+    pub(crate) fn objects(&self) -> impl Iterator<Item = &ObjectRef> {
+        self.keyspaces.iter().flat_map(KeyspaceBackup::objects)
+    }
+}
+
+impl KeyspaceBackup {
+    /// The number of keys with a value, including expired ones that the cluster had not purged.
+    pub fn keys(&self) -> u64 {
+        self.segments.iter().map(|segment| segment.totals.keys).sum()
+    }
+
+    /// The uncompressed size of keys and values.
+    pub fn bytes(&self) -> u64 {
+        self.segments.iter().map(|segment| segment.totals.bytes).sum()
+    }
+
+    pub(crate) fn objects(&self) -> impl Iterator<Item = &ObjectRef> {
+        self.segments.iter().flat_map(SegmentBackup::objects)
+    }
+}
+
+impl SegmentBackup {
+    pub(crate) fn objects(&self) -> impl Iterator<Item = &ObjectRef> {
+        self.runs.iter().flat_map(|run| run.keys.iter().chain(&run.values))
+    }
+}
+
+impl Totals {
+    pub(crate) fn add(&mut self, entry: &Entry) {
+        self.keys += u64::from(entry.state == State::Live);
+        self.bytes += entry.size * u64::from(entry.state != State::Removed);
+    }
+}

@@ -1,0 +1,95 @@
+//! Which backups of a series are kept.
+
+use atoll_protocol::time::WallTime;
+use time::OffsetDateTime;
+
+/// A backup is kept if any rule keeps it, and the newest one always. Periods are in UTC, and only those with a backup count, so
+/// nothing ages out while backups fail.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Retention {
+    /// The newest backups.
+    pub last: usize,
+    /// The newest backup of each of this many hours.
+    pub hourly: usize,
+    /// The same for days.
+    pub daily: usize,
+    /// The same for weeks, which begin on Monday.
+    pub weekly: usize,
+    /// The same for months.
+    pub monthly: usize,
+}
+
+/// Applies a [`Retention`] to the backups of one series, newest first.
+pub(super) struct Selector {
+    last: usize,
+    /// For hours, days, weeks and months: how many more are kept, and the last one that was.
+    periods: [(usize, Option<i64>); 4],
+}
+
+impl Selector {
+    pub(super) fn new(Retention { last, hourly, daily, weekly, monthly }: Retention) -> Self {
+        Self {
+            last: last.max(1),
+            periods: [hourly, daily, weekly, monthly].map(|count| (count, None)),
+        }
+    }
+
+    /// Whether the next older backup is kept.
+    pub(super) fn keeps(&mut self, started: WallTime) -> bool {
+        let mut is_kept = self.last > 0;
+        self.last = self.last.saturating_sub(1);
+        for ((left, previous), period) in self.periods.iter_mut().zip(periods_of(started)) {
+            if *left > 0 && previous.replace(period) != Some(period) {
+                *left -= 1;
+                is_kept = true;
+            }
+        }
+        is_kept
+    }
+}
+
+/// The numbers of the hour, day, week and month.
+fn periods_of(at: WallTime) -> [i64; 4] {
+    let at = OffsetDateTime::from_unix_timestamp_nanos(i128::from(at.as_micros()) * 1_000)
+        .unwrap_or(OffsetDateTime::UNIX_EPOCH);
+    // Julian day 0 was a Monday.
+    let day = i64::from(at.to_julian_day());
+    [day * 24 + i64::from(at.hour()), day, day / 7, i64::from(at.year()) * 12 + at.month() as i64]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_rule_keeps_the_newest_backup_of_its_periods() {
+        // 2027-01-04 is a Monday.
+        let times = [
+            "2027-01-05 10:30",
+            "2027-01-05 10:00",
+            "2027-01-05 09:00",
+            "2027-01-04 00:00",
+            "2027-01-03 23:59",
+            "2026-12-31 12:00",
+            "2026-01-31 12:00",
+        ];
+        let wall = |text| {
+            WallTime::default().after(
+                humantime::parse_rfc3339_weak(&format!("{text}:00"))
+                    .unwrap()
+                    .duration_since(std::time::UNIX_EPOCH)
+                    .unwrap(),
+            )
+        };
+        let kept = |retention| {
+            let mut selector = Selector::new(retention);
+            Vec::from_iter((0..times.len()).filter(|at| selector.keeps(wall(times[*at]))))
+        };
+        let none = Retention::default();
+        assert_eq!(kept(none), [0]);
+        assert_eq!(kept(Retention { hourly: 2, ..none }), [0, 2]);
+        assert_eq!(kept(Retention { daily: 4, ..none }), [0, 3, 4, 5]);
+        assert_eq!(kept(Retention { weekly: 3, ..none }), [0, 4, 6]);
+        assert_eq!(kept(Retention { last: 2, monthly: 2, ..none }), [0, 1, 5]);
+    }
+}

@@ -1,0 +1,200 @@
+//! The keyspace that a restore writes to: whether it may be used, its temporary name, and its replication factors.
+
+use atoll_protocol::change::{RestoreMarker, RestoredKeyspace};
+use atoll_protocol::ids::Name;
+use atoll_protocol::keyspace::{Conflict, DEFAULT_KEYSPACE_ID, DEFAULT_KEYSPACE_NAME, Keyspace};
+use atoll_protocol::limits::NAME_BYTES_MAX;
+use atoll_protocol::scan::Segment;
+use atoll_protocol::token::Grouping;
+use atoll_protocol::wire::{Catalog, KeyspaceReport, KeyspaceRequest, RecordDetail, Request};
+use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::Job;
+use crate::cluster::Reader;
+use crate::error::{Error, ErrorKind};
+use crate::format::KeyspaceBackup;
+
+/// A keyspace of the backup, and where it goes.
+pub(super) struct Target<'a> {
+    pub(super) backup: &'a KeyspaceBackup,
+    /// The name that it gets in the end.
+    pub(super) name: Name,
+    /// The keyspace in the cluster, under its temporary name.
+    pub(super) keyspace: Keyspace,
+    /// Whether an earlier run of this restore may have written to it.
+    pub(super) is_resumed: bool,
+}
+
+impl Job<'_> {
+    /// Checks that the final name is free, or is that of an empty `default`.
+    pub(super) async fn check_unused(
+        &self,
+        backup: &KeyspaceBackup,
+        catalog: &Catalog,
+    ) -> Result<(), Error> {
+        let (source, name) = (&backup.definition, self.final_name(backup));
+        let Some(KeyspaceReport { definition: existing, grants, .. }) = find(catalog, &name) else {
+            return Ok(());
+        };
+        let refuse = |reason: &str| {
+            Error::invalid(
+                format!("keyspace `{name}` {reason}; nothing was restored"),
+                format!("restore it under another name: --keyspace {} --as NAME", source.name),
+            )
+        };
+        if existing.id != DEFAULT_KEYSPACE_ID {
+            return Err(refuse("already exists").and_fix(format!(
+                "or drop it first: atoll keyspace drop {name} --confirm {name}"
+            )));
+        }
+        if source.conflict != Conflict::Siblings || source.id.grouping() != Ok(Grouping::WholeKey) {
+            return Err(refuse("cannot have the conflict mode or the key groups of the backup"));
+        }
+        match RestoreMarker::in_grants(grants.as_ref()) {
+            Some(marker) if marker == self.marker => return Ok(()),
+            Some(_) => {
+                let resume =
+                    "to resume that one, repeat its command with the same options and --backup ID";
+                return Err(refuse("has another unfinished restore")
+                    .and_fix(resume)
+                    .and_fix(how_to_discard(existing)));
+            }
+            None => {}
+        }
+        let mut pages = self.reader(existing).pages(Segment::default(), RecordDetail::Values);
+        while let Some(page) = pages.next().await? {
+            if page.iter().flat_map(|record| &record.values).any(|value| value.is_live(self.now)) {
+                return Err(refuse("is not empty")
+                    .and_fix("or select only the other keyspaces with --keyspace"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds or creates the keyspace to write to.
+    pub(super) async fn create_target<'a>(
+        &self,
+        backup: &'a KeyspaceBackup,
+        catalog: &Catalog,
+    ) -> Result<Target<'a>, Error> {
+        let name = self.final_name(backup);
+        let temporary = temporary_name(&name, self.marker);
+        if let Some(existing) = find(catalog, &temporary) {
+            let is_resumed =
+                RestoreMarker::in_grants(existing.grants.as_ref()) == Some(self.marker);
+            return Ok(Target { backup, name, keyspace: existing.definition.clone(), is_resumed });
+        }
+        let source = &backup.definition;
+        let grouping = source.id.grouping().map_err(|_| {
+            Error::invalid(
+                format!("keyspace `{}` is of a kind that this release does not know", source.name),
+                "upgrade atoll",
+            )
+        })?;
+        let request = KeyspaceRequest {
+            name: temporary.clone(),
+            replication_factor: self.factors(source, catalog),
+            conflict: source.conflict,
+            ttl: source.ttl,
+            record_bytes_max: Some(source.record_bytes_max),
+        };
+        // A retry finds the name taken, so the catalog decides whether this has worked.
+        let created = self
+            .cluster
+            .send(Request::CreateGroupedKeyspace(request, grouping), Bytes::new())
+            .await;
+        let Some(found) = find(&self.cluster.catalog(None).await?, &temporary).cloned() else {
+            created?;
+            return Err(Error::new(
+                ErrorKind::Unavailable,
+                format!("keyspace `{temporary}` has not reached the other nodes"),
+                "repeat the command",
+            ));
+        };
+        Ok(Target { backup, name, keyspace: found.definition, is_resumed: false })
+    }
+
+    pub(super) fn reader<'a>(&'a self, keyspace: &'a Keyspace) -> Reader<'a> {
+        Reader { cluster: self.cluster, keyspace, pacer: &self.pacer }
+    }
+
+    fn final_name(&self, backup: &KeyspaceBackup) -> Name {
+        self.options.rename.as_ref().unwrap_or(&backup.definition.name).clone()
+    }
+
+    /// The given factors. Otherwise the saved ones, as far as the cluster has those datacenters and enough nodes: data does not spread
+    /// to a region that had none. If it has none of them, the cluster's defaults.
+    fn factors(&self, source: &Keyspace, catalog: &Catalog) -> Vec<(Name, u8)> {
+        let fitted = |(dc, nodes): &(Name, u16)| {
+            (
+                dc.clone(),
+                source
+                    .replication_factor
+                    .get(dc)
+                    .copied()
+                    .unwrap_or(0)
+                    .min(u8::try_from(*nodes).unwrap_or(u8::MAX)),
+            )
+        };
+        let saved = Vec::from_iter(catalog.datacenters.iter().map(fitted));
+        if self.options.factors.is_empty() && saved.iter().any(|(_, factor)| *factor > 0) {
+            saved
+        } else {
+            self.options.factors.clone()
+        }
+    }
+}
+
+impl Target<'_> {
+    pub(super) fn published(&self) -> RestoredKeyspace {
+        let Keyspace { ttl, record_bytes_max, .. } = self.backup.definition;
+        RestoredKeyspace {
+            id: self.keyspace.id,
+            name: self.name.clone(),
+            ttl,
+            record_bytes_max,
+            grants: self.backup.grants.clone(),
+        }
+    }
+
+    /// A warning, if the replication factors are not the saved ones.
+    pub(super) fn changed_factors(&self) -> Option<String> {
+        let [saved, now] = [&self.backup.definition, &self.keyspace].map(|keyspace| {
+            Vec::from_iter(
+                keyspace.replication_factor.iter().map(|(dc, factor)| format!("{dc}={factor}")),
+            )
+            .join(",")
+        });
+        (saved != now).then(|| {
+            format!(
+                "keyspace `{}` has the replication factors {now}; in the backup it had {saved}",
+                self.name
+            )
+        })
+    }
+}
+
+/// The commands that undo an unfinished restore into `keyspace`.
+pub(super) fn how_to_discard(keyspace: &Keyspace) -> String {
+    match keyspace.id {
+        DEFAULT_KEYSPACE_ID => "to discard it: atoll delete -k default --prefix '' --yes && atoll keyspace open default".to_owned(),
+        _ => format!("to discard it: atoll keyspace drop {0} --confirm {0}", keyspace.name),
+    }
+}
+
+fn find<'a>(catalog: &'a Catalog, name: &Name) -> Option<&'a KeyspaceReport> {
+    catalog.keyspaces.iter().find(|keyspace| keyspace.definition.name == *name)
+}
+
+/// `NAME.restoring-XXXXXXXX`. The digits also depend on the name, because a long one is cut.
+fn temporary_name(name: &Name, marker: RestoreMarker) -> Name {
+    let text = name.as_str();
+    if text == DEFAULT_KEYSPACE_NAME {
+        return name.clone();
+    }
+    let suffix =
+        format!(".restoring-{:08x}", xxh3_64_with_seed(text.as_bytes(), marker.0.into()) >> 32);
+    let stem = text.get(..NAME_BYTES_MAX - suffix.len()).unwrap_or(text);
+    Name::new(&format!("{stem}{suffix}")).expect("a legal name with a legal suffix")
+}

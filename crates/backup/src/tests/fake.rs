@@ -1,0 +1,176 @@
+//! A cluster with one keyspace in memory, and a host whose time is counted in polls.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Poll;
+use std::time::Duration;
+
+use atoll_protocol::change::{Change, RestoreMarker, RestoreStep};
+use atoll_protocol::ids::Name;
+use atoll_protocol::keyspace::{Conflict, DEFAULT_KEYSPACE_ID as ID, Keyspace};
+use atoll_protocol::scan::{Cursor, KeyFilter};
+use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::token::Token;
+use atoll_protocol::topology::Right;
+use atoll_protocol::wire::{
+    Catalog, ChangeReport, KeyspaceReport, RecordDetail, RecordItem, RecordSelection, RecordsReply,
+    Reply, Request,
+};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::{Event, Host, SendError, Transport};
+
+pub(super) type Data = BTreeMap<Bytes, Bytes>;
+
+#[derive(Default)]
+pub(super) struct Fake {
+    pub(super) data: Mutex<Data>,
+    /// Values that a fetch returns in place of the listed ones.
+    pub(super) stale: Mutex<Data>,
+    /// A put of this key never ends.
+    pub(super) stuck: Mutex<Bytes>,
+    pub(super) marker: Mutex<Option<RestoreMarker>>,
+    ticks: AtomicU64,
+}
+
+/// Resolves once it has been polled `count` more times.
+pub(super) fn polls(mut count: u64) -> impl Future<Output = ()> {
+    std::future::poll_fn(move |context| {
+        let Some(left) = count.checked_sub(1) else { return Poll::Ready(()) };
+        count = left;
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+}
+
+impl Fake {
+    /// The keys in the order of a scan.
+    pub(super) fn keys(&self) -> BTreeMap<Token, Bytes> {
+        self.data.lock().keys().map(|key| (Token::of(ID, key), key.clone())).collect()
+    }
+
+    fn catalog(&self) -> Catalog {
+        let name = Name::new("default").unwrap();
+        let definition = Keyspace {
+            id: ID,
+            name: name.clone(),
+            created: 0,
+            replication_factor: [].into(),
+            conflict: Conflict::Siblings,
+            ttl: None,
+            record_bytes_max: 100,
+        };
+        let grants = self.marker.lock().map(|marker| [(marker.name(), Right::Read)].into());
+        let keyspaces = vec![KeyspaceReport { definition, grants, dropped_until: None }];
+        Catalog {
+            cluster: name,
+            now: self.wall(),
+            datacenters: Vec::new(),
+            keyspaces,
+            hides_grants: false,
+            passwords: Vec::new(),
+        }
+    }
+
+    fn records(&self, selection: RecordSelection) -> (Reply, Bytes) {
+        let (keys, cursor, detail, stale) = match selection {
+            RecordSelection::Keys { keys, .. } => (
+                keys.into_iter().take(3).collect(),
+                None,
+                RecordDetail::Values,
+                self.stale.lock().clone(),
+            ),
+            RecordSelection::Page { segment, cursor, detail, .. } => {
+                let ((first, last), all) = (segment.tokens().unwrap(), self.keys());
+                let mut range =
+                    all.range(cursor.as_deref().and_then(Cursor::token_in).unwrap_or(first)..=last);
+                let keys = Vec::from_iter(range.by_ref().take(20).map(|(_, key)| key.clone()));
+                let next = range.next().map(|(token, _)| {
+                    Cursor::new(
+                        (ID, &KeyFilter::default(), segment),
+                        token.0.to_be_bytes().to_vec().into(),
+                    )
+                    .encode()
+                });
+                (keys, next, detail, Data::new())
+            }
+        };
+        let (data, mut payload) = (self.data.lock(), Vec::new());
+        let item = |key| {
+            let value = stale.get(&key).or(data.get(&key));
+            let sent = value
+                .filter(|_| detail == RecordDetail::Values)
+                .inspect(|value| payload.extend_from_slice(value));
+            let values = Vec::from_iter(sent.map(|value| (value.len().try_into().unwrap(), None)));
+            RecordItem {
+                key,
+                digest: value.map_or(0, |value| xxh3_64(value)),
+                values,
+                is_truncated: false,
+            }
+        };
+        (
+            Reply::Records(RecordsReply {
+                items: keys.into_iter().map(item).collect(),
+                cursor,
+                is_busy: false,
+            }),
+            payload.into(),
+        )
+    }
+}
+
+impl Transport for Fake {
+    fn send(
+        &self,
+        request: Request,
+        payload: Bytes,
+    ) -> BoxFuture<'_, Result<(Reply, Bytes), SendError>> {
+        match request {
+            Request::Catalog { .. } => {
+                return Box::pin(async { Ok((Reply::Catalog(self.catalog()), Bytes::new())) });
+            }
+            Request::Records(request) => {
+                return Box::pin(async { Ok(self.records(request.selection)) });
+            }
+            Request::Put(put) if put.key == *self.stuck.lock() => {
+                return Box::pin(std::future::pending());
+            }
+            Request::Put(put) => {
+                assert!(self.marker.lock().is_some(), "the keyspace is open to clients");
+                self.data.lock().insert(put.key, payload);
+            }
+            Request::Change(Change::Restore(RestoreStep::Begin { marker, .. })) => {
+                *self.marker.lock() = Some(marker)
+            }
+            Request::Change(Change::Restore(RestoreStep::Publish { .. })) => {
+                *self.marker.lock() = None
+            }
+            other => panic!("{other:?}"),
+        }
+        Box::pin(async { Ok((Reply::Changed(Ok(ChangeReport::default())), Bytes::new())) })
+    }
+}
+
+impl Host for Fake {
+    fn wall(&self) -> WallTime {
+        WallTime::from_micros(self.ticks.fetch_add(1_000, Ordering::Relaxed))
+    }
+
+    fn mono(&self) -> MonoTime {
+        MonoTime::ZERO
+    }
+
+    fn sleep(&self, span: Duration) -> BoxFuture<'static, ()> {
+        Box::pin(polls(span.as_secs() * 100))
+    }
+
+    fn random(&self) -> u64 {
+        xxh3_64(&self.wall().as_micros().to_le_bytes())
+    }
+
+    fn report(&self, _event: Event<'_>) {}
+}

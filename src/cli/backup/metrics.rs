@@ -1,0 +1,126 @@
+//! The Prometheus metrics of `atoll backup create --every`.
+
+use std::cell::Cell;
+use std::convert::Infallible;
+use std::future::{pending, ready};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use atoll_backup::Manifest;
+use atoll_protocol::time::WallTime;
+use futures_util::stream::{self, StreamExt};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use tokio::net::TcpListener;
+use tokio::time::{sleep, timeout};
+
+use super::inspect::between;
+use crate::cli::exit::Error;
+use crate::cli::output::Console;
+
+/// Connections that are served at once.
+const CONNECTIONS_MAX: usize = 64;
+
+/// The lifetime of a connection, which serves one request.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(super) struct Metrics {
+    interval: Duration,
+    started: WallTime,
+    /// The start, the end and the uploaded bytes of the last backup.
+    last: Cell<(WallTime, WallTime, u64)>,
+    failures: Cell<u32>,
+}
+
+impl Metrics {
+    pub(super) fn new(interval: Duration, started: WallTime) -> Self {
+        Self { interval, started, last: Cell::default(), failures: Cell::default() }
+    }
+
+    pub(super) fn succeeded(&self, manifest: &Manifest) {
+        self.last.set((manifest.started, manifest.finished, manifest.added_bytes));
+    }
+
+    pub(super) fn failed(&self) {
+        self.failures.update(|failures| failures.wrapping_add(1));
+    }
+
+    /// Binds `address`, if there is one, and returns the server.
+    pub(super) async fn listen<'a>(
+        &'a self,
+        address: Option<SocketAddr>,
+        console: &mut Console,
+    ) -> Result<impl Future<Output = Infallible> + use<'a>, Error> {
+        let mut listener = None;
+        if let Some(address) = address {
+            let bound = TcpListener::bind(address)
+                .await
+                .map_err(Error::io(format!("listen at {address}")))?;
+            console
+                .talk(format!("metrics: http://{}/metrics", bound.local_addr().unwrap_or(address)));
+            listener = Some(bound);
+        }
+        Ok(async move {
+            if let Some(listener) = listener {
+                self.serve(&listener).await;
+            }
+            pending().await
+        })
+    }
+
+    async fn serve(&self, listener: &TcpListener) {
+        let connections = stream::poll_fn(|context| listener.poll_accept(context).map(Some));
+        connections
+            .for_each_concurrent(CONNECTIONS_MAX, |accepted| async move {
+                let Ok((stream, _)) = accepted else { return sleep(CONNECTION_TIMEOUT).await };
+                let service = service_fn(|request| ready(self.respond(request.uri().path())));
+                let connection = http1::Builder::new()
+                    .keep_alive(false)
+                    .serve_connection(TokioIo::new(stream), service);
+                // A failed scrape is for Prometheus to report.
+                let _ = timeout(CONNECTION_TIMEOUT, connection).await;
+            })
+            .await;
+    }
+
+    fn respond(&self, path: &str) -> hyper::http::Result<Response<String>> {
+        let response = Response::builder().header("content-type", "text/plain; version=0.0.4");
+        if path != "/metrics" {
+            return response.status(StatusCode::NOT_FOUND).body("use /metrics\n".to_owned());
+        }
+        let ((started, finished, added_bytes), seconds) =
+            (self.last.get(), |at| between(WallTime::default(), at).as_secs_f64());
+        let metrics = [
+            (
+                "last_success_timestamp_seconds",
+                "gauge",
+                "When the last complete backup ended; 0 if there is none.",
+                seconds(finished),
+            ),
+            (
+                "last_duration_seconds",
+                "gauge",
+                "How long it took.",
+                between(started, finished).as_secs_f64(),
+            ),
+            ("last_uploaded_bytes", "gauge", "How much it uploaded.", added_bytes as f64),
+            (
+                "failures_total",
+                "counter",
+                "Backups and prunes that failed.",
+                self.failures.get().into(),
+            ),
+            ("interval_seconds", "gauge", "The value of --every.", self.interval.as_secs_f64()),
+            (
+                "start_timestamp_seconds",
+                "gauge",
+                "When this process started.",
+                seconds(self.started),
+            ),
+        ];
+        let lines = metrics.map(|(name, kind, help, value)| format!("# HELP atoll_backup_{name} {help}\n# TYPE atoll_backup_{name} {kind}\natoll_backup_{name} {value}\n"));
+        response.body(lines.concat())
+    }
+}

@@ -1,0 +1,94 @@
+//! Connects `crates/backup` to a cluster through the SDK.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_backup::{Cluster, ErrorKind, SendError, Transport};
+use atoll_client::{Client, Level};
+use atoll_protocol::units::parse_size;
+use atoll_protocol::wire::{Reply, Request};
+use bytes::Bytes;
+use clap::Args;
+use futures_util::TryFutureExt;
+use futures_util::future::BoxFuture;
+
+use super::terminal::Terminal;
+use crate::cli::common::ConnectArgs;
+use crate::cli::context::connect_as_admin_if_possible;
+use crate::cli::exit::Error;
+
+/// The timeout of one attempt without `--deadline`: that of a scan's page.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The lowest `--rate`. A lower one is most likely a number without its unit.
+const RATE_MIN: u64 = 10_000;
+
+/// How to reach the cluster, and at which level.
+#[derive(Debug, Args)]
+pub(super) struct ClusterArgs {
+    /// Consistency level. To cover writes at LOCAL_QUORUM that have not left their datacenter, back up at EACH_QUORUM
+    #[arg(long, value_name = "LEVEL", default_value_t = Level::Quorum)]
+    level: Level,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+struct Sdk {
+    client: Client,
+    timeout: Duration,
+}
+
+impl ClusterArgs {
+    /// Connects, runs `work`, and disconnects.
+    pub(super) async fn with<T>(
+        &self,
+        terminal: &Arc<Terminal>,
+        retry_for: Duration,
+        work: impl AsyncFnOnce(&Cluster) -> Result<T, atoll_backup::Error>,
+    ) -> Result<T, Error> {
+        let client = Box::pin(connect_as_admin_if_possible(&self.connect)).await?;
+        let sdk = Sdk {
+            client: client.clone(),
+            timeout: self.connect.deadline.unwrap_or(REQUEST_TIMEOUT),
+        };
+        let cluster = Cluster::new(Arc::new(sdk), terminal.clone(), self.level, retry_for)?;
+        let result = terminal.show(work(&cluster)).await;
+        client.close().await;
+        Ok(result?)
+    }
+}
+
+impl Transport for Sdk {
+    fn send(
+        &self,
+        request: Request,
+        payload: Bytes,
+    ) -> BoxFuture<'_, Result<(Reply, Bytes), SendError>> {
+        Box::pin(self.client.send_raw(request, payload, self.timeout).map_err(classify))
+    }
+}
+
+fn classify(error: atoll_client::Error) -> SendError {
+    let permanent =
+        |kind, fix| SendError::Permanent(atoll_backup::Error::new(kind, error.to_string(), fix));
+    match error.failure() {
+        // During a rolling upgrade, a retry may reach a newer node.
+        _ if error.is_not_understood() => SendError::Transient(
+            "a node runs a release without backups; upgrade all nodes".to_owned(),
+        ),
+        Some(failure) => SendError::Failed(failure.clone()),
+        None if error.is_retryable() => SendError::Transient(error.to_string()),
+        None if error.kind() == atoll_client::ErrorKind::Auth => {
+            permanent(ErrorKind::Denied, "check the certificate with `atoll cert show`")
+        }
+        None => permanent(ErrorKind::Unavailable, "check `atoll status`"),
+    }
+}
+
+/// Reads bytes per second, such as `50MB` or `50MB/s`.
+pub(super) fn parse_rate(text: &str) -> Result<u64, String> {
+    match parse_size(text.trim_end_matches("/s")).map_err(|error| error.to_string())? {
+        ..RATE_MIN => Err("the lowest rate is 10kB; give a unit, such as 50MB".to_owned()),
+        rate => Ok(rate),
+    }
+}
