@@ -4,10 +4,15 @@ pub use atoll_seeded_bug::{Finder, Row as Candidate};
 
 pub(super) use atoll_seeded_bug::reached;
 
-/// The mutants of the protocol, the node and the storage engine.
+/// The mutants of the protocol, the node, the storage engine and backups.
 fn all() -> Vec<Candidate> {
-    [atoll_protocol::mutants::ROWS, atoll_node::mutants::ROWS, atoll_storage::mutants::ROWS]
-        .concat()
+    [
+        atoll_protocol::mutants::ROWS,
+        atoll_node::mutants::ROWS,
+        atoll_storage::mutants::ROWS,
+        atoll_backup::mutants::ROWS,
+    ]
+    .concat()
 }
 
 /// Every mutant that is compiled in.

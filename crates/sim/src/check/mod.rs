@@ -35,6 +35,7 @@ mod fresh;
 mod phantom_values;
 mod reply_claims;
 pub mod keyspaces;
+pub mod backups;
 mod session;
 mod superseded;
 mod view;

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 pub use check::{PlanError, Problem};
 pub use draw::{
-    ALTERATIONS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, HINTS_ALONE, LOST_DC, LOST_MACHINES,
+    ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, HINTS_ALONE, LOST_DC, LOST_MACHINES,
     LOST_NODE, MOVES, PURGES, REGROUPING, SCANS, THREE_REGIONS, TOUCHES,
 };
 pub use file::{FailureFile, FileError};
@@ -198,7 +198,7 @@ pub enum Incident {
     EmptiedFounder,
 }
 
-/// Scans, touches and changes of keyspaces under faults.
+/// Scans, touches, backups and changes of keyspaces under faults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct DataFeatures {
@@ -210,6 +210,8 @@ pub struct DataFeatures {
     pub touch_per_mille: u32,
     /// How often a keyspace is altered, dropped or restored.
     pub keyspace_changes: u32,
+    /// Backups that are attempted while a keyspace is written.
+    pub backups: u32,
 }
 
 /// Weights of the kinds of operation.

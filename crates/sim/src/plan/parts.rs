@@ -55,7 +55,9 @@ impl Plan {
             + workload.factor_changes
             + workload.elastic
             + workload.lost_machines;
-        let is_alone = others + workload.keyspaces + workload.data.keyspace_changes == 0;
+        let is_alone =
+            others + workload.keyspaces + workload.data.keyspace_changes + workload.data.backups
+                == 0;
         self.knobs.healers == Healers::All
             && match incident {
                 Incident::LostNode => is_alone && shape.nodes() >= 2,

@@ -39,9 +39,16 @@ impl Admin {
         let process = world.exec.add_process(ClockSetting::default(), prng.clone());
         let (owner, env) = world.exec.start_process(process);
         let dial = world.dialler(owner, &env)?;
+        let workload = &world.plan().workload;
         let sees_all =
-            world.plan().workload.elastic + world.plan().workload.data.keyspace_changes == 0;
+            workload.elastic + workload.data.keyspace_changes + workload.data.backups == 0;
         Some((Self { env, dial, prng, link: None, requests: 0, sees_all }, owner))
+    }
+
+    /// Another client on the same machine, for a concurrent request.
+    pub(super) fn sibling(&self) -> Self {
+        let (env, prng, dial) = (self.env.clone(), self.prng.clone(), self.dial.clone());
+        Self { env, prng, dial, link: None, ..*self }
     }
 
     /// What a node says of the cluster.

@@ -20,6 +20,7 @@ mod scaling;
 mod scans;
 mod admin;
 mod alterations;
+mod backups;
 mod passwords;
 mod rest;
 mod steering;

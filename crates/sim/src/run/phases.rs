@@ -22,6 +22,7 @@ use crate::history::{Final, Key, KeyId, Outcome};
 use crate::world::World;
 
 use super::alterations::{Altered, alter_keyspaces, check_altered};
+use super::backups::{Backups, check_backups, take_backups};
 use super::epochs::{Changes, RETRY_DELAY, change_topology, check_topology};
 use super::factors::{change_factors, check_dropped, check_factors};
 use super::keyspaces::{Deeds, check_keyspaces, create_keyspaces};
@@ -49,6 +50,7 @@ struct Done {
     deeds: Deeds,
     changes: Changes,
     altered: Altered,
+    backups: Backups,
     losses: Losses,
     incident: Doing,
 }
@@ -193,6 +195,7 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
         clients::start_scanner(client, control.clone(), draw, span);
     }
     let altered = alter_keyspaces(world, span);
+    let backups = take_backups(world, span);
     let losses = lose_machines(world, &control, span);
     let incident = begin_incident(world, span);
     world.schedule_faults();
@@ -205,13 +208,13 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     if !world.run_until(over, |_| control.is_over()) {
         world.recorder.find("I13 liveness", "a client's operation did not end".to_owned());
     }
-    Done { deeds, changes, altered, losses, incident }
+    Done { deeds, changes, altered, backups, losses, incident }
 }
 
 /// Everything heals, comes back, and is read.
 fn liveness(
     world: &mut World,
-    (keys, Done { deeds, changes, altered, losses, .. }): (&[KeyId], &Done),
+    (keys, Done { deeds, changes, altered, backups, losses, .. }): (&[KeyId], &Done),
     resting: &[BTreeMap<&'static str, usize>],
 ) {
     world.heal();
@@ -226,6 +229,7 @@ fn liveness(
     check_scans(world, keys);
     resume_moves(world);
     check_altered(world, altered);
+    check_backups(world, backups);
     check_scaling(world, changes);
     check_topology(world, changes);
     check_factors(world);

@@ -62,6 +62,7 @@ fn quiet(seed: u64) -> Plan {
                 groups: 1,
                 touch_per_mille: 200,
                 keyspace_changes: 2,
+                backups: 0,
             },
         },
         faults: Vec::new(),

@@ -28,7 +28,7 @@ type Simplification = fn(&mut Plan);
 
 /// Whatever can be usual becomes usual.
 pub(super) fn simplify(search: &mut impl Attempts) {
-    let changes: [(&str, Simplification); 20] = [
+    let changes: [(&str, Simplification); 21] = [
         ("no incident", |plan| plan.workload.incident = None),
         ("no sessions", |plan| plan.workload.sessions = 0),
         ("no hot key", |plan| plan.workload.hot_per_mille = 0),
@@ -38,6 +38,7 @@ pub(super) fn simplify(search: &mut impl Attempts) {
         ("no new keyspaces", |plan| plan.workload.keyspaces = 0),
         ("no scans", |plan| plan.workload.data.scans = 0),
         ("no touches", |plan| plan.workload.data.touch_per_mille = 0),
+        ("no backups", |plan| plan.workload.data.backups = 0),
         ("no changes of keyspaces", |plan| plan.workload.data.keyspace_changes = 0),
         ("no elastic servers", |plan| plan.workload.elastic = 0),
         ("no lost machines", |plan| plan.workload.lost_machines = 0),

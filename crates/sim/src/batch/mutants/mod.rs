@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use crate::enumerate;
 use crate::plan::{
-    ALTERATIONS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, LOST_NODE, MOVES, PURGES, REGROUPING, SCANS,
-    THREE_REGIONS, TOUCHES, Tier,
+    ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, LOST_NODE, MOVES, PURGES,
+    REGROUPING, SCANS, THREE_REGIONS, TOUCHES, Tier,
 };
 
 use super::candidates::{Candidate, reached};
@@ -33,6 +33,10 @@ pub struct Hunt {
 
 /// Kinds of trouble without which a mutant hardly ever shows. Plans for it have them for certain.
 const NEEDS: &[(&str, &[&str])] = &[
+    ("removed-key-kept", &[BACKUPS, PURGES]),
+    ("manifest-first", &[BACKUPS]),
+    ("prune-ignores-marker", &[BACKUPS]),
+    ("restore-takes-default-ttl", &[BACKUPS]),
     ("absent-is-equal", &[COLD_KEYS, "wipe"]),
     ("changed-scope-counts", &[REGROUPING]),
     ("founder-serves-at-once", &[EMPTIED_FOUNDER]),

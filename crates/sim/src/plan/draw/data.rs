@@ -1,10 +1,10 @@
-//! Scans, touches, changes of keyspaces, and keys that are rarely used.
+//! Scans, touches, backups, changes of keyspaces, and keys that are rarely used.
 
 use atoll_prng::Prng;
 
 use super::Share;
 use super::workload::small;
-use crate::plan::{Healers, Incident, Plan};
+use crate::plan::{Healers, Incident, Knobs, Plan};
 
 /// A client scans while the others write.
 pub const SCANS: &str = "scans";
@@ -15,6 +15,9 @@ pub const TOUCHES: &str = "touches";
 /// A keyspace is altered, dropped and restored, and another one is erased.
 pub const ALTERATIONS: &str = "alterations";
 
+/// A keyspace is backed up and restored, and the repository is pruned.
+pub const BACKUPS: &str = "backups";
+
 /// There are many keys, each used a few times, and some share a leaf of a Merkle tree.
 pub const COLD_KEYS: &str = "cold_keys";
 
@@ -22,6 +25,7 @@ pub const COLD_KEYS: &str = "cold_keys";
 const COLD_KEYS_PER_MILLE: u32 = 150;
 const SCANS_PER_MILLE: u32 = 300;
 const TOUCHES_PER_MILLE: u32 = 200;
+const BACKUPS_PER_MILLE: u32 = 150;
 const ALTERATIONS_PER_MILLE: u32 = 150;
 
 impl Plan {
@@ -41,6 +45,24 @@ impl Plan {
             workload.think_ms =
                 2 * self.safety_ms * u64::from(workload.clients) / u64::from(workload.operations);
             (workload.mix.get, workload.mix.blind) = (1, workload.mix.blind.max(5));
+        }
+    }
+
+    /// Only where no acknowledged write can be lost, and where the disks have space for the restored copies.
+    pub(super) fn draw_backups(&mut self, share: Share) {
+        let (mut prng, ample) =
+            (Prng::stream(self.seed, "plan/backups"), Knobs::plain(0).disk_bytes);
+        if share == Share::All {
+            self.faults.retain(|fault| !fault.kind.loses_data());
+            (self.knobs.periodic_ms, self.knobs.disk_bytes) = (None, ample);
+            (self.workload.lost_machines, self.workload.incident) = (0, None);
+        }
+        let is_durable = self.faults.iter().all(|fault| !fault.kind.loses_data())
+            && self.knobs.periodic_ms.is_none()
+            && (self.workload.lost_machines, self.workload.incident) == (0, None);
+        if is_durable && self.knobs.disk_bytes >= ample && share.draws(&mut prng, BACKUPS_PER_MILLE)
+        {
+            self.workload.data.backups = small(&mut prng, 2, 5);
         }
     }
 

@@ -3,7 +3,7 @@
 use atoll_prng::Prng;
 
 use super::workload::small;
-use super::{ALTERATIONS, ELASTIC, HINTS_ALONE, LOST_MACHINES, MOVES, PURGES, Share};
+use super::{ALTERATIONS, BACKUPS, ELASTIC, HINTS_ALONE, LOST_MACHINES, MOVES, PURGES, Share};
 use crate::plan::{FaultKind, Healers, Incident, Plan};
 
 /// A machine is lost, and there is no spare.
@@ -27,13 +27,14 @@ const INCIDENTS: [(&str, Incident, u32); 4] = [
 ];
 
 /// The faults and workloads that an incident removes from a plan.
-const DISPLACED: [&str; 11] = [
+const DISPLACED: [&str; 12] = [
     "wipe",
     "lose_part",
     "restore",
     "bit_rot",
     "misdirect",
     ALTERATIONS,
+    BACKUPS,
     ELASTIC,
     HINTS_ALONE,
     LOST_MACHINES,

@@ -28,7 +28,7 @@ use atoll_prng::Prng;
 
 use super::{DcShape, Fault, FaultKind, Healers, Knobs, Mix, Plan, Tier};
 
-pub use data::{ALTERATIONS, COLD_KEYS, SCANS, TOUCHES};
+pub use data::{ALTERATIONS, BACKUPS, COLD_KEYS, SCANS, TOUCHES};
 pub use incidents::{EMPTIED_FOUNDER, LOST_DC, LOST_NODE, REGROUPING};
 
 /// Runs of 1 000 with sloppy writes.
@@ -131,6 +131,7 @@ impl Plan {
                 SCANS,
                 TOUCHES,
                 ALTERATIONS,
+                BACKUPS,
                 COLD_KEYS,
                 THREE_REGIONS,
                 LOST_NODE,
@@ -176,6 +177,7 @@ impl Plan {
         plan.draw_data(&share);
         plan.draw_incident(&share);
         plan.draw_cold_keys(share(COLD_KEYS));
+        plan.draw_backups(share(BACKUPS));
         debug_assert_eq!(plan.check(), Ok(()), "seed {seed} draws a plan that cannot be run");
         plan
     }

@@ -1,0 +1,59 @@
+//! I27: a restore has what was acknowledged before the backup began, nothing that was deleted before, and nothing that was never written.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use atoll_protocol::time::WallTime;
+use bytes::Bytes;
+
+/// The name of the invariant.
+pub const INVARIANT: &str = "I27 a backup restores";
+
+/// The values of one key with their expiry times.
+pub type Values = BTreeMap<Bytes, Option<WallTime>>;
+
+/// The history of one value, by the clock of the machine that also takes the backups.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Life {
+    /// The expiry time that it was put with, which no run reaches.
+    pub expires_at: Option<WallTime>,
+    /// When its put was sent.
+    pub sent: WallTime,
+    /// When that was acknowledged.
+    pub acked: Option<WallTime>,
+    /// When the first write was sent that replaces it.
+    pub replacement_sent: Option<WallTime>,
+    /// When the first such write was acknowledged.
+    pub replaced: Option<WallTime>,
+}
+
+/// What is wrong with the `restored` values of a key, from a backup that ran `during` this time.
+pub fn judge(
+    written: &BTreeMap<Bytes, Life>,
+    during: &Range<WallTime>,
+    restored: &Values,
+) -> Option<String> {
+    let is_before = |at: Option<WallTime>| at.is_some_and(|at| at < during.start);
+    let is_due = |life: &Life| {
+        is_before(life.acked) && life.replacement_sent.is_none_or(|at| at > during.end)
+    };
+    if let Some((value, _)) =
+        written.iter().find(|(value, life)| is_due(life) && !restored.contains_key(*value))
+    {
+        return Some(format!("lacks {value:?}, which was acknowledged before the backup"));
+    }
+    restored.iter().find_map(|(value, expires_at)| {
+        match written.get(value).filter(|life| life.sent <= during.end) {
+            None => Some(format!("has {value:?}, which had not been written")),
+            Some(life) if is_before(life.replaced) => {
+                Some(format!("has {value:?}, which was deleted or replaced before the backup"))
+            }
+            Some(life) => (life.expires_at != *expires_at).then(|| {
+                format!(
+                    "has {value:?} with the expiry {expires_at:?} instead of {:?}",
+                    life.expires_at
+                )
+            }),
+        }
+    })
+}

@@ -1,0 +1,128 @@
+//! The simulated machine on which backups run: its clock, its links to nodes, and a store that fails and stalls.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use atoll_backup::{Event, Host, MemoryStore, SendError, Transport};
+use atoll_node::runtime::env::Env;
+use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::wire::{Reply, Request};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+
+use crate::run::admin::Admin;
+
+/// The timeout of a call to the store.
+pub(super) const STORE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The usual limit of the one-way latency of the store, in microseconds.
+const STORE_MICROS_MAX: u64 = 10_000;
+
+/// One message in this many is slow.
+const STORE_SLOW_ODDS: u64 = 20;
+
+/// The longest latency of a slow message, in microseconds: time for a whole prune, and less than half the timeout.
+const STORE_SLOW_MICROS_MAX: u64 = 400_000;
+
+/// Under faults, one message to or from the store in this many fails, and one is lost.
+const STORE_FAULT_ODDS: u64 = 600;
+
+pub(super) struct Machine {
+    pub(super) env: Env,
+    pub(super) is_healed: AtomicBool,
+    nodes: usize,
+    template: Mutex<Admin>,
+    /// Clients without a request in flight, and the node that each is connected to.
+    idle: Mutex<Vec<(Admin, usize)>>,
+}
+
+impl Machine {
+    pub(super) fn new(admin: Admin, nodes: usize) -> Arc<Self> {
+        Arc::new(Self {
+            env: admin.env.clone(),
+            is_healed: AtomicBool::new(false),
+            nodes,
+            template: Mutex::new(admin),
+            idle: Mutex::default(),
+        })
+    }
+
+    pub(super) fn has_faults(&self) -> bool {
+        !self.is_healed.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn below(&self, bound: u64) -> u64 {
+        self.template.lock().prng.below(bound)
+    }
+
+    pub(super) fn store(self: &Arc<Self>) -> MemoryStore {
+        let machine = self.clone();
+        MemoryStore::new(self.clone()).with_fault(move || match machine.below(STORE_FAULT_ODDS) {
+            0 if machine.has_faults() => Box::pin(async { Err(io::ErrorKind::StorageFull.into()) }),
+            1 if machine.has_faults() => Box::pin(std::future::pending()),
+            drawn => {
+                let micros = machine.below(if drawn % STORE_SLOW_ODDS == 0 {
+                    STORE_SLOW_MICROS_MAX
+                } else {
+                    STORE_MICROS_MAX
+                });
+                let latency = machine.sleep(Duration::from_micros(micros));
+                Box::pin(async {
+                    latency.await;
+                    Ok(())
+                })
+            }
+        })
+    }
+
+    /// One attempt at some node; `None` if it does not answer.
+    pub(super) async fn ask(&self, request: &Request, payload: Bytes) -> Option<(Reply, Bytes)> {
+        let connected = self.idle.lock().pop().filter(|_| self.below(8) > 0);
+        let (mut admin, node) = connected.unwrap_or_else(|| {
+            let mut template = self.template.lock();
+            (template.sibling(), template.prng.index(self.nodes))
+        });
+        let answer = admin.ask(node, request, payload).await?;
+        if !matches!(answer.0, Reply::Failed(_)) {
+            self.idle.lock().push((admin, node));
+        }
+        Some(answer)
+    }
+}
+
+impl Transport for Machine {
+    fn send(
+        &self,
+        request: Request,
+        payload: Bytes,
+    ) -> BoxFuture<'_, Result<(Reply, Bytes), SendError>> {
+        Box::pin(async move {
+            self.ask(&request, payload)
+                .await
+                .ok_or_else(|| SendError::Transient("no answer".to_owned()))
+        })
+    }
+}
+
+impl Host for Machine {
+    fn wall(&self) -> WallTime {
+        self.env.wall()
+    }
+
+    fn mono(&self) -> MonoTime {
+        self.env.mono()
+    }
+
+    fn sleep(&self, span: Duration) -> BoxFuture<'static, ()> {
+        self.env.sleep(span)
+    }
+
+    fn random(&self) -> u64 {
+        self.env.random_u64()
+    }
+
+    fn report(&self, _event: Event<'_>) {}
+}
