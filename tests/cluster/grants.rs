@@ -5,7 +5,7 @@ use atoll_protocol::identity::Role;
 use crate::harness::{Cli, Cluster, Outcome, name};
 
 /// The command line of the client `shop`, which has no admin certificate.
-fn shop(cluster: &Cluster) -> Cli {
+pub(crate) fn shop(cluster: &Cluster) -> Cli {
     let issued = cluster.issue(Role::Client { name: name("shop") });
     cluster.cli_with(|profile| {
         (profile.certificate, profile.key) = (issued.certificate, issued.key);
@@ -13,7 +13,7 @@ fn shop(cluster: &Cluster) -> Cli {
     })
 }
 
-async fn run(cli: &Cli, line: &str) -> Outcome {
+pub(crate) async fn run(cli: &Cli, line: &str) -> Outcome {
     cli.run(&line.split(' ').collect::<Vec<_>>()).await
 }
 

@@ -37,8 +37,8 @@ async fn merge(keyspace: &Keyspace) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn siblings_beyond_a_message_are_read_merged_and_deleted() {
+/// Two nodes, each of which took its siblings while the other was down.
+pub(crate) async fn written_apart() -> Cluster {
     let mut cluster = Cluster::start(Seats::all().await, &[("eu", 2)], &[]).await;
     cluster.cli().ok(&["keyspace", "create", "big", "--record-bytes-max", "1048576"]).await;
     cluster.kill(1);
@@ -48,6 +48,12 @@ async fn siblings_beyond_a_message_are_read_merged_and_deleted() {
     write(&cluster, "eu-1").await;
     cluster.restart(0).await;
     cluster.connected().await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn siblings_beyond_a_message_are_read_merged_and_deleted() {
+    let cluster = written_apart().await;
     let client = cluster.client().await;
     let keyspace = client.keyspace("big");
     merge(&keyspace).await;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::harness::{Cli, HAS_PYTHON_PACKAGE, ROOT, Seats, is_available, shell};
 
-const PAGES: [&str; 8] = [
+const PAGES: [&str; 9] = [
     "README.md",
     "docs/first-steps.md",
     "docs/keyspaces.md",
@@ -17,6 +17,7 @@ const PAGES: [&str; 8] = [
     "docs/http.md",
     "docs/data-modelling.md",
     "docs/python.md",
+    "docs/backups.md",
 ];
 
 const INSTALLERS: [&str; 7] =

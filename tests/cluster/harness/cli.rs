@@ -1,6 +1,6 @@
 //! One run of the binary.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -13,6 +13,7 @@ use super::PATIENCE;
 pub(crate) struct Cli {
     directory: PathBuf,
     profile: Option<PathBuf>,
+    variables: Vec<(&'static str, OsString)>,
 }
 
 /// How a run ended.
@@ -27,12 +28,18 @@ pub(crate) struct Outcome {
 impl Cli {
     /// Runs in `directory`, without a profile.
     pub(crate) fn new(directory: &Path) -> Self {
-        Self { directory: directory.to_path_buf(), profile: None }
+        Self { directory: directory.to_path_buf(), profile: None, variables: Vec::new() }
     }
 
     /// The same with this profile.
     pub(crate) fn with_profile(self, profile: PathBuf) -> Self {
         Self { profile: Some(profile), ..self }
+    }
+
+    /// The same with an environment variable.
+    pub(crate) fn with_env(mut self, name: &'static str, value: impl Into<OsString>) -> Self {
+        self.variables.push((name, value.into()));
+        self
     }
 
     /// Runs `atoll` with `arguments` to its end.
@@ -65,6 +72,15 @@ impl Cli {
         {
             command.env_remove(variable);
         }
+        for (name, _) in std::env::vars_os() {
+            if ["AWS_", "ATOLL_BACKUP_"]
+                .iter()
+                .any(|prefix| name.to_string_lossy().starts_with(prefix))
+            {
+                command.env_remove(name);
+            }
+        }
+        command.envs(self.variables.clone());
         command.env("HOME", &self.directory).current_dir(&self.directory).args(arguments);
         if let Some(profile) = &self.profile {
             command.env("ATOLL_PROFILE", profile);
