@@ -4,13 +4,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use atoll_client::Level;
+use futures_util::future::try_join_all;
 use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, key, median};
 use tokio::process::Command;
 
 use crate::RunArguments;
-
-/// HTTP/2 connections, which share the requests in flight.
-const HTTP2_CONNECTIONS: usize = 2;
 
 pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {
     let RunArguments { under_way, keys, value_bytes, seconds, rounds, .. } = *arguments;
@@ -19,9 +17,12 @@ pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> R
         cluster.command(&["status"]).await?,
         cluster.command(&["password", "create", "bench"]).await?,
     );
-    let url = status["nodes"][0]["http"].as_str().ok_or("the node has no HTTP gateway")?;
+    let nodes = status["nodes"].as_array().into_iter().flatten();
+    let urls: Vec<&str> = nodes
+        .map(|node| node["http"].as_str().ok_or("a node has no HTTP gateway"))
+        .collect::<Result<_, _>>()?;
     let password = created["password"].as_str().ok_or("no password")?;
-    println!("get      SDK/s  HTTP/2/s  ratio  HTTP/1.1/s  ratio");
+    println!("get    nodes   SDK/s  HTTP/2/s  ratio  HTTP/1.1/s  ratio");
     for level in [Level::One, Level::Quorum] {
         let span = Duration::from_secs(seconds);
         let lap = Loop {
@@ -34,30 +35,33 @@ pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> R
         };
         lap.fill(&mut askers).await?;
         let (file, line) = (arguments.dir.join("urls"), |number| {
-            format!("{url}/v1/keyspaces/default/keys/{}?level={level}\n", key(number))
+            format!("http://base/v1/keyspaces/default/keys/{}?level={level}\n", key(number))
         });
         std::fs::write(&file, String::from_iter((0..keys).map(line)))?;
-        let (mut sdk, mut http2, mut http1) = (Vec::new(), Vec::new(), Vec::new());
-        for _ in 0..rounds {
-            sdk.push(lap.run(&mut askers).await?.rate());
-            let streams = under_way.div_ceil(HTTP2_CONNECTIONS);
-            http2.push(
-                h2load(
-                    &format!("-D {seconds} -c {HTTP2_CONNECTIONS} -m {streams}"),
-                    &file,
-                    password,
-                )
-                .await?,
+        for asked in [&urls[..1], &urls] {
+            let (each, mut measured) = (under_way / asked.len(), Vec::new());
+            let load = async |options: &str| {
+                let loads = asked
+                    .iter()
+                    .map(|url| h2load(format!("-D {seconds} -B {url} {options}"), &file, password));
+                Ok::<f64, Failure>(try_join_all(loads).await?.iter().sum())
+            };
+            for _ in 0..rounds {
+                measured.push([
+                    lap.run(&mut askers).await?.rate(),
+                    load(&format!("-m {each}")).await?,
+                    load(&format!("--h1 -c {each}")).await?,
+                ]);
+            }
+            let [sdk, http2, http1] =
+                [0, 1, 2].map(|at| median(measured.iter().map(|rates| rates[at])));
+            println!(
+                "{level:<6} {:>5} {sdk:>7.0} {http2:>9.0} {:>6.2} {http1:>11.0} {:>6.2}",
+                asked.len(),
+                http2 / sdk,
+                http1 / sdk
             );
-            http1
-                .push(h2load(&format!("-D {seconds} --h1 -c {under_way}"), &file, password).await?);
         }
-        let [sdk, http2, http1] = [sdk, http2, http1].map(median);
-        println!(
-            "{level:<6} {sdk:>7.0} {http2:>9.0} {:>6.2} {http1:>11.0} {:>6.2}",
-            http2 / sdk,
-            http1 / sdk
-        );
     }
     let mut python = Command::new("python3");
     python
@@ -72,7 +76,7 @@ pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> R
 }
 
 /// Requests per second. Any response but a success is an error.
-async fn h2load(options: &str, urls: &Path, password: &str) -> Result<f64, Failure> {
+async fn h2load(options: String, urls: &Path, password: &str) -> Result<f64, Failure> {
     let mut command = Command::new("h2load");
     command
         .args(options.split(' '))

@@ -3,6 +3,7 @@
 //!
 //! Client and nodes share the machine, as the two sides of the ceiling do. Rounds alternate, and medians are printed.
 
+mod backups;
 mod calls;
 mod clients;
 mod scans;
@@ -86,6 +87,8 @@ enum Scene {
     Scans,
     /// Three nodes, RF 3, gets over HTTP and from Python; only if it is named
     Clients,
+    /// Three nodes, RF 3, backups, a restore, and requests beside a backup; only if it is named
+    Backups,
 }
 
 /// One request, and how much of which ceiling it is to reach.
@@ -138,7 +141,7 @@ async fn run(arguments: &RunArguments) -> Result<(), Failure> {
         println!(
             "request              allocations: client   nodes  clock readings: client   nodes"
         );
-    } else if !matches!(arguments.scenes[..], [Scene::Scans | Scene::Clients]) {
+    } else if !matches!(arguments.scenes[..], [Scene::Scans | Scene::Clients | Scene::Backups]) {
         println!(
             "request               rate/s   p50 us   p99 us  CPU us  errors  ceiling/s  ceiling p99 us  ratio  p99 ratio"
         );
@@ -158,7 +161,7 @@ impl Scene {
     fn requests(self) -> Vec<Request> {
         let (put, get) = (Asked::Put, Asked::Get);
         match self {
-            Self::Scans | Self::Clients => Vec::new(),
+            Self::Scans | Self::Clients | Self::Backups => Vec::new(),
             Self::Node => vec![Request {
                 name: "get ONE, 1 node",
                 asked: get,
@@ -202,6 +205,7 @@ async fn measure(arguments: &RunArguments, scene: Scene) -> Result<(), Failure> 
     cluster.configure("storage", &settings).await?;
     let measured = match scene {
         Scene::Scans => scans::measure(arguments, &cluster).await,
+        Scene::Backups => backups::measure(arguments, &cluster).await,
         Scene::Clients => clients::measure(arguments, &cluster).await,
         _ => measure_cluster(arguments, scene, &cluster).await,
     };

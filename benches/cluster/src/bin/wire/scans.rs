@@ -12,10 +12,10 @@ use crate::{FRAME_BYTES, RunArguments};
 const PAGE_BYTES: usize = 768 * 1_024;
 
 /// Requests a second beside a scan.
-const RATE: f64 = 2_000.0;
+pub(crate) const RATE: f64 = 2_000.0;
 
 /// Time for the flushes and compactions that follow the filling.
-const SETTLE: Duration = Duration::from_secs(20);
+pub(crate) const SETTLE: Duration = Duration::from_secs(20);
 
 pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {
     let RunArguments { keys, value_bytes, rounds, .. } = *arguments;
@@ -92,7 +92,7 @@ async fn scan(
     Ok(bytes as f64 / 1e6 / began.elapsed().as_secs_f64())
 }
 
-fn p99(run: &Run) -> Result<f64, Failure> {
+pub(crate) fn p99(run: &Run) -> Result<f64, Failure> {
     match &run.error {
         None => Ok(run.micros.value_at_quantile(0.99) as f64),
         Some(error) => Err(format!("{} requests failed: {error}", run.errors).into()),
@@ -100,7 +100,7 @@ fn p99(run: &Run) -> Result<f64, Failure> {
 }
 
 /// Of the first figures, of the second ones, and of their ratios.
-fn medians(both: &[(f64, f64)]) -> (f64, f64, f64) {
+pub(crate) fn medians(both: &[(f64, f64)]) -> (f64, f64, f64) {
     let of = |what: fn(&(f64, f64)) -> f64| median(both.iter().map(what));
     (of(|of| of.0), of(|of| of.1), of(|of| of.0 / of.1))
 }

@@ -1,0 +1,181 @@
+//! Backups to a folder against `atoll export`, restores against puts, and the latency of requests beside a backup.
+
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use atoll_client::Level;
+use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, median, pause};
+use serde_json::Value;
+use tokio::process::Command;
+
+use crate::RunArguments;
+use crate::scans::{RATE, SETTLE, medians, p99};
+
+/// Puts in flight for the rival of a restore: as many as a restore has.
+const PUTS_IN_FLIGHT: u64 = 512;
+
+/// Time between two samples of a command's memory.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Runs commands in the benchmark's folder.
+struct Shell {
+    atoll: PathBuf,
+    dir: PathBuf,
+}
+
+/// A finished command.
+struct Timed {
+    seconds: f64,
+    /// Peak resident memory in MiB after half of the time, and at the end.
+    peak_mib: [u64; 2],
+}
+
+pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {
+    let RunArguments { keys, value_bytes, rounds, seconds, .. } = *arguments;
+    let shell = Shell { atoll: arguments.atoll.canonicalize()?, dir: arguments.dir.clone() };
+    shell.run("backup keygen key").await?;
+    let lap = Loop {
+        asked: Asked::Put,
+        level: Level::Quorum,
+        askers: PUTS_IN_FLIGHT,
+        keys,
+        value_bytes,
+        span: Duration::from_secs(seconds),
+    };
+    let (mut askers, began) =
+        (AtollAsker::deal(&[cluster.client().await?], lap.askers), Instant::now());
+    lap.fill(&mut askers).await?;
+    let put_seconds = began.elapsed().as_secs_f64();
+    pause(SETTLE).await;
+    let (mut against_export, mut against_full, mut bytes, mut memory) =
+        (Vec::new(), Vec::new(), Vec::new(), [0; 2]);
+    for _ in 0..rounds {
+        let export = shell.run("export --fast --level QUORUM").await?;
+        let (full, full_bytes) = shell.full_backup().await?;
+        Loop { keys: keys / 100, ..lap.clone() }.fill(&mut askers).await?;
+        // Until the nodes count as idle again.
+        pause(Duration::from_secs(1)).await;
+        let (incremental, added_bytes) = shell.backup().await?;
+        against_export.push((export.seconds, full.seconds));
+        against_full.push((incremental.seconds, full.seconds));
+        bytes.push(added_bytes / full_bytes);
+        memory = memory.max(full.peak_mib);
+    }
+    let ((export, full, ratio), (incremental, _, share)) =
+        (medians(&against_export), medians(&against_full));
+    println!(
+        "full backup: {full:.2} s, export {export:.2} s, ratio of rates {ratio:.2}; peak MiB halfway and at the end: {memory:?}"
+    );
+    println!(
+        "1% changed: {incremental:.2} s, {:.0}% of the time, {:.2}% of the bytes",
+        share * 100.0,
+        median(bytes) * 100.0
+    );
+    for asked in [Asked::Get, Asked::Put] {
+        beside_requests(&shell, &Loop { asked, ..lap.clone() }, &mut askers, rounds, full).await?;
+    }
+    let Timed { seconds, peak_mib } =
+        shell.run("backup restore repository --key-file key --as copy").await?;
+    println!(
+        "restore: {seconds:.1} s, puts {put_seconds:.1} s, ratio of rates {:.2}; peak MiB halfway and at the end: {peak_mib:?}",
+        put_seconds / seconds
+    );
+    Ok(())
+}
+
+/// Sends requests for as long as a full backup runs. The lap in which it ends is not counted.
+async fn beside_requests(
+    shell: &Shell,
+    lap: &Loop,
+    askers: &mut Vec<AtollAsker>,
+    rounds: usize,
+    idle_seconds: f64,
+) -> Result<(), Failure> {
+    let (mut both, mut shares) = (Vec::new(), Vec::new());
+    for _ in 0..rounds {
+        let (calm, mut beside) = (p99(&lap.run_at(RATE, askers).await?)?, Vec::new());
+        let has_ended = std::cell::Cell::new(false);
+        let backup = async { shell.full_backup().await.inspect(|_| has_ended.set(true)) };
+        let requests = async {
+            while let run = lap.run_at(RATE, askers).await?
+                && !has_ended.get()
+            {
+                beside.push(p99(&run)?);
+            }
+            if beside.is_empty() {
+                Err("the backup ended within one lap: raise --keys".into())
+            } else {
+                Ok(())
+            }
+        };
+        let ((backup, _), ()) = tokio::try_join!(backup, requests)?;
+        both.push((median(beside), calm));
+        shares.push(idle_seconds / backup.seconds);
+    }
+    let (beside, calm, ratio) = medians(&both);
+    println!(
+        "{:?} beside a backup at {:.2} of its idle rate: p99 {beside:.0} us, calm {calm:.0} us, ratio {ratio:.2}",
+        lap.asked,
+        median(shares)
+    );
+    Ok(())
+}
+
+impl Shell {
+    async fn full_backup(&self) -> Result<(Timed, f64), Failure> {
+        let repository = self.dir.join("repository");
+        if repository.exists() {
+            tokio::fs::remove_dir_all(repository).await?;
+        }
+        self.backup().await
+    }
+
+    /// Also returns the uploaded bytes.
+    async fn backup(&self) -> Result<(Timed, f64), Failure> {
+        let timed = self.run("backup create repository --key-file key -o json").await?;
+        let report: Value = serde_json::from_slice(&fs::read(self.dir.join("stdout"))?)?;
+        Ok((timed, report["backup"]["uploaded_bytes"].as_f64().ok_or("the report has no size")?))
+    }
+
+    async fn run(&self, line: &str) -> Result<Timed, Failure> {
+        let mut command = Command::new(&self.atoll);
+        command
+            .args(line.split(' '))
+            .current_dir(&self.dir)
+            .env("ATOLL_PROFILE", "cluster/client.toml");
+        command
+            .stdout(File::create(self.dir.join("stdout"))?)
+            .stderr(Stdio::piped())
+            .kill_on_drop(true);
+        let (began, child, mut samples) = (Instant::now(), command.spawn()?, vec![0]);
+        let status = format!("/proc/{}/status", child.id().unwrap_or(0));
+        let mut ended = Box::pin(child.wait_with_output());
+        let output = loop {
+            match tokio::time::timeout(SAMPLE_INTERVAL, &mut ended).await {
+                Ok(output) => break output?,
+                Err(_) => samples.extend(peak_mib(&status)),
+            }
+        };
+        if !output.status.success() {
+            return Err(format!("atoll {line}: {}", String::from_utf8_lossy(&output.stderr)).into());
+        }
+        Ok(Timed {
+            seconds: began.elapsed().as_secs_f64(),
+            peak_mib: [samples[samples.len() / 2], samples[samples.len() - 1]],
+        })
+    }
+}
+
+fn peak_mib(status: &str) -> Option<u64> {
+    let kib: u64 = fs::read_to_string(status)
+        .ok()?
+        .split_once("VmHWM:")?
+        .1
+        .split_whitespace()
+        .next()?
+        .parse()
+        .ok()?;
+    Some(kib >> 10)
+}
