@@ -25,7 +25,6 @@ mod data;
 mod demo;
 mod dev;
 mod exit;
-mod exported;
 mod explain;
 mod suggestions;
 mod fault;
@@ -129,7 +128,7 @@ fn execute(command: Command, console: &mut Console) -> Result<(), Error> {
             Command::Touch(args) => data::touch(args, console).await,
             Command::Scan(args) => data::scan(args, console).await,
             Command::Export(args) => data::export(args, console).await,
-            Command::Load(args) => load::load(args, console).await,
+            Command::Load(args) => load::load(args, &RealEnv::create(), console).await,
             Command::Status(args) => status::status(args, console).await,
             Command::Ring(args) => ring::ring(args, console).await,
             Command::Topology(args) => topology::topology(args, console).await,

@@ -1,29 +1,40 @@
-//! `atoll export`: keys with all their values as rows, which `atoll load` reads back.
+//! `atoll export`: writes keys with all their values as rows that `atoll load` reads back.
 //!
 //! Invariants
-//! - Rows go out page by page: memory does not grow with the keyspace.
-//! - If a page fails, what was printed is whole, and the error says how to go on.
+//! - Rows are written page by page, so memory does not grow with the keyspace.
+//! - If a page fails, stdout has only complete rows and the error says how to resume. A `--file` stays unchanged.
 
-use atoll_client::{Cursor, Item};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use atoll_client::{Cursor, Item, Scan, Value};
+use atoll_rows::{AtomicFile, ExpiringValue, ExportFormat, Exporter};
 use clap::{Args, ValueEnum};
 
 use super::scan::WhichArgs;
 use crate::cli::common::ConnectArgs;
 use crate::cli::context::connect_for;
 use crate::cli::exit::Error;
-use crate::cli::exported::ExportedRow;
-use crate::cli::output::counted;
-use crate::cli::output::{Console, brief};
+use crate::cli::output::{Console, brief, counted};
 use crate::cli::retry;
+
+/// A prefix with one of these extensions that matches no key was meant as the output file.
+const FILE_EXTENSIONS: [&str; 5] = ["jsonl", "ndjson", "json", "csv", "tsv"];
 
 /// Write keys and values as rows that `atoll load` reads back, siblings and expiry included
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ExportArgs {
     #[command(flatten)]
     which: WhichArgs,
-    /// Output format
-    #[arg(long, value_enum, ignore_case = true, default_value_t = ExportFormat::Jsonl)]
-    format: ExportFormat,
+    /// Output file, replaced atomically when the export is complete [default: stdout]
+    #[arg(long, value_name = "FILE", conflicts_with = "after")]
+    file: Option<PathBuf>,
+    /// Output format [default: jsonl, or csv for a --file that ends in .csv]
+    #[arg(long, value_enum, ignore_case = true)]
+    format: Option<FormatArg>,
+    /// Put an apostrophe before CSV cells that a spreadsheet would run as formulas; `atoll load` removes it
+    #[arg(long)]
+    escape_formulas: bool,
     /// Resume an earlier export from this cursor
     #[arg(long, value_name = "CURSOR")]
     after: Option<Cursor>,
@@ -33,82 +44,127 @@ pub(in crate::cli) struct ExportArgs {
 
 /// How rows are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum ExportFormat {
+enum FormatArg {
     /// One JSON object per line.
     Jsonl,
     /// Comma-separated values with a header.
     Csv,
 }
 
+/// An export in progress.
+struct Export {
+    scan: Scan,
+    exporter: Exporter,
+    /// The position after the last complete page.
+    cursor: Option<Cursor>,
+}
+
 /// `atoll export`.
 pub(in crate::cli) async fn export(args: ExportArgs, console: &mut Console) -> Result<(), Error> {
-    let ExportArgs { which, format, after, connect: how } = args;
-    let client = connect_for(&how, &which.keyspace.keyspace).await?;
+    let exporter = Exporter::new(args.format()?);
+    let ExportArgs { which, file, after, connect: how, .. } = args;
     let name = which.keyspace.keyspace.clone();
-    let mut scan = which.into_scan(&client.keyspace(name.as_str()));
-    if format == ExportFormat::Csv && after.is_none() {
-        console.data("key,value,atoll")?;
-    }
-    let (mut cursor, mut rows) = (after, 0_u64);
-    loop {
-        if let Some(cursor) = &cursor {
-            scan = scan.after(cursor.clone());
-        }
-        let page = match retry::page(&scan).await {
-            Ok(page) => page,
-            Err(error) => {
-                console.flush()?;
-                if let Some(cursor) = cursor {
-                    console.talk(format!(
-                        "{} written; the rest: --after {cursor}",
-                        counted(rows, "row")
-                    ));
-                }
-                return Err(Error::read(error));
-            }
-        };
-        cursor = page.cursor().cloned();
-        for item in page.items() {
-            rows += u64::from(print(item, format, console)?);
-        }
-        if cursor.is_none() {
-            break;
-        }
-    }
+    let prefix = which.prefix.clone().filter(|_| after.is_none());
+    let client = connect_for(&how, &name).await?;
+    let scan = which.into_scan(&client.keyspace(name.as_str()));
+    let mut export = Export { scan, exporter, cursor: after };
+    let result = match file.as_deref().filter(|path| path.as_os_str() != "-") {
+        Some(path) => export.write_file(path).await,
+        None => export.print(console).await,
+    };
     client.close().await;
-    console.flush()?;
+    result?;
+    let (rows, formulas) = (export.exporter.rows(), export.exporter.formulas());
+    if let Some(prefix) = prefix.filter(|_| rows == 0) {
+        let what = format!("found no key with the prefix `{}`", prefix.display());
+        if file.is_none() && has_extension(Path::new(&prefix), &FILE_EXTENSIONS) {
+            let fix = format!("to write to that file, pass --file {}", prefix.display());
+            return Err(Error::usage(what, fix));
+        }
+        console.talk(format!("warning: {what}"));
+    }
+    if formulas > 0 {
+        let cells = counted(formulas, "cell");
+        console.talk(format!(
+            "warning: a spreadsheet would run {cells} as a formula; --escape-formulas prevents that"
+        ));
+    }
     console.talk(format!("exported {} of keyspace `{name}`", counted(rows, "row")));
     Ok(())
 }
 
-/// Prints the row of a key; whether it has one.
-fn print(item: &Item, format: ExportFormat, console: &mut Console) -> Result<bool, Error> {
-    let values = item.versions().values().iter();
-    if values.map(|value| value.bytes().len() as u64).sum::<u64>() < item.value_bytes() {
+impl ExportArgs {
+    fn format(&self) -> Result<ExportFormat, Error> {
+        let is_named_csv = self.file.as_deref().is_some_and(|file| has_extension(file, &["csv"]));
+        let is_csv = self.format.map_or(is_named_csv, |format| format == FormatArg::Csv);
+        match (is_csv, self.escape_formulas) {
+            (true, true) => Ok(ExportFormat::EscapedCsv),
+            (true, false) => Ok(ExportFormat::Csv),
+            (false, false) => Ok(ExportFormat::Jsonl),
+            (false, true) => {
+                Err(Error::usage("--escape-formulas applies only to CSV", "add --format csv"))
+            }
+        }
+    }
+}
+
+impl Export {
+    async fn write_file(&mut self, path: &Path) -> Result<(), Error> {
+        let failed = |error| Error::io(format!("write {}", path.display()))(error);
+        let mut file = AtomicFile::create(path).map_err(failed)?;
+        self.write(&mut file, failed).await?;
+        file.commit().map_err(failed)
+    }
+
+    async fn print(&mut self, console: &mut Console) -> Result<(), Error> {
+        let result = self.write(console.writers().0, Error::Output).await;
+        console.flush()?;
+        if let (Err(Error::Client { .. }), Some(cursor)) = (&result, &self.cursor) {
+            let rows = counted(self.exporter.rows(), "row");
+            console.talk(format!("{rows} written; the rest: --after {cursor}"));
+        }
+        result
+    }
+
+    async fn write(
+        &mut self,
+        out: &mut dyn Write,
+        failed: impl Fn(io::Error) -> Error,
+    ) -> Result<(), Error> {
+        if self.cursor.is_none() {
+            out.write_all(self.exporter.header()).map_err(&failed)?;
+        }
+        loop {
+            if let Some(cursor) = &self.cursor {
+                self.scan = self.scan.clone().after(cursor.clone());
+            }
+            let page = retry::page(&self.scan).await.map_err(Error::read)?;
+            for item in page.items() {
+                self.exporter.write(out, item.key(), values(item)?).map_err(&failed)?;
+            }
+            self.cursor = page.cursor().cloned();
+            if self.cursor.is_none() {
+                return Ok(());
+            }
+        }
+    }
+}
+
+/// All values of a key.
+fn values(item: &Item) -> Result<Vec<ExpiringValue>, Error> {
+    let values = item.versions().values();
+    if values.iter().map(|value| value.bytes().len() as u64).sum::<u64>() < item.value_bytes() {
         let what = format!("the siblings of `{}` are too long for one answer", brief(item.key()));
         return Err(Error::usage(
             what,
             "merge them with `atoll get` and `atoll put --context`, and export again",
         ));
     }
-    let Some(row) = ExportedRow::of(item.key(), item.versions()) else { return Ok(false) };
-    match format {
-        ExportFormat::Jsonl => console.line(&row)?,
-        ExportFormat::Csv => {
-            let rest = row.rest.as_ref().map(serde_json::to_string).transpose();
-            let rest = rest.map_err(|error| Error::Output(error.into()))?.unwrap_or_default();
-            let line = [row.key, row.value, rest].map(|field| quoted(&field)).join(",") + "\n";
-            console.bytes(line.as_bytes())?;
-        }
-    }
-    Ok(true)
+    let convert =
+        |of: &Value| ExpiringValue { value: of.bytes().clone(), expires_at: of.expires_at() };
+    Ok(values.iter().map(convert).collect())
 }
 
-/// A field of CSV, in quotes unless it is a plain word.
-fn quoted(field: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:/@+".contains(&byte);
-    if !field.is_empty() && field.bytes().all(is_plain) {
-        return field.to_owned();
-    }
-    format!("\"{}\"", field.replace('"', "\"\""))
+fn has_extension(path: &Path, extensions: &[&str]) -> bool {
+    path.extension().is_some_and(|found| extensions.iter().any(|it| found.eq_ignore_ascii_case(it)))
 }

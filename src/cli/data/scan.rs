@@ -61,7 +61,7 @@ pub(super) enum Shown {
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct WhichArgs {
     /// Literal key prefix, not a pattern [default: all keys]
-    prefix: Option<OsString>,
+    pub(super) prefix: Option<OsString>,
     #[command(flatten)]
     pub(super) keyspace: KeyspaceArg,
     /// Start key (inclusive)

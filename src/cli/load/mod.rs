@@ -1,13 +1,12 @@
 //! `atoll load`: a file of rows into a keyspace, all of it or, after a stop, the rest of it.
 //!
 //! ```text
-//! input.rs ─▶ text.rs ─▶ layout.rs ─▶ records/, table.rs or json/ ─▶ survey.rs ─▶ order.rs ─▶ write.rs
-//! bytes       UTF-8      which way    rows                           any wrong?   one key     puts
-//!                                                                                 in turn     progress.rs
+//! reading.rs ─▶ atoll_rows ─▶ order.rs ─────────▶ write.rs ─▶ progress.rs
+//! options       valid rows    one row per key     puts        checkpoint
 //! ```
 //!
 //! 1. Connect, and learn the keyspace's limits.
-//! 2. Read everything once (`source.rs`). If a row cannot be stored, say which and why, and load nothing.
+//! 2. Read everything once. If a row cannot be stored, say which and why, and load nothing.
 //! 3. Find out whether an earlier run of the same load got somewhere.
 //! 4. Read it again, and write every row that is not done.
 //!
@@ -15,30 +14,25 @@
 //! - Nothing is written unless every row can be, or the others go to a file.
 //! - Afterwards each key has the value of its last row. Loading a file again changes nothing that reads show.
 
-mod input;
-mod json;
-mod layout;
-mod lines;
-mod names;
 mod order;
 mod progress;
-mod records;
-mod redis;
-mod row;
-mod source;
-mod survey;
-mod table;
-mod text;
+mod reading;
 mod write;
 
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use atoll_client::{
-    Client, Error as ClientError, Invalid, KeyspaceDefinition, Level, ProfileFile, find_profile,
+    Client, Conflict, Error as ClientError, Invalid, KeyspaceDefinition, Level, ProfileFile,
+    find_profile,
 };
+use atoll_node::runtime::env::Env;
 use atoll_protocol::ids::Name;
+use atoll_protocol::limits::{KEY_BYTES_MAX, PAYLOAD_BYTES_MAX, SIBLINGS_MAX};
+use atoll_protocol::units::parse_positive_span;
+use atoll_rows::{Input, Lasting, Limits, Skip, Source};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::task::block_in_place;
@@ -46,15 +40,13 @@ use tokio::task::block_in_place;
 use super::common::{ConnectArgs, KeyspaceArg};
 use super::context::connect_for;
 use super::exit::Error;
-use super::output::counted;
-use super::output::{Console, span};
-use input::{Lasting, is_stdin};
-use layout::{FileFormat, Hint, Wanted};
-use names::Names;
+use super::output::{Console, counted, escape, span};
 use progress::{Fingerprint, LoadIdentity, ProgressFile, Start};
-use source::{Extra, Reading, Source};
-use text::Charset;
-use write::{Loader, read_ahead};
+use reading::ReadingArgs;
+use write::{Loader, Totals, now, read_ahead};
+
+/// Longest row in a file, 100 MiB. An export writes a byte of a key's siblings as up to six; the rest is for the key and metadata.
+const ROW_TEXT_BYTES_MAX: usize = 6 * PAYLOAD_BYTES_MAX + 4 * 1_024 * 1_024;
 
 /// Deadline of a put unless the command line says otherwise: a load can wait longer than a person.
 const DEADLINE_DEFAULT: Duration = Duration::from_secs(10);
@@ -65,8 +57,11 @@ const BAR: &str = "{bar:40} {human_pos}/{human_len} rows  {per_sec}  {eta} left"
 /// Load rows from a file or a pipe: CSV, TSV, JSON, or an export of another store
 #[derive(Debug, Args)]
 pub(super) struct LoadArgs {
-    /// Input file with `key` and `value` columns or fields, or - for stdin; may be compressed with gzip or zstd
+    /// Input file with `key` and `value` columns or fields, a Redis append-only directory, or - for stdin; may be compressed with gzip or zstd
     file: PathBuf,
+    /// Time to live for values without an expiry of their own, such as 7d [default: the keyspace's TTL]
+    #[arg(long, value_name = "DURATION", value_parser = parse_positive_span)]
+    ttl: Option<Duration>,
     #[command(flatten)]
     reading: ReadingArgs,
     #[command(flatten)]
@@ -84,88 +79,91 @@ pub(super) struct LoadArgs {
     connect: ConnectArgs,
 }
 
-/// How the input is read, where that cannot be seen from it.
-#[derive(Debug, Args)]
-#[command(next_help_heading = "Reading")]
-struct ReadingArgs {
-    /// Input format [default: detected from the content]
-    #[arg(long, value_enum, ignore_case = true)]
-    format: Option<FileFormat>,
-    /// Text encoding, such as windows-1252, or `bytes` to load values unchanged [default: detected from the content]
-    #[arg(long, value_name = "NAME")]
-    encoding: Option<Charset>,
-    /// Column or field that contains the key
-    #[arg(long, value_name = "NAME", default_value = "key")]
-    key_field: String,
-    /// Column or field that contains the value
-    #[arg(long, value_name = "NAME", default_value = "value")]
-    value_field: String,
-    /// Column names for a file without a header, such as key,value
-    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
-    columns: Option<Vec<String>>,
-    /// Reject files with columns or fields other than key and value
-    #[arg(long)]
-    strict: bool,
-    /// Write rejected rows to this file, with line number and reason, and load the rest
-    #[arg(long, value_name = "FILE")]
-    rejects: Option<PathBuf>,
+/// The rows that an earlier run has dealt with.
+#[derive(Clone, Copy, Debug, Default)]
+struct Resumed {
+    rows: u64,
+    /// How many of them have expired.
+    expired: u64,
 }
 
 /// `atoll load`.
-pub(super) async fn load(args: LoadArgs, console: &mut Console) -> Result<(), Error> {
-    let LoadArgs { file, reading, keyspace, level, concurrency, progress, connect: mut how } = args;
+pub(super) async fn load(args: LoadArgs, env: &Env, console: &mut Console) -> Result<(), Error> {
+    let LoadArgs { file, reading, keyspace, ttl, level, concurrency, progress, connect: mut how } =
+        args;
     how.deadline.get_or_insert(DEADLINE_DEFAULT);
     let client = connect_for(&how, &keyspace.keyspace).await?;
     let (cluster, definition) = find_keyspace(&client, &keyspace.keyspace).await?;
-    let reading = reading.into_reading(file.clone());
-    let record_bytes_max = definition.record_bytes_max;
-    let source = block_in_place(|| Source::prepare(&reading, record_bytes_max))?;
-    for remark in &source.remarks {
-        console.talk(remark);
+    let source = Arc::new(block_in_place(|| prepare(&file, reading, &definition, now(env)))?);
+    for remark in source.remarks() {
+        console.talk(escape(&remark));
     }
+    if let (Conflict::Lww, rows @ 1..) = (definition.conflict, source.rows_with_siblings()) {
+        let rows = counted(rows, "row");
+        console.talk(format!(
+            "warning: siblings in {rows} are dropped: an lww keyspace keeps one value per key"
+        ));
+    }
+    let content = block_in_place(|| source.input().open_raw().and_then(Fingerprint::of));
     let identity = LoadIdentity {
         cluster: cluster.to_string(),
         ca: fingerprint_ca(&how)?,
         keyspace: definition.name.to_string(),
-        content: source.content.clone(),
-        manner: Fingerprint::of(source.manner().as_bytes())
+        content: content.map_err(Error::io(format!("read {}", file.display())))?,
+        manner: Fingerprint::of(format!("{} {ttl:?}", source.settings()).as_bytes())
             .map_err(Error::io("hash a text"))?
             .hash()
             .to_owned(),
     };
     let keyspace = client.keyspace(definition.name.as_str());
-    let (progress, first) = match begin_progress(progress, &file, &source, &identity, console)? {
-        Some((progress, rows)) => {
-            let first = confirm(rows, &source, &keyspace, console).await?;
-            (Some(progress), first)
-        }
-        None => (None, 0),
-    };
-    let total = source.found.rows;
-    let bar = progress_bar(total)?;
-    let rows = source.rows().map_err(Error::io(format!("read {}", file.display())))?;
-    let loader = Loader { keyspace, level, concurrency: usize::from(concurrency) };
-    let loaded = loader.run(read_ahead(rows, first), first, progress.as_ref(), &bar).await;
+    let (progress, done) = begin_progress(progress, &file, &source, &identity, console)?.unzip();
+    let resumed = confirm(done.unwrap_or(0), &source, &keyspace, now(env), console).await?;
+    let bar = progress_bar(source.counts().valid)?;
+    let loader = Loader { env, keyspace, ttl, level, concurrency: usize::from(concurrency) };
+    let batches = read_ahead(Arc::clone(&source), resumed.rows);
+    let totals = loader.run(batches, resumed.rows, progress.as_ref(), &bar).await;
     bar.finish_and_clear();
     client.close().await;
-    let siblings = loaded?;
+    let totals = totals?;
     progress.map_or(Ok(()), ProgressFile::finish)?;
-    report(&definition, (total, first), siblings, bar.elapsed(), console);
+    report(&definition.name, &source, resumed, totals, bar.elapsed(), console);
     Ok(())
 }
 
-impl ReadingArgs {
-    fn into_reading(self, path: PathBuf) -> Reading {
-        let names = Names { key: self.key_field, value: self.value_field };
-        let hint = Hint::of(&path);
-        Reading {
-            path,
-            charset: self.encoding,
-            wanted: Wanted { format: self.format, names, hint, columns: self.columns },
-            extra: if self.strict { Extra::Refused } else { Extra::Ignored },
-            rejects: self.rejects,
+impl From<atoll_rows::Error> for Error {
+    fn from(error: atoll_rows::Error) -> Self {
+        match error {
+            atoll_rows::Error::Io { action, source } => Self::Io { action, source },
+            atoll_rows::Error::Refused { what, fixes } => Self::Usage {
+                what: escape(&what),
+                fixes: fixes.iter().map(|fix| escape(fix)).collect(),
+            },
         }
     }
+}
+
+/// Opens the input, and validates all rows against the limits of `keyspace`.
+fn prepare(
+    file: &Path,
+    reading: ReadingArgs,
+    keyspace: &KeyspaceDefinition,
+    now: SystemTime,
+) -> Result<Source, Error> {
+    let limits = Limits {
+        key_bytes: KEY_BYTES_MAX,
+        record_bytes: keyspace.record_bytes_max as usize,
+        siblings: SIBLINGS_MAX,
+        siblings_bytes: PAYLOAD_BYTES_MAX,
+        text_bytes: ROW_TEXT_BYTES_MAX,
+    };
+    let source =
+        Input::begin(file).and_then(|input| Source::prepare(input, reading.into(), limits, now));
+    source.map_err(|mut error| {
+        if let atoll_rows::Error::Refused { fixes, .. } = &mut error {
+            fixes.push("nothing was loaded".to_owned());
+        }
+        error.into()
+    })
 }
 
 /// The cluster's name and the keyspace called `name`.
@@ -200,7 +198,7 @@ fn begin_progress(
     identity: &LoadIdentity,
     console: &mut Console,
 ) -> Result<Option<(ProgressFile, u64)>, Error> {
-    let is_lasting = source.lasting() == Lasting::File && !is_stdin(file);
+    let is_lasting = source.input().lasting() == Lasting::File;
     let beside = is_lasting.then(|| with_suffix(file, ".atoll-progress"));
     let (progress, start) = match (asked, beside) {
         (Some(path), _) => ProgressFile::begin(&path, identity)?,
@@ -228,27 +226,39 @@ fn begin_progress(
     Ok(Some((progress, rows)))
 }
 
-/// The row to continue with, given that `rows` are said to be done: the first one if the last of them is not there.
+/// Checks a checkpoint of `rows` rows. If the last unexpired one is not in the keyspace, the load starts over.
 async fn confirm(
     rows: u64,
     source: &Source,
     keyspace: &atoll_client::Keyspace,
+    now: SystemTime,
     console: &mut Console,
-) -> Result<u64, Error> {
-    let Some(last) = rows.checked_sub(1) else { return Ok(0) };
-    let mut reading = source.rows().map_err(Error::io("read the input"))?;
-    let last = usize::try_from(last).unwrap_or(usize::MAX);
-    let row = block_in_place(|| reading.nth(last));
-    let Some(Ok(Ok(row))) = row else { return Ok(0) };
-    if keyspace.get(&row.key).await.map_err(Error::read)?.is_none() {
+) -> Result<Resumed, Error> {
+    let (mut resumed, mut last) = (Resumed::default(), None);
+    if rows == 0 || rows > source.counts().valid {
+        return Ok(resumed);
+    }
+    block_in_place(|| {
+        source.read(|row| {
+            match row.unexpired(now) {
+                Some(row) => last = Some(row),
+                None => resumed.expired += 1,
+            }
+            resumed.rows += 1;
+            if resumed.rows < rows { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })
+    })?;
+    if let Some(row) = last
+        && keyspace.get(&row.key).await.map_err(Error::read)?.is_none()
+    {
         console.talk(format!(
             "the row of line {}, loaded earlier, is gone: loading from the first row on",
             row.line
         ));
-        return Ok(0);
+        return Ok(Resumed::default());
     }
-    console.talk(format!("continuing after {rows} of {} rows", source.found.rows));
-    Ok(rows)
+    console.talk(format!("continuing after {rows} of {} rows", source.counts().valid));
+    Ok(resumed)
 }
 
 fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
@@ -265,17 +275,23 @@ fn progress_bar(rows: u64) -> Result<ProgressBar, Error> {
 }
 
 fn report(
-    keyspace: &KeyspaceDefinition,
-    (rows, first): (u64, u64),
-    siblings: u64,
+    keyspace: &Name,
+    source: &Source,
+    resumed: Resumed,
+    totals: Totals,
     took: Duration,
     console: &mut Console,
 ) {
-    let name = &keyspace.name;
-    let mut line =
-        format!("loaded {} into keyspace `{name}` in {}", counted(rows, "row"), span(took));
-    if first > 0 {
-        line.push_str(&format!(", {} of them in this run", rows - first));
+    let Totals { written, expired, siblings } = totals;
+    let mut counts = source.counts().clone();
+    counts.valid = resumed.rows - resumed.expired + written;
+    counts.skip(Skip::Expired, resumed.expired + expired);
+    assert_eq!(counts.total(), source.counts().total(), "every row is accounted for");
+    console.talk(format!("read {}: {counts}", counted(counts.total(), "row")));
+    let rows = counted(counts.valid, "row");
+    let mut line = format!("loaded {rows} into keyspace `{keyspace}` in {}", span(took));
+    if resumed.rows > 0 {
+        line.push_str(&format!(", {written} of them in this run"));
     }
     console.talk(line);
     if siblings > 0 {
@@ -284,6 +300,3 @@ fn report(
         ));
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -7,11 +7,15 @@
 //! 4. When a row fails for good nothing more is begun; those under way are waited for, and what is done is written down.
 //!
 //! Invariants
-//! - A row counts as done only when a put of it, or of a later row of its key, was acknowledged at its level.
+//! - A row counts as done only when it has expired, or a put of it, or of a later row of its key, was acknowledged at its level.
 
-use std::time::{Duration, SystemTime};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use atoll_client::{Context, Error as ClientError, Keyspace, Level, Put, Written};
+use atoll_node::runtime::env::Env;
+use atoll_rows::{Row, Source};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use indicatif::ProgressBar;
@@ -20,7 +24,6 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::order::{Order, Placed};
 use super::progress::{Prefix, ProgressFile};
-use super::row::{Row, RowResult};
 use crate::cli::exit::Error;
 use crate::cli::output::brief;
 use crate::cli::retry::pause;
@@ -44,15 +47,29 @@ const AHEAD_ROWS_MAX: u64 = 65_536;
 const SAVE_EVERY: Duration = Duration::from_millis(500);
 
 /// Rows that are read on a thread of their own.
-pub(super) type Batches = mpsc::Receiver<Vec<RowResult>>;
+pub(super) type Batches = mpsc::Receiver<Result<Vec<Row>, atoll_rows::Error>>;
 
 /// How rows are put.
-pub(super) struct Loader {
+pub(super) struct Loader<'a> {
+    pub(super) env: &'a Env,
+    /// Applies to values without an expiry time.
+    pub(super) ttl: Option<Duration>,
     pub(super) keyspace: Keyspace,
     /// The profile's, unless it is given.
     pub(super) level: Option<Level>,
     /// Rows under way at once.
     pub(super) concurrency: usize,
+}
+
+/// The outcome of one run.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Totals {
+    /// Rows that were written, or replaced by a later row of their key.
+    pub(super) written: u64,
+    /// Rows that were skipped because they had expired.
+    pub(super) expired: u64,
+    /// Keys that have siblings because other clients wrote them concurrently.
+    pub(super) siblings: u64,
 }
 
 /// What a load has done, and what it is doing.
@@ -63,8 +80,7 @@ struct Load<'a> {
     bar: &'a ProgressBar,
     /// Rows that were taken.
     taken: u64,
-    /// Keys with siblings.
-    siblings: u64,
+    totals: Totals,
     trouble: Option<Error>,
 }
 
@@ -81,47 +97,55 @@ enum Outcome {
     Unknown,
 }
 
-/// Reads `rows` from the one at `first` on, on a thread of its own.
-pub(super) fn read_ahead(
-    mut rows: impl Iterator<Item = RowResult> + Send + 'static,
-    first: u64,
-) -> Batches {
+/// The time against which expiry is checked.
+pub(super) fn now(env: &Env) -> SystemTime {
+    UNIX_EPOCH + Duration::from_micros(env.wall().as_micros())
+}
+
+/// Reads the rows from index `first` on, in a separate thread.
+pub(super) fn read_ahead(source: Arc<Source>, first: u64) -> Batches {
     let (sender, receiver) = mpsc::channel(BATCHES);
     std::thread::spawn(move || {
-        for _ in 0..first {
-            if rows.next().is_none() {
-                return;
-            }
-        }
-        loop {
-            let (mut batch, mut bytes) = (Vec::with_capacity(BATCH_ROWS), 0);
-            while batch.len() < BATCH_ROWS && bytes < BATCH_BYTES {
-                let Some(row) = rows.next() else { break };
-                bytes += row.iter().flatten().map(Row::len).sum::<usize>();
+        let (mut batch, mut bytes, mut count) = (Vec::new(), 0, 0);
+        let result = source.read(|row| {
+            count += 1;
+            if count > first {
+                bytes += row.size();
                 batch.push(row);
             }
-            // It is refused once the load has stopped.
-            if batch.is_empty() || sender.blocking_send(batch).is_err() {
-                return;
+            if batch.len() == BATCH_ROWS || bytes >= BATCH_BYTES {
+                bytes = 0;
+                if sender.blocking_send(Ok(std::mem::take(&mut batch))).is_err() {
+                    return ControlFlow::Break(());
+                }
             }
-        }
+            ControlFlow::Continue(())
+        });
+        // Sending fails only if the load has stopped with an error of its own.
+        let _ = sender.blocking_send(result.map(|()| batch));
     });
     receiver
 }
 
-impl Loader {
-    /// Writes every row of `batches`; the first one has the index `first`. Returns how many keys have siblings, because others
-    /// wrote them at the same time.
+impl Loader<'_> {
+    /// Writes every row of `batches`; the first one has the index `first`.
     pub(super) async fn run(
         &self,
         mut batches: Batches,
         first: u64,
         progress: Option<&ProgressFile>,
         bar: &ProgressBar,
-    ) -> Result<u64, Error> {
+    ) -> Result<Totals, Error> {
         let (prefix, order) = (Prefix::new(first), Order::default());
-        let mut load =
-            Load { prefix, order, progress, bar, taken: first, siblings: 0, trouble: None };
+        let mut load = Load {
+            prefix,
+            order,
+            progress,
+            bar,
+            taken: first,
+            totals: Totals::default(),
+            trouble: None,
+        };
         let mut batch = Vec::new().into_iter();
         let mut running = FuturesUnordered::new();
         let mut timer = interval(SAVE_EVERY);
@@ -131,7 +155,8 @@ impl Loader {
         loop {
             while load.may_take() && running.len() < self.concurrency {
                 let Some(row) = batch.next() else { break };
-                running.extend(load.take(row).map(|placed| self.write(placed, None)));
+                running
+                    .extend(load.take(row, now(self.env)).map(|placed| self.write(placed, None)));
             }
             if running.is_empty() && (is_read || load.trouble.is_some()) {
                 break;
@@ -142,18 +167,19 @@ impl Loader {
                     running.extend(load.end(ended).map(|(placed, context)| self.write(placed, context)));
                 }
                 next = batches.recv(), if needs_rows => match next {
-                    Some(next) => batch = next.into_iter(),
+                    Some(Ok(next)) => batch = next.into_iter(),
+                    Some(Err(error)) => load.fail(error.into()),
                     None => is_read = true,
                 },
                 _ = timer.tick() => load.save(),
             }
         }
         if bar.length().is_some_and(|rows| load.taken < rows) {
-            load.fail(changed("the file is shorter than when the load began"));
+            load.fail(Error::usage("the input ended early", "load the file when it is complete"));
         }
         load.save();
-        let (done, siblings) = (load.prefix.done(), load.siblings);
-        load.trouble.map_or(Ok(siblings), |cause| {
+        let done = load.prefix.done();
+        load.trouble.map_or(Ok(load.totals), |cause| {
             let hint = format!(
                 "{done} rows from the first on are loaded; the same command continues there"
             );
@@ -213,9 +239,10 @@ impl Loader {
             Some(level) => put.level(level),
             None => put,
         };
-        match expires_at {
-            Some(at) => put.expires_at(at).await,
-            None => put.await,
+        match (expires_at, self.ttl) {
+            (Some(at), _) => put.expires_at(at).await,
+            (None, Some(ttl)) => put.ttl(ttl).await,
+            (None, None) => put.await,
         }
     }
 
@@ -225,7 +252,7 @@ impl Loader {
         row: &Row,
         (mut written, mut outcome): (Written, Outcome),
     ) -> Result<(Written, Outcome), ClientError> {
-        for sibling in row.more.iter().flat_map(|more| &more.siblings) {
+        for sibling in row.siblings() {
             // No context covers all of them.
             outcome = Outcome::Unknown;
             let mut attempt = 1;
@@ -254,22 +281,17 @@ impl Load<'_> {
     }
 
     /// Takes the next row; returns it if it can be written now.
-    fn take(&mut self, row: RowResult) -> Option<Placed> {
-        match row {
-            Ok(Ok(row)) => {
-                self.taken += 1;
-                self.order.take(self.taken - 1, row)
-            }
-            Ok(Err(malformed)) => {
-                let what = format!("line {} has changed since the load began", malformed.line);
-                self.fail(changed(&what));
-                None
-            }
-            Err(error) => {
-                self.fail(Error::io("read the file")(error));
-                None
-            }
-        }
+    fn take(&mut self, row: Row, now: SystemTime) -> Option<Placed> {
+        let index = self.taken;
+        self.taken += 1;
+        // Writing an expired value would remove the key's live one.
+        let Some(row) = row.unexpired(now) else {
+            self.totals.expired += 1;
+            self.prefix.complete(index);
+            self.bar.inc(1);
+            return None;
+        };
+        self.order.take(index, row)
     }
 
     /// Takes the end of one row into account; returns the next row of its key, with the context to put it after.
@@ -279,12 +301,13 @@ impl Load<'_> {
         match result {
             Ok((written, outcome)) => {
                 for index in covers.iter().copied().chain([index]) {
+                    self.totals.written += 1;
                     self.prefix.complete(index);
                     self.bar.inc(1);
                 }
                 let is_alone = written.siblings() <= 1;
                 if !is_alone && next.is_none() && outcome == Outcome::Known {
-                    self.siblings += 1;
+                    self.totals.siblings += 1;
                 }
                 // The context does not cover a first attempt that was applied after all: a get finds it.
                 let is_covering = is_alone && outcome == Outcome::Known;
@@ -310,8 +333,4 @@ impl Load<'_> {
     fn fail(&mut self, error: Error) {
         self.trouble.get_or_insert(error);
     }
-}
-
-fn changed(what: &str) -> Error {
-    Error::usage(what, "load the file when it is complete")
 }

@@ -8,9 +8,8 @@
 
 use std::collections::BTreeMap;
 
+use atoll_rows::Row;
 use bytes::Bytes;
-
-use super::row::Row;
 
 /// A row with its place among all rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,13 +32,13 @@ impl Order {
     /// Takes the next row of the file; returns it if it can be written now.
     pub(super) fn take(&mut self, index: u64, row: Row) -> Option<Placed> {
         let mut placed = Placed { index, row, covers: Vec::new() };
-        self.bytes += placed.row.len();
+        self.bytes += placed.row.size();
         let Some(waiting) = self.busy.get_mut(&placed.row.key) else {
             self.busy.insert(placed.row.key.clone(), None);
             return Some(placed);
         };
         if let Some(earlier) = waiting.take() {
-            self.bytes -= earlier.row.len();
+            self.bytes -= earlier.row.size();
             placed.covers = earlier.covers;
             placed.covers.push(earlier.index);
         }
@@ -49,7 +48,7 @@ impl Order {
 
     /// Notes that `row` is written; returns the next row of its key.
     pub(super) fn release(&mut self, row: &Row) -> Option<Placed> {
-        self.bytes -= row.len();
+        self.bytes -= row.size();
         let next = self.busy.get_mut(&row.key).and_then(Option::take);
         if next.is_none() {
             self.busy.remove(&row.key);

@@ -1,0 +1,92 @@
+//! Writes the rows of `atoll export` as JSON Lines or CSV.
+
+use std::io::{self, Write};
+
+use crate::row::ExpiringValue;
+
+mod file;
+mod row;
+
+pub use file::AtomicFile;
+use row::ExportedRow;
+pub(crate) use row::{REST, Rest};
+
+/// An output format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExportFormat {
+    /// One JSON object per line.
+    Jsonl,
+    /// CSV with a header.
+    Csv,
+    /// CSV with an apostrophe before each cell that a spreadsheet would run as a formula.
+    EscapedCsv,
+}
+
+/// Formats and counts rows.
+#[derive(Debug)]
+pub struct Exporter {
+    format: ExportFormat,
+    rows: u64,
+    formulas: u64,
+}
+
+impl Exporter {
+    /// An exporter that has written nothing.
+    pub fn new(format: ExportFormat) -> Self {
+        Self { format, rows: 0, formulas: 0 }
+    }
+
+    /// What a file starts with.
+    pub fn header(&self) -> &'static [u8] {
+        if self.format == ExportFormat::Jsonl { b"" } else { b"key,value,atoll\n" }
+    }
+
+    /// Writes the row of a key. A key without values has none.
+    ///
+    /// # Errors
+    /// Those of `out`.
+    pub fn write(
+        &mut self,
+        out: &mut dyn Write,
+        key: &[u8],
+        values: Vec<ExpiringValue>,
+    ) -> io::Result<()> {
+        let Some(mut row) = ExportedRow::of(key, values) else { return Ok(()) };
+        self.rows += 1;
+        if self.format == ExportFormat::Jsonl {
+            serde_json::to_writer(&mut *out, &row)?;
+            return out.write_all(b"\n");
+        }
+        if self.format == ExportFormat::EscapedCsv {
+            row.escape(is_formula);
+        }
+        self.formulas += u64::from(is_formula(&row.key)) + u64::from(is_formula(&row.value));
+        let rest = row.rest.as_ref().map(serde_json::to_string).transpose()?.unwrap_or_default();
+        writeln!(out, "{},{},{}", quoted(&row.key), quoted(&row.value), quoted(&rest))
+    }
+
+    /// Rows written so far.
+    pub fn rows(&self) -> u64 {
+        self.rows
+    }
+
+    /// Cells written so far that a spreadsheet would run as formulas.
+    pub fn formulas(&self) -> u64 {
+        self.formulas
+    }
+}
+
+/// True if a spreadsheet would evaluate `cell`. A signed number is harmless.
+fn is_formula(cell: &str) -> bool {
+    let cell = cell.trim_start();
+    cell.starts_with(['=', '+', '-', '@']) && !cell.parse::<f64>().is_ok_and(f64::is_finite)
+}
+
+/// A CSV field, quoted unless it is a plain word.
+fn quoted(field: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:/@+".contains(&byte);
+    if !field.is_empty() && field.bytes().all(is_plain) {
+        return field.to_owned();
+    }
+    format!("\"{}\"", field.replace('"', "\"\""))
+}

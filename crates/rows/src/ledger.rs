@@ -1,0 +1,194 @@
+//! Validates and counts rows. Every reader reports each of its rows here.
+//!
+//! Invariants
+//! - A row that passes validation also passes when it is written, because both passes use this code.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::ops::ControlFlow;
+
+use crate::error::Stop;
+use crate::options::{Limits, Options};
+use crate::row::{Arena, Row};
+
+/// Rejected rows that an error lists: one screen.
+const LISTED_MAX: usize = 20;
+
+/// Ignored fields that are named: one line.
+const IGNORED_MAX: usize = 8;
+
+/// The rows of an input by outcome. The header and empty lines are not rows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Rows to load.
+    pub valid: u64,
+    /// Rows that cannot be stored.
+    pub rejected: u64,
+    /// Rows with nothing to store, by reason.
+    pub skipped: BTreeMap<Skip, u64>,
+}
+
+/// Why a row is skipped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Skip {
+    /// A title above the header.
+    Title,
+    /// All fields are blank.
+    Blank,
+    /// The header again, as in concatenated files.
+    RepeatedHeader,
+    /// All values have expired.
+    Expired,
+    /// A Redis command whose effect is part of another row, or whose key was deleted.
+    Superseded,
+    /// It belongs to a Redis database that was not selected.
+    OtherDatabase,
+}
+
+/// The result of one pass over an input.
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    pub(crate) counts: Counts,
+    /// Line and problem of the first rejected rows.
+    pub(crate) listed: Vec<String>,
+    /// Fields that are not loaded.
+    pub(crate) ignored: BTreeSet<String>,
+    /// Notices for the user.
+    pub(crate) notes: BTreeSet<&'static str>,
+    /// Correctly quoted fields in delimited text.
+    pub(crate) quoted: u64,
+    /// Valid rows with more than one value.
+    pub(crate) with_siblings: u64,
+}
+
+/// A row that cannot be stored.
+pub(crate) struct Reject<'a> {
+    pub(crate) line: u64,
+    pub(crate) problem: &'a str,
+    /// The row as it is written.
+    pub(crate) text: &'a [u8],
+}
+
+/// Receives the valid and the rejected rows of a pass.
+pub(crate) type Sink<'a> = dyn FnMut(Result<Row, Reject<'_>>) -> ControlFlow<()> + 'a;
+
+/// The state of one pass.
+pub(crate) struct Ledger<'a> {
+    pub(crate) options: &'a Options,
+    pub(crate) limits: Limits,
+    pub(crate) survey: Survey,
+    arena: Arena,
+    sink: &'a mut Sink<'a>,
+}
+
+impl Counts {
+    /// Adds `rows` skipped rows.
+    pub fn skip(&mut self, reason: Skip, rows: u64) {
+        if rows > 0 {
+            *self.skipped.entry(reason).or_default() += rows;
+        }
+    }
+
+    /// All rows of the input.
+    pub fn total(&self) -> u64 {
+        self.valid + self.rejected + self.skipped.values().sum::<u64>()
+    }
+}
+
+impl fmt::Display for Counts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let skipped: u64 = self.skipped.values().sum();
+        write!(f, "{} loaded, {} rejected, {skipped} skipped", self.valid, self.rejected)?;
+        let describe = |(reason, rows): (&Skip, &u64)| match reason {
+            Skip::Title => format!("{rows} title"),
+            Skip::Blank => format!("{rows} blank"),
+            Skip::RepeatedHeader => format!("{rows} repeated header"),
+            Skip::Expired => format!("{rows} expired"),
+            Skip::Superseded => format!("{rows} superseded or deleted"),
+            Skip::OtherDatabase => format!("{rows} in other databases"),
+        };
+        let reasons: Vec<String> = self.skipped.iter().map(describe).collect();
+        if reasons.is_empty() { Ok(()) } else { write!(f, " ({})", reasons.join(", ")) }
+    }
+}
+
+impl<'a> Ledger<'a> {
+    pub(crate) fn new(options: &'a Options, limits: Limits, sink: &'a mut Sink<'a>) -> Self {
+        Self { options, limits, survey: Survey::default(), arena: Arena::default(), sink }
+    }
+
+    /// Builds a row from its fields, decoding them as the options say.
+    pub(crate) fn row(&mut self, line: u64, key: &[u8], value: &[u8]) -> Result<Row, String> {
+        let (mut key, mut value) = (self.arena.keep(key), self.arena.keep(value));
+        if let Some(encoding) = self.options.key_encoding {
+            key = encoding.decode(key).map_err(|name| format!("the key is not {name}"))?;
+        }
+        if let Some(encoding) = self.options.value_encoding {
+            value = encoding.decode(value).map_err(|name| format!("the value is not {name}"))?;
+        }
+        Ok(Row { line, key, value, more: None })
+    }
+
+    /// Counts a row as valid or rejected, and passes it on. `text` is called only for a rejected row.
+    pub(crate) fn record<T: AsRef<[u8]>>(
+        &mut self,
+        line: u64,
+        row: Result<Row, String>,
+        text: impl FnOnce() -> T,
+    ) -> Result<(), Stop> {
+        let flow = match row.and_then(|row| check(row, &self.limits)) {
+            Ok(row) => {
+                self.survey.counts.valid += 1;
+                self.survey.with_siblings += u64::from(!row.siblings().is_empty());
+                (self.sink)(Ok(row))
+            }
+            Err(problem) => {
+                self.survey.counts.rejected += 1;
+                if self.survey.listed.len() < LISTED_MAX {
+                    self.survey.listed.push(format!("line {line}: {problem}"));
+                }
+                (self.sink)(Err(Reject { line, problem: &problem, text: text().as_ref() }))
+            }
+        };
+        if flow.is_break() { Err(Stop::Cancelled) } else { Ok(()) }
+    }
+
+    pub(crate) fn skip(&mut self, reason: Skip) {
+        self.survey.counts.skip(reason, 1);
+    }
+
+    pub(crate) fn note(&mut self, note: &'static str) {
+        self.survey.notes.insert(note);
+    }
+
+    /// Notes that the field called `name` is not loaded.
+    pub(crate) fn ignore(&mut self, name: &str) {
+        let ignored = &mut self.survey.ignored;
+        if ignored.len() < IGNORED_MAX && !ignored.contains(name) && !name.trim().is_empty() {
+            ignored.insert(name.to_owned());
+        }
+    }
+}
+
+/// Checks everything for which a node would refuse the row.
+fn check(row: Row, limits: &Limits) -> Result<Row, String> {
+    let Limits { key_bytes, record_bytes, siblings, siblings_bytes, .. } = *limits;
+    let longest = row.siblings().iter().map(|of| of.value.len()).fold(row.value.len(), usize::max);
+    let key = row.key.len();
+    let (record, count, total) = (key + longest, row.siblings().len() + 1, row.size() - key);
+    Err(if key == 0 {
+        format!("the key is empty; keys are 1 to {key_bytes} bytes")
+    } else if key > key_bytes {
+        format!("the key has {key} bytes; keys are at most {key_bytes} bytes")
+    } else if record > record_bytes {
+        format!(
+            "key and value have {record} bytes together; the keyspace allows {record_bytes} (record_bytes_max)"
+        )
+    } else if count > siblings {
+        format!("the key has {count} siblings; the limit is {siblings}")
+    } else if total > siblings_bytes {
+        format!("the siblings have {total} bytes together; the limit is {siblings_bytes}")
+    } else {
+        return Ok(row);
+    })
+}

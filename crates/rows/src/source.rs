@@ -1,0 +1,215 @@
+//! An input with its encoding and layout, validated from start to end.
+//!
+//! 1. [`Source::prepare`] chooses the layout and validates every row.
+//! 2. [`Source::read`] reads the input again and delivers the valid rows.
+//!
+//! Invariants
+//! - A pass succeeds only if it reaches the end of the input.
+//! - Every complete pass has the same counts.
+
+use std::fs::File;
+use std::io::{BufRead, BufWriter, Read, Write};
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::path::Path;
+use std::time::SystemTime;
+
+use crate::error::{Error, Stop, refused, refused_for};
+use crate::input::Input;
+use crate::layout::{self, Layout};
+use crate::ledger::{Counts, Ledger, Sink, Survey};
+use crate::options::{Charset, Extra, Limits, Options};
+use crate::row::Row;
+use crate::text::Text;
+use crate::{json, redis, rejects, table};
+
+/// Bytes from which the layout is detected: enough for titles, a header and some rows.
+const HEAD_BYTES: u64 = 64 * 1_024;
+
+/// An input that can be loaded.
+#[derive(Debug)]
+pub struct Source {
+    reader: Reader,
+    layout: Layout,
+    survey: Survey,
+}
+
+/// What all passes share.
+#[derive(Debug)]
+struct Reader {
+    text: Text,
+    options: Options,
+    limits: Limits,
+    now: SystemTime,
+}
+
+impl Source {
+    /// Validates the whole input, and writes the rejects file if there is one. Relative expiry times count from `now`.
+    ///
+    /// # Errors
+    /// The input is unreadable, damaged or ambiguous, or it has invalid rows and there is no rejects file.
+    pub fn prepare(
+        input: Input,
+        options: Options,
+        limits: Limits,
+        now: SystemTime,
+    ) -> Result<Self, Error> {
+        let path = input.path().to_owned();
+        if let Some(rejects) = &options.rejects {
+            rejects::check_path(rejects, &input)?;
+        }
+        let raw = input.head(HEAD_BYTES)?;
+        let is_binary = layout::is_binary(&raw, &options, &path);
+        let text =
+            Text::examine(input, options.charset.or(is_binary.then_some(Charset::Bytes)), &path)?;
+        let reader = Reader { text, options, limits, now };
+        let (layout, survey) = reader.choose_layout().map_err(|stop| stop.about(&path))?;
+        let source = Self { reader, layout, survey };
+        if let (Extra::Refused, Some(names)) = (source.reader.options.extra, source.ignored()) {
+            let what = format!("has more than key and value: {names}");
+            return Err(refused(
+                &path,
+                &what,
+                "omit --strict to ignore them, or store them with --whole-row",
+            ));
+        }
+        match &source.reader.options.rejects {
+            Some(rejects) => source.write_rejects(rejects)?,
+            None => refuse_rejected(&path, &source.survey)?,
+        }
+        Ok(source)
+    }
+
+    /// Calls `each` with every valid row in order, until it breaks. Only one call may run at a time.
+    ///
+    /// # Errors
+    /// The input has become unreadable or has changed.
+    pub fn read(&self, mut each: impl FnMut(Row) -> ControlFlow<()>) -> Result<(), Error> {
+        self.read_again(&mut |row| row.map_or(Continue(()), &mut each))
+    }
+
+    /// The number of rows by outcome. Expired rows count as valid: see [`Row::unexpired`].
+    pub fn counts(&self) -> &Counts {
+        &self.survey.counts
+    }
+
+    /// The number of valid rows with more than one value.
+    pub fn rows_with_siblings(&self) -> u64 {
+        self.survey.with_siblings
+    }
+
+    /// The underlying input.
+    pub fn input(&self) -> &Input {
+        self.reader.text.input()
+    }
+
+    /// Describes everything besides the content that determines the valid rows.
+    pub fn settings(&self) -> String {
+        let Reader { text, options, limits, .. } = &self.reader;
+        let options = Options { rejects: None, extra: Extra::Ignored, ..options.clone() };
+        format!("{} {:?} {options:?} {limits:?}", text.charset(), self.layout)
+    }
+
+    /// Notices and warnings for the user. They may contain control characters from the input.
+    pub fn remarks(&self) -> Vec<String> {
+        let encoding = self.reader.text.notice.iter().map(|notice| format!("warning: {notice}"));
+        let notes = self.survey.notes.iter().map(|note| (*note).to_owned());
+        let mut remarks: Vec<String> = encoding.chain(notes).collect();
+        remarks.extend(self.ignored().map(|names| format!("not loaded: {names}")));
+        if let (count @ 1.., Some(path)) = (self.counts().rejected, &self.reader.options.rejects) {
+            remarks
+                .push(format!("warning: {count} row(s) cannot be stored, see {}", path.display()));
+        }
+        if self.counts().total() == 0 {
+            remarks.push("warning: the input has no rows".to_owned());
+        }
+        remarks
+    }
+
+    fn ignored(&self) -> Option<String> {
+        let names: Vec<&str> = self.survey.ignored.iter().map(String::as_str).collect();
+        (!names.is_empty()).then(|| names.join(", "))
+    }
+
+    fn read_again(&self, sink: &mut Sink<'_>) -> Result<(), Error> {
+        let stop = match self.reader.pass(&self.layout, sink) {
+            (_, Err(Stop::Cancelled)) => return Ok(()),
+            (survey, Ok(())) if survey.counts == self.survey.counts => return Ok(()),
+            (_, Err(Stop::Io(error))) => Stop::Io(error),
+            _ => Stop::Mismatch,
+        };
+        Err(stop.about(self.input().path()))
+    }
+
+    fn write_rejects(&self, path: &Path) -> Result<(), Error> {
+        let failed = || Error::io(format!("write {}", path.display()));
+        let mut file = BufWriter::new(File::create(path).map_err(failed())?);
+        let mut written = Ok(());
+        if self.counts().rejected > 0 {
+            self.read_again(&mut |row| {
+                if let Err(reject) = row {
+                    written = rejects::write(&mut file, &reject);
+                }
+                if written.is_ok() { Continue(()) } else { Break(()) }
+            })?;
+        }
+        written.and_then(|()| file.flush()).map_err(failed())
+    }
+}
+
+impl Reader {
+    /// Takes the first candidate that the input does not contradict. If that has errors and its fallback has none, takes the fallback.
+    fn choose_layout(&self) -> Result<(Layout, Survey), Stop> {
+        let mut head = Vec::new();
+        self.text.open()?.take(HEAD_BYTES).read_to_end(&mut head)?;
+        for layout in layout::candidates(&head, &self.options, self.text.input().path())? {
+            let (survey, result) = self.pass(&layout, &mut |_| Continue(()));
+            match result {
+                Err(Stop::Mismatch) => continue,
+                Ok(()) if survey.counts.rejected == 0 => return Ok((layout, survey)),
+                _ => {}
+            }
+            if let Some(fallback) = layout.fallback(&survey)
+                && let (survey, Ok(())) =
+                    self.pass(&fallback, &mut |row| row.map_or(Break(()), |_| Continue(())))
+            {
+                return Ok((fallback, survey));
+            }
+            return result.map(|()| (layout, survey));
+        }
+        Err(Stop::Mismatch)
+    }
+
+    fn pass(&self, layout: &Layout, sink: &mut Sink<'_>) -> (Survey, Result<(), Stop>) {
+        let mut ledger = Ledger::new(&self.options, self.limits, sink);
+        let result = self.read_all(layout, &mut ledger);
+        (ledger.survey, result)
+    }
+
+    fn read_all(&self, layout: &Layout, ledger: &mut Ledger<'_>) -> Result<(), Stop> {
+        let mut text = self.text.open()?;
+        match layout {
+            Layout::Table(layout) => table::read(&mut text, layout, ledger)?,
+            Layout::Json(shape) => json::read(&mut text, *shape, ledger)?,
+            Layout::Redis => {
+                let plan = redis::Plan::of(&mut text, &self.options, self.limits)?;
+                text = self.text.open()?;
+                plan.replay(&mut text, self.now, ledger)?;
+            }
+        }
+        if text.fill_buf()?.is_empty() { Ok(()) } else { Err(Stop::Mismatch) }
+    }
+}
+
+/// Fails with a list of the rejected rows, if there are any.
+fn refuse_rejected(path: &Path, survey: &Survey) -> Result<(), Error> {
+    let rejected = survey.counts.rejected;
+    if rejected == 0 {
+        return Ok(());
+    }
+    let mut fixes = survey.listed.clone();
+    if let unlisted @ 1.. = rejected - fixes.len() as u64 {
+        fixes.push(format!("and {unlisted} more"));
+    }
+    fixes.push("--rejects FILE writes such rows to a file, and loads the others".to_owned());
+    Err(refused_for(path, &format!("has {rejected} malformed row(s)"), fixes))
+}
