@@ -1,6 +1,8 @@
 //! `atoll sim scale`: how many servers given traffic needs, and how fast they answer, without starting any.
 
-use std::path::PathBuf;
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use atoll_node::control::autoscale::model::{
@@ -14,6 +16,12 @@ use serde::Serialize;
 use super::common::ReportArg;
 use super::exit::Error;
 use super::output::{Align, Columns, Console, ReportFormat, millis, span};
+
+/// Largest traffic file: a year with one row of 30 bytes per minute.
+const TRAFFIC_BYTES_MAX: u64 = 16 * 1_024 * 1_024;
+
+/// Longest period in a traffic file. The simulation's run time is proportional to it.
+const TRAFFIC_DAYS_MAX: u64 = 366;
 
 /// Simulate a cluster, without starting one
 #[derive(Debug, Args)]
@@ -133,15 +141,9 @@ fn scenario(args: &ScaleArgs) -> Result<Scenario, Error> {
         ..ServerModel::default()
     };
     let traffic = match &args.traffic {
-        Some(file) => {
-            let text = std::fs::read_to_string(file);
-            let text = text.map_err(Error::io(format!("read {}", file.display())))?;
-            Traffic::parse(&text).map_err(|error| {
-                Error::usage(
-                    format!("{}: {error}", file.display()),
-                    "write a line for each moment, such as `60,1500`",
-                )
-            })?
+        Some(path) => {
+            let file = File::open(path).map_err(Error::io(format!("read {}", path.display())))?;
+            read_traffic(path, file)?
         }
         None => {
             let high = server.requests_max * 10.0;
@@ -157,6 +159,24 @@ fn scenario(args: &ScaleArgs) -> Result<Scenario, Error> {
         policy: Policy::Fixed(1),
         faults: Faults::None,
     })
+}
+
+fn read_traffic(path: &Path, file: impl Read) -> Result<Traffic, Error> {
+    let text = atoll_rows::decode_text(path, file, TRAFFIC_BYTES_MAX)?;
+    let traffic = Traffic::parse(&text).map_err(|error| {
+        let fix =
+            "write two plain numbers per line, such as `60,1500`; the first may be a Unix time";
+        Error::usage(format!("{}: {error}", path.display()), fix)
+    })?;
+    if traffic.span() > Duration::from_hours(24 * TRAFFIC_DAYS_MAX) {
+        let what =
+            format!("{} covers more than the limit of {TRAFFIC_DAYS_MAX} days", path.display());
+        return Err(Error::usage(
+            what,
+            "check that the times are in seconds, or use a shorter period",
+        ));
+    }
+    Ok(traffic)
 }
 
 fn print(answer: &ScaleJson, output: ReportFormat, console: &mut Console) -> Result<(), Error> {
@@ -190,4 +210,37 @@ fn print(answer: &ScaleJson, output: ReportFormat, console: &mut Console) -> Res
         }
         None => "these are not enough servers: allow --most more, or larger ones".to_owned(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::exit::message;
+
+    fn read(file: impl Read) -> Result<Traffic, String> {
+        read_traffic(Path::new("traffic.csv"), file).map_err(|error| message(&error))
+    }
+
+    #[test]
+    fn traffic_is_read_as_other_programs_write_it() {
+        let expected = read(&b"0,5\n60,7\n"[..]).unwrap();
+        for text in [
+            "\u{feff}0,5\n60,7\n",
+            "\"seconds\",\"requests\"\r\n\"0\",\"5\"\r\n\"60\",\"7\"\r\n",
+            "sep=;\rtime;rate;\r0;5;\r60;7;\r;;\r",
+            "1798300800,5\n1798300860,7\n",
+            "1798300800000,5\n1798300860000,7\n",
+        ] {
+            assert_eq!(read(text.as_bytes()).unwrap(), expected, "{text}");
+            let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            assert_eq!(read(&utf16[..]).unwrap(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn bad_or_oversized_traffic_is_refused() {
+        assert!(read(&b"0,many\n1,5\n2,5\n"[..]).unwrap_err().contains("line 1"));
+        assert!(read(&b"0,5\n1798300800,5\n"[..]).unwrap_err().contains("366 days"));
+        assert!(read(std::io::repeat(b'0')).unwrap_err().contains("exceeds the limit"));
+    }
 }

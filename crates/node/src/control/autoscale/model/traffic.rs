@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+/// Times from here on are Unix milliseconds (1973 or later); as seconds they would be after the year 5000.
+const UNIX_MILLIS_MIN: u64 = 100_000_000_000;
+
 /// Requests a second at any time.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Traffic {
@@ -46,27 +49,31 @@ impl Traffic {
         Self { points: spans.into_iter().zip(levels).map(point).collect() }
     }
 
-    /// Reads lines of `SECONDS,REQUESTS_PER_SECOND`. A first line that has no numbers is a heading.
+    /// Reads CSV rows of `SECONDS,REQUESTS_PER_SECOND`. Time counts from the first row, so Unix times work too.
+    ///
+    /// Fields may be quoted. Lines above the first row are titles or a header, unless a field starts with a digit.
     ///
     /// # Errors
     /// [`TrafficError`].
     pub fn parse(text: &str) -> Result<Self, TrafficError> {
+        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
         let mut points = Vec::<(Duration, f64)>::new();
-        for (number, line) in (1..).zip(text.lines()) {
-            let read = || {
-                let (at, requests) = line.split_once([',', ';', '\t'])?;
-                let at = Duration::try_from_secs_f64(at.trim().parse().ok()?).ok()?;
-                let requests = requests.trim().parse::<f64>().ok()?;
-                let is_later = points.last().is_none_or(|(last, _)| *last < at);
-                (is_later && requests.is_finite() && requests >= 0.0).then_some((at, requests))
-            };
-            match read() {
-                Some(point) => points.push(point),
-                None if number == 1 || line.trim().is_empty() => {}
-                None => return Err(TrafficError::Line(number)),
+        for (number, line) in (1..).zip(text.split(['\n', '\r'])) {
+            let fields = fields(line);
+            let is_numeric = |field: &&str| field.starts_with(|c: char| c.is_ascii_digit());
+            if fields.is_empty() || (points.is_empty() && !fields.iter().any(is_numeric)) {
+                continue;
             }
+            let point =
+                point(&fields).filter(|(at, _)| points.last().is_none_or(|(last, _)| last < at));
+            points.push(point.ok_or(TrafficError::Line(number))?);
         }
-        if points.len() < 2 { Err(TrafficError::Short) } else { Ok(Self { points }) }
+        let &[(start, _), _, ..] = points.as_slice() else { return Err(TrafficError::Short) };
+        let units_per_second: u32 = if start.as_secs() >= UNIX_MILLIS_MIN { 1_000 } else { 1 };
+        for (at, _) in &mut points {
+            *at = (*at - start) / units_per_second;
+        }
+        Ok(Self { points })
     }
 
     /// How long it is known.
@@ -92,6 +99,25 @@ impl Traffic {
             (None, None) => 0.0,
         }
     }
+}
+
+/// The unquoted fields of a line, without trailing empty ones. Numbers contain no delimiter, so splitting is enough.
+fn fields(line: &str) -> Vec<&str> {
+    let delimiter = [';', '\t', '|'].into_iter().find(|it| line.trim().contains(*it));
+    let fields = line.split(delimiter.unwrap_or(','));
+    let mut fields: Vec<&str> = fields.map(|it| it.trim().trim_matches('"').trim()).collect();
+    while fields.last().is_some_and(|last| last.is_empty()) {
+        fields.pop();
+    }
+    fields
+}
+
+/// The time and request rate of a row.
+fn point(fields: &[&str]) -> Option<(Duration, f64)> {
+    let [at, requests] = fields else { return None };
+    let at = Duration::try_from_secs_f64(at.parse().ok()?).ok()?;
+    let requests = requests.parse::<f64>().ok()?;
+    (requests.is_finite() && requests >= 0.0).then_some((at, requests))
 }
 
 #[cfg(test)]
