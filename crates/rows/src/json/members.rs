@@ -50,7 +50,13 @@ pub(super) fn describe(error: &serde_json::Error) -> String {
     if error.is_eof() {
         return "the JSON value is cut off".to_owned();
     }
-    error.to_string().replace(&format!(" at line {} column {}", error.line(), error.column()), "")
+    error
+        .to_string()
+        .replace(&format!(" at line {} column {}", error.line(), error.column()), "")
+        .replace(
+            "expected value",
+            "expected a JSON value; comments, NaN and unquoted text are not JSON",
+        )
 }
 
 impl<'de> Deserialize<'de> for Members<'de> {

@@ -20,6 +20,9 @@ use crate::row::Row;
 /// Field names that an error lists: one line.
 const LISTED_MAX: usize = 8;
 
+/// Longest array of column names, as for CSV. `--whole-row` repeats the names in every value.
+const HEADER_BYTES_MAX: usize = 64 * 1_024;
+
 const UNDECODED_CONSUL: &str =
     "warning: values are stored as written; for a Consul export, pass --format consul";
 const UNDECODED_MONGODB: &str =
@@ -46,8 +49,16 @@ impl<'a, 'b> Rows<'a, 'b> {
     /// Reports an object or array, which may be malformed.
     pub(super) fn element(&mut self, line: u64, text: &[u8]) -> Result<(), Stop> {
         let is_array = text.trim_ascii_start().starts_with(b"[");
-        if is_array && self.take_header(text) {
+        if is_array && text.len() <= HEADER_BYTES_MAX && self.take_header(text) {
             return Ok(());
+        }
+        let inside = text.trim_ascii_start().strip_prefix(b"[").map(<[u8]>::trim_ascii_start);
+        if self.header.is_none() && matches!(inside, Some([] | [b'{', ..])) {
+            // Rejecting it would count all of its rows as one.
+            return Err(Stop::syntax(
+                line,
+                "an array of rows is nested, or mixed with comments or invalid rows",
+            ));
         }
         let row = compact::check_depth(text)
             .and_then(|()| if is_array { self.array(line, text) } else { self.object(line, text) });

@@ -35,8 +35,11 @@ impl<R: BufRead> Commands<R> {
         let words = match text.trim_ascii() {
             [b'#', ..] => Vec::new(),
             [b'*', count @ ..] => self.array(line, count)?,
+            text if text.contains(&b'\r') => {
+                return Err(Stop::syntax(line, "lines must end with LF or CRLF, not CR alone"));
+            }
             text => split_words(text)
-                .ok_or_else(|| Stop::syntax(line, "a quote or escape is incomplete"))?,
+                .ok_or_else(|| Stop::syntax(line, "unbalanced quotes or an incomplete escape"))?,
         };
         if words.len() > WORDS_MAX {
             return Err(Stop::syntax(
@@ -93,7 +96,7 @@ pub(super) fn inline(words: &[impl AsRef<[u8]>]) -> String {
     words.iter().map(|word| quote(word.as_ref())).collect::<Vec<_>>().join(" ")
 }
 
-/// The words of a command as redis-cli splits them; `None` if a quote is open.
+/// The words of a command as redis-cli splits them; `None` if its quotes are unbalanced.
 fn split_words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let (mut words, mut word) = (Vec::new(), None::<Vec<u8>>);
     let mut bytes = line.iter();
@@ -107,7 +110,12 @@ fn split_words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
                 quote = Some(byte);
                 word = Some(Vec::new());
             }
-            (Some(open), _) if byte == open => quote = None,
+            (Some(open), _) if byte == open => {
+                quote = None;
+                if bytes.as_slice().first().is_some_and(|next| !b" \t".contains(next)) {
+                    return None;
+                }
+            }
             (Some(b'"'), b'\\') => word.get_or_insert_default().push(unescape(&mut bytes)?),
             (Some(_), b'\\') if bytes.as_slice().first() == Some(&b'\'') => {
                 word.get_or_insert_default().extend(bytes.next().copied());

@@ -6,7 +6,7 @@
 //!
 //! Values have no common length field, so an unknown type fails the input.
 //!
-//! Source: the type and opcode numbers in `rdb.h` of Redis 7.4.
+//! Source: the type and opcode numbers in `rdb.h` of Redis 7.4, and snapshots that Redis 8.8 wrote.
 
 use std::io::{self, Read};
 
@@ -123,6 +123,10 @@ fn structure(kind: u8) -> Option<(&'static str, &'static [Part])> {
     const GROUPS_1: Part = List(&[GROUP, PENDING, List(&[Text, Fixed(8), IDS])]);
     const GROUPS_2: Part = List(&[GROUP, Length, PENDING, List(&[Text, Fixed(8), IDS])]);
     const GROUPS_3: Part = List(&[GROUP, Length, PENDING, List(&[Text, Fixed(16), IDS])]);
+    // Redis 8 adds idempotent producers to a stream, and then released entries to each group.
+    const PRODUCERS: Part =
+        Group(&[Length, Length, List(&[Text, List(&[Text, Length, Length])]), Length, Length]);
+    const GROUPS_5: Part = List(&[GROUP, Length, PENDING, List(&[Text, Fixed(16), IDS]), IDS]);
     Some(match kind {
         1 | 14 => ("list", &[List(&[Text])]),
         10 => ("list", &[Text]),
@@ -140,6 +144,8 @@ fn structure(kind: u8) -> Option<(&'static str, &'static [Part])> {
         15 => ("stream", &[ENTRIES, Group(&[Length; 3]), GROUPS_1]),
         19 => ("stream", &[ENTRIES, Group(&[Length; 8]), GROUPS_2]),
         21 => ("stream", &[ENTRIES, Group(&[Length; 8]), GROUPS_3]),
+        26 => ("stream", &[ENTRIES, Group(&[Length; 8]), GROUPS_3, PRODUCERS]),
+        27 => ("stream", &[ENTRIES, Group(&[Length; 8]), GROUPS_5, PRODUCERS]),
         _ => return None,
     })
 }

@@ -31,8 +31,8 @@ fn concatenated_files_are_read_to_the_end() {
 
 #[test]
 fn damage_that_hides_later_rows_fails_the_input() {
-    for text in ["[\nR},\nR]", "[R]\nnonsense", "[R,\nR", "[R]\n]"] {
-        fails(text.replace('R', ROW), &[], "malformed at line 2");
+    for text in ["[\nR},\nR]", "[R]\nnonsense", "[R,\nR", "[R]\n]", "// rows\n[R,R]"] {
+        fails(text.replace('R', ROW), &["--format", "json"], "malformed at line 2");
     }
     fails("key,value\na,\"open\nb,2\nc,3\n", &[], "line 2");
     fails("key,value\na,\"open\nb,2\nc,\"3\"\n", &[], "line 2");

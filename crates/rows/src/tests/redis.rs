@@ -1,4 +1,4 @@
-//! Redis snapshots and logs. The fixture is an append-only directory that Redis 7.0.15 wrote.
+//! Redis snapshots and logs. Redis 7.0.15 and 8.8.0 wrote the fixtures, with the same keys.
 
 use std::fs;
 
@@ -16,7 +16,11 @@ fn sorted(source: &Source) -> String {
 #[test]
 fn a_snapshot_yields_its_strings_and_rejects_other_types() {
     // `redis-cli --rdb -` appends a marker.
-    for content in [SNAPSHOT, &[SNAPSHOT, &[b'e'; 40]].concat()] {
+    for content in [
+        SNAPSHOT,
+        include_bytes!("../../fixtures/redis-8.8/dump.rdb"),
+        &[SNAPSHOT, &[b'e'; 40]].concat(),
+    ] {
         let (source, rejects) = with_rejects(content, &[]).unwrap();
         let expected = "gone=x;i16=-3000;i32=2000000000;i8=-5;long=abc*20;old=1;text=Ada\r\n\0;ttl=x@4102444800";
         assert_eq!((sorted(&source).as_str(), rejects.len()), (expected, 8));
@@ -76,6 +80,8 @@ fn a_rejected_key_does_not_keep_an_older_value() {
         );
     }
     fails("SET a 1\nSWAPDB 0 1\n", &[], "line 2 that cannot be replayed");
+    fails("SET a \"x\"y\n", &[], "unbalanced quotes");
+    fails("SET a 1\rSET b 2\r", &[], "CR alone");
     fails("SET a 1\nMULTI\nSET a 2\n", &[], "before its EXEC");
 }
 
