@@ -163,6 +163,18 @@ fn scenario(args: &ScaleArgs) -> Result<Scenario, Error> {
 
 fn read_traffic(path: &Path, file: impl Read) -> Result<Traffic, Error> {
     let text = atoll_rows::decode_text(path, file, TRAFFIC_BYTES_MAX)?;
+    // Locales that separate fields with semicolons write twenty thousand as 20.000.
+    let fields = text
+        .lines()
+        .filter(|line| line.contains(';'))
+        .flat_map(|line| line.split([';', '"', '\r']));
+    if let Some(number) = fields.map(str::trim).find(|field| may_have_thousands_point(field)) {
+        let what = format!("{}: the point in `{number}` may separate thousands", path.display());
+        return Err(Error::usage(
+            what,
+            "remove thousands separators, or separate the fields with commas",
+        ));
+    }
     let traffic = Traffic::parse(&text).map_err(|error| {
         let fix =
             "write two plain numbers per line, such as `60,1500`; the first may be a Unix time";
@@ -177,6 +189,12 @@ fn read_traffic(path: &Path, file: impl Read) -> Result<Traffic, Error> {
         ));
     }
     Ok(traffic)
+}
+
+fn may_have_thousands_point(field: &str) -> bool {
+    let parts =
+        field.split_once('.').filter(|(_, low)| low.len() == 3 && low.parse::<u16>().is_ok());
+    parts.is_some_and(|(high, _)| matches!(high.parse::<u16>(), Ok(1..1_000)))
 }
 
 fn print(answer: &ScaleJson, output: ReportFormat, console: &mut Console) -> Result<(), Error> {
@@ -241,6 +259,7 @@ mod tests {
     fn bad_or_oversized_traffic_is_refused() {
         assert!(read(&b"0,many\n1,5\n2,5\n"[..]).unwrap_err().contains("line 1"));
         assert!(read(&b"0,5\n1798300800,5\n"[..]).unwrap_err().contains("366 days"));
+        assert!(read(&b"0;20.000\n1;5\n"[..]).unwrap_err().contains("thousands"));
         assert!(read(std::io::repeat(b'0')).unwrap_err().contains("exceeds the limit"));
     }
 }
