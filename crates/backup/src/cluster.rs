@@ -204,7 +204,7 @@ impl From<SendError> for Error {
             SendError::Failed(Failure::Denied { .. }) => Self::new(
                 ErrorKind::Denied,
                 cause,
-                "use a profile with the admin certificate; a read grant is enough for `backup create --keyspace NAME`",
+                "use a profile with a valid admin certificate; a read grant is enough for `backup create --keyspace NAME`",
             ),
             SendError::Failed(_) | SendError::Transient(_) => Self::new(
                 ErrorKind::Unavailable,

@@ -31,7 +31,7 @@ pub(crate) enum Folder {
     Checkpoints,
     /// Manifests of complete backups.
     Backups,
-    /// One object for each running backup.
+    /// The lock and the heartbeat of each running backup.
     Locks,
     Data,
 }
@@ -144,6 +144,29 @@ impl Repository {
         }
         let names = Vec::from_iter(keyspaces.iter().map(|name| format!(" of keyspace `{name}`")));
         best.ok_or_else(|| not_found(format!("the repository has no backup{}", names.join(" and"))))
+    }
+
+    /// The newest readable backup of `cluster` with exactly this selection of keyspaces.
+    ///
+    /// # Errors
+    /// The store fails, or the key is wrong.
+    pub async fn latest_of_series(
+        &self,
+        cluster: &Name,
+        keyspaces: &[Name],
+    ) -> Result<Option<Manifest>, Error> {
+        for id in self.backups().await?.into_iter().rev() {
+            match self.manifest(&id).await {
+                Ok(found) if found.cluster == *cluster && found.has_selection(keyspaces) => {
+                    return Ok(Some(found));
+                }
+                Err(error) if !matches!(error.kind, ErrorKind::Damaged | ErrorKind::NotFound) => {
+                    return Err(error);
+                }
+                Ok(_) | Err(_) => {}
+            }
+        }
+        Ok(None)
     }
 
     /// The objects of `folder` by ID.

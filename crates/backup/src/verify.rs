@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use atoll_protocol::ids::Name;
+use atoll_protocol::keyspace::Keyspace;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt};
 use serde::Serialize;
@@ -111,10 +112,11 @@ pub fn verify<'a>(
     })
 }
 
-/// For each keyspace of a backup, the number of keys whose record in the cluster is new, changed or purged.
+/// For each keyspace of a backup, the number of keys whose record in the cluster is new, changed or purged. Keyspaces that were
+/// dropped or restored since are left out, with a notice.
 ///
 /// # Errors
-/// The cluster or the store fails, or the cluster no longer has one of the keyspaces.
+/// The cluster or the store fails.
 pub fn compare<'a>(
     cluster: &'a Cluster,
     repository: &'a Repository,
@@ -124,7 +126,16 @@ pub fn compare<'a>(
         let (pacer, mut counts) =
             (&Pacer::new(CreateOptions::default().bytes_per_second), BTreeMap::new());
         for backup in &manifest.keyspaces {
-            let count = counts.entry(backup.definition.name.clone()).or_default();
+            let Keyspace { name, id, .. } = &backup.definition;
+            match cluster.catalog(Some(name.clone())).await {
+                Ok(catalog) if catalog.keyspaces.iter().any(|now| now.definition.id == *id) => {}
+                Err(error) if error.kind != ErrorKind::Invalid => return Err(error),
+                Ok(_) | Err(_) => {
+                    cluster.host.report(Event::Notice(&format!("keyspace `{name}` is not compared: it was dropped or restored since the backup")));
+                    continue;
+                }
+            }
+            let count = counts.entry(name.clone()).or_default();
             for segment in &backup.segments {
                 let mut diff = Diff::new(
                     repository,

@@ -96,9 +96,12 @@ fn stop_signal() -> Result<BoxFuture<'static, ()>, Error> {
 impl Runner {
     /// Takes backups until it is stopped. A restart keeps the schedule and the time of the last success.
     async fn repeat(&self, every: Duration, console: &mut Console) -> Result<(), Error> {
-        let mut wait = Duration::ZERO;
-        match self.unless_stopped(self.repository.latest(&self.args.keyspaces)).await {
-            Some(Ok(last)) if last.has_selection(&self.args.keyspaces) => {
+        let (cluster, mut wait) = (self.args.cluster.name()?, Duration::ZERO);
+        match self
+            .unless_stopped(self.repository.latest_of_series(&cluster, &self.args.keyspaces))
+            .await
+        {
+            Some(Ok(Some(last))) => {
                 self.metrics.succeeded(&last);
                 wait = every.saturating_sub(between(last.started, self.terminal.wall()));
                 console.talk(format!(

@@ -28,7 +28,7 @@ pub(super) struct RepositoryArgs {
     #[arg(long, value_name = "FILE", env = "ATOLL_BACKUP_KEY_FILE", hide_env_values = true, help_heading = HEADING)]
     pub(super) key_file: Option<PathBuf>,
     /// The repository is not encrypted
-    #[arg(long, conflicts_with = "key_file", help_heading = HEADING)]
+    #[arg(long, help_heading = HEADING)]
     pub(super) no_encryption: bool,
     /// URL of an S3-compatible server [default: $AWS_ENDPOINT_URL, or AWS]
     #[arg(long, value_name = "URL", help_heading = HEADING)]
@@ -42,6 +42,12 @@ pub(super) struct RepositoryArgs {
 
 impl RepositoryArgs {
     pub(super) fn open(&self) -> Result<(Repository, Arc<Terminal>), Error> {
+        if self.no_encryption && self.key_file.is_some() {
+            return Err(Error::usage(
+                "--no-encryption was given together with a key",
+                "leave it out, or remove --key-file and unset ATOLL_BACKUP_KEY_FILE",
+            ));
+        }
         let key = self.key_file.as_deref().map(read_key).transpose()?;
         let store = self.location.open(self.endpoint.as_deref(), self.timeout)?;
         let terminal = Arc::new(Terminal::new(self.output.output));

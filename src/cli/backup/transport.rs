@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_backup::{Cluster, ErrorKind, SendError, Transport};
-use atoll_client::{Client, Level};
+use atoll_client::{Client, Level, Name, ProfileFile, find_profile};
 use atoll_protocol::units::parse_size;
 use atoll_protocol::wire::{Reply, Request};
 use bytes::Bytes;
@@ -39,6 +39,11 @@ struct Sdk {
 }
 
 impl ClusterArgs {
+    /// The name of the cluster, from the profile.
+    pub(super) fn name(&self) -> Result<Name, Error> {
+        Ok(ProfileFile::load(&find_profile(self.connect.profile.as_deref())?)?.cluster)
+    }
+
     /// Connects, runs `work`, and disconnects.
     pub(super) async fn with<T>(
         &self,

@@ -5,17 +5,23 @@ use std::time::Duration;
 use crate::error::{Error, ErrorKind};
 use crate::repository::{Folder, Repository};
 
-/// How often the lock is rewritten, so that `prune` can tell it from that of a killed process.
+/// How often the heartbeat is written, so that `prune` can tell the lock from that of a killed process.
 const RENEW_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) struct Lock<'a> {
     repository: &'a Repository,
     name: String,
+    /// A second object. Rewriting the lock itself could hide that `prune` has removed it.
+    heartbeat: String,
 }
 
 impl<'a> Lock<'a> {
     pub(super) fn new(repository: &'a Repository, id: &str) -> Self {
-        Self { repository, name: Folder::Locks.name(id) }
+        Self {
+            repository,
+            name: Folder::Locks.name(id),
+            heartbeat: Folder::Locks.name(&format!("{id}.1")),
+        }
     }
 
     pub(super) async fn write(&self) -> Result<(), Error> {
@@ -40,7 +46,7 @@ impl<'a> Lock<'a> {
             self.repository.host.sleep(RENEW_INTERVAL).await;
             let renewal = async {
                 self.check().await?;
-                self.write().await
+                self.repository.write(&self.heartbeat, &[]).await
             };
             if let Err(error) = renewal.await {
                 return error;
@@ -49,6 +55,7 @@ impl<'a> Lock<'a> {
     }
 
     pub(super) async fn release(&self) -> Result<(), Error> {
+        self.repository.delete(&self.heartbeat).await?;
         self.repository.delete(&self.name).await
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use atoll_protocol::change::RestoreMarker;
-use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace};
 use atoll_protocol::scan::Segment;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::wire::{KeyspaceReport, RecordDetail};
@@ -39,6 +39,13 @@ pub(super) async fn describe(
         for KeyspaceReport { definition, grants, .. } in catalog.keyspaces {
             let name = &definition.name;
             if RestoreMarker::in_grants(grants.as_ref()).is_some() {
+                // Backups without it would in time displace those that have it.
+                if definition.id == DEFAULT_KEYSPACE_ID {
+                    return Err(Error::invalid(
+                        "the restore of keyspace `default` is not finished",
+                        "finish or discard it, or select other keyspaces with --keyspace",
+                    ));
+                }
                 warnings.push(format!(
                     "keyspace `{name}` was left out, because its restore is not finished"
                 ));

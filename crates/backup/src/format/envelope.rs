@@ -88,7 +88,7 @@ pub(crate) fn open(key: Option<&Key>, name: &str, object: &[u8]) -> Result<Bytes
         _ => {
             return Err(Error::invalid(
                 format!(
-                    "object {name} has backup format {version}, which this release cannot read"
+                    "object {name} has backup format {version} with cipher {cipher}, which this release cannot read"
                 ),
                 "upgrade atoll",
             ));

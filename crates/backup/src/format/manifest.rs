@@ -98,7 +98,7 @@ impl Manifest {
     }
 
     /// Whether exactly these keyspaces were asked for, in any order.
-    pub fn has_selection(&self, keyspaces: &[Name]) -> bool {
+    pub(crate) fn has_selection(&self, keyspaces: &[Name]) -> bool {
         BTreeSet::from_iter(keyspaces).into_iter().eq(&self.selection)
     }
 

@@ -31,7 +31,7 @@ const DELETES_IN_FLIGHT: usize = 16;
 /// What is pruned.
 #[derive(Clone, Copy, Debug)]
 pub struct PruneOptions<'a> {
-    /// Delete only backups of the same series as this one. Other schedules may share the repository.
+    /// Delete only other backups of the same series as this one. Other schedules may share the repository.
     pub series_of: Option<&'a Manifest>,
     /// Which backups stay.
     pub retention: Retention,
@@ -116,7 +116,9 @@ impl Job<'_> {
                     _ => error,
                 })?;
                 let Some(manifest) = manifest else { continue };
-                let key = (manifest.cluster.clone(), manifest.selection.clone());
+                // The backups of a cluster that has lost everything must not displace those with its data.
+                let key =
+                    (manifest.cluster.clone(), manifest.selection.clone(), manifest.keys() == 0);
                 let is_kept = if folder == Folder::Backups {
                     let (_, selector) = series.entry(key).or_insert_with(|| {
                         (manifest.started, Selector::new(self.options.retention))
@@ -125,7 +127,7 @@ impl Job<'_> {
                         || self
                             .options
                             .series_of
-                            .is_some_and(|own| own.series() != manifest.series());
+                            .is_some_and(|own| own.id == id || own.series() != manifest.series());
                     if is_kept { &mut self.report.kept } else { &mut self.report.removed }.push(id);
                     is_kept
                 } else {
@@ -150,16 +152,18 @@ impl Job<'_> {
     /// Removes expired locks, and says why no data may be deleted now.
     async fn find_running_backup(&self) -> Result<Option<String>, Error> {
         let timeout = self.options.lock_timeout;
-        for (id, lock) in self.repository.list(Folder::Locks).await? {
-            if timeout.is_zero() || lock.modified.after(timeout) < self.repository.host.wall() {
-                self.delete(vec![lock.name]).await?;
-            } else if !seeded_bug(Mutant::PruneIgnoresMarker) {
-                return Ok(Some(format!(
-                    "backup {id} is running, or was killed within the last {} (--lock-timeout)",
-                    humantime::format_duration(timeout)
-                )));
-            }
+        let (locks, now) =
+            (self.repository.list(Folder::Locks).await?, self.repository.host.wall());
+        if let Some(held) =
+            locks.values().find(|lock| !timeout.is_zero() && now <= lock.modified.after(timeout))
+            && !seeded_bug(Mutant::PruneIgnoresMarker)
+        {
+            let (name, timeout) = (&held.name, humantime::format_duration(timeout));
+            return Ok(Some(format!(
+                "the backup with {name} is running, or was killed within the last {timeout} (--lock-timeout)"
+            )));
         }
+        self.delete(locks.into_values().map(|lock| lock.name).collect()).await?;
         // In this order, because a manifest replaces a checkpoint.
         for folder in [Folder::Checkpoints, Folder::Backups] {
             if self

@@ -118,6 +118,9 @@ pub fn restore<'a>(
         for backup in selected {
             targets.push(job.create_target(backup, &catalog).await?);
         }
+        for target in &targets {
+            job.close(target).await?;
+        }
         Box::pin(job.fill_and_publish(manifest, &targets)).await.map_err(|error| {
             let resume = format!(
                 "the restore is not finished; to resume it, repeat the command with --backup {}",
@@ -166,20 +169,15 @@ impl Job<'_> {
     ) -> Result<RestoreReport, Error> {
         let Self { marker, options, .. } = *self;
         let mut report = RestoreReport { backup: manifest.id.clone(), ..RestoreReport::default() };
-        for Target { keyspace, .. } in targets {
-            self.decide(RestoreStep::Begin {
-                marker,
-                id: keyspace.id,
-                name: keyspace.name.clone(),
-            })
-            .await?;
-        }
         self.repository
             .host
             .report(Event::Begin(targets.iter().map(|target| target.backup.bytes()).sum()));
         for target in targets {
             report.keyspaces.push(self.fill(target).await?);
             report.warnings.extend(target.changed_factors());
+        }
+        if report.keyspaces.iter().all(|counts| counts.keys == 0) {
+            report.warnings.push("no key was restored; check --prefix, and the number of keys in `atoll backup list`".to_owned());
         }
         let is_whole =
             options.keyspaces.is_empty() && options.rename.is_none() && options.prefix.is_empty();

@@ -1,11 +1,14 @@
 //! The keyspace that a restore writes to: whether it may be used, its temporary name, and its replication factors.
 
-use atoll_protocol::change::{RestoreMarker, RestoredKeyspace};
+use std::collections::BTreeMap;
+
+use atoll_protocol::change::{RestoreMarker, RestoreStep, RestoredKeyspace};
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::{Conflict, DEFAULT_KEYSPACE_ID, DEFAULT_KEYSPACE_NAME, Keyspace};
 use atoll_protocol::limits::NAME_BYTES_MAX;
 use atoll_protocol::scan::Segment;
 use atoll_protocol::token::Grouping;
+use atoll_protocol::topology::Right;
 use atoll_protocol::wire::{Catalog, KeyspaceReport, KeyspaceRequest, RecordDetail, Request};
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -22,8 +25,8 @@ pub(super) struct Target<'a> {
     pub(super) name: Name,
     /// The keyspace in the cluster, under its temporary name.
     pub(super) keyspace: Keyspace,
-    /// Whether an earlier run of this restore may have written to it.
-    pub(super) is_resumed: bool,
+    /// Its grants when this run began.
+    grants: Option<BTreeMap<Name, Right>>,
 }
 
 impl Job<'_> {
@@ -62,14 +65,46 @@ impl Job<'_> {
             }
             None => {}
         }
-        let mut pages = self.reader(existing).pages(Segment::default(), RecordDetail::Values);
-        while let Some(page) = pages.next().await? {
-            if page.iter().flat_map(|record| &record.values).any(|value| value.is_live(self.now)) {
-                return Err(refuse("is not empty")
-                    .and_fix("or select only the other keyspaces with --keyspace"));
-            }
+        if self.has_values(existing).await? {
+            return Err(refuse("is not empty")
+                .and_fix("or select only the other keyspaces with --keyspace"));
         }
         Ok(())
+    }
+
+    /// Closes the target to clients. If one has written to it since the check, it gets its settings back.
+    pub(super) async fn close(&self, target: &Target<'_>) -> Result<(), Error> {
+        let (marker, Keyspace { id, name, ttl, record_bytes_max, .. }) =
+            (self.marker, target.keyspace.clone());
+        self.decide(RestoreStep::Begin { marker, id, name: name.clone() }).await?;
+        if id != DEFAULT_KEYSPACE_ID
+            || target.is_resumed(marker)
+            || !self.has_values(&target.keyspace).await?
+        {
+            return Ok(());
+        }
+        let keyspaces = vec![RestoredKeyspace {
+            id,
+            name,
+            ttl,
+            record_bytes_max,
+            grants: target.grants.clone(),
+        }];
+        self.decide(RestoreStep::Publish { marker, keyspaces, passwords: Vec::new() }).await?;
+        Err(Error::invalid(
+            "a client has just written to keyspace `default`; nothing was restored",
+            "restore it under another name: --keyspace default --as NAME",
+        ))
+    }
+
+    async fn has_values(&self, keyspace: &Keyspace) -> Result<bool, Error> {
+        let mut pages = self.reader(keyspace).pages(Segment::default(), RecordDetail::Values);
+        while let Some(page) = pages.next().await? {
+            if page.iter().flat_map(|record| &record.values).any(|value| value.is_live(self.now)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Finds or creates the keyspace to write to.
@@ -81,9 +116,12 @@ impl Job<'_> {
         let name = self.final_name(backup);
         let temporary = temporary_name(&name, self.marker);
         if let Some(existing) = find(catalog, &temporary) {
-            let is_resumed =
-                RestoreMarker::in_grants(existing.grants.as_ref()) == Some(self.marker);
-            return Ok(Target { backup, name, keyspace: existing.definition.clone(), is_resumed });
+            return Ok(Target {
+                backup,
+                name,
+                keyspace: existing.definition.clone(),
+                grants: existing.grants.clone(),
+            });
         }
         let source = &backup.definition;
         let grouping = source.id.grouping().map_err(|_| {
@@ -112,7 +150,7 @@ impl Job<'_> {
                 "repeat the command",
             ));
         };
-        Ok(Target { backup, name, keyspace: found.definition, is_resumed: false })
+        Ok(Target { backup, name, keyspace: found.definition, grants: found.grants })
     }
 
     pub(super) fn reader<'a>(&'a self, keyspace: &'a Keyspace) -> Reader<'a> {
@@ -147,6 +185,11 @@ impl Job<'_> {
 }
 
 impl Target<'_> {
+    /// Whether an earlier run of this restore may have written to it.
+    pub(super) fn is_resumed(&self, marker: RestoreMarker) -> bool {
+        RestoreMarker::in_grants(self.grants.as_ref()) == Some(marker)
+    }
+
     pub(super) fn published(&self) -> RestoredKeyspace {
         let Keyspace { ttl, record_bytes_max, .. } = self.backup.definition;
         RestoredKeyspace {
@@ -178,7 +221,7 @@ impl Target<'_> {
 /// The commands that undo an unfinished restore into `keyspace`.
 pub(super) fn how_to_discard(keyspace: &Keyspace) -> String {
     match keyspace.id {
-        DEFAULT_KEYSPACE_ID => "to discard it: atoll delete -k default --prefix '' --yes && atoll keyspace open default".to_owned(),
+        DEFAULT_KEYSPACE_ID => "to discard it: atoll delete -k default --prefix '' --yes && atoll keyspace open default; then set its grants, TTL and size limit again".to_owned(),
         _ => format!("to discard it: atoll keyspace drop {0} --confirm {0}", keyspace.name),
     }
 }

@@ -63,7 +63,7 @@ impl Job<'_> {
             segments: target.backup.segments.iter(),
             merged: None,
             ahead: VecDeque::new(),
-            is_resuming: target.is_resumed,
+            is_resuming: target.is_resumed(self.marker),
             read: Totals::default(),
             permanent_keys: 0,
             counts: RestoredCounts { name: target.name.to_string(), ..RestoredCounts::default() },

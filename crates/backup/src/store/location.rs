@@ -38,19 +38,24 @@ pub enum Location {
 struct Adapter(Box<dyn ObjectStore>);
 
 impl Location {
-    /// Creates the folder if it is missing, readable only by its owner. A bucket must exist.
+    /// Creates the folder if it is missing, readable only by its owner. Its parent must exist, because a missing one may be an unmounted
+    /// disk. A bucket must exist too.
     ///
     /// # Errors
     /// The folder cannot be created.
     pub fn create(&self) -> Result<(), Error> {
         let Self::Folder(path) = self else { return Ok(()) };
-        DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(|error| {
-            Error::new(
-                ErrorKind::Store,
-                format!("cannot create the folder {self}: {error}"),
-                "check the path and its permissions",
-            )
-        })
+        DirBuilder::new()
+            .mode(0o700)
+            .create(path)
+            .or_else(|error| if path.is_dir() { Ok(()) } else { Err(error) })
+            .map_err(|error| {
+                Error::new(
+                    ErrorKind::Store,
+                    format!("cannot create the folder {self}: {error}"),
+                    "check that its parent exists, is mounted and is writable",
+                )
+            })
     }
 
     /// Opens the store. S3 settings come from the `AWS_*` environment variables, and `endpoint` overrides theirs. Failed S3 requests are

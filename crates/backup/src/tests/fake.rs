@@ -32,6 +32,8 @@ pub(super) struct Fake {
     pub(super) stale: Mutex<Data>,
     /// A put of this key never ends.
     pub(super) stuck: Mutex<Bytes>,
+    /// What a client writes just before a restore closes the keyspace.
+    pub(super) racing: Mutex<Data>,
     pub(super) marker: Mutex<Option<RestoreMarker>>,
     ticks: AtomicU64,
 }
@@ -144,7 +146,8 @@ impl Transport for Fake {
                 self.data.lock().insert(put.key, payload);
             }
             Request::Change(Change::Restore(RestoreStep::Begin { marker, .. })) => {
-                *self.marker.lock() = Some(marker)
+                self.data.lock().append(&mut self.racing.lock());
+                *self.marker.lock() = Some(marker);
             }
             Request::Change(Change::Restore(RestoreStep::Publish { .. })) => {
                 *self.marker.lock() = None

@@ -269,3 +269,21 @@ async fn a_resumed_restore_skips_only_complete_batches() {
     assert_eq!(*target.data.lock(), lab.data());
     assert!(lab.restore_to(&target).await.unwrap_err().cause.contains("is not empty"));
 }
+
+#[tokio::test]
+async fn a_write_just_before_default_is_closed_stops_the_restore() {
+    let (lab, target) = (Lab::new(5), Arc::new(Fake::default()));
+    lab.create().await;
+    target.racing.lock().insert("key".into(), "value".into());
+    assert!(lab.restore_to(&target).await.unwrap_err().cause.contains("has just written"));
+    assert_eq!((target.data.lock().len(), *target.marker.lock()), (1, None));
+}
+
+#[tokio::test]
+async fn empty_backups_never_displace_the_last_one_with_data() {
+    let lab = Lab::new(5);
+    let with_data = lab.create().await.id;
+    lab.source.data.lock().clear();
+    let [_, empty] = [lab.create().await.id, lab.create().await.id];
+    assert_eq!(keep_last(&lab.repository).await.unwrap().kept, [empty, with_data]);
+}

@@ -148,6 +148,7 @@ async fn reads_that_are_lost_with_a_replaced_link_are_sent_on_the_new_one() {
     let (get, _) = requests(&deps, None);
     let token = get.target.stored.token();
     let mut scan = Box::pin(coordinator.scan(Scan {
+        purpose: ScanPurpose::Application,
         keyspace: get.target.keyspace.clone(),
         range: StoredKey::range((token, token)),
         keys: KeyFilter::default(),
