@@ -18,6 +18,7 @@
 //! | `languages` | the Python package works, and the examples survive the loss of a datacenter |
 //! | `manual` | the commands of the tutorials work as written |
 //! | `scans` | keys are found, exported and loaded again |
+//! | `files` | a load accounts for every row, and an export file is complete |
 //! | `batches` | each item has its result; a touch reaches all replicas |
 //! | `faults` | only on nodes that allow them, only for admins |
 //! | `certificates` | renewed ones are taken, and revoked ones refused, without another failed request |
@@ -82,6 +83,7 @@ mod metrics;
 mod dev;
 mod scaling;
 mod scans;
+mod files;
 mod batches;
 mod altered;
 mod grants;
