@@ -19,6 +19,7 @@
 //! | `manual` | the commands of the tutorials work as written |
 //! | `scans` | keys are found, exported and loaded again |
 //! | `backups` | a backup restores completely into any cluster, or says what is wrong |
+//! | `files` | a load accounts for every row, and an export file is complete |
 //! | `batches` | each item has its result; a touch reaches all replicas |
 //! | `faults` | only on nodes that allow them, only for admins |
 //! | `certificates` | renewed ones are taken, and revoked ones refused, without another failed request |
@@ -84,6 +85,7 @@ mod dev;
 mod scaling;
 mod scans;
 mod backups;
+mod files;
 mod batches;
 mod altered;
 mod grants;
