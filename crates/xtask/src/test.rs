@@ -11,10 +11,11 @@ use crate::process::{cargo, exit_code};
 use crate::say;
 
 /// Folders with their packages, and whether the simulator runs their code.
-const PACKAGES: [(&str, &str, Simulated); 15] = [
+const PACKAGES: [(&str, &str, Simulated); 16] = [
     ("src/", "atolldb", Simulated::No),
     ("crates/node/", "atoll-node", Simulated::Yes),
     ("crates/gateway/", "atoll-gateway", Simulated::No),
+    ("crates/backup/", "atoll-backup", Simulated::Yes),
     ("crates/format/", "atoll-format", Simulated::No),
     ("crates/protocol/", "atoll-protocol", Simulated::Yes),
     ("crates/storage/", "atoll-storage", Simulated::Yes),
