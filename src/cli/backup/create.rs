@@ -22,6 +22,9 @@ use super::transport::{ClusterArgs, parse_rate};
 use crate::cli::exit::{Error, message};
 use crate::cli::output::{Console, counted, size, span};
 
+/// Lets nodes and applications on the same machine run first.
+const NICENESS: i32 = 10;
+
 /// The longest wait before a scheduled backup that failed is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
@@ -35,7 +38,7 @@ pub(super) struct CreateArgs {
     /// Upload everything again, and share no object with earlier backups
     #[arg(long)]
     full: bool,
-    /// Bytes per second while the cluster serves other requests; an idle cluster is read at full speed [default: 24MiB]
+    /// Bytes per second while the cluster serves other requests; an idle cluster is read at full speed [default: 12MiB]
     #[arg(long, value_name = "SIZE", value_parser = parse_rate)]
     rate: Option<u64>,
     /// Keep running, and start a backup at this interval, such as 1h
@@ -66,6 +69,8 @@ pub(super) async fn create(args: CreateArgs, console: &mut Console) -> Result<()
             "create one with `atoll backup keygen backup.key` and add `--key-file backup.key`, or add --no-encryption",
         ));
     }
+    // On Linux this applies to the thread that compresses, not to that of the connections. It is only an optimization.
+    let _ = rustix::process::nice(NICENESS);
     args.repository.location.create()?;
     let (repository, terminal) = args.repository.open()?;
     let metrics = Metrics::new(args.every.unwrap_or_default(), terminal.wall());

@@ -42,6 +42,12 @@ enum BackupCommand {
     Restore(restore::RestoreArgs),
 }
 
+impl BackupArgs {
+    pub(super) fn compresses(&self) -> bool {
+        matches!(self.command, BackupCommand::Create(_))
+    }
+}
+
 /// `atoll backup …`.
 pub(super) async fn backup(args: BackupArgs, console: &mut Console) -> Result<(), Error> {
     match args.command {

@@ -52,7 +52,7 @@ async fn a_killed_restore_stays_closed_and_resumes() {
             .filter(|name| name.starts_with("copy."))
             .ok_or(listed.to_string())?;
         let count = pairs(&cli, name).await.len();
-        if count > 640 { Ok(name.to_owned()) } else { Err(count.to_string()) }
+        if count > 1_152 { Ok(name.to_owned()) } else { Err(count.to_string()) }
     })
     .await;
     restore.kill();

@@ -58,7 +58,7 @@ impl Default for CreateOptions {
         Self {
             keyspaces: Vec::new(),
             is_full: false,
-            bytes_per_second: 24 << 20,
+            bytes_per_second: 12 << 20,
             segment_bytes: 64 << 20,
             object_bytes: 4 << 20,
         }

@@ -24,12 +24,12 @@ use crate::host::Event;
 use crate::runs::Merged;
 
 /// Batches in flight.
-const WINDOW: usize = 4;
+const WINDOW: usize = 8;
 
 /// Entries at which a batch ends.
 const BATCH_ENTRIES: usize = 128;
 
-/// Size at which a batch ends. A full window stays well below what a node accepts on one connection.
+/// Size at which a batch ends. A full window stays below what a node accepts on one connection.
 const BATCH_BYTES: u64 = 1 << 20;
 
 /// An upper bound for what a sibling takes in a record beside its value.

@@ -258,7 +258,7 @@ async fn a_stale_fetch_is_corrected_by_the_next_backup() {
 
 #[tokio::test]
 async fn a_resumed_restore_skips_only_complete_batches() {
-    let (lab, target) = (Lab::new(2_000), Arc::new(Fake::default()));
+    let (lab, target) = (Lab::new(3_000), Arc::new(Fake::default()));
     lab.create().await;
     for position in [700, 700, 1_300] {
         *target.stuck.lock() = lab.source.keys().into_values().nth(position).unwrap();

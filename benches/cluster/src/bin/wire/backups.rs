@@ -10,11 +10,11 @@ use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, median, pause};
 use serde_json::Value;
 use tokio::process::Command;
 
-use crate::RunArguments;
 use crate::scans::{RATE, SETTLE, medians, p99};
+use crate::{RunArguments, Scene, start_cluster};
 
 /// Puts in flight for the rival of a restore: as many as a restore has.
-const PUTS_IN_FLIGHT: u64 = 512;
+const PUTS_IN_FLIGHT: u64 = 1_024;
 
 /// Time between two samples of a command's memory.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
@@ -76,13 +76,16 @@ pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> R
     for asked in [Asked::Get, Asked::Put] {
         beside_requests(&shell, &Loop { asked, ..lap.clone() }, &mut askers, rounds, full).await?;
     }
-    let Timed { seconds, peak_mib } =
-        shell.run("backup restore repository --key-file key --as copy").await?;
+    // Into an empty cluster, as the puts were.
+    let mut target = start_cluster(arguments, Scene::Backups, "target").await?;
+    let Timed { seconds, peak_mib } = shell
+        .run("backup restore repository --key-file key --as copy --profile target/client.toml")
+        .await?;
     println!(
         "restore: {seconds:.1} s, puts {put_seconds:.1} s, ratio of rates {:.2}; peak MiB halfway and at the end: {peak_mib:?}",
         put_seconds / seconds
     );
-    Ok(())
+    target.stop().await
 }
 
 /// Sends requests for as long as a full backup runs. The lap in which it ends is not counted.

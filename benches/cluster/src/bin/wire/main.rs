@@ -196,13 +196,22 @@ impl Scene {
     }
 }
 
-async fn measure(arguments: &RunArguments, scene: Scene) -> Result<(), Failure> {
-    let (topology, dir) = (arguments.dir.join("topology.toml"), arguments.dir.join("cluster"));
+async fn start_cluster(
+    arguments: &RunArguments,
+    scene: Scene,
+    folder: &str,
+) -> Result<DevCluster, Failure> {
+    let (topology, dir) = (arguments.dir.join("topology.toml"), arguments.dir.join(folder));
     std::fs::write(&topology, scene.topology())?;
-    let mut cluster = DevCluster::start(&arguments.atoll, (&topology, Wan::None), &dir).await?;
+    let cluster = DevCluster::start(&arguments.atoll, (&topology, Wan::None), &dir).await?;
     let durability = if scene == Scene::Fsync { "fsync" } else { "periodic" };
     let settings = format!("durability = \"{durability}\"\n{NODE_MEMORY}");
     cluster.configure("storage", &settings).await?;
+    Ok(cluster)
+}
+
+async fn measure(arguments: &RunArguments, scene: Scene) -> Result<(), Failure> {
+    let mut cluster = start_cluster(arguments, scene, "cluster").await?;
     let measured = match scene {
         Scene::Scans => scans::measure(arguments, &cluster).await,
         Scene::Backups => backups::measure(arguments, &cluster).await,
@@ -210,7 +219,7 @@ async fn measure(arguments: &RunArguments, scene: Scene) -> Result<(), Failure> 
         _ => measure_cluster(arguments, scene, &cluster).await,
     };
     cluster.stop().await?;
-    std::fs::remove_dir_all(&dir)?;
+    std::fs::remove_dir_all(arguments.dir.join("cluster"))?;
     measured
 }
 
