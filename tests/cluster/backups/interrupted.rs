@@ -98,9 +98,6 @@ async fn a_schedule_prunes_survives_an_outage_and_remembers_its_last_success() {
     assert!(first.terminate().await.success());
 
     let second = vault.spawn(&cli, "backup create --every 1h --metrics 127.0.0.1:0", "second.log");
-    rises(
-        second.prints(&["the next one starts in"]).await,
-        "atoll_backup_last_success_timestamp_seconds",
-    )
-    .await;
+    rises(second.prints(&["/metrics"]).await, "atoll_backup_last_success_timestamp_seconds").await;
+    second.prints(&["the next one starts in"]).await;
 }
