@@ -229,7 +229,7 @@ atoll_seeded_bug::mutants! {
 
     /// A voter that knows that it was removed still votes in its last topology (`control/topology`).
     /// Circumstance: a majority of the voters is replaced by force, and then restarts.
-    RemovedNodeVotes = "removed-node-votes", "Atoll 2026-12", "P1 for changes of the topology", Tests("atoll_sim", "lost_machines_are_replaced"),
+    RemovedNodeVotes = "removed-node-votes", "Atoll 2026-12", "P1 for changes of the topology", Tests("atoll_node", "control::topology::decide::"),
         "removed nodes acknowledge a change that the cluster never gets";
 
     /// A voter answers and stores nothing (`control/topology`).

@@ -1,9 +1,11 @@
 //! What a proposer concludes without the voters.
 
+use atoll_protocol::ballot::Parent;
 use atoll_protocol::ids::DEFAULT_KEYSPACE_ID;
 use atoll_protocol::topology::{Addresses, KeyspaceEdit, PasswordEdit, Right, TopologyFile};
 
 use super::*;
+use crate::cluster::state::removal_reason;
 use crate::deps::tests::first_of_three;
 use crate::healing::data_dir::tests::serving;
 
@@ -97,4 +99,20 @@ async fn a_node_that_reaches_no_voter_acknowledges_no_revocation() {
     let edits = vec![Edit::Internal(InternalEdit::Password(revoke))];
     let changed = epochs.change(edits, deps.env.mono()).await;
     assert!(matches!(changed, Err(ChangeError::Undecided { .. })), "{changed:?}");
+}
+
+/// Its own topology still lists it as a voter.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_voter_that_was_told_of_its_removal_votes_no_more() {
+    let folder = tempfile::tempdir().unwrap();
+    let deps = first_of_three(&folder);
+    let (epochs, view) = (Epochs::start(&deps, serving(&deps)), deps.cluster.view());
+    let parent = Parent { epoch: view.topology.epoch(), digest: view.topology.digest() };
+    let prepare =
+        |round| epochs.vote(BallotRequest::Prepare { parent, ballot: Ballot { round, nonce: 0 } });
+    let before = prepare(1_000).await;
+    assert!(matches!(before, BallotReply::Promised { .. }), "{before:?}");
+    let name = view.node_name(deps.cluster.own()).unwrap();
+    assert!(deps.cluster.hear_of_removal(&removal_reason(name, Epoch(9))));
+    assert_eq!(prepare(2_000).await, BallotReply::NoVote { epoch: parent.epoch });
 }
