@@ -220,15 +220,15 @@ impl LogLevel {
     }
 }
 
-/// What can ask a node to stop.
-struct Stops {
+/// What can ask a node or a backup to stop.
+pub(super) struct Stops {
     terminate: Signal,
     interrupt: Signal,
     stdin_end: Option<oneshot::Receiver<()>>,
 }
 
 impl Stops {
-    fn listen(stdin_end: Option<oneshot::Receiver<()>>) -> Result<Self, Error> {
+    pub(super) fn listen(stdin_end: Option<oneshot::Receiver<()>>) -> Result<Self, Error> {
         let listen = |kind| signal(kind).map_err(Error::io("listen for signals"));
         let terminate = listen(SignalKind::terminate())?;
         let interrupt = listen(SignalKind::interrupt())?;
@@ -251,7 +251,7 @@ impl Stops {
         }
     }
 
-    async fn next_signal(&mut self) -> &'static str {
+    pub(super) async fn next_signal(&mut self) -> &'static str {
         tokio::select! {
             _ = self.terminate.recv() => "SIGTERM",
             _ = self.interrupt.recv() => "SIGINT",

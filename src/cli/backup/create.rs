@@ -11,7 +11,6 @@ use clap::Args;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use serde_json::json;
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::inspect::{Summary, between};
 use super::metrics::Metrics;
@@ -20,6 +19,7 @@ use super::repository::RepositoryArgs;
 use super::terminal::Terminal;
 use super::transport::{ClusterArgs, parse_rate};
 use crate::cli::exit::{Error, message};
+use crate::cli::node::Stops;
 use crate::cli::output::{Console, counted, size, span};
 
 /// Lets nodes and applications on the same machine run first.
@@ -74,7 +74,9 @@ pub(super) async fn create(args: CreateArgs, console: &mut Console) -> Result<()
     args.repository.location.create()?;
     let (repository, terminal) = args.repository.open()?;
     let metrics = Metrics::new(args.every.unwrap_or_default(), terminal.wall());
-    let runner = Runner { args, repository, terminal, metrics, stop: stop_signal()?.shared() };
+    let mut stops = Stops::listen(None)?;
+    let stop = async move { _ = stops.next_signal().await }.boxed().shared();
+    let runner = Runner { args, repository, terminal, metrics, stop };
     let Some(every) = runner.args.every else {
         let manifest = runner.back_up().await?;
         return runner.prune_and_report(&manifest, console).await;
@@ -84,18 +86,6 @@ pub(super) async fn create(args: CreateArgs, console: &mut Console) -> Result<()
         never = server => match never {},
         result = Box::pin(runner.repeat(every, console)) => result,
     }
-}
-
-fn stop_signal() -> Result<BoxFuture<'static, ()>, Error> {
-    let listen = |kind| signal(kind).map_err(Error::io("listen for signals"));
-    let (mut interrupt, mut terminate) =
-        (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
-    Ok(Box::pin(async move {
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-        }
-    }))
 }
 
 impl Runner {
