@@ -207,7 +207,7 @@ pub(crate) fn hex_byte(digits: &[u8]) -> Option<u8> {
     u8::try_from(char::from(high).to_digit(16)? * 16 + char::from(low).to_digit(16)?).ok()
 }
 
-/// The position of `wanted` in `names`: an exact match, or else the only one that differs in case or padding.
+/// The position of `wanted` in `names`: an exact match, falling back to a unique match that ignores case and padding.
 pub(crate) fn position<'a>(
     wanted: &str,
     names: impl Iterator<Item = &'a str> + Clone,

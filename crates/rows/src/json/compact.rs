@@ -7,8 +7,7 @@ use serde_json::value::RawValue;
 /// Maximum nesting of a row. MongoDB allows 100 levels, and DynamoDB 32, which its type wrappers double.
 const DEPTH_MAX: usize = 128;
 
-/// The bytes to store for `value`: of a string its text, of anything else the JSON as written, without the spaces and
-/// newlines between its parts. No digit and no member changes.
+/// The bytes to store for `value`: the text of a string, or minified JSON for other types. Numbers and field order are preserved.
 ///
 /// # Errors
 /// What is wrong with a string.

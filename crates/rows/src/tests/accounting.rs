@@ -1,4 +1,4 @@
-//! Every row is valid, rejected or skipped, or else the whole input is refused.
+//! Every row is valid, rejected or skipped, unless the whole input is refused.
 
 use std::fs;
 
