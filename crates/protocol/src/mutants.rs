@@ -274,4 +274,9 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a value without expiry in a keyspace that got a TTL later.
     RestoreTakesDefaultTtl = "restore-takes-default-ttl", "backups Atoll design", "P1", Cluster,
         "a restored value expires although it had no TTL";
+
+    /// A keyspace stays joint when a node is declared lost (`protocol/change`).
+    /// Circumstance: the next replicas are lost in the last step of a factor change.
+    SettledOnLostReplicas = "settled-on-lost-replicas", "Atoll 2026-12", "P1", Tests("atoll_protocol", "change::"),
+        "the last surviving replica drops its data in favour of lost nodes";
 }

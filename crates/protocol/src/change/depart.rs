@@ -263,6 +263,11 @@ fn declare_lost(
         .copied()
         .filter(|node| !topology.is_lost(*node) && !is_on_its_way(*node))
         .collect();
+    // The check below counts the present replicas, so a proposal in flight must not settle on the next ones afterwards.
+    if !plan.lost.is_empty() && !seeded_bug(Mutant::SettledOnLostReplicas) {
+        let joint = topology.factor_changes().filter_map(|(id, next)| Some((id, next.joint?)));
+        plan.edits.extend(joint.map(|(keyspace, since)| Edit::TakeBackKeyspace(keyspace, since)));
+    }
     let without_replica =
         without_replica(&plan.lost.iter().copied().collect(), topology, keyspaces);
     if without_replica.is_empty() || seeded_bug(Mutant::LastReplicaDropped) {

@@ -167,6 +167,19 @@ fn a_datacenter_with_the_only_replicas_of_a_keyspace_stays_whole() {
 }
 
 #[test]
+fn a_factor_change_does_not_settle_on_a_node_that_was_lost_meanwhile() {
+    let mut cluster = Cluster::of(&[("eu", 1, 1), ("us", 2, 1)]).with_single_replica_in("eu");
+    let keyspace = KeyspaceId(2);
+    let to_us = Edit::Replicate { keyspace, factors: vec![(name("us"), 1)] };
+    cluster.decide(&[to_us, Edit::JoinKeyspace(keyspace)]);
+    let in_flight = Edit::SettleKeyspace(keyspace, cluster.topology.epoch());
+    cluster.make(&remove("us-1", Removal::Lost)).unwrap();
+    cluster.decide(&[in_flight]);
+    assert_eq!(cluster.topology.factors_of(keyspace), None, "the replica in eu still counts");
+    assert_eq!(cluster.next_factors(keyspace), [(1, 1)]);
+}
+
+#[test]
 fn a_replacement_can_be_repeated_and_is_never_by_the_node_itself() {
     let mut cluster = Cluster::of(&[("eu", 4, 3)]);
     assert!(

@@ -143,10 +143,13 @@ fn lost_machines_are_replaced_while_clients_write() {
     plan.shape.dcs = vec![dc; 3];
     plan.workload.lost_machines = 2;
     plan.safety_ms = 20_000;
-    let report = run(&plan, Trace::Hash);
-    assert!(report.violations.is_empty(), "{:?}", report.violations);
-    for situation in ["voters replaced by force", "lost machine replaced"] {
-        assert!(report.situations.contains_key(situation), "{:?}", report.situations);
+    // With seed 18 they are lost while a keyspace is joint, and the survivor is about to drop its replica.
+    for seed in [3, 18] {
+        let report = run(&Plan { seed, ..plan.clone() }, Trace::Hash);
+        assert!(report.violations.is_empty(), "{:?}", report.violations);
+        for situation in ["voters replaced by force", "lost machine replaced"] {
+            assert!(report.situations.contains_key(situation), "{:?}", report.situations);
+        }
     }
 }
 

@@ -37,7 +37,12 @@ impl FactorDecider {
             holders.iter().all(|node| told.get(node).is_some_and(has))
         };
         let joint = topology.factor_changes().find_map(|(id, next)| Some((id, next.joint?)));
+        // A next replica may be a lost node. Its successor must copy from the present replicas before they drop their data.
+        let replaces_lost = topology.moves().any(|(place, _)| topology.replaces_lost(place));
         if let Some((keyspace, since)) = joint {
+            if replaces_lost {
+                return Some(Edit::TakeBackKeyspace(keyspace, since));
+            }
             if all(&|of| of.complete.contains(&(keyspace, since))) {
                 return Some(Edit::SettleKeyspace(keyspace, since));
             }
@@ -47,12 +52,11 @@ impl FactorDecider {
             let is_late = !is_whole && now.since(seen) >= JOINT_AWAY_MAX;
             return is_late.then_some(Edit::TakeBackKeyspace(keyspace, since));
         }
-        // What moves finishes first: a request counts two sets of replicas at most, and no next replica may be a lost node.
+        // What moves finishes first: a request counts two sets of replicas at most.
         if !is_whole
             || topology.is_paused()
-            || topology
-                .moves()
-                .any(|(place, next)| next.joint().is_some() || topology.replaces_lost(place))
+            || replaces_lost
+            || topology.moves().any(|(_, next)| next.joint().is_some())
         {
             return None;
         }
