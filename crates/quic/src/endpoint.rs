@@ -120,14 +120,16 @@ impl Endpoint {
         };
         let base = config.environment.as_ref().map(|given| Arc::clone(&given.runtime));
         let runtime = Arc::new(SpawnerRuntime::new(Arc::clone(&config.spawner), base));
-        let serve = |socket| {
-            let mut settings = sources.endpoint_config(config.reset_secret.as_ref());
+        let serve = |(index, socket)| {
+            let mut settings = sources.endpoint_config(config.reset_secret.as_ref(), index);
             settings.max_udp_payload_size(PACKET_BYTES_MAX).map_err(io::Error::other)?;
             let (server, runtime) = (server.clone(), runtime.clone());
             quinn::Endpoint::new_with_abstract_socket(settings, server, socket, runtime)
         };
         let sockets = open_sockets(&config, &runtime)
-            .and_then(|sockets| sockets.into_iter().map(serve).collect::<io::Result<Vec<_>>>())
+            .and_then(|sockets| {
+                sockets.into_iter().enumerate().map(serve).collect::<io::Result<Vec<_>>>()
+            })
             .map_err(|source| bind_error(config.listen, source))?;
         let generations = Generations::first(config.credentials.not_after());
         let open = Arc::new(Open::new(tls::verifier(&config.credentials, &revocations)?));
@@ -273,7 +275,7 @@ impl Endpoint {
         Ok(())
     }
 
-    /// Refuses what is on those of `lists` that a trusted root has signed. Live connections are not touched.
+    /// Refuses what is on those of `lists` that the issuer of the certificate has signed. Live connections are not touched.
     ///
     /// # Errors
     /// [`RevocationError`]; nothing has changed.

@@ -90,9 +90,14 @@ impl Sources {
     }
 
     /// quinn's settings of the endpoint itself. On a machine its keys follow from `secret`, if there is one.
-    pub(crate) fn endpoint_config(&self, secret: Option<&[u8; 32]>) -> quinn::EndpointConfig {
+    pub(crate) fn endpoint_config(
+        &self,
+        secret: Option<&[u8; 32]>,
+        socket: usize,
+    ) -> quinn::EndpointConfig {
         let Self::Given(given) = self else {
-            return secret.map_or_else(quinn::EndpointConfig::default, lasting);
+            return secret
+                .map_or_else(quinn::EndpointConfig::default, |secret| lasting(secret, socket));
         };
         let mut config = quinn::EndpointConfig::new(crypto::reset_key(&given.derive("reset key")));
         let given = Arc::clone(given);
@@ -157,7 +162,11 @@ impl Given {
 }
 
 /// Settings of an endpoint whose successor knows its connection ids, and can reset its connections.
-fn lasting(secret: &[u8; 32]) -> quinn::EndpointConfig {
+///
+/// Each socket has its own keys. Otherwise a packet replayed to another socket would be answered with the token that ends its
+/// connection (RFC 9000, section 21.11). The first socket has the keys of earlier releases.
+fn lasting(secret: &[u8; 32], socket: usize) -> quinn::EndpointConfig {
+    let secret = &if socket == 0 { *secret } else { derive(secret, &format!("socket {socket}")) };
     let mut config = quinn::EndpointConfig::new(crypto::reset_key(&derive(secret, "reset key")));
     let [a, b, c, d, e, f, g, h, ..] = derive(secret, "connection id key");
     let key = u64::from_le_bytes([a, b, c, d, e, f, g, h]);

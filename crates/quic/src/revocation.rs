@@ -4,12 +4,12 @@
 //! keeping and spreading lists is up to the node.
 //!
 //! 1. A list is read from PEM: who issued it, its number, and the serial numbers on it.
-//! 2. Lists whose CA is trusted must have its signature. Lists of other CAs are of no use, and left out: a CA that was
-//!    replaced takes its certificates with it.
+//! 2. A list that names a trusted root must have its signature. Other lists may be of an intermediate CA, which only a peer's chain
+//!    contains: they are kept, and verified against that chain when they name one of its certificates.
 //! 3. Two sets of lists are joined: a list stays unless one that is as new has everything that is on it.
 //!
 //! Invariants
-//! - What was revoked stays revoked, whatever lists come later and in whatever order.
+//! - What was revoked stays revoked, whatever lists its CA issues later and in whatever order they come.
 //! - A set has at most [`LISTS_MAX`] lists of a CA, the newest.
 //!
 //! Source: RFC 5280 §5 (certificate revocation lists).
@@ -22,6 +22,7 @@ use atoll_protocol::time::WallTime;
 use parking_lot::RwLock;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
+use x509_parser::oid_registry::OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER;
 use x509_parser::prelude::FromDer;
 use x509_parser::revocation_list::CertificateRevocationList;
 
@@ -45,6 +46,8 @@ pub struct Revoked {
 pub struct RevocationList {
     /// The name of the CA, in DER.
     issuer: Vec<u8>,
+    /// Tells apart the keys of CAs with the same name: the authority key identifier.
+    issuer_key: Vec<u8>,
     /// Grows with each list of the CA.
     number: u128,
     /// Serial numbers, and since when they are revoked.
@@ -76,6 +79,8 @@ pub enum RevocationError {
 #[derive(Clone, Debug)]
 pub(crate) struct Revocations {
     current: Arc<RwLock<Revoked>>,
+    /// The trusted roots, which chains do not contain.
+    roots: Arc<Vec<CertificateDer<'static>>>,
 }
 
 impl Revoked {
@@ -146,12 +151,36 @@ impl Revoked {
         lists.filter_map(|list| list.serials.get(&serial)).min().copied()
     }
 
-    /// Those of the trusted `roots`.
+    /// Whether a certificate of a chain is on a list that its issuer has signed.
+    pub(crate) fn revokes_chain(
+        &self,
+        leaf: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        roots: &[CertificateDer<'_>],
+    ) -> bool {
+        if self.is_empty() {
+            return false;
+        }
+        let is_genuine = |list: &RevocationList| {
+            let mut cas = roots.iter().chain(others).filter_map(|ca| certified::parse(ca).ok());
+            cas.any(|ca| ca.subject().as_raw() == list.issuer && list.is_signed_by(&ca))
+        };
+        let mut chain =
+            std::iter::once(leaf).chain(others).filter_map(|der| certified::parse(der).ok());
+        chain.any(|certificate| {
+            let (issuer, serial) =
+                (certificate.issuer().as_raw(), certificate.serial.to_bytes_be());
+            self.lists.iter().any(|list| {
+                list.issuer == issuer && list.serials.contains_key(&serial) && is_genuine(list)
+            })
+        })
+    }
+
+    /// Verifies the lists that name one of `roots`.
     ///
     /// # Errors
     /// [`RevocationError::Signature`] if one has not signed its list.
-    pub(crate) fn of_trusted(&self, roots: &[CertificateDer<'_>]) -> Result<Self, RevocationError> {
-        let mut trusted = Vec::new();
+    pub(crate) fn verify(&self, roots: &[CertificateDer<'_>]) -> Result<(), RevocationError> {
         for list in &*self.lists {
             let parsed = roots.iter().filter_map(|root| certified::parse(root).ok());
             let mut issuers =
@@ -162,9 +191,8 @@ impl Revoked {
             if !issuers.any(|root| list.is_signed_by(&root)) {
                 return Err(RevocationError::Signature { issuer });
             }
-            trusted.push(list.clone());
         }
-        Ok(Self { lists: Arc::new(trusted) })
+        Ok(())
     }
 
     /// The lists that add something, in an order that does not depend on how they came.
@@ -173,7 +201,9 @@ impl Revoked {
         lists.sort_by(|a, b| (order(b), &b.der).cmp(&(order(a), &a.der)));
         let mut kept: Vec<RevocationList> = Vec::new();
         for list in lists {
-            let mut of_issuer = kept.iter().filter(|newer| newer.issuer == list.issuer);
+            let mut of_issuer = kept
+                .iter()
+                .filter(|newer| newer.issuer == list.issuer && newer.issuer_key == list.issuer_key);
             let is_full = of_issuer.clone().count() >= LISTS_MAX;
             if !is_full && !of_issuer.any(|newer| newer.has_all_of(&list)) {
                 kept.push(list);
@@ -194,7 +224,10 @@ impl RevocationList {
             .map(|entry| (entry.serial().to_bytes_be(), wall(entry.revocation_date)))
             .collect();
         let issuer = parsed.issuer().as_raw().to_vec();
-        Ok(Self { issuer, number, serials, der: der.to_vec() })
+        let key =
+            parsed.extensions().iter().find(|it| it.oid == OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER);
+        let issuer_key = key.map(|extension| extension.value.to_vec()).unwrap_or_default();
+        Ok(Self { issuer, issuer_key, number, serials, der: der.to_vec() })
     }
 
     /// Grows with each list of the CA.
@@ -224,7 +257,12 @@ impl RevocationList {
 
 impl Revocations {
     pub(crate) fn of(revoked: &Revoked) -> Self {
-        Self { current: Arc::new(RwLock::new(revoked.clone())) }
+        Self { current: Arc::new(RwLock::new(revoked.clone())), roots: Arc::default() }
+    }
+
+    /// The same lists, verified against `roots`.
+    pub(crate) fn trusting(&self, roots: Arc<Vec<CertificateDer<'static>>>) -> Self {
+        Self { current: Arc::clone(&self.current), roots }
     }
 
     /// Goes by `revoked`, too.
@@ -240,8 +278,7 @@ impl Revocations {
 
     /// Whether any certificate of a chain is revoked.
     pub(crate) fn has_any(&self, leaf: &CertificateDer<'_>, others: &[CertificateDer<'_>]) -> bool {
-        let revoked = self.current();
-        revoked.since(leaf).is_some() || others.iter().any(|other| revoked.since(other).is_some())
+        self.current().revokes_chain(leaf, others, &self.roots)
     }
 }
 

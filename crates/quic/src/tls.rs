@@ -76,7 +76,11 @@ pub(crate) fn verifier(
     let verifier =
         |roots| WebPkiClientVerifier::builder_with_provider(roots, crypto::provider()).build();
     let (nodes, others) = (verifier(credentials.node_roots())?, verifier(credentials.roots())?);
-    Ok(Arc::new(ClientVerifier { nodes, others, revocations: revocations.clone() }))
+    Ok(Arc::new(ClientVerifier {
+        nodes,
+        others,
+        revocations: revocations.trusting(credentials.authorities()),
+    }))
 }
 
 /// The configuration of a dialer that speaks `alpn`.
@@ -89,7 +93,8 @@ pub(crate) fn client_config(
     let roots = credentials.node_roots();
     let verifier =
         WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider)).build()?;
-    let verifier = NodeVerifier { verifier, revocations: revocations.clone() };
+    let verifier =
+        NodeVerifier { verifier, revocations: revocations.trusting(credentials.authorities()) };
     let mut config = rustls::ClientConfig::builder_with_details(provider, sources.time_provider())
         .with_protocol_versions(&[&TLS13])?
         .dangerous() // So rustls calls every verifier that is not its own. This one refuses more than its own.

@@ -22,8 +22,9 @@ const BUFFER_BYTES: usize = 4 * 1_024 * 1_024;
 pub(crate) fn bind_listener(local: SocketAddr, count: u8) -> io::Result<Vec<UdpSocket>> {
     let first = bind_udp(local)?;
     let buffers = SockRef::from(&first);
-    // The kernel counts what it needs for itself, too, and says twice of what can be used.
-    let granted = buffers.recv_buffer_size()?.min(buffers.send_buffer_size()?) / 2;
+    // Linux includes its own overhead, and reports twice the usable size.
+    let overhead = if cfg!(target_os = "linux") { 2 } else { 1 };
+    let granted = buffers.recv_buffer_size()?.min(buffers.send_buffer_size()?) / overhead;
     if granted < BUFFER_BYTES {
         tracing::warn!(
             granted,
@@ -40,7 +41,7 @@ pub(crate) fn bind_listener(local: SocketAddr, count: u8) -> io::Result<Vec<UdpS
 
 /// The sockets that share the port of `first`, so that there are `count` with it.
 fn bind_others(first: &UdpSocket, count: u8) -> io::Result<Vec<UdpSocket>> {
-    if count <= 1 {
+    if count <= 1 || cfg!(not(target_os = "linux")) {
         return Ok(Vec::new());
     }
     SockRef::from(first).set_reuse_port(true)?;

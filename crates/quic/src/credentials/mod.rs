@@ -104,7 +104,7 @@ pub struct Credentials {
     roots: Arc<RootCertStore>,
     /// Those, and the ones that are trusted for nodes only.
     node_roots: Arc<RootCertStore>,
-    /// The roots as certificates.
+    /// All roots as certificates.
     authorities: Arc<Vec<CertificateDer<'static>>>,
     /// What the roots have revoked, as far as these credentials know.
     revoked: Revoked,
@@ -170,18 +170,20 @@ impl Credentials {
         };
         let own = issuer_not_after(&self.certified.cert, &more);
         self.issuer_not_after = self.issuer_not_after.max(own);
+        Arc::make_mut(&mut self.authorities).extend(more.iter().cloned());
         let mut roots = RootCertStore::clone(&self.node_roots);
         roots.roots.extend(trust((CredentialFile::NodeCa, path), more)?.roots);
         self.node_roots = Arc::new(roots);
         Ok(())
     }
 
-    /// The same, with those of `lists` that a trusted root has signed.
+    /// The same, with `lists` added.
     ///
     /// # Errors
     /// [`RevocationError`] if a list has a wrong signature, or there are too many.
     pub fn with_revoked(mut self, lists: &Revoked) -> Result<Self, RevocationError> {
-        self.revoked = self.revoked.join(&lists.of_trusted(&self.authorities)?)?;
+        lists.verify(&self.authorities)?;
+        self.revoked = self.revoked.join(lists)?;
         Ok(self)
     }
 
@@ -205,9 +207,14 @@ impl Credentials {
         self.issuer_not_after
     }
 
-    /// Whether the own certificate is on `lists`.
+    /// Whether the own certificate, or an intermediate CA of it, is on `lists`.
     pub fn is_revoked_by(&self, lists: &Revoked) -> bool {
-        self.certified.cert.first().is_some_and(|leaf| lists.since(leaf).is_some())
+        let chain = self.certified.cert.split_first();
+        chain.is_some_and(|(leaf, others)| lists.revokes_chain(leaf, others, &self.authorities))
+    }
+
+    pub(crate) fn authorities(&self) -> Arc<Vec<CertificateDer<'static>>> {
+        Arc::clone(&self.authorities)
     }
 
     pub(crate) fn roots(&self) -> Arc<RootCertStore> {

@@ -23,6 +23,8 @@ use crate::{CredentialPaths, Credentials, Revoked, SERVER_NAME};
 pub(super) struct Authority {
     pub(super) dir: TempDir,
     pub(super) pem: String,
+    /// The certificate of an intermediate CA, which follows each leaf; empty for a root.
+    chain: String,
     issuer: Issuer<'static, KeyPair>,
 }
 
@@ -61,14 +63,22 @@ impl Authority {
     }
 
     pub(super) fn named(name: &str) -> Self {
+        Self::below(None, name)
+    }
+
+    /// An intermediate CA of `root`, or a root.
+    pub(super) fn below(root: Option<&Self>, name: &str) -> Self {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(root.is_none().into()));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
-        let pem = params.self_signed(&key).unwrap().pem();
+        let (pem, chain) = match root {
+            Some(root) => (root.pem.clone(), params.signed_by(&key, &root.issuer).unwrap().pem()),
+            None => (params.self_signed(&key).unwrap().pem(), String::new()),
+        };
         let issuer = Issuer::new(params, key);
-        Self { dir: TempDir::new().unwrap(), pem, issuer }
+        Self { dir: TempDir::new().unwrap(), pem, chain, issuer }
     }
 
     /// Issues a certificate for `uri` and loads it.
@@ -114,7 +124,7 @@ impl Authority {
         let path = |ending: &str| self.dir.path().join(format!("{label}.{ending}"));
         let paths = CredentialPaths { ca: path("ca"), certificate: path("crt"), key: path("key") };
         fs::write(&paths.ca, &self.pem).unwrap();
-        fs::write(&paths.certificate, certificate.pem()).unwrap();
+        fs::write(&paths.certificate, certificate.pem() + &self.chain).unwrap();
         write_key(&paths.key, &key.serialize_pem(), 0o600);
         paths
     }

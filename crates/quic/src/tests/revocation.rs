@@ -41,7 +41,7 @@ fn lists_are_joined_and_nothing_is_lost() {
 }
 
 #[test]
-fn only_lists_of_trusted_roots_count() {
+fn only_lists_of_the_issuer_count() {
     let (authority, namesake) = (Authority::new(), Authority::new());
     let paths = authority.issue("app", &Leaf::new(CLIENT));
     let file = paths.revoked();
@@ -52,8 +52,9 @@ fn only_lists_of_trusted_roots_count() {
     let credentials = load().unwrap();
     assert!(credentials.is_revoked_by(credentials.revoked()));
 
-    fs::write(&file, Authority::named("unknown").revoke(1, &[]).to_pem()).unwrap();
-    assert!(load().unwrap().revoked().is_empty(), "nothing of that CA is accepted anyway");
+    fs::write(&file, Authority::named("unknown").revoke(1, &[&paths.certificate]).to_pem())
+        .unwrap();
+    assert!(!credentials.is_revoked_by(load().unwrap().revoked()), "it is not the issuer");
 
     fs::write(&file, namesake.revoke(1, &[&paths.certificate]).to_pem()).unwrap();
     let error = load().unwrap_err();
@@ -87,4 +88,23 @@ async fn revoked_certificates_are_refused_by_both_sides() {
     other.revoke(&authority.revoke(2, &[&node_paths.certificate])).unwrap();
     let (refused, _) = dial(&other, &impostor, Alpn::Client).await;
     assert!(refused.unwrap_err().to_string().contains("is revoked"));
+}
+
+#[tokio::test]
+async fn lists_of_an_intermediate_ca_count_if_it_has_signed_them() {
+    let root = Authority::new();
+    let intermediate = Authority::below(Some(&root), "issuing CA");
+    let paths = intermediate.issue("app", &Leaf::new(CLIENT));
+    let credentials = Credentials::load(&paths, now()).unwrap();
+    let stolen = bind(EndpointConfig { credentials, ..client_config(&root) });
+    let node = bind(node_config(&root));
+
+    node.revoke(&Authority::named("issuing CA").revoke(9, &[&paths.certificate])).unwrap();
+    let _open = pair(&stolen, &node).await;
+
+    node.revoke(&intermediate.revoke(1, &[&paths.certificate])).unwrap();
+    assert_eq!(node.close_invalid(now(), Look::All).len(), 1);
+    let refused = dial(&stolen, &node, Alpn::Client).await.0.unwrap_err();
+    assert!(refused.to_string().contains("the certificate is revoked"), "{refused}");
+    pair(&bind(client_config(&intermediate)), &node).await;
 }

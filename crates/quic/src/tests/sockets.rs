@@ -72,3 +72,50 @@ async fn a_second_listener_does_not_join_the_first() {
     let second = Endpoint::bind(EndpointConfig { listen, ..with_sockets(&authority) });
     assert!(matches!(second, Err(BindError::AddressInUse { .. })), "{second:?}");
 }
+
+#[tokio::test]
+async fn a_packet_replayed_to_another_socket_reveals_no_reset_token() {
+    let authority = Authority::new();
+    let node = bind(EndpointConfig { reset_secret: Some([7; 32]), ..with_sockets(&authority) });
+    let (client, server) = (bind(super::client_config(&authority)), addr_of(&node));
+    let open = async || tokio::net::UdpSocket::bind(super::any_port()).await.unwrap();
+    let index =
+        |socket: &tokio::net::UdpSocket| socket_of(socket.local_addr().unwrap(), SOCKETS.into());
+    let (relay, mut buffer, mut dialer) = (open().await, vec![0; 1 << 16], server);
+    // Relays the handshake until the client sends a packet with a short header.
+    let observe = async {
+        loop {
+            let (bytes, from) = relay.recv_from(&mut buffer).await.unwrap();
+            if from != server {
+                dialer = from;
+            }
+            relay
+                .send_to(&buffer[..bytes], if from == server { dialer } else { server })
+                .await
+                .unwrap();
+            if from != server && buffer[0] & 0x80 == 0 {
+                break buffer[..bytes].to_vec();
+            }
+        }
+    };
+    let connect = async {
+        let _open =
+            client.connect(relay.local_addr().unwrap(), Alpn::Client, super::any_node()).await;
+        std::future::pending().await
+    };
+    let packet = within(async {
+        tokio::select! { packet = observe => packet, never = connect => never }
+    })
+    .await;
+    let mut other = open().await;
+    while index(&other) == index(&relay) {
+        other = open().await;
+    }
+    other.send_to(&packet, server).await.unwrap();
+    // A packet of an unknown version is always answered, after the one before it.
+    let mut unknown = vec![0xc0, 0x1a, 0x2a, 0x3a, 0x4a, 8];
+    unknown.resize(1_200, 0);
+    other.send_to(&unknown, server).await.unwrap();
+    while within(other.recv_from(&mut buffer)).await.unwrap().1 != server {}
+    assert_eq!(buffer[1..5], [0; 4], "the first answer is the version negotiation");
+}
