@@ -106,7 +106,8 @@ fn a_clean_rolling_restart_keeps_the_incarnations() {
 /// there all the time.
 #[test]
 fn a_rolling_restart_makes_no_node_say_that_too_few_are_alive() {
-    let scenario = Scenario::dcs(&[1, 1, 1]).levels(&["QUORUM"]);
+    // Few seeds have a request in the moment after a start.
+    let scenario = Scenario::dcs(&[1, 1, 1]).levels(&["QUORUM"]).seeds(1..=24);
     let runs = scenario.at(1_000, stop(0)).at(4_000, stop(1)).at(7_000, stop(2)).run();
     runs.all_had(&["clean stop"]).nothing_was_lost();
     for (seed, report) in &runs.reports {
