@@ -91,6 +91,9 @@ fn check(file: PathBuf, env: &Env, console: &mut Console) -> Result<(), Error> {
     for warning in &checked.warnings {
         console.talk(format!("warning: {warning}"));
     }
+    if let Some(warning) = config.node.storage.memory_warning(env.memory().limit) {
+        console.talk(format!("warning: {warning}"));
+    }
     let gateway = atoll_gateway::check(&config.gateway, env.wall()).err().map(Error::Gateway);
     let problems: Vec<Error> =
         checked.problems.into_iter().map(Error::Node).chain(gateway).collect();

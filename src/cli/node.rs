@@ -108,8 +108,7 @@ impl NodeArgs {
 /// `atoll node`.
 pub(super) async fn node(args: NodeArgs) -> Result<(), Error> {
     // A huge page for a few small values costs 2 MiB of memory. This refuses them to every allocation.
-    #[cfg(target_os = "linux")]
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
+    atoll_platform::disable_huge_pages();
     let env = RealEnv::create();
     let level = args.log.as_deref().unwrap_or(LEVEL_DEFAULT);
     let filter = log::start_node(level, args.log_format, env.clone())?;

@@ -13,9 +13,7 @@
 //! - A line has at most [`LINE_BYTES_MAX`] bytes, and an exchange takes at most [`EXCHANGE_MAX`].
 //! - The socket file is only replaced by the holder of the folder's lock.
 
-use std::fs::File;
 use std::io;
-use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -197,10 +195,10 @@ pub(super) async fn connect(layout: &Layout) -> Result<UnixStream, DevError> {
     })
 }
 
-/// The path of a socket, of which the system takes 108 bytes at most: a longer one goes through an open handle of its folder.
+/// The path of a socket, whose length the system limits: a longer one goes through a temporary link to its folder.
 struct ShortPath {
     path: PathBuf,
-    _folder: Option<File>,
+    _folder: Option<tempfile::TempDir>,
 }
 
 impl ShortPath {
@@ -211,9 +209,11 @@ impl ShortPath {
         if socket.as_os_str().len() <= SOCKET_PATH_MAX {
             return Ok(Self { path: socket.to_owned(), _folder: None });
         }
-        let folder = File::open(folder)?;
-        let path = Path::new("/proc/self/fd").join(folder.as_raw_fd().to_string()).join(name);
-        Ok(Self { path, _folder: Some(folder) })
+        // `TMPDIR` may be too long itself.
+        let temporary = tempfile::tempdir_in("/tmp")?;
+        let link = temporary.path().join("dev");
+        std::os::unix::fs::symlink(folder.canonicalize()?, &link)?;
+        Ok(Self { path: link.join(name), _folder: Some(temporary) })
     }
 
     fn path(&self) -> &Path {

@@ -94,3 +94,13 @@ fn alerts_and_dashboard_ask_for_metrics_that_exist() {
         }
     }
 }
+
+#[test]
+fn units_give_pushed_metrics_the_names_of_scraped_ones() {
+    for metric in metric_definitions() {
+        assert!(
+            matches!(metric.unit, "" | "s" | "By") || metric.unit.starts_with('{'),
+            "{metric:?}"
+        );
+    }
+}

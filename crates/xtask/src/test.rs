@@ -11,7 +11,7 @@ use crate::process::{cargo, exit_code};
 use crate::say;
 
 /// Folders with their packages, and whether the simulator runs their code.
-const PACKAGES: [(&str, &str, Simulated); 16] = [
+const PACKAGES: [(&str, &str, Simulated); 17] = [
     ("src/", "atolldb", Simulated::No),
     ("crates/node/", "atoll-node", Simulated::Yes),
     ("crates/gateway/", "atoll-gateway", Simulated::No),
@@ -23,6 +23,7 @@ const PACKAGES: [(&str, &str, Simulated); 16] = [
     ("crates/quic/", "atoll-quic", Simulated::No),
     ("crates/client/", "atoll-client", Simulated::No),
     ("crates/launcher/", "atoll-launcher", Simulated::No),
+    ("crates/platform/", "atoll-platform", Simulated::No),
     ("crates/prng/", "atoll-prng", Simulated::No),
     ("crates/rows/", "atoll-rows", Simulated::No),
     ("crates/seeded-bug/", "atoll-seeded-bug", Simulated::No),

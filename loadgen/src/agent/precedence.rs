@@ -5,8 +5,6 @@
 //! tick, which is 4 ms on many kernels, however large the share of the one that wakes. A real-time thread is run at once. It
 //! takes the lowest real-time priority, and sleeps most of the time: it needs some 10 µs for a request.
 
-use std::num::NonZeroU64;
-
 use thread_priority::{
     RealtimeThreadSchedulePolicy, ThreadPriority, ThreadSchedulePolicy,
     set_thread_priority_and_policy, thread_native_id,
@@ -33,7 +31,7 @@ pub(super) fn raise_pacer() -> Precedence {
 }
 
 fn raise() -> Precedence {
-    let _ = rustix::thread::set_current_timer_slack(NonZeroU64::new(1));
+    atoll_platform::disable_timer_slack();
     match rustix::process::setpriority_process(None, NICENESS) {
         Ok(()) => Precedence::Raised,
         Err(_) => Precedence::Plain,

@@ -1,10 +1,9 @@
-//! What the system says of processes and of itself: `/proc`, and nothing where there is none.
+//! What the system says of processes and of itself: `/proc`, or `ps` where there is none.
 //!
 //! Invariants
 //! - A process that has ended is `None`, never zero.
 
-use std::fs;
-
+use atoll_platform::{USES_LINUX, read_kernel_file};
 use serde::{Deserialize, Serialize};
 
 use crate::measure::Usage;
@@ -26,12 +25,37 @@ pub(crate) struct Machine {
 
 /// What process `pid` has spent since it began; this one with `None`.
 pub(crate) fn usage(pid: Option<u32>) -> Option<Usage> {
+    if !USES_LINUX {
+        return usage_from_ps(pid);
+    }
     let folder = pid.map_or_else(|| "/proc/self".to_owned(), |pid| format!("/proc/{pid}"));
-    let stat = fs::read_to_string(format!("{folder}/stat")).ok()?;
-    let memory = fs::read_to_string(format!("{folder}/statm")).ok()?;
+    let stat = read_kernel_file(format!("{folder}/stat"))?;
+    let memory = read_kernel_file(format!("{folder}/statm"))?;
     let ticks = rustix::param::clock_ticks_per_second();
     let page = u64::try_from(rustix::param::page_size()).ok()?;
     parse_usage(&stat, &memory, (ticks, page))
+}
+
+fn usage_from_ps(pid: Option<u32>) -> Option<Usage> {
+    let mut ps = std::process::Command::new("ps");
+    ps.args(["-o", "rss=", "-o", "time=", "-p", &pid.unwrap_or_else(std::process::id).to_string()]);
+    let mut usage = parse_ps(str::from_utf8(&ps.output().ok()?.stdout).ok()?)?;
+    if pid.is_none() {
+        let precise = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
+        usage.cpu_seconds = std::time::Duration::try_from(precise).ok()?.as_secs_f64();
+    }
+    Some(usage)
+}
+
+/// Parses resident KiB and a CPU time of the form `[[DAYS-]HOURS:]MINUTES:SECONDS`.
+fn parse_ps(line: &str) -> Option<Usage> {
+    let (kib, time) = line.trim().split_once(' ')?;
+    let parts = time.trim().rsplit([':', '-']).zip([1.0, 60.0, 3_600.0, 86_400.0]);
+    let seconds = parts.map(|(part, unit)| Some(part.parse::<f64>().ok()? * unit));
+    Some(Usage {
+        cpu_seconds: seconds.sum::<Option<f64>>()?,
+        memory_bytes: kib.parse::<u64>().ok()? * 1_024,
+    })
 }
 
 /// Reads `stat` and `statm`; `units` are ticks per second and bytes per page.
@@ -50,8 +74,8 @@ fn parse_usage(stat: &str, statm: &str, (ticks, page): (u64, u64)) -> Option<Usa
 pub(crate) fn machine() -> Machine {
     let names = rustix::system::uname();
     let text = |name: &std::ffi::CStr| name.to_string_lossy().into_owned();
-    let processors = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    let processors = read_kernel_file("/proc/cpuinfo").unwrap_or_default();
+    let memory = read_kernel_file("/proc/meminfo").unwrap_or_default();
     let kib: u64 = value_of(&memory, "MemTotal")
         .and_then(|text| text.split_whitespace().next()?.parse().ok())
         .unwrap_or(0);

@@ -23,3 +23,11 @@ fn values_are_found_by_name() {
     assert_eq!(value_of("a\t: 1\nmodel name\t: X: Y\n", "model name"), Some("X: Y"));
     assert_eq!(value_of("a: 1", "b"), None);
 }
+
+#[test]
+fn the_output_of_ps_is_parsed_in_both_formats() {
+    let parsed = |line| super::parse_ps(line).map(|usage| (usage.memory_bytes, usage.cpu_seconds));
+    assert_eq!(parsed("     2   61:01.50\n"), Some((2_048, 3_661.5)));
+    assert_eq!(parsed("1 1-01:00:02\n"), Some((1_024, 90_002.0)));
+    assert_eq!(parsed(""), None);
+}

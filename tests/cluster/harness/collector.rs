@@ -41,7 +41,7 @@ impl Collector {
         }
         let mut body = vec![0; length];
         stream.read_exact(&mut body).await.unwrap();
-        let answer = format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n");
+        let answer = format!("HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
         stream.write_all(answer.as_bytes()).await.unwrap();
         (path, body)
     }

@@ -43,8 +43,6 @@ fn system_range_begins() -> u16 {
 
 /// A number that no other process draws at the same time.
 fn draw() -> u16 {
-    let mut bytes = [0; 2];
-    let filled = rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty());
-    assert_eq!(filled, Ok(2));
-    u16::from_le_bytes(bytes)
+    let [a, b, ..] = atoll_quic::random_secret();
+    u16::from_le_bytes([a, b])
 }

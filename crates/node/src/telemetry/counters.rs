@@ -81,11 +81,11 @@ counters! {
     /// Bytes that repair sent and received while this node took over data, and had few requests.
     MoveBytes = "move_bytes", Bytes, "atoll.moves.traffic" "By";
     /// Milliseconds that this took.
-    MoveTime = "move_milliseconds", Count, "atoll.moves.time" "ms";
+    MoveTime = "move_milliseconds", Count, "atoll.moves.time" "{millisecond}";
     /// Bytes that repair sent and received while this node took over data beside requests.
     MoveBytesBusy = "move_bytes_beside_requests", Bytes, "atoll.moves.busy.traffic" "By";
     /// Milliseconds that this took.
-    MoveTimeBusy = "move_milliseconds_beside_requests", Count, "atoll.moves.busy.time" "ms";
+    MoveTimeBusy = "move_milliseconds_beside_requests", Count, "atoll.moves.busy.time" "{millisecond}";
     /// Hints written.
     HintsWritten = "hints_written", Count, "atoll.hints.written" "{hint}";
     /// Hints whose target holds the record now.

@@ -9,7 +9,7 @@ pub struct Metric {
     pub name: &'static str,
     /// How its values relate to each other.
     pub kind: MetricKind,
-    /// The unit as UCUM writes it: `s`, `By`, or in braces what is counted.
+    /// The unit as UCUM writes it: `s`, `By`, or an annotation in braces. Collectors would append any other unit to the name.
     pub unit: &'static str,
     /// One or two sentences for people.
     pub help: &'static str,

@@ -15,7 +15,7 @@ pub mod protocols;
 pub mod request_latency;
 pub mod counters;
 mod traces;
-mod otlp;
+pub(crate) mod otlp;
 mod prometheus;
 mod metric;
 mod histogram;

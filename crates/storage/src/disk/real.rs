@@ -11,14 +11,13 @@
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
-use std::io::{self, IoSliceMut};
+use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, FlockOperation};
-use rustix::io::ReadWriteFlags;
 
 use super::{Disk, DiskFile, Lock, LockError, OpenHow, SyncError};
 
@@ -173,20 +172,14 @@ impl DiskFile for RealFile {
     }
 
     fn read_in_memory(&self, offset: u64, buffer: &mut [u8]) -> bool {
-        let bytes = buffer.len();
-        if bytes > MEMORY_READ_BYTES_MAX {
-            return false;
-        }
-        // Ends where a page would have to be read from the disk.
-        let mut buffers = [IoSliceMut::new(buffer)];
-        let read = rustix::io::preadv2(&self.file, &mut buffers, offset, ReadWriteFlags::NOWAIT);
-        read.is_ok_and(|count| count == bytes)
+        buffer.len() <= MEMORY_READ_BYTES_MAX
+            && atoll_platform::read_cached(&self.file, offset, buffer)
     }
 
     fn prefetch(&self, offset: u64, bytes: u64) {
         // A length of 0 would mean the whole file. If the hint fails, the read takes longer.
         if let Some(bytes) = std::num::NonZeroU64::new(bytes) {
-            _ = rustix::fs::fadvise(&self.file, offset, Some(bytes), rustix::fs::Advice::WillNeed);
+            atoll_platform::prefetch(&self.file, offset, bytes);
         }
     }
 

@@ -20,7 +20,7 @@ pub struct Memory {
 impl Memory {
     /// Those of this process. Reads a few files in `/proc` and `/sys`.
     pub fn of_process() -> Self {
-        Self::from_files(&|path| std::fs::read_to_string(path).ok())
+        Self::from_files(&|path| atoll_platform::read_kernel_file(path))
     }
 
     fn from_files(read: &dyn Fn(&Path) -> Option<String>) -> Self {

@@ -57,6 +57,10 @@ pub trait EnvBackend: Send + Sync + 'static {
     fn processors(&self) -> usize {
         1
     }
+    /// Open file descriptors of the process, if known.
+    fn open_files(&self) -> Option<usize> {
+        None
+    }
     /// Memory of the process. Nothing is known of a simulated one.
     fn memory(&self) -> Memory {
         Memory::default()
@@ -207,6 +211,11 @@ impl Env {
     /// Memory of the process, and its limit.
     pub fn memory(&self) -> Memory {
         self.backend.memory()
+    }
+
+    /// Open file descriptors of the process, if known.
+    pub fn open_files(&self) -> Option<usize> {
+        self.backend.open_files()
     }
 }
 

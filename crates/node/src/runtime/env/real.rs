@@ -36,7 +36,7 @@ impl BackgroundThreads {
             let mut builder = tokio::runtime::Builder::new_current_thread();
             builder.thread_name("background").max_blocking_threads(BACKGROUND_THREADS);
             // Where that is not permitted, they are ordinary threads.
-            builder.on_thread_start(|| _ = rustix::process::nice(BACKGROUND_NICE));
+            builder.on_thread_start(|| atoll_platform::lower_thread_priority(BACKGROUND_NICE));
             builder.build().expect("it has no driver that could fail")
         });
         runtime.spawn_blocking(job);
@@ -105,7 +105,7 @@ impl EnvBackend for RealEnv {
     }
 
     fn random(&self, out: &mut [u8]) {
-        if let Err(error) = fill_from_system(out) {
+        if let Err(error) = getrandom::fill(out) {
             self.exit(&format!("the operating system gives no randomness: {error}"));
         }
     }
@@ -141,15 +141,11 @@ impl EnvBackend for RealEnv {
         Memory::of_process()
     }
 
+    fn open_files(&self) -> Option<usize> {
+        atoll_platform::open_files()
+    }
+
     fn processors(&self) -> usize {
         std::thread::available_parallelism().map_or(1, usize::from)
     }
-}
-
-fn fill_from_system(out: &mut [u8]) -> rustix::io::Result<()> {
-    let mut filled = 0;
-    while let Some(rest) = out.get_mut(filled..).filter(|rest| !rest.is_empty()) {
-        filled += rustix::rand::getrandom(rest, rustix::rand::GetRandomFlags::empty())?;
-    }
-    Ok(())
 }

@@ -2,44 +2,37 @@
 
 use std::time::Duration;
 
+use opentelemetry_otlp::MetricExporter;
+use opentelemetry_sdk::metrics::exporter::PushMetricExporter;
+
 use crate::request::service::Service;
 use crate::runtime::env::Env;
 use crate::runtime::tasks::Tasks;
-use crate::telemetry::Collector;
+use crate::telemetry::Resource;
+use crate::telemetry::otlp::metrics::Instruments;
+use crate::telemetry::otlp::resource::resource;
 
-/// How long a collector may take.
-const PUSH_MAX: Duration = Duration::from_secs(10);
-
-/// Pushes what `service` measures to `collector`, once per `interval`, until the node stops.
+/// Exports the metrics of `service` once per `interval`, until the node stops.
 pub(crate) fn push_metrics(
     env: Env,
     tasks: &Tasks,
     service: Service,
-    collector: Collector,
+    exporter: MetricExporter,
+    node: &Resource,
     interval: Duration,
 ) {
-    tracing::info!(%collector, ?interval, "metrics are pushed");
+    let mut instruments = Instruments::new(resource(node), exporter.temporality());
     tasks.spawn_until_stopped("otlp", async move {
-        let mut had_trouble = false;
+        let mut due = env.mono().after(interval);
         loop {
-            env.sleep(interval).await;
-            let message = service.otlp_metrics().await;
-            let deadline = env.mono().after(PUSH_MAX);
-            let pushed = env.until(deadline, collector.send("/v1/metrics", message)).await;
-            let trouble = match pushed {
-                Some(Ok(())) => None,
-                Some(Err(error)) => Some(error),
-                None => Some(format!("it did not answer within {PUSH_MAX:?}")),
-            };
-            // One line when it begins, and one when it is over.
-            match &trouble {
-                Some(error) if !had_trouble => {
-                    tracing::warn!(%collector, error, "metrics are not taken; check telemetry.otlp");
-                }
-                None if had_trouble => tracing::info!(%collector, "metrics are taken again"),
-                _ => {}
-            }
-            had_trouble = trouble.is_some();
+            env.sleep_until(due).await;
+            due = env.mono().after(interval);
+            let snapshot = service.metrics().await;
+            let metrics;
+            (metrics, instruments) =
+                env.blocking(move || (instruments.collect(snapshot), instruments)).await;
+            // The exporter logs its failures.
+            _ = exporter.export(&metrics).await;
         }
     });
 }

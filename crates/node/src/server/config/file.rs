@@ -6,6 +6,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::gateway::{GatewayConfig, RawGateway};
+use super::telemetry::TelemetrySection;
 use super::{
     Config, ConfigError, RawConfig, RawHandoff, RawListen, RawNode, RawRepair, RawScale,
     RawStorage, RawTelemetry, RawTls,
@@ -36,7 +37,7 @@ struct Sections {
     #[serde(default)]
     repair: RawRepair,
     #[serde(default)]
-    telemetry: RawTelemetry,
+    telemetry: TelemetrySection,
     #[serde(default)]
     scale: RawScale,
     #[serde(default)]
@@ -47,6 +48,7 @@ struct Sections {
 struct Printed {
     #[serde(flatten)]
     node: RawConfig,
+    telemetry: TelemetrySection,
     gateway: Option<RawGateway>,
 }
 
@@ -67,9 +69,13 @@ impl ConfigFile {
                 detail: error.to_string(),
             })?;
         let base = path.parent().unwrap_or_else(|| Path::new("."));
-        let node =
+        let (telemetry, headers_file) = telemetry.split();
+        let mut node =
             RawConfig { node, listen, tls, storage, handoff, repair, telemetry, scale }.check(base);
         let mut problems = node.as_ref().err().cloned().unwrap_or_default();
+        if let (Ok(node), Some(file)) = (&mut node, headers_file) {
+            problems.extend(node.telemetry.read_headers(&base.join(file)).err());
+        }
         let gateway = gateway.check(base, &mut problems);
         let admin = node.as_ref().ok().and_then(|node| node.admin);
         if admin.zip(gateway.http).is_some_and(|(admin, http)| overlap(admin, http)) {
@@ -89,7 +95,11 @@ impl ConfigFile {
     /// # Errors
     /// A path is not UTF-8.
     pub fn to_toml(&self) -> Result<String, toml::ser::Error> {
-        toml::to_string(&Printed { node: self.node.to_raw(), gateway: self.gateway.to_raw() })
+        toml::to_string(&Printed {
+            node: RawConfig { telemetry: RawTelemetry::default(), ..self.node.to_raw() },
+            telemetry: TelemetrySection::of(&self.node.telemetry),
+            gateway: self.gateway.to_raw(),
+        })
     }
 }
 

@@ -64,6 +64,12 @@ const CACHE_FRACTION: u64 = 4;
 /// requests, filters, compaction and the page cache.
 const MEMTABLE_FRACTION: u64 = 32;
 
+/// Memtables in memory at most: the active one and four sealed ones.
+const MEMTABLES: u64 = 5;
+
+/// Memory that a busy node needs besides cache and memtables: the program, requests in flight, filters and compaction.
+const OTHER_MEMORY_BYTES: u64 = 128 * MIB;
+
 /// Interval between syncs under `periodic` durability unless the file says otherwise.
 const SYNC_INTERVAL_DEFAULT: Duration = Duration::from_millis(100);
 
@@ -131,6 +137,20 @@ impl StorageConfig {
             cache_bytes: default.cache_bytes.min(whole_mib(CACHE_FRACTION)),
             ..default
         }
+    }
+
+    /// A warning if the cache and the memtables leave too little of `memory_limit` for everything else.
+    pub fn memory_warning(&self, memory_limit: Option<u64>) -> Option<String> {
+        let limit = memory_limit?;
+        let needed = self.cache_bytes + MEMTABLES * self.memtable_bytes_max + OTHER_MEMORY_BYTES;
+        (needed > limit).then(|| {
+            format!(
+                "these settings need about {} MiB of memory, but the limit is {} MiB, so the node may be killed under load; \
+                 raise the limit, or lower storage.cache_bytes and storage.memtable_bytes_max",
+                needed / MIB,
+                limit / MIB
+            )
+        })
     }
 
     /// The engine's options.
@@ -301,5 +321,19 @@ impl RateSetting {
             ));
         }
         found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{MIB, StorageConfig};
+
+    #[test]
+    fn settings_that_exceed_the_memory_limit_are_reported() {
+        let limit = Some(512 * MIB);
+        assert_eq!(StorageConfig::default_within(limit).memory_warning(limit), None);
+        assert_eq!(StorageConfig::default().memory_warning(None), None);
+        let warning = StorageConfig::default().memory_warning(limit).unwrap();
+        assert!(warning.contains("544 MiB") && warning.contains("512 MiB"), "{warning}");
     }
 }

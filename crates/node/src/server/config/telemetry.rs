@@ -2,22 +2,25 @@
 //!
 //! ```toml
 //! [telemetry]
-//! otlp = "http://127.0.0.1:4318"  # a collector that takes protobuf over HTTP
+//! otlp = "http://127.0.0.1:4318"  # a collector that takes protobuf over HTTP or HTTPS
+//! otlp_headers_file = "headers"   # lines such as `Authorization=Bearer TOKEN`
 //! interval = "15s"                # between two pushes of metrics
 //! slow_request = "500ms"          # a request that takes longer is logged and traced; "0s" is never
 //! log_level = "info"              # what is logged, unless the command line says it; a running node takes changes
 //! log_keys = false                # whether traces and the log name keys; otherwise they name tokens
 //! ```
 //!
-//! Without `otlp` the usual variables count: `OTEL_EXPORTER_OTLP_ENDPOINT` and `OTEL_EXPORTER_OTLP_HEADERS`.
+//! The standard `OTEL_*` variables apply to what the file does not set.
 
 use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use atoll_protocol::units::parse_span;
 use serde::{Deserialize, Serialize};
 use tracing_subscriber::EnvFilter;
 
+use crate::telemetry::otlp::resource::variable;
 use crate::telemetry::{Collector, KeyNames, TraceSettings};
 
 /// As often as Prometheus usually asks.
@@ -60,6 +63,33 @@ pub struct RawTelemetry {
     pub log_keys: Option<bool>,
 }
 
+/// `[telemetry]` with all its keys. [`RawTelemetry`] cannot gain a field, because released programs construct it.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct TelemetrySection {
+    otlp: Option<String>,
+    otlp_headers_file: Option<PathBuf>,
+    interval: Option<String>,
+    slow_request: Option<String>,
+    log_level: Option<String>,
+    log_keys: Option<bool>,
+}
+
+impl TelemetrySection {
+    pub(super) fn of(config: &TelemetryConfig) -> Self {
+        let RawTelemetry { otlp, interval, slow_request, log_level, log_keys } = config.to_raw();
+        let otlp_headers_file =
+            config.collector.as_ref().and_then(Collector::headers_file).map(Path::to_owned);
+        Self { otlp, otlp_headers_file, interval, slow_request, log_level, log_keys }
+    }
+
+    /// The released keys, and the headers file.
+    pub(super) fn split(self) -> (RawTelemetry, Option<PathBuf>) {
+        let Self { otlp, otlp_headers_file, interval, slow_request, log_level, log_keys } = self;
+        (RawTelemetry { otlp, interval, slow_request, log_level, log_keys }, otlp_headers_file)
+    }
+}
+
 /// Accepts what the logger accepts.
 ///
 /// # Errors
@@ -90,6 +120,17 @@ impl TelemetryConfig {
         })
     }
 
+    /// Gives the collector the headers in the file at `path`.
+    pub(super) fn read_headers(&mut self, path: &Path) -> Result<(), String> {
+        let read =
+            match &mut self.collector {
+                Some(collector) => collector.read_headers(path),
+                None => Err("it needs telemetry.otlp; set that, or use OTEL_EXPORTER_OTLP_HEADERS"
+                    .to_owned()),
+            };
+        read.map_err(|error| format!("  telemetry.otlp_headers_file: {}: {error}", path.display()))
+    }
+
     /// The section as it is written, for display.
     pub fn to_raw(&self) -> RawTelemetry {
         let slow = self.traces.slow_request.unwrap_or_default();
@@ -117,7 +158,10 @@ impl RawTelemetry {
                 .map_err(|error| problems.push(format!("  telemetry.otlp: `{text}`: {error}")))
                 .ok()
         });
-        let mut interval = INTERVAL_DEFAULT;
+        let millis = variable("OTEL_METRIC_EXPORT_INTERVAL").and_then(|text| text.parse().ok());
+        let mut interval = millis
+            .map_or(INTERVAL_DEFAULT, Duration::from_millis)
+            .clamp(*INTERVAL.start(), *INTERVAL.end());
         if let Some(text) = &self.interval {
             match parse_span(text) {
                 Ok(span) if INTERVAL.contains(&span) => interval = span,

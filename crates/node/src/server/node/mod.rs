@@ -61,11 +61,10 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::Coordinator;
 use crate::request::service::{Service, ServiceParts};
 use crate::runtime::tasks::Tasks;
-use crate::server::admin::{AdminSocket, push_metrics};
+use crate::server::admin::AdminSocket;
 use crate::store::replica::Replica;
 use crate::telemetry::conditions::ConditionKind;
 use crate::telemetry::counters::Counters;
-use crate::telemetry::{Collector, Resource, SpanQueue};
 
 use maintenance::Maintenance;
 use parts::deps;
@@ -283,17 +282,6 @@ impl Node {
     /// Measures what needs messages of its own.
     fn measure(&self) {
         self.coordinator.probe_datacenters();
-    }
-
-    /// Pushes metrics to `collector` from now on.
-    fn push_metrics(&self, collector: Collector, interval: Duration) {
-        let Deps { env, tasks, .. } = &self.deps;
-        push_metrics(env.clone(), tasks, self.service.clone(), collector, interval);
-    }
-
-    /// Sends the spans in `queue` to a collector from now on.
-    fn export_spans(&self, queue: SpanQueue, to: (Collector, Resource)) {
-        queue.export(self.deps.env.clone(), &self.deps.tasks, to);
     }
 
     /// Drains, closes, flushes, and writes the clean marker.

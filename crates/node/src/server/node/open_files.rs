@@ -9,6 +9,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// connections beside them.
 const OPEN_FILES_MIN: u64 = 4_096;
 
+/// The soft limit that macOS always accepts. It may report an unlimited hard limit and still refuse that.
+const DARWIN_OPEN_MAX: u64 = 10_240;
+
 /// What becomes of the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Plan {
@@ -22,8 +25,10 @@ enum Plan {
 pub(super) fn raise_open_files() {
     let found = getrlimit(Resource::Nofile);
     if let Plan::Raise(to) = plan(&found) {
-        let (from, to) = (shown(found.current), shown(to));
-        match setrlimit(Resource::Nofile, Rlimit { current: found.maximum, ..found }) {
+        let set = |current| setrlimit(Resource::Nofile, Rlimit { current, ..found });
+        let raised = set(to).or_else(|_| set(found.current.max(Some(DARWIN_OPEN_MAX))));
+        let (from, to) = (shown(found.current), shown(getrlimit(Resource::Nofile).current));
+        match raised {
             Ok(()) => tracing::info!(from, to, "limit on open files raised"),
             Err(error) => tracing::warn!(from, to, %error, "limit on open files not raised"),
         }

@@ -13,6 +13,7 @@ use atoll_quic::{
     BindError, CredentialPaths, Credentials, Endpoint, EndpointConfig, LinkEmulator, Revoked, Stamp,
 };
 use atoll_storage::{Options, RealDisk};
+use opentelemetry_otlp::SpanExporter;
 
 use super::data::{Claim, Data, DataDisks};
 use super::emulation;
@@ -30,10 +31,11 @@ use crate::request::service::ProcessFacts;
 use crate::runtime::disk::SyncMeter;
 use crate::runtime::env::Env;
 use crate::runtime::throttle::RateLimit;
-use crate::server::admin::AdminSocket;
+use crate::server::admin::{AdminSocket, push_metrics};
 use crate::server::config::Config;
 use crate::store::meta::{Meta, Owner};
-use crate::telemetry::{Collector, Resource, SpanQueue, Tracer};
+use crate::telemetry::otlp::exporters;
+use crate::telemetry::{Resource, SpanQueue, Tracer};
 
 /// Threads for requests that one socket receives for. One task receives, and that is a tenth of the work for small packets.
 const THREADS_PER_SOCKET: usize = 4;
@@ -67,6 +69,9 @@ pub async fn start(env: Env, config: &Config, options: NodeOptions) -> Result<No
     let stamp = Stamp::of(&paths);
     let credentials = load_credentials(env.wall(), config, &topology)?;
     raise_open_files();
+    if let Some(warning) = config.storage.memory_warning(env.memory().limit) {
+        tracing::warn!("{warning}");
+    }
     let storage = config.storage.options_of(own.0);
     let data = open_data(&env, config, (topology, &storage))?;
     let topology = data.topology.clone();
@@ -85,8 +90,7 @@ pub async fn start(env: Env, config: &Config, options: NodeOptions) -> Result<No
         started: env.mono(),
         boot: env.random_u64(),
     };
-    let collector = config.telemetry.choose_collector();
-    let (tracer, spans) = tracer(&env, config, collector.as_ref(), data.syncs.clone());
+    let (tracer, spans) = tracer(&env, config, data.syncs.clone());
     let node = Node::start(NodeParts {
         env,
         transport: Arc::new(QuicTransport::new(endpoint.clone())),
@@ -118,12 +122,7 @@ pub async fn start(env: Env, config: &Config, options: NodeOptions) -> Result<No
     }
     node.measure();
     emulation::follow_topology(&node.deps, faults, options);
-    if let Some(collector) = collector {
-        if let Some(spans) = spans {
-            node.export_spans(spans, (collector.clone(), resource(config)));
-        }
-        node.push_metrics(collector, config.telemetry.interval);
-    }
+    export_telemetry(&node, config, spans);
     node.founded().await;
     tracing::info!(node = %config.node, listen = %config.listen, epoch = %node.topology().epoch(), "serving");
     Ok(node)
@@ -151,8 +150,9 @@ fn bind(
 ) -> Result<Endpoint, BindError> {
     let spawn_env = env.clone();
     let spawner = Arc::new(move |name, task| spawn_env.spawn(name, task));
+    let threads = if atoll_platform::USES_LINUX { env.parallelism() } else { 1 };
     let endpoint = EndpointConfig {
-        sockets: u8::try_from(env.parallelism().div_ceil(THREADS_PER_SOCKET)).unwrap_or(u8::MAX),
+        sockets: u8::try_from(threads.div_ceil(THREADS_PER_SOCKET)).unwrap_or(u8::MAX),
         emulator: Some(emulator),
         reset_secret: reset_secret::keep(env, &config.data_dir),
         ..EndpointConfig::node(config.listen, credentials, spawner)
@@ -160,19 +160,29 @@ fn bind(
     Endpoint::bind(endpoint)
 }
 
-/// Where spans go; and their queue, if there is a collector.
+/// The tracer; and its queue and exporter, if spans are exported.
 fn tracer(
     env: &Env,
     config: &Config,
-    collector: Option<&Collector>,
     syncs: Arc<SyncMeter>,
-) -> (Tracer, Option<SpanQueue>) {
+) -> (Tracer, Option<(SpanQueue, SpanExporter)>) {
     let (env, settings) = (env.clone(), config.telemetry.traces);
-    if collector.is_none() {
+    let Some(exporter) = exporters::for_spans(config.telemetry.collector.as_ref()) else {
         return (Tracer::new(env, settings, syncs), None);
-    }
+    };
     let (tracer, spans) = Tracer::exporting(env, settings, syncs);
-    (tracer, Some(spans))
+    (tracer, Some((spans, exporter)))
+}
+
+fn export_telemetry(node: &Node, config: &Config, spans: Option<(SpanQueue, SpanExporter)>) {
+    let (env, tasks, resource) = (&node.deps.env, &node.deps.tasks, resource(config));
+    if let Some((queue, exporter)) = spans {
+        queue.export_with(env.clone(), tasks, exporter, &resource);
+    }
+    let interval = config.telemetry.interval;
+    if let Some(exporter) = exporters::for_metrics(config.telemetry.collector.as_ref(), interval) {
+        push_metrics(env.clone(), tasks, node.service.clone(), exporter, &resource, interval);
+    }
 }
 
 /// This node, as a collector knows it.
@@ -181,6 +191,7 @@ fn resource(config: &Config) -> Resource {
         ("service.name", "atoll"),
         ("service.version", env!("CARGO_PKG_VERSION")),
         ("service.instance.id", config.node.as_str()),
+        ("atoll.node", config.node.as_str()),
         ("atoll.dc", config.dc.as_str()),
         ("atoll.rack", config.rack.as_str()),
     ];

@@ -1,15 +1,19 @@
-//! Pushes telemetry to an OpenTelemetry collector: OTLP as protobuf over HTTP.
+//! Exports telemetry with the OpenTelemetry SDK: OTLP as protobuf over HTTP or HTTPS.
 //!
 //! ```text
-//! Snapshot ─▶ metrics.rs ─protobuf─▶ http.rs ─POST─▶ collector, `/v1/metrics`
+//! Snapshot ─▶ metrics.rs ─▶ SDK instruments ─┬▶ exporters.rs ─▶ client.rs ─▶ collector
+//! span queue ─▶ traces/export.rs ────────────┘
 //! ```
 //!
-//! It is off unless `[telemetry]` or the environment names a collector. What a collector does not take is dropped: the next push
-//! has the sums again.
+//! It is off unless `[telemetry]` or the environment names a collector. Source: `docs/decisions/0042`.
 
-mod http;
-mod metrics;
+mod compat;
+pub(crate) mod metrics;
+pub(crate) mod exporters;
+mod client;
+mod collector;
+pub(crate) mod resource;
+#[cfg(test)]
+mod tests;
 
-pub(super) mod common;
-
-pub use http::{Collector, CollectorError};
+pub use collector::{Collector, CollectorError};

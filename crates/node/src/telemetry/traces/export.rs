@@ -1,15 +1,15 @@
 //! Sends spans to a collector.
 //!
-//! 1. Wait for a span, then for others that come within a second.
-//! 2. Send them in one request. If that fails they are lost: a collector that is away must not fill this node's memory.
+//! 1. Wait for a span, then until the batch is full or a second has passed.
+//! 2. Export the batch. While the exporter retries, new spans wait in the bounded queue.
 //! 3. When the node stops, what is left is sent at once.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use atoll_protocol::time::MonoTime;
-use prost::Message;
+use opentelemetry_otlp::SpanExporter;
+use opentelemetry_sdk::trace::SpanExporter as _;
 use tokio::sync::mpsc;
 
 use super::Span;
@@ -17,6 +17,7 @@ use super::message::{self, Moment};
 use crate::runtime::env::Env;
 use crate::runtime::tasks::Tasks;
 use crate::telemetry::Collector;
+use crate::telemetry::otlp::{self, exporters};
 
 /// Spans in one request: some 250 KiB.
 const BATCH_SPANS: usize = 1_024;
@@ -24,10 +25,7 @@ const BATCH_SPANS: usize = 1_024;
 /// For how long spans wait for others.
 const BATCH_WAIT: Duration = Duration::from_secs(1);
 
-/// Longest time for one request.
-const EXPORT_MAX: Duration = Duration::from_secs(10);
-
-/// Longest time for the last one, while the node stops.
+/// Longest time for sending what is left when the node stops.
 const FAREWELL_MAX: Duration = Duration::from_secs(1);
 
 /// What all spans of a node have in common: names and values.
@@ -58,74 +56,59 @@ impl SpanQueue {
 
     /// Sends all spans to `collector` from now on, until the node stops.
     pub fn export(self, env: Env, tasks: &Tasks, (collector, resource): (Collector, Resource)) {
-        let exporter = Exporter { env, queue: self, collector, resource, has_failed: false };
-        let stopped = tasks.cancelled();
-        tasks.spawn("span-exporter", exporter.run(stopped));
+        if let Some(exporter) = exporters::for_spans(Some(&collector)) {
+            self.export_with(env, tasks, exporter, &resource);
+        }
     }
-}
 
-struct Exporter {
-    env: Env,
-    queue: SpanQueue,
-    collector: Collector,
-    resource: Resource,
-    /// Whether the last request failed: that is logged once.
-    has_failed: bool,
-}
-
-impl Exporter {
-    async fn run(mut self, stopped: impl Future<Output = ()>) {
-        let env = self.env.clone();
-        let mut stopped = std::pin::pin!(stopped);
-        loop {
-            let first = tokio::select! {
-                biased;
-                () = &mut stopped => break,
-                first = self.queue.spans.recv() => first,
-            };
-            let Some(first) = first else { return };
-            tokio::select! {
-                biased;
-                () = &mut stopped => {}
-                () = env.sleep(BATCH_WAIT) => {}
-            }
-            let mut batch = vec![first];
-            batch.append(&mut self.queue.take());
-            let deadline = env.mono().after(EXPORT_MAX);
+    pub(crate) fn export_with(
+        mut self,
+        env: Env,
+        tasks: &Tasks,
+        mut exporter: SpanExporter,
+        resource: &Resource,
+    ) {
+        exporter.set_resource(&otlp::resource::resource(resource));
+        let node = tasks.clone();
+        tasks.spawn("span-exporter", async move {
             let given_up = async {
-                (&mut stopped).await;
+                node.cancelled().await;
                 env.sleep(FAREWELL_MAX).await;
             };
             tokio::select! {
                 biased;
-                () = self.send(batch, deadline) => {}
-                () = given_up => return,
+                () = self.run(&env, &node, &exporter) => {}
+                () = given_up => {}
             }
-        }
-        let batch = self.queue.take();
-        if !batch.is_empty() {
-            let deadline = self.env.mono().after(FAREWELL_MAX);
-            self.send(batch, deadline).await;
+        });
+    }
+
+    async fn run(&mut self, env: &Env, tasks: &Tasks, exporter: &SpanExporter) {
+        loop {
+            let mut batch = Vec::new();
+            tokio::select! {
+                biased;
+                () = self.fill(env, &mut batch) => {}
+                () = tasks.cancelled() => {}
+            }
+            if batch.is_empty() {
+                return;
+            }
+            let now = Moment { mono: env.mono(), wall: env.wall() };
+            let batch = batch.into_iter().map(|span| message::span_data(span, now));
+            // The exporter logs its failures.
+            _ = exporter.export(batch.collect()).await;
+            let dropped = self.dropped.swap(0, Ordering::Relaxed);
+            if dropped > 0 {
+                tracing::warn!(dropped, "spans were dropped because the export queue was full");
+            }
         }
     }
 
-    async fn send(&mut self, batch: Vec<Span>, deadline: MonoTime) {
-        let now = Moment { mono: self.env.mono(), wall: self.env.wall() };
-        let request = message::request(&self.resource, batch, now);
-        let sent = self.collector.send("/v1/traces", request.encode_to_vec());
-        let sent = self.env.until(deadline, sent).await;
-        let sent = sent.unwrap_or_else(|| Err("it did not answer in time".to_owned()));
-        let dropped = self.queue.dropped.swap(0, Ordering::Relaxed);
-        if dropped > 0 {
-            tracing::warn!(dropped, "spans were dropped: there were more than the collector took");
-        }
-        match sent {
-            Ok(()) => self.has_failed = false,
-            Err(error) if !self.has_failed => {
-                self.has_failed = true;
-                tracing::warn!(collector = %self.collector, error, "spans were not exported");
-            }
-            Err(_) => {}
-        }
+    async fn fill(&mut self, env: &Env, batch: &mut Vec<Span>) {
+        self.spans.recv_many(batch, BATCH_SPANS).await;
+        let more =
+            async { while self.spans.recv_many(batch, BATCH_SPANS - batch.len()).await > 0 {} };
+        env.until(env.mono().after(BATCH_WAIT), more).await;
     }
 }

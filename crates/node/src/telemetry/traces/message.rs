@@ -1,17 +1,14 @@
-//! Spans as OTLP wants them.
+//! Converts spans to the data model of the OpenTelemetry SDK.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use atoll_protocol::time::{MonoTime, WallTime};
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use opentelemetry_proto::tonic::common::v1::KeyValue;
-use opentelemetry_proto::tonic::common::v1::any_value::Value as AnyValueKind;
-use opentelemetry_proto::tonic::trace::v1::span::SpanKind as WireKind;
-use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
-use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span as WireSpan, Status};
+use opentelemetry::KeyValue;
+use opentelemetry::trace::{self, SpanContext, SpanId, Status, TraceFlags, TraceState};
+use opentelemetry_sdk::trace::{SpanData, SpanEvents, SpanLinks};
 
-use super::{Resource, Span, SpanKind, Value};
-use crate::telemetry::otlp::common;
+use super::{Span, SpanKind, Value};
+use crate::telemetry::otlp::resource::scope;
 
 /// The same moment on both clocks.
 #[derive(Clone, Copy, Debug)]
@@ -20,56 +17,39 @@ pub(super) struct Moment {
     pub(super) wall: WallTime,
 }
 
-/// The request that brings `spans` of this node to a collector.
-pub(super) fn request(
-    resource: &Resource,
-    spans: Vec<Span>,
-    now: Moment,
-) -> ExportTraceServiceRequest {
-    let spans = spans.into_iter().map(|span| wire_span(span, now)).collect();
-    let scope_spans =
-        vec![ScopeSpans { scope: Some(common::scope()), spans, ..ScopeSpans::default() }];
-    let resource_spans = ResourceSpans {
-        resource: Some(common::resource(resource)),
-        scope_spans,
-        ..ResourceSpans::default()
+pub(super) fn span_data(span: Span, now: Moment) -> SpanData {
+    let attribute = |(name, value)| match value {
+        Value::Text(text) => KeyValue::new(name, text),
+        Value::Number(number) => KeyValue::new(name, number),
     };
-    ExportTraceServiceRequest { resource_spans: vec![resource_spans] }
-}
-
-fn wire_span(span: Span, now: Moment) -> WireSpan {
-    let kind = match span.kind {
-        SpanKind::Internal => WireKind::Internal,
-        SpanKind::Client => WireKind::Client,
-        SpanKind::Server => WireKind::Server,
-    };
-    let status = span.error.map(|message| Status { message, code: StatusCode::Error.into() });
-    let attributes = span.attributes.into_iter().map(|(name, value)| attribute(name, value));
-    let parent = span.parent.map(|parent| parent.0.to_be_bytes().to_vec());
-    WireSpan {
-        trace_id: span.trace.0.to_be_bytes().to_vec(),
-        span_id: span.id.0.to_be_bytes().to_vec(),
-        parent_span_id: parent.unwrap_or_default(),
-        name: span.name,
-        kind: kind.into(),
-        start_time_unix_nano: unix_nanos(span.began, now),
-        end_time_unix_nano: unix_nanos(span.ended, now),
-        attributes: attributes.collect(),
-        status,
-        ..WireSpan::default()
+    SpanData {
+        span_context: SpanContext::new(
+            span.trace.0.into(),
+            span.id.0.into(),
+            TraceFlags::SAMPLED,
+            false,
+            TraceState::NONE,
+        ),
+        parent_span_id: span.parent.map_or(SpanId::INVALID, |parent| parent.0.into()),
+        parent_span_is_remote: span.parent.is_some() && span.kind == SpanKind::Server,
+        span_kind: match span.kind {
+            SpanKind::Internal => trace::SpanKind::Internal,
+            SpanKind::Client => trace::SpanKind::Client,
+            SpanKind::Server => trace::SpanKind::Server,
+        },
+        name: span.name.into(),
+        start_time: system_time(span.began, now),
+        end_time: system_time(span.ended, now),
+        attributes: span.attributes.into_iter().map(attribute).collect(),
+        dropped_attributes_count: 0,
+        events: SpanEvents::default(),
+        links: SpanLinks::default(),
+        status: span.error.map_or(Status::Unset, Status::error),
+        instrumentation_scope: scope(),
     }
 }
 
-/// What the wall clock would have said at `at`.
-fn unix_nanos(at: MonoTime, now: Moment) -> u64 {
-    let wall = Duration::from_micros(now.wall.as_micros()).saturating_sub(now.mono.since(at));
-    u64::try_from(wall.as_nanos()).unwrap_or(u64::MAX)
-}
-
-fn attribute(name: &str, value: Value) -> KeyValue {
-    let value = match value {
-        Value::Text(text) => AnyValueKind::StringValue(text),
-        Value::Number(number) => AnyValueKind::IntValue(number),
-    };
-    common::attribute(name, value)
+/// The wall clock time at `at`.
+fn system_time(at: MonoTime, now: Moment) -> SystemTime {
+    UNIX_EPOCH + Duration::from_micros(now.wall.as_micros()).saturating_sub(now.mono.since(at))
 }

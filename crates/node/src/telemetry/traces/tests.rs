@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::trace::TraceContext;
+use opentelemetry_proto::tonic::trace::v1::Span as WireSpan;
 use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
 
 use super::message::{self, Moment};
@@ -56,10 +57,7 @@ async fn a_collector_gets_ids_times_and_errors() {
     let span = span.named("put default").of_kind(SpanKind::Server).failed(Some("why".to_owned()));
     let child = open.child(0, at(1_100)).close(at(1_200)).unwrap().with("atoll.copies", 2);
     let now = Moment { mono: at(2_000), wall: WallTime::from_micros(60_000_000) };
-    let resource = vec![("service.name", "atoll".to_owned())];
-    let request = message::request(&resource, vec![span, child], now);
-    let spans = &request.resource_spans[0].scope_spans[0].spans;
-    let [put, child] = &spans[..] else { panic!("{spans:?}") };
+    let [put, child] = [span, child].map(|span| WireSpan::from(message::span_data(span, now)));
     assert_eq!(put.trace_id[..2], [0x4b, 0xf9]);
     assert_eq!(put.parent_span_id, [0x00, 0xf0, 0x67, 0xaa, 0x0b, 0xa9, 0x02, 0xb7]);
     assert_eq!(

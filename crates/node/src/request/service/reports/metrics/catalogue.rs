@@ -19,6 +19,10 @@ metrics! {
     BUILD = gauge "atoll.build.info" "{build}", "Always 1; the version of the node is a label.";
     READY = gauge "atoll.node.ready" "{node}", "1 if the node serves, as `/readyz` says; 0 if requests should go elsewhere.";
     UPTIME = gauge "atoll.node.uptime" "s", "Time since the node started.";
+    CPU_TIME = counter "atoll.cpu.time" "s", "User and system CPU time of the process.";
+    CPU_LIMIT = gauge "atoll.cpu.limit" "{cpu}", "CPUs that the process may use, by its affinity and the quota of its control group.";
+    FILES_OPEN = gauge "atoll.files.open" "{file}", "Open file descriptors, including sockets.";
+    FILES_LIMIT = gauge "atoll.files.limit" "{file}", "Limit on open file descriptors.";
     MEMORY_RESIDENT = gauge "atoll.memory.resident" "By", "Resident memory of the process.";
     MEMORY_LIMIT = gauge "atoll.memory.limit" "By", "Memory that the process may use: the limit of its control group, or the physical memory if that is less.";
     CONDITION = gauge "atoll.node.condition" "{condition}", "1 for each thing that is wrong with the node, as `atoll status` shows it.";
@@ -50,7 +54,7 @@ metrics! {
     SCRUB_DAMAGED = gauge "atoll.storage.damaged_files" "{file}", "Damaged files that are not repaired yet.";
 
     HINTS_WAITING = gauge "atoll.hints.waiting" "{hint}", "Keys that nodes of a datacenter have missed, and that this node will deliver to them.";
-    HINTS_USED = gauge "atoll.hints.used" "1", "Share of the room for hints that is taken, for the node of a datacenter that has most; from 1 on, misses are left to repair.";
+    HINTS_USED = gauge "atoll.hints.used" "{share}", "Share of the room for hints that is taken, for the node of a datacenter that has most; from 1 on, misses are left to repair.";
     HINTS_OLDEST = gauge "atoll.hints.oldest" "s", "Age of the oldest hint for a node of a datacenter; 0 if none waits.";
     REPAIR_PENDING = gauge "atoll.repair.pending" "{comparison}", "Comparisons with other replicas that are due now.";
     REPAIR_CYCLE = gauge "atoll.repair.cycle" "s", "Time in which every partition is to be compared with every other replica.";

@@ -24,17 +24,19 @@ use atoll_protocol::wire::{
 use crate::cluster::state::View;
 use crate::request::service::Service;
 use crate::runtime::disk::DiskSpace;
+use crate::runtime::env::Env;
 use crate::runtime::logging;
 use crate::telemetry::counters::Counters;
 use crate::telemetry::{Family, Metric, Snapshot, protocols};
 
 use catalogue::{
-    BUILD, CLIENTS, CLOCK_DIFFERENCE, COMPACTED_BYTES, CONDITION, DATA_BYTES, DISK_FREE, DISK_SIZE,
-    EXPIRY, FLUSHED_BYTES, GARBAGE_BYTES, HINTS_OLDEST, HINTS_USED, HINTS_WAITING, LAG, LEVEL_ZERO,
-    LOG_LOST, MEMORY_LIMIT, MEMORY_RESIDENT, NODES, OPERATIONS, PARTITIONS, PATH_LOST,
-    PATH_RECEIVED, PATH_SENT, PATH_SENT_PACKETS, PURGE_BLOCKED, PURGE_WAITING, READY, REPAIR_AGE,
-    REPAIR_CYCLE, REPAIR_PENDING, REQUESTS, ROUND_TRIP, SCRUB_DAMAGED, SEALED, STALLS, SYNC_P99,
-    UPTIME, WORKER_ERRORS, WRITTEN_BYTES,
+    BUILD, CLIENTS, CLOCK_DIFFERENCE, COMPACTED_BYTES, CONDITION, CPU_LIMIT, CPU_TIME, DATA_BYTES,
+    DISK_FREE, DISK_SIZE, EXPIRY, FILES_LIMIT, FILES_OPEN, FLUSHED_BYTES, GARBAGE_BYTES,
+    HINTS_OLDEST, HINTS_USED, HINTS_WAITING, LAG, LEVEL_ZERO, LOG_LOST, MEMORY_LIMIT,
+    MEMORY_RESIDENT, NODES, OPERATIONS, PARTITIONS, PATH_LOST, PATH_RECEIVED, PATH_SENT,
+    PATH_SENT_PACKETS, PURGE_BLOCKED, PURGE_WAITING, READY, REPAIR_AGE, REPAIR_CYCLE,
+    REPAIR_PENDING, REQUESTS, ROUND_TRIP, SCRUB_DAMAGED, SEALED, STALLS, SYNC_P99, UPTIME,
+    WORKER_ERRORS, WRITTEN_BYTES,
 };
 
 /// Names and values of labels.
@@ -58,6 +60,8 @@ impl Service {
         let facts = &self.parts.facts;
         let view = self.parts.deps.cluster.view();
         let mut families = self.of_node();
+        let env = self.parts.deps.env.clone();
+        families.extend(self.parts.deps.env.blocking(move || of_process(&env)).await);
         families.extend(self.of_cluster(&view));
         families.extend(self.of_peers(&view));
         families.extend(of_storage(&storage));
@@ -115,9 +119,6 @@ impl Service {
             OPERATIONS.is(self.parts.coordinator.operations().running() as f64),
         ];
         families.extend(self.parts.certificates.iter().map(|own| EXPIRY.is(left(own.not_after()))));
-        let memory = deps.env.memory();
-        families.extend(memory.resident.map(|bytes| MEMORY_RESIDENT.is(bytes as f64)));
-        families.extend(memory.limit.map(|bytes| MEMORY_LIMIT.is(bytes as f64)));
         if let Some(DiskSpace { size, free }) = facts.data_dir.as_deref().and_then(DiskSpace::of) {
             families.push(DISK_FREE.is(free as f64));
             families.push(DISK_SIZE.is(size as f64));
@@ -209,6 +210,21 @@ impl Service {
             each(WORKER_ERRORS, &workers, |worker| (kind(worker), worker.errors as f64)),
         ]
     }
+}
+
+/// Resources of the process. Reads kernel files.
+fn of_process(env: &Env) -> Vec<Family> {
+    let memory = env.memory();
+    let files_limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+    let mut families = vec![
+        CPU_TIME.is(env.processor_time().as_secs_f64()),
+        CPU_LIMIT.is(env.processors() as f64),
+    ];
+    families.extend(memory.resident.map(|bytes| MEMORY_RESIDENT.is(bytes as f64)));
+    families.extend(memory.limit.map(|bytes| MEMORY_LIMIT.is(bytes as f64)));
+    families.extend(env.open_files().map(|count| FILES_OPEN.is(count as f64)));
+    families.extend(files_limit.map(|count| FILES_LIMIT.is(count as f64)));
+    families
 }
 
 /// Hints for the nodes of each datacenter.
