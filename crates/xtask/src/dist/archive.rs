@@ -16,11 +16,13 @@ use super::release::Release;
 pub(super) fn plain(
     root: &Path,
     programs: &[Program],
+    notices: &[Entry],
     release: &Release,
 ) -> io::Result<(String, Vec<u8>)> {
     let processor = programs.first().map_or("none", |program| program.processor.linux());
     let folder = format!("atoll-{}-{processor}", release.version);
-    let entries = contents::unpacked(root, programs, &folder)?;
+    let mut entries = contents::unpacked(root, programs, &folder)?;
+    entries.extend(notices.iter().map(|notice| notice.below(&folder)));
     Ok((format!("{folder}.tar.gz"), tar_gz("", &entries, release.time)?))
 }
 

@@ -18,6 +18,13 @@ pub(super) struct Entry {
     pub(super) bytes: Vec<u8>,
 }
 
+impl Entry {
+    /// A copy of this file in `folder`.
+    pub(super) fn below(&self, folder: &str) -> Self {
+        Self { path: format!("{folder}/{}", self.path), mode: self.mode, bytes: self.bytes.clone() }
+    }
+}
+
 /// Mode of programs and of the package's scripts.
 pub(super) const PROGRAM: u32 = 0o755;
 
@@ -33,6 +40,12 @@ const INSTALLED: [(&str, &str); 6] = [
     ("LICENSE-MIT", "usr/share/doc/atoll/LICENSE-MIT"),
     ("CHANGELOG.md", "usr/share/doc/atoll/CHANGELOG.md"),
 ];
+
+/// The image's scripts. The package installs them, so that building the image needs no other file.
+const CONTAINER_SCRIPTS: [&str; 2] = ["entrypoint", "configure-trial"];
+
+/// Left out of the plain archive: these tests need the repository.
+const TESTS: &str = "packaging/tests";
 
 /// What the plain archive has: files, and folders with their pages.
 const UNPACKED: [&str; 8] = [
@@ -58,6 +71,10 @@ pub(super) fn installed(root: &Path, programs: &[Program]) -> io::Result<Vec<Ent
     for (source, path) in INSTALLED {
         entries.push(Entry { path: path.to_owned(), mode: FILE, bytes: read(root, source)? });
     }
+    for name in CONTAINER_SCRIPTS {
+        let bytes = read(root, &format!("packaging/container/{name}"))?;
+        entries.push(Entry { path: format!("usr/lib/atoll/{name}"), mode: PROGRAM, bytes });
+    }
     Ok(entries)
 }
 
@@ -81,6 +98,9 @@ fn binaries(folder: &str, programs: &[Program]) -> Vec<Entry> {
 
 /// Adds the file `source`, or every file below it, ordered by path.
 fn collect(root: &Path, source: &str, folder: &str, entries: &mut Vec<Entry>) -> io::Result<()> {
+    if source == TESTS {
+        return Ok(());
+    }
     let path = root.join(source);
     if !path.is_dir() {
         let path = format!("{folder}/{source}");

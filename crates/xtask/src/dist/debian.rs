@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! ar archive ── debian-binary    "2.0\n"
-//!            ├─ control.tar.gz   control, postinst, prerm, postrm: `packaging/debian`
+//!            ├─ control.tar.gz   control, preinst, postinst, prerm, postrm: `packaging/debian`
 //!            └─ data.tar.gz      the files, from `/` on
 //! ```
 //!
@@ -20,17 +20,19 @@ use super::program::Program;
 use super::release::Release;
 
 /// Scripts that dpkg runs.
-const SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
+const SCRIPTS: [&str; 4] = ["preinst", "postinst", "prerm", "postrm"];
 
 /// The package: its name and its bytes.
 pub(super) fn package(
     root: &Path,
     programs: &[Program],
+    notices: &[Entry],
     release: &Release,
 ) -> io::Result<(String, Vec<u8>)> {
     let processor = programs.first().map(|program| program.processor.debian());
     let architecture = processor.ok_or_else(|| failed("there is no program".to_owned()))?;
-    let files = contents::installed(root, programs)?;
+    let mut files = contents::installed(root, programs)?;
+    files.extend(notices.iter().map(|notice| notice.below("usr/share/doc/atoll")));
     let bytes: usize = files.iter().map(|file| file.bytes.len()).sum();
     let template = String::from_utf8_lossy(&contents::read(root, "packaging/debian/control")?)
         .replace("{version}", &release.version)

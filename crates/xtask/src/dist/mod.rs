@@ -4,15 +4,17 @@
 //! atoll_VERSION_ARCH.deb       for Debian and Ubuntu: programs, unit, user, directories (`debian.rs`)
 //! atoll-VERSION-ARCH.tar.gz    for other Linux systems: programs and manual (`archive.rs`)
 //! Containerfile                builds an image from the package that lies beside it
+//! compose.yaml                 runs three nodes of that image
 //! SHA256SUMS                   checksums of all that
 //! ```
 //!
 //! 1. Build the programs, or take those that `--binary` names.
 //! 2. Read from them for which processor they are and which C library they need (`program.rs`).
-//! 3. Write the files. What is packed is in `packaging/` and in `contents.rs`.
+//! 3. Check that Debian 12 can run them (`glibc.rs`), and collect the licence notices (`notices.rs`).
+//! 4. Write the files. What is packed is in `packaging/` and in `contents.rs`.
 //!
 //! Invariants
-//! - Nothing but Rust and a C compiler is needed.
+//! - Nothing but Rust and a C compiler is needed, and a sysroot where glibc is newer than Debian 12's.
 //! - What an earlier run has made goes, so that the folder has one release.
 //! - Equal programs of one commit make equal files: times are the commit's, orders are fixed.
 
@@ -28,6 +30,8 @@ use crate::{say, target_dir};
 mod archive;
 mod contents;
 mod debian;
+mod glibc;
+mod notices;
 mod program;
 mod release;
 
@@ -45,6 +49,9 @@ const SUMS: &str = "SHA256SUMS";
 
 /// Names of the programs, the node's first. The others are packed if they are there.
 const PROGRAMS: [&str; 2] = ["atoll", "loadgen"];
+
+/// Selects the Cargo packages of [`PROGRAMS`].
+const PACKAGES: [&str; 4] = ["-p", "atolldb", "-p", "atoll-loadgen"];
 
 /// What the command line says.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -89,12 +96,21 @@ fn make(root: &Path, options: &Options) -> io::Result<Vec<PathBuf>> {
         None => build(root)?,
     };
     let programs = read_programs(&atoll)?;
+    for program in &programs {
+        match glibc::check(&format!("{} needs", program.name), program.glibc) {
+            Err(error) if options.binary.is_some() => eprintln!("dist: warning: {error}"),
+            checked => checked?,
+        }
+    }
+    let processor = programs.first().map_or("none", |program| program.processor.linux());
+    let notices = notices::collect(root, &format!("{processor}-unknown-linux-gnu"))?;
     let release = Release::of(root)?;
     let out = options.out.clone().unwrap_or_else(|| root.join(OUT));
     let mut files = vec![
-        debian::package(root, &programs, &release)?,
-        archive::plain(root, &programs, &release)?,
+        debian::package(root, &programs, &notices, &release)?,
+        archive::plain(root, &programs, &notices, &release)?,
         ("Containerfile".to_owned(), contents::read(root, "packaging/Containerfile")?),
+        ("compose.yaml".to_owned(), contents::read(root, "packaging/compose.yaml")?),
     ];
     let sums = files.iter().map(|(name, bytes)| format!("{}  {name}\n", sha256(bytes)));
     files.push((SUMS.to_owned(), sums.collect::<String>().into_bytes()));
@@ -127,12 +143,17 @@ fn remove_earlier(out: &Path) -> io::Result<()> {
 fn build(root: &Path) -> io::Result<PathBuf> {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.current_dir(root).args(["build", "--profile", "shipped", "--locked", "--bins"]);
-    cargo.args(["-p", "atolldb", "-p", "atoll-loadgen"]);
+    cargo.args(PACKAGES);
+    let mut built = target_dir(root);
+    match std::env::var_os(glibc::SYSROOT).filter(|path| !path.is_empty()) {
+        Some(sysroot) => built.push(glibc::use_sysroot(&mut cargo, Path::new(&sysroot))?),
+        None => glibc::check("this machine has", glibc::of_host())?,
+    }
     let status = cargo.status().map_err(|error| failed(format!("cannot start cargo: {error}")))?;
     if !status.success() {
         return Err(failed("the programs cannot be built: see above".to_owned()));
     }
-    Ok(target_dir(root).join("shipped/atoll"))
+    Ok(built.join("shipped/atoll"))
 }
 
 /// Reads `atoll` and the programs that lie beside it.
@@ -148,6 +169,16 @@ fn read_programs(atoll: &Path) -> io::Result<Vec<Program>> {
         }
     }
     Ok(programs)
+}
+
+/// Runs `command`, and returns its output. The error of a failure contains its stderr.
+fn stdout_of(command: &mut Command) -> io::Result<String> {
+    let output = command.output().map_err(named("start", Path::new(command.get_program())))?;
+    if !output.status.success() {
+        let reason = String::from_utf8_lossy(&output.stderr);
+        return Err(failed(format!("{command:?} failed: {}", reason.trim())));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 fn sha256(bytes: &[u8]) -> String {

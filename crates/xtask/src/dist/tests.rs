@@ -2,12 +2,14 @@
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use flate2::read::GzDecoder;
 
+use super::contents::{Entry, FILE};
 use super::program::{Processor, Program};
 use super::release::Release;
-use super::{Options, archive, debian, parse, remove_earlier, sha256};
+use super::{Options, archive, debian, glibc, notices, parse, remove_earlier, sha256, stdout_of};
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -18,6 +20,10 @@ fn program(name: &'static str) -> Program {
     bytes.resize(18, 0);
     bytes.extend(b"\x3e\x00 GLIBC_2.4\0 GLIBC_2.34\0 GLIBC_2.17\0");
     Program::new(name, Path::new("x"), bytes).unwrap()
+}
+
+fn notice() -> Entry {
+    Entry { path: "NOTICES".to_owned(), mode: FILE, bytes: b"text".to_vec() }
 }
 
 fn release() -> Release {
@@ -56,7 +62,8 @@ fn members(mut archive: &[u8]) -> Vec<(String, Vec<u8>)> {
 
 #[test]
 fn the_package_is_what_dpkg_expects() {
-    let (name, bytes) = debian::package(&root(), &[program("atoll")], &release()).unwrap();
+    let (name, bytes) =
+        debian::package(&root(), &[program("atoll")], &[notice()], &release()).unwrap();
     assert_eq!(name, "atoll_0.1.0_amd64.deb");
     let members = members(&bytes);
     let names: Vec<&str> = members.iter().map(|(name, _)| name.as_str()).collect();
@@ -69,27 +76,34 @@ fn the_package_is_what_dpkg_expects() {
     assert!(text.contains("Depends: libc6 (>= 2.34), libgcc-s1, passwd\n"), "{text}");
     assert!(!text.contains('{') && text.ends_with(".\n"), "{text}");
     let scripts: Vec<_> = control[1..].iter().map(|(path, mode, _)| (&**path, *mode)).collect();
-    assert_eq!(scripts, [("postinst", 0o755), ("prerm", 0o755), ("postrm", 0o755)]);
+    assert_eq!(
+        scripts,
+        [("preinst", 0o755), ("postinst", 0o755), ("prerm", 0o755), ("postrm", 0o755)]
+    );
 
     let files = entries(&members[2].1);
     let mode_of = |path: &str| files.iter().find(|file| file.0 == path).map(|file| file.1);
     assert_eq!(mode_of("usr/bin/atoll"), Some(0o755));
     assert_eq!(mode_of("usr/lib/systemd/system/atoll.service"), Some(0o644));
+    assert_eq!(mode_of("usr/lib/atoll/entrypoint"), Some(0o755));
+    assert_eq!(mode_of("usr/share/doc/atoll/NOTICES"), Some(0o644));
     assert_eq!(mode_of("usr/bin/"), Some(0o755));
 }
 
 #[test]
 fn the_archive_has_one_folder_with_programs_and_pages() {
     let programs = [program("atoll"), program("loadgen")];
-    let (name, bytes) = archive::plain(&root(), &programs, &release()).unwrap();
+    let (name, bytes) = archive::plain(&root(), &programs, &[notice()], &release()).unwrap();
     assert_eq!(name, "atoll-0.1.0-x86_64.tar.gz");
     let files = entries(&bytes);
     assert!(files.iter().all(|(path, ..)| path.starts_with("atoll-0.1.0-x86_64/")));
-    for path in ["atoll", "loadgen", "README.md", "docs/cluster.md", "packaging/atoll.service"] {
+    for path in
+        ["atoll", "loadgen", "NOTICES", "README.md", "docs/cluster.md", "packaging/atoll.service"]
+    {
         let path = format!("atoll-0.1.0-x86_64/{path}");
         assert!(files.iter().any(|file| file.0 == path && !file.2.is_empty()), "{path}");
     }
-    assert_eq!(archive::plain(&root(), &programs, &release()).unwrap().1, bytes);
+    assert_eq!(archive::plain(&root(), &programs, &[notice()], &release()).unwrap().1, bytes);
 }
 
 #[test]
@@ -128,4 +142,61 @@ fn a_second_run_leaves_only_its_own_files() {
     let left = [out.join("old.deb").exists(), out.join("mine").exists()];
     std::fs::remove_dir_all(&out).unwrap();
     assert_eq!(left, [false, true]);
+}
+
+#[test]
+fn notices_cover_linked_crates_and_their_c_libraries() {
+    let target = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
+    let text =
+        String::from_utf8(notices::collect(&root(), &target).unwrap().remove(0).bytes).unwrap();
+    for present in ["\nrustls v", "\nfoca v", "Mozilla Public License", ": zstd/LICENSE"] {
+        assert!(text.contains(present), "{present}");
+    }
+    for absent in ["\nproptest v", "\nserde_derive v", "\natolldb v", "\nwindows-sys v"] {
+        assert!(!text.contains(absent), "{absent}");
+    }
+}
+
+#[test]
+fn only_an_apache_crate_may_lack_its_licence_file() {
+    let render = |licence: &str| {
+        let (id, folder) = ("bare v1".to_owned(), root().join("crates/xtask"));
+        notices::render(&root(), &[notices::Crate { id, licence: licence.to_owned(), folder }])
+    };
+    assert!(render("MIT OR Apache-2.0").unwrap().contains("Apache License"));
+    for licence in ["MIT", "ISC AND Apache-2.0"] {
+        assert!(render(licence).unwrap_err().to_string().contains("has no licence file"));
+    }
+}
+
+#[test]
+fn a_new_glibc_and_a_wrong_sysroot_are_refused() {
+    assert!(glibc::check("x needs", Some(36)).is_ok() && glibc::check("x needs", None).is_ok());
+    let text = glibc::check("x needs", Some(37)).unwrap_err().to_string();
+    assert!(text.contains("x needs glibc 2.37") && text.contains("ATOLL_SYSROOT"), "{text}");
+    let error = glibc::use_sysroot(&mut Command::new("cargo"), &root()).unwrap_err();
+    assert!(error.to_string().contains("has no libc.so"), "{error}");
+}
+
+#[test]
+fn a_sysroot_limits_the_glibc_that_a_program_needs() {
+    let Some(sysroot) = std::env::var_os(glibc::SYSROOT).map(PathBuf::from) else {
+        eprintln!("skipped: {} is not set", glibc::SYSROOT);
+        return;
+    };
+    let folder = std::env::temp_dir().join(format!("atoll-sysroot-{}", std::process::id()));
+    std::fs::create_dir_all(folder.join("src")).unwrap();
+    let main = r#"fn main() { std::process::Command::new("true").status().unwrap(); }"#;
+    std::fs::write(folder.join("src/main.rs"), main).unwrap();
+    std::fs::write(folder.join("Cargo.toml"), "[package]\nname = 'x'\n[workspace]").unwrap();
+    let mut cargo = crate::process::cargo(&folder);
+    let target = glibc::use_sysroot(cargo.args(["run", "--target-dir=."]), &sysroot).unwrap();
+    stdout_of(&mut cargo).unwrap();
+    let path = folder.join(target).join("debug/x");
+    let needed = Program::new("x", &path, std::fs::read(&path).unwrap()).unwrap().glibc.unwrap();
+    std::fs::remove_dir_all(&folder).unwrap();
+    let header = std::fs::read_to_string(sysroot.join("usr/include/features.h")).unwrap();
+    let words: Vec<&str> = header.split_whitespace().collect();
+    let minor = words.windows(3).find(|words| words[..2] == ["#define", "__GLIBC_MINOR__"]);
+    assert!(needed <= minor.unwrap()[2].parse().unwrap(), "needs 2.{needed}");
 }
