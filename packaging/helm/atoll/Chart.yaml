@@ -1,0 +1,6 @@
+apiVersion: v2
+name: atoll
+description: One datacenter of Atoll, a geo-replicated key-value store
+type: application
+version: 0.1.0
+kubeVersion: ">=1.27.0-0"

@@ -1,0 +1,69 @@
+#!/bin/bash
+# Runs after Helm has applied a release: adds new nodes to the cluster, then restarts outdated pods
+# one at a time. It never drains a node. The chart prepends state.sh.
+
+# none FILTER MESSAGE: succeeds if FILTER names nothing, and otherwise logs what it names.
+none() {
+    local names
+    names=$(query "$1") || return
+    [ -n "$names" ] || return 0
+    echo "$2: $names"
+    return 1
+}
+
+# Prints DeleteOptions that match the pod as it was read, and not its replacement.
+delete_options() {
+    query "pods.metadata | select(.name == \"$1\") | {preconditions: {uid}} | tojson"
+}
+
+# These pods serve nothing, and the new release may be their fix.
+replace_unready_pods() {
+    local pod
+    for pod in $(query 'outdated - ready'); do
+        echo "replacing $pod, which is not ready"
+        api DELETE api/v1 "pods/$pod" --json "$(delete_options "$pod")" >/dev/null || return
+    done
+}
+
+# Adds all new nodes in one change, so that data moves only once.
+add_nodes() {
+    local changes arguments
+    changes=$(query '[select(all(topology.nodes[]; .dc != env.DATACENTER)) | "--add-dc=\(env.DATACENTER)"]
+        + [nodes | select(.name | IN(members[]) | not) | "--add=\(env.DATACENTER)/\(.rack)/\(.name)=\(.address)"]') || return
+    [ -n "$changes" ] || return 0
+    read -ra arguments <<<"$changes"
+    atoll topology apply "${arguments[@]}" || {
+        [ $? -ne 2 ] || refuse "the cluster refused the new nodes; fix the cause above and upgrade again"
+    }
+    return 1
+}
+
+# Evicts one outdated pod. Unlike deletion, eviction respects the disruption budget.
+restart_next_pod() {
+    local pod
+    pod=$(query 'outdated[:1]') || return
+    [ -n "$pod" ] || return 0
+    atoll status --check >/dev/null || return
+    echo "restarting $pod"
+    api POST api/v1 "pods/$pod/eviction" --json "{\"apiVersion\": \"policy/v1\", \"kind\": \"Eviction\",
+        \"metadata\": {\"name\": \"$pod\"}, \"deleteOptions\": $(delete_options "$pod")}" >/dev/null
+    return 1
+}
+
+# Each step succeeds when it has nothing left to do.
+reconcile() {
+    read_kubernetes &&
+        none '[sets | select(.status.observedGeneration != .metadata.generation).metadata.name]' "waiting for StatefulSets" &&
+        replace_unready_pods &&
+        none 'wanted - running' "waiting for pods to start" &&
+        read_topology || return
+    none 'members - wanted' "members without a pod" ||
+        refuse "these nodes were not drained; raise replicas to include them, then scale in with helm upgrade"
+    add_nodes &&
+        none 'wanted - ready' "waiting for pods to become ready" &&
+        none '[topology | select(.moving > 0 and (.paused | not)).moving]' "partitions left to move" &&
+        restart_next_pod
+}
+
+until reconcile; do sleep 2; done
+echo "all nodes are members, up to date and ready"

@@ -1,0 +1,53 @@
+#!/bin/bash
+# The first part of both hooks: reads the state of Kubernetes and Atoll, and compares it with NODES.
+set -euo pipefail
+cd /tmp
+
+refuse() {
+    echo "error: $1" >&2
+    exit 2
+}
+
+# api METHOD GROUP RESOURCE [CURL_OPTION...]: calls the Kubernetes API in the release's namespace.
+api() {
+    local account=/var/run/secrets/kubernetes.io/serviceaccount host=$KUBERNETES_SERVICE_HOST
+    [[ $host != *:* ]] || host="[$host]"
+    printf 'Authorization: Bearer %s\n' "$(<$account/token)" |
+        curl --silent --show-error --fail-with-body --max-time 30 --noproxy '*' --cacert $account/ca.crt \
+            --header @- --request "$1" "${@:4}" "https://$host:$KUBERNETES_SERVICE_PORT/$2/namespaces/$NAMESPACE/$3"
+}
+
+# list GROUP RESOURCE: saves the objects of this release's nodes in RESOURCE.json.
+list() {
+    local key=app.kubernetes.io
+    api GET "$1" "$2?labelSelector=$key/name=atoll,$key/instance=$RELEASE,$key/component=node" >"$2.json"
+}
+
+read_kubernetes() {
+    list apis/apps/v1 statefulsets && list api/v1 pods
+}
+
+read_topology() {
+    atoll topology show --output json >topology.json
+}
+
+# query FILTER: evaluates a jq filter on the saved state. Most definitions are arrays of node names.
+query() {
+    : >>topology.json
+    jq --null-input --raw-output --slurpfile sets statefulsets.json --slurpfile pods pods.json \
+        --slurpfile topology topology.json '
+        def topology: $topology[0];
+        def sets: $sets[0].items[];
+        def pods: $pods[0].items[] | select(.metadata.deletionTimestamp | not);
+        def pod_names(test): [pods | select(test) | .metadata.name];
+        def nodes: env.NODES | fromjson[];
+        def wanted: [nodes.name];
+        def deployed: [sets | "\(.metadata.name)-\(range(.spec.replicas))"];
+        def own_members: topology.nodes[] | select(.address == "\(.node).\(env.DOMAIN):7400");
+        def members: [own_members.node];
+        def running: pod_names(any(.status.containerStatuses[]?; .state.running));
+        def ready: pod_names(any(.status.conditions[]?; .type == "Ready" and .status == "True"));
+        def outdated: pod_names((.metadata.name | IN(wanted[]))
+            and (.metadata.labels["controller-revision-hash"] | IN(sets.status.updateRevision) | not));
+        '"$1"' | if type == "array" then join(" ") end'
+}

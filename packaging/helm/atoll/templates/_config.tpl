@@ -1,0 +1,67 @@
+{{/* A node's configuration. Takes `root` and `rack`. scripts/configure.sh replaces the @WORDS@. */}}
+{{- define "atoll.config" -}}
+{{- $values := .root.Values -}}
+[node]
+id = "@POD@"
+dc = {{ quote $values.datacenter }}
+rack = {{ quote .rack }}
+data_dir = "/var/lib/atoll/data"
+topology = "/etc/atoll/cluster/topology.toml"
+join = @JOIN@
+
+[listen]
+quic = "@ANY@:7400"
+admin = "@ANY@:7401"
+
+[tls]
+ca = "/etc/atoll/certs/ca.crt"
+certificate = "/etc/atoll/certs/@POD@.crt"
+key = "/etc/atoll/certs/@POD@.key"
+{{- $settings := deepCopy $values.settings }}
+{{- if $values.gateway.enabled }}
+{{- $tls := dict "certificate" "/etc/atoll/gateway/tls.crt" "key" "/etc/atoll/gateway/tls.key" }}
+{{- $gateway := ternary (dict "allow_plaintext" true) $tls $values.gateway.allowPlaintext }}
+{{- $settings = merge $settings (dict "gateway" (set $gateway "http" "@ANY@:7480")) }}
+{{- end }}
+{{- range $section, $keys := $settings }}
+
+[{{ $section }}]
+{{- /* toToml would write the integers of a values file as floats. */}}
+{{- range $key, $value := $keys }}
+{{ $key }} = {{ include "atoll.tomlValue" (list $value) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The only element of a list, as an inline TOML value. */}}
+{{- define "atoll.tomlValue" -}}
+{{- if kindIs "map" (first .) }}
+{{- $pairs := list }}
+{{- range $key, $value := first . }}
+{{- $pairs = append $pairs (printf "%q = %s" $key (include "atoll.tomlValue" (list $value))) }}
+{{- end }}
+{{- printf "{ %s }" (join ", " $pairs) }}
+{{- else }}
+{{- toJson (first .) }}
+{{- end }}
+{{- end }}
+
+{{/* The topology file that bootstraps a new cluster. Scaling does not change it. */}}
+{{- define "atoll.topology" -}}
+cluster = {{ quote .Values.cluster }}
+partitions = {{ int .Values.partitions }}
+
+[[dc]]
+name = {{ quote .Values.datacenter }}
+replication_factor = {{ int .Values.replicationFactor }}
+{{- range $i, $node := include "atoll.nodes" . | fromJsonArray }}
+{{- if lt $i (int $.Values.seeds) }}
+
+[[node]]
+id = {{ quote $node.name }}
+dc = {{ quote $.Values.datacenter }}
+rack = {{ quote $node.rack }}
+address = {{ quote $node.address }}
+{{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,50 @@
+{{/* The values that cannot be changed after installation, as JSON. */}}
+{{- define "atoll.fixedValues" -}}
+{{- $fixed := pick .Values "cluster" "datacenter" "zones" "partitions" "replicationFactor" "seeds" "clusterDomain" "storage" }}
+{{- set $fixed "joinTopology" (ternary "unset" "set" (empty .Values.joinTopology)) | toJson }}
+{{- end }}
+
+{{/* The checks that values.schema.json cannot express. */}}
+{{- define "atoll.validate" -}}
+{{- $replicas := int .Values.replicas }}
+{{- $seeds := int .Values.seeds }}
+{{- if not .Values.joinTopology }}
+{{- if lt $replicas $seeds }}
+{{- fail (printf "replicas (%d) is below seeds (%d): raise replicas, or install a new cluster with fewer seeds" $replicas $seeds) }}
+{{- end }}
+{{- if lt $seeds (int .Values.replicationFactor) }}
+{{- fail (printf "replicationFactor is above seeds (%d): lower it, or raise seeds and replicas" $seeds) }}
+{{- end }}
+{{- end }}
+{{- if not (regexMatch "^10*$" (printf "%b" (int .Values.partitions))) }}
+{{- fail "partitions must be a power of two, such as 1024" }}
+{{- end }}
+{{- if not (regexMatch "^[a-z][a-z0-9-]*$" .Release.Name) }}
+{{- fail "the release name is part of DNS names: start it with a letter, and use only letters, digits and -" }}
+{{- end }}
+{{- range include "atoll.racks" . | fromJsonArray }}
+{{- /* A node name may have 48 characters, including an ordinal such as -100. */}}
+{{- if gt (len .statefulSet) 44 }}
+{{- fail (printf "the StatefulSet name %s has more than 44 characters: use a shorter release name" .statefulSet) }}
+{{- end }}
+{{- end }}
+{{- range keys (pick .Values.settings "node" "listen" "tls") }}
+{{- fail (printf "settings.%s is managed by the chart: remove it" .) }}
+{{- end }}
+{{- range keys (pick (.Values.settings.gateway | default dict) "http" "certificate" "key" "allow_plaintext") }}
+{{- fail (printf "settings.gateway.%s is managed by the chart: use the gateway values instead" .) }}
+{{- end }}
+{{- if hasKey .Values.gateway.services "nodes" }}
+{{- fail "gateway.services.nodes has the name of the headless Service: choose another key" }}
+{{- end }}
+{{- if and .Values.gateway.allowPlaintext .Values.gateway.tlsSecret }}
+{{- fail "gateway.allowPlaintext turns TLS off: unset it, or unset gateway.tlsSecret" }}
+{{- end }}
+{{- $installed := lookup "v1" "ConfigMap" .Release.Namespace .Release.Name }}
+{{- $new := include "atoll.fixedValues" . | fromJson }}
+{{- range $key, $old := dig "data" "fixed-values.json" "{}" $installed | fromJson }}
+{{- if ne (toJson $old) (toJson (get $new $key)) }}
+{{- fail (printf "%s cannot be changed after installation: set it back to %s" $key (toJson $old)) }}
+{{- end }}
+{{- end }}
+{{- end }}

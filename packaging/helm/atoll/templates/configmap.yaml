@@ -1,0 +1,29 @@
+{{- include "atoll.validate" . }}
+{{- $topology := .Values.joinTopology | default (include "atoll.topology" .) }}
+{{- $seeds := list }}
+{{- range regexFindAll `address\s*=\s*["'][^"']+` (regexReplaceAll "#.*" $topology "") -1 }}
+{{- $seeds = append $seeds (regexFind `[^"']+$` .) }}
+{{- else }}
+{{- fail "joinTopology lists no node address: pass the topology file with --set-file joinTopology=FILE" }}
+{{- end }}
+{{- if .Values.joinTopology }}
+{{- /* The hooks must also work while the original datacenter is down. */}}
+{{- $seeds = append $seeds (printf "%s:7400" (include "atoll.domain" .)) }}
+{{- end }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- include "atoll.labels" (list . "node") | nindent 4 }}
+data:
+  fixed-values.json: {{ include "atoll.fixedValues" . | quote }}
+  topology.toml: | {{- trim $topology | nindent 4 }}
+  admin.toml: |
+    cluster = {{ quote .Values.cluster }}
+    seeds = {{ toJson $seeds }}
+    deadline = "10s"
+    ca = "/etc/atoll/certs/ca.crt"
+    certificate = "/etc/atoll/certs/admin.crt"
+    key = "/etc/atoll/certs/admin.key"
+    admin_certificate = "/etc/atoll/certs/admin.crt"
+    admin_key = "/etc/atoll/certs/admin.key"

@@ -1,0 +1,32 @@
+{{- $env := dict
+  "RELEASE" .Release.Name
+  "NAMESPACE" .Release.Namespace
+  "DATACENTER" .Values.datacenter
+  "DOMAIN" (include "atoll.domain" .)
+  "NODES" (include "atoll.nodes" .) }}
+{{- range $name, $events := dict "drain" "pre-upgrade,pre-rollback" "rollout" "post-install,post-upgrade,post-rollback" }}
+{{- $script := print ($.Files.Get "scripts/state.sh") "\n" ($.Files.Get (printf "scripts/%s.sh" $name)) }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $.Release.Name }}-{{ $name }}
+  labels: {{- include "atoll.labels" (list $ "hook") | nindent 4 }}
+  annotations:
+    helm.sh/hook: {{ $events }}
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 4
+  # Exit code 2 is a refusal, which a retry cannot fix.
+  podFailurePolicy:
+    rules:
+      - action: FailJob
+        onExitCodes: {operator: In, values: [2]}
+  template:
+    metadata:
+      labels: {{- include "atoll.labels" (list $ "hook") | nindent 8 }}
+    spec:
+      restartPolicy: Never
+      serviceAccountName: {{ $.Release.Name }}-hooks
+      {{- include "atoll.adminPod" (dict "root" $ "command" (list "bash" "-c" $script) "env" $env) | nindent 6 }}
+{{- end }}

@@ -1,0 +1,94 @@
+# See docs/kubernetes.md.
+
+# Build the image from the Containerfile, and push it to your registry.
+image: localhost/atoll:latest
+imagePullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# Number of nodes, distributed evenly over the zones. Change it with `helm upgrade`.
+replicas: 3
+
+# The values from here to `clusterDomain` cannot be changed after installation.
+cluster: atoll
+datacenter: dc1
+# Each zone is a rack. Without zones, all nodes are in the rack `default`.
+zones: []
+# A power of two: about 100 per node at the largest planned datacenter size.
+partitions: 1024
+# Initial replication factor of the keyspace `default`.
+replicationFactor: 3
+# Number of nodes that bootstrap the cluster. `replicas` cannot be lower.
+seeds: 3
+clusterDomain: cluster.local
+
+# To join a running cluster as another datacenter: the contents of its topology file.
+joinTopology: ""
+
+certificates:
+  # Secret with ca.crt, and POD.crt and POD.key for each pod. Default: RELEASE-nodes.
+  nodeSecret: ""
+  # Secret with ca.crt, admin.crt and admin.key. Default: RELEASE-admin.
+  adminSecret: ""
+
+gateway:
+  enabled: true
+  # Secret with tls.crt and tls.key. Default: RELEASE-gateway.
+  tlsSecret: ""
+  # Serve HTTP without TLS. Use this only behind a TLS proxy or service mesh.
+  allowPlaintext: false
+  # Each entry is a Service named RELEASE-KEY. It takes `port`, `annotations`, and other fields of a
+  # Service's spec, such as `type` and `loadBalancerSourceRanges`.
+  services:
+    gateway:
+      type: ClusterIP
+
+# Node settings by section, such as {storage: {cache_bytes: 1GiB}}. See docs/configuration.md.
+settings: {}
+# Environment of the nodes, such as the OTEL_* variables.
+env: []
+envFrom: []
+
+# Cannot be changed after installation. To grow a volume, edit its claim.
+storage:
+  size: 20Gi
+  className: ""
+
+# Nodes size their caches and threads from the limits.
+resources:
+  requests:
+    cpu: "1"
+    memory: 2Gi
+  limits:
+    memory: 2Gi
+
+admin:
+  # Run a pod for `kubectl exec deploy/RELEASE-admin -- atoll ...`.
+  enabled: true
+  # For this pod and the hooks.
+  resources:
+    requests:
+      cpu: 10m
+      memory: 64Mi
+    limits:
+      memory: 512Mi
+
+# The label of Kubernetes nodes whose values `zones` lists.
+zoneLabel: topology.kubernetes.io/zone
+# Set to false only for tests: one host failure can then take down several replicas.
+onePodPerHost: true
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations: {}
+podLabels: {}
+# Seconds that a terminating pod keeps serving while Services stop routing to it.
+shutdownDelaySeconds: 5
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 999
+  runAsGroup: 999
+  fsGroup: 999
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
