@@ -117,6 +117,7 @@ fn first_steps(scope: Scope) -> Vec<Step> {
         steps.extend([
             Step::Cargo(&["xtask", "dist"]),
             Step::Script("tests/packages/ten-steps.sh"),
+            Step::Script("packaging/tests/run"),
             Step::Script("terraform/tests/run full"),
             Step::Script("monitoring/tests/run full"),
         ]);

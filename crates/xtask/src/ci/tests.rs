@@ -31,6 +31,7 @@ fn packages_come_before_the_tests_and_only_if_asked_for() {
             step.describe().as_str(),
             "cargo xtask dist"
                 | "tests/packages/ten-steps.sh"
+                | "packaging/tests/run"
                 | "terraform/tests/run full"
                 | "monitoring/tests/run full"
         )

@@ -1,0 +1,91 @@
+"""Builds root file systems: Debian, and images from the instructions of a Containerfile."""
+
+import json
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+from support import DIST, PACKAGE, ROOT, attempt, run, scratch
+
+IMAGES = Path(os.environ["ATOLL_IMAGES"])
+CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "atoll"
+RELEASED = "4bece52"
+PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
+SUITES = {"trixie-slim": "trixie", "stable-slim": "trixie"}
+SLIM = "path-exclude /usr/share/doc/*\npath-include /usr/share/doc/*/copyright\n"
+
+
+def debian(suite, *packages):
+    root = CACHE / "-".join(["debian", suite, *packages])
+    if not root.exists():
+        CACHE.mkdir(parents=True, exist_ok=True)
+        draft = root.with_suffix(f".{scratch().name}")
+        options = ["--variant=minbase", "--format=directory", "--dpkgopt=force-unsafe-io"]
+        run("mmdebstrap", *options, *(f"--include={name}" for name in packages), suite, draft)
+        draft.rename(root)
+    return root
+
+
+def overlay(layers, directory):
+    for name in ("upper", "work", "root"):
+        (directory / name).mkdir(parents=True)
+    lower = ":".join(map(str, layers))
+    options = f"lowerdir={lower},upperdir={directory}/upper,workdir={directory}/work,volatile"
+    run("mount", "-t", "overlay", "-o", options, "overlay", directory / "root")
+    return directory / "root"
+
+
+def build(context, directory):
+    shutil.rmtree(directory, ignore_errors=True)
+    lines = (context / "Containerfile").read_text().replace("\\\n", "").splitlines()
+    (_, parent), *steps = [line.split(" ", 1) for line in lines if line and line[0] != "#"]
+    base = debian(SUITES[parent.split(":")[1]])
+    root = overlay([base], directory)
+    (root / "etc/dpkg/dpkg.cfg.d/docker").write_text(SLIM)
+    for name in ("etc/resolv.conf", "etc/hosts"):
+        shutil.copy(f"/{name}", root / name)
+    image = {"layers": [str(directory / "upper"), str(base)], "CMD": []}
+    for instruction, text in steps:
+        if instruction == "RUN":
+            run("chroot", root, "sh", "-c", text, env={"PATH": PATH})
+        elif instruction == "COPY":
+            pattern, target = text.split()
+            for source in context.glob(pattern):
+                shutil.copy(source, root / target.lstrip("/"))
+        elif instruction in ("ENTRYPOINT", "CMD"):
+            image[instruction] = json.loads(text)
+        else:
+            assert instruction in ("USER", "VOLUME", "EXPOSE", "STOPSIGNAL"), instruction
+            image[instruction] = text
+    run("umount", root)
+    (directory / "image.json").write_text(json.dumps(image))
+
+
+def released_context():
+    """The current program, with the released maintainer scripts and Containerfile."""
+    context, tree = IMAGES / "released-context", scratch()
+    context.mkdir(exist_ok=True)
+    run("dpkg-deb", "--raw-extract", PACKAGE, tree)
+    (tree / "DEBIAN/preinst").unlink()
+    files = {f"debian/{name}": tree / "DEBIAN" / name for name in ("postinst", "prerm", "postrm")}
+    for source, target in {**files, "Containerfile": context / "Containerfile"}.items():
+        target.write_text(run("git", "show", f"{RELEASED}:packaging/{source}", cwd=ROOT) + "\n")
+    run("sed", "-i", "s/^Version:.*/Version: 0.0.1/", tree / "DEBIAN/control")
+    run("dpkg-deb", "-Znone", "--build", tree, context / "atoll_released.deb")
+    return context
+
+
+def load(name):
+    if name == "released" and not (IMAGES / name).exists():
+        pytest.skip(f"commit {RELEASED} is not in this checkout")
+    return json.loads((IMAGES / name / "image.json").read_text())
+
+
+if __name__ == "__main__":
+    debian("bookworm", "systemd")
+    if not (IMAGES / "current/image.json").exists():
+        build(DIST, IMAGES / "current")
+    has_history = attempt("git", "cat-file", "-e", RELEASED, cwd=ROOT).returncode == 0
+    if has_history and not (IMAGES / "released/image.json").exists():
+        build(released_context(), IMAGES / "released")
