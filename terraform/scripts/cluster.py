@@ -5,6 +5,8 @@ import sys
 import time
 from pathlib import Path
 
+from tool_versions import AWS_CLI
+
 WHOLE_MINUTES_MAX = 30  # a machine starts in two; the rest is for a node that fetches what it missed
 PAUSE_SECONDS = 5
 NOT_WHOLE = 8  # exit code of `atoll status --check`
@@ -23,7 +25,10 @@ def terraform(*words: str) -> str:
 
 def machines() -> dict[str, dict]:
     """The output `nodes`: all nodes that have a machine, and the commands that reach them."""
-    return json.loads(terraform("output", "-json", "nodes"))
+    nodes = json.loads(terraform("output", "-json", "nodes"))
+    if any("open-tunnel" in node["status"] for node in nodes.values()) and (problem := AWS_CLI.problem()):
+        fail(problem)
+    return nodes
 
 
 def ask(nodes: dict, last: set[str]) -> tuple[str | None, str]:
