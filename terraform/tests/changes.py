@@ -22,6 +22,13 @@ SETTINGS = {
     "operator_key": '"ssh-ed25519 BBBB bob"',
     "alarm_email": '"ops@example.com"',
     "allow_destroy": "false",
+    "client_cidrs": '["10.20.0.0/16", "10.21.0.0/16"]',
+    "monitoring_cidrs": '["10.22.0.0/16"]',
+    "collector": '{ cidrs = ["0.0.0.0/0"], port = 443 }',
+    "load_balancer": "{ port = 8443 }",
+    "settings": '{ repair = { cycle = "2h" } }',
+    "environment": '{ OTEL_SERVICE_NAME = "kv" }',
+    "secret_files": '["other"]',
 }
 WIRING = {"datacenter", "plan"}  # what the modules tell each other
 MACHINE = ("aws_instance", "aws_network_interface", "aws_volume_attachment")

@@ -9,6 +9,7 @@ FOLDER keeps disks and logs, and has the files `root` (a link to the root file s
 It all runs inside the network namespace of the test: each machine has one of its own, on a bridge to the mock.
 """
 import base64
+import gzip
 import os
 import re
 import signal
@@ -53,13 +54,14 @@ class Machines:
                 for instance in reservation["Instances"]:
                     name = instance["InstanceId"]
                     data = ec2.describe_instance_attribute(InstanceId=name, Attribute="userData")["UserData"]["Value"]
-                    text = base64.b64decode(data).decode()
+                    data = base64.b64decode(data)
+                    text = gzip.decompress(data).decode()
                     node = re.search(r"NODE=([\w-]+)", text)
                     if not node:  # it came with the traffic, and is called after its machine
                         node = re.search(r"DC=([\w-]+)", text)[1] + f"-{name}"
-                        found[node] = (name, instance["PrivateIpAddress"], None, text)
+                        found[node] = (name, instance["PrivateIpAddress"], None, data)
                     elif name in disks:
-                        found[node[1]] = (name, instance["PrivateIpAddress"], disks[name], text)
+                        found[node[1]] = (name, instance["PrivateIpAddress"], disks[name], data)
         return found
 
     def machines(self):
@@ -77,7 +79,7 @@ class Machines:
     def begin(self, node, instance, address, disk, user_data):
         seed = self.folder / "seeds" / instance
         seed.mkdir(parents=True, exist_ok=True)
-        (seed / "user-data").write_text(user_data)
+        (seed / "user-data").write_bytes(user_data)
         (seed / "meta-data").write_text(f"instance-id: {instance}\nlocal-hostname: {node}\n")
         tool = self.folder / "aws"
         tool.write_text(AWS.format(url=self.url.replace("127.0.0.1", MOCK_ADDRESS.split("/")[0])))
@@ -119,7 +121,7 @@ class Machines:
         if not file.exists():
             file.parent.mkdir(exist_ok=True)
             with file.open("wb") as new:
-                new.truncate(2 << 30)  # sparse: it takes what is written
+                new.writelines([os.urandom(1 << 20)] * 2048)  # a new encrypted volume reads as random bytes
         attached = command("losetup", "--noheadings", "--output", "NAME", "--associated", file).strip()
         return attached or command("losetup", "--find", "--show", file).strip()
 

@@ -22,3 +22,8 @@ output "elastic" {
   description = "Signers of the servers that come and go, for `scripts/fill-secrets`."
   value       = [module.region.elastic]
 }
+
+output "load_balancers" {
+  description = "The load balancer of each datacenter, or null."
+  value       = { eu = module.region.load_balancer }
+}

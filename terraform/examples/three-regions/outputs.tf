@@ -22,3 +22,8 @@ output "elastic" {
   description = "Signers of the servers that come and go, for `scripts/fill-secrets`."
   value       = values(module.region)[*].elastic
 }
+
+output "load_balancers" {
+  description = "The load balancer of each datacenter, or null."
+  value       = { for dc, region in module.region : dc => region.load_balancer }
+}

@@ -38,7 +38,7 @@ resource "aws_iam_instance_profile" "elastic" {
 
 # Any node may be the one that calls the command.
 resource "aws_iam_role_policy" "scale" {
-  for_each = local.is_elastic ? merge({ for id, role in aws_iam_role.node : id => role.id }, { elastic = aws_iam_role.elastic[0].id }) : {}
+  for_each = local.is_elastic ? local.machine_roles : {}
   name     = "scale"
   role     = each.value
   policy = jsonencode({
@@ -49,9 +49,18 @@ resource "aws_iam_role_policy" "scale" {
         Effect = "Allow"
         Action = [
           "autoscaling:CompleteLifecycleAction", "autoscaling:RecordLifecycleActionHeartbeat",
-          "autoscaling:SetDesiredCapacity", "autoscaling:TerminateInstanceInAutoScalingGroup",
+          "autoscaling:SetDesiredCapacity", "autoscaling:SetInstanceProtection", "autoscaling:TerminateInstanceInAutoScalingGroup",
         ]
         Resource = values(aws_autoscaling_group.rack)[*].arn
+      },
+      {
+        Effect   = "Allow"
+        Action   = "ec2:CreateTags"
+        Resource = "arn:aws:ec2:${local.region}:${data.aws_caller_identity.here.account_id}:instance/*"
+        Condition = {
+          StringEquals                = { "aws:ResourceTag/atoll-cluster" = var.plan.cluster, "aws:ResourceTag/atoll-dc" = var.datacenter }
+          "ForAllValues:StringEquals" = { "aws:TagKeys" = ["atoll-request"] }
+        }
       },
     ]
   })
@@ -83,7 +92,7 @@ resource "aws_launch_template" "rack" {
   name          = "${local.name}-${var.datacenter}-${each.key}"
   image_id      = var.image == null ? data.aws_ami.debian[0].id : var.image
   instance_type = var.instance_type
-  user_data     = base64encode(local.elastic_user_data[each.key])
+  user_data     = base64gzip(local.elastic_user_data[each.key])
   # Servers that come from now on are made by it.
   update_default_version = true
   vpc_security_group_ids = [aws_security_group.nodes.id]
@@ -107,6 +116,12 @@ resource "aws_launch_template" "rack" {
       delete_on_termination = true
     }
   }
+  lifecycle {
+    precondition {
+      condition     = length(base64gzip(local.elastic_user_data[each.key])) <= local.user_data_base64_max
+      error_message = "The user data of rack ${each.key} exceeds EC2's limit of 16 KiB. Use fewer nodes, or shorten `settings` and `environment`."
+    }
+  }
 }
 
 resource "aws_autoscaling_group" "rack" {
@@ -121,6 +136,8 @@ resource "aws_autoscaling_group" "rack" {
   suspended_processes       = ["AZRebalance", "ReplaceUnhealthy"]
   wait_for_capacity_timeout = "0"
   force_delete              = var.allow_destroy
+  # A lower size or `elastic_max` must not make AWS choose instances to terminate.
+  protect_from_scale_in = true
   launch_template {
     id      = aws_launch_template.rack[each.key].id
     version = "$Latest"
@@ -139,7 +156,8 @@ resource "aws_autoscaling_group" "rack" {
   }
   instance_lifecycle_policy {
     retention_triggers {
-      terminate_hook_abandon = "retain"
+      # AWS refuses to force-delete a group that retains instances.
+      terminate_hook_abandon = var.allow_destroy ? "terminate" : "retain"
     }
   }
   dynamic "tag" {

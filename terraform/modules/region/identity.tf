@@ -7,6 +7,7 @@ locals {
     Version   = "2012-10-17"
     Statement = [{ Effect = "Allow", Action = "sts:AssumeRole", Principal = { Service = "ec2.amazonaws.com" } }]
   })
+  machine_roles = merge({ for id, role in aws_iam_role.node : id => role.id }, { for role in aws_iam_role.elastic : "elastic" => role.id })
 }
 
 resource "aws_secretsmanager_secret" "node" {

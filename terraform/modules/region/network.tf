@@ -69,48 +69,6 @@ resource "aws_ec2_instance_connect_endpoint" "operator" {
   preserve_client_ip = false
 }
 
-resource "aws_security_group" "nodes" {
-  region      = local.region
-  name        = "${local.name}-nodes"
-  description = "Nodes of Atoll"
-  vpc_id      = aws_vpc.dc.id
-  ingress {
-    description = "Nodes and clients of all datacenters"
-    protocol    = "udp"
-    from_port   = var.plan.port
-    to_port     = var.plan.port
-    cidr_blocks = local.networks
-  }
-  ingress {
-    description = "The operator, through the endpoint"
-    protocol    = "tcp"
-    from_port   = 22
-    to_port     = 22
-    cidr_blocks = values(local.dc.racks)[*].services_cidr
-  }
-  egress {
-    description = "Nodes of all datacenters"
-    protocol    = "udp"
-    from_port   = var.plan.port
-    to_port     = var.plan.port
-    cidr_blocks = local.networks
-  }
-  egress {
-    description = "Secrets"
-    protocol    = "tcp"
-    from_port   = 443
-    to_port     = 443
-    cidr_blocks = values(local.dc.racks)[*].services_cidr
-  }
-  egress {
-    description     = "The package"
-    protocol        = "tcp"
-    from_port       = 443
-    to_port         = 443
-    prefix_list_ids = [aws_vpc_endpoint.s3.prefix_list_id]
-  }
-}
-
 resource "aws_security_group" "services" {
   region      = local.region
   name        = "${local.name}-services"

@@ -42,7 +42,7 @@ resource "aws_instance" "node" {
   ami                  = var.image == null ? data.aws_ami.debian[0].id : var.image
   instance_type        = var.instance_type
   iam_instance_profile = aws_iam_instance_profile.node[each.key].name
-  user_data            = local.user_data[each.key]
+  user_data_base64     = base64gzip(local.user_data[each.key])
   tags                 = { Name = "${local.name}-${each.key}" }
   primary_network_interface {
     network_interface_id = aws_network_interface.node[each.key].id
@@ -62,8 +62,8 @@ resource "aws_instance" "node" {
   lifecycle {
     ignore_changes = all
     precondition {
-      condition     = length(local.user_data[each.key]) <= 16384
-      error_message = "The user data of ${each.key} has more than the 16384 bytes that the cloud takes: the topology has too many nodes."
+      condition     = length(base64gzip(local.user_data[each.key])) <= local.user_data_base64_max
+      error_message = "The user data of ${each.key} exceeds EC2's limit of 16 KiB. Use fewer nodes, or shorten `settings` and `environment`."
     }
   }
 }

@@ -25,6 +25,12 @@ output "nodes" {
     # `--check` and other options can follow.
     status = "${local.ssh[id]} atoll status --profile /etc/atoll/client.toml"
     shell  = "${local.ssh[id]} sh"
+    # For `scripts/fill-secrets`; null if the nodes share no files.
+    shared = local.has_shared_files ? {
+      secret  = aws_secretsmanager_secret.shared[0].arn
+      files   = local.shared_files
+      gateway = local.has_balancer ? { name = local.gateway_name, hosts = concat(aws_lb.gateway[*].dns_name, var.load_balancer.names) } : null
+    } : null
   } }
 }
 
@@ -36,4 +42,14 @@ output "elastic" {
     signer = aws_cloudformation_stack.signer[0].outputs["Arn"]
     bucket = aws_s3_bucket.package.id
   } : null
+}
+
+output "security_group_id" {
+  description = "The nodes' security group, for rules of your own."
+  value       = aws_security_group.nodes.id
+}
+
+output "load_balancer" {
+  description = "The gateways' URL, and the name and zone for a DNS alias; null without `load_balancer`."
+  value       = one([for lb in aws_lb.gateway : { url = "https://${lb.dns_name}:${var.load_balancer.port}", dns_name = lb.dns_name, zone_id = lb.zone_id }])
 }

@@ -3,17 +3,19 @@
 locals {
   # Who a machine is that comes with the traffic follows from its number in the cloud (`node/prepare`).
   machine    = "@NODE@"
-  scale      = local.is_elastic ? "[\"/usr/local/lib/atoll/servers\", \"${local.region}\", \"${var.plan.port}\"]" : ""
   runs_ready = [["systemctl", "daemon-reload"], ["systemctl", "enable", "--now", "--no-block", "atoll-prepare.service"]]
+
+  # EC2 accepts 16 KiB. The user data is compressed, which leaves room for hundreds of nodes.
+  user_data_base64_max = 16384 * 4 / 3
 
   # What all machines have.
   common_files = concat([
-    # Compressed, so that it has room for hundreds of nodes.
-    { path = "/etc/atoll/topology.toml", encoding = "gz+b64", content = base64gzip(var.plan.topology) },
+    { path = "/etc/atoll/topology.toml", content = var.plan.topology },
+    { path = "/etc/systemd/system/atoll.service.d/environment.conf", content = local.environment_unit },
     { path = "/etc/systemd/system/atoll-prepare.service", content = file("${path.module}/node/atoll-prepare.service") },
     { path = "/usr/local/lib/atoll/prepare", permissions = "0755", content = file("${path.module}/node/prepare") },
     ], [for _ in range(local.is_elastic ? 1 : 0) :
-    { path = "/usr/local/lib/atoll/servers", permissions = "0755", encoding = "gz+b64", content = base64gzip(file("${path.module}/node/servers")) }
+    { path = "/usr/local/lib/atoll/servers", permissions = "0755", content = file("${path.module}/node/servers") }
   ])
 
   user_data = { for id, node in local.nodes : id => join("", ["#cloud-config\n", yamlencode({
@@ -28,12 +30,14 @@ locals {
           secret  = aws_secretsmanager_secret.node[id].arn
           package = local.package_url
           sha256  = local.package_sha256
+          shared  = local.shared_env
         })
       },
       {
         path = "/etc/atoll/atoll.toml.new"
         content = templatefile("${path.module}/node/atoll.toml.tftpl", {
-          node = id, dc = var.datacenter, rack = node.rack, port = var.plan.port, join = node.join, scale = local.scale
+          node  = id, dc = var.datacenter, rack = node.rack, port = var.plan.port, join = node.join
+          admin = "${local.admin_host}:${local.admin_port}", settings = local.settings_toml
         })
       },
       {
@@ -46,6 +50,7 @@ locals {
         path    = "/etc/systemd/system/var-lib-atoll.mount"
         content = templatefile("${path.module}/node/var-lib-atoll.mount.tftpl", { disk = aws_ebs_volume.node[id].id })
       },
+      { path = "/usr/local/lib/atoll/is-blank", permissions = "0755", content = file("${path.module}/node/is-blank") },
     ])
     runcmd = local.runs_ready
   })]) }
@@ -62,12 +67,14 @@ locals {
           identities = aws_iam_role.elastic[0].unique_id
           package    = local.package_url
           sha256     = local.package_sha256
+          shared     = local.shared_env
         })
       },
       {
         path = "/etc/atoll/atoll.toml.new"
         content = templatefile("${path.module}/node/atoll.toml.tftpl", {
-          node = local.machine, dc = var.datacenter, rack = rack, port = var.plan.port, join = true, scale = local.scale
+          node  = local.machine, dc = var.datacenter, rack = rack, port = var.plan.port, join = true
+          admin = "${local.admin_host}:${local.admin_port}", settings = local.settings_toml
         })
       },
       {

@@ -83,6 +83,14 @@ variable "disk" {
     condition     = var.disk.iops >= 3000 && var.disk.iops <= 16000 && var.disk.throughput >= 125 && var.disk.throughput <= 1000
     error_message = "`disk.iops` is 3000 to 16000, and `disk.throughput` 125 to 1000."
   }
+  validation {
+    condition     = var.disk.throughput * 4 <= var.disk.iops
+    error_message = "gp3 allows 0.25 MiB/s per IOPS. Raise `disk.iops` to ${var.disk.throughput * 4}, or lower `disk.throughput`."
+  }
+  validation {
+    condition     = var.disk.iops <= var.disk.size * 500
+    error_message = "gp3 allows 500 IOPS per GiB. Raise `disk.size` to ${ceil(var.disk.iops / 500)}, or lower `disk.iops`."
+  }
 }
 
 variable "elastic_max" {
@@ -126,5 +134,99 @@ variable "allow_destroy" {
   validation {
     condition     = contains([true, false], var.allow_destroy)
     error_message = "`allow_destroy` is true or false."
+  }
+}
+
+variable "client_cidrs" {
+  description = "Networks outside the cluster that may connect to the nodes, gateways and load balancer."
+  type        = set(string)
+  default     = []
+  nullable    = false
+  validation {
+    condition     = alltrue([for cidr in var.client_cidrs : can(cidrnetmask(cidr)) && try(cidrsubnet(cidr, 0, 0) == cidr, false)])
+    error_message = "`client_cidrs` must list IPv4 networks without host bits, such as `10.9.0.0/16`."
+  }
+}
+
+variable "monitoring_cidrs" {
+  description = "Networks that may read metrics and health checks on TCP port 7401, which has no authentication."
+  type        = set(string)
+  default     = []
+  nullable    = false
+  validation {
+    condition     = alltrue([for cidr in var.monitoring_cidrs : can(cidrnetmask(cidr)) && try(cidrsubnet(cidr, 0, 0) == cidr, false)])
+    error_message = "`monitoring_cidrs` must list IPv4 networks without host bits, such as `10.9.0.0/16`."
+  }
+}
+
+variable "collector" {
+  description = "Networks and TCP port to which nodes may push telemetry. Set the URL in `settings.telemetry.otlp`."
+  type        = object({ cidrs = set(string), port = optional(number, 4318) })
+  default     = { cidrs = [] }
+  nullable    = false
+  validation {
+    condition     = alltrue([for cidr in var.collector.cidrs : can(cidrnetmask(cidr)) && try(cidrsubnet(cidr, 0, 0) == cidr, false)])
+    error_message = "`collector.cidrs` must list IPv4 networks without host bits, such as `10.9.0.0/16`."
+  }
+  validation {
+    condition     = var.collector.port >= 1 && var.collector.port <= 65535 && var.collector.port % 1 == 0
+    error_message = "`collector.port` must be an integer from 1 to 65535."
+  }
+}
+
+variable "load_balancer" {
+  description = "Enables the HTTP gateways behind an internal load balancer; null for none. `names` are additional DNS names for the certificate."
+  type        = object({ port = optional(number, 443), names = optional(list(string), []) })
+  default     = null
+  validation {
+    condition     = var.load_balancer == null ? true : var.load_balancer.port >= 1 && var.load_balancer.port <= 65535 && var.load_balancer.port % 1 == 0
+    error_message = "`load_balancer.port` must be an integer from 1 to 65535."
+  }
+  validation {
+    condition     = var.load_balancer == null ? true : alltrue([for name in var.load_balancer.names : can(regex("^[A-Za-z0-9][A-Za-z0-9.-]*$", name))])
+    error_message = "`load_balancer.names` must list DNS names such as `kv.example.com`, without a scheme or port."
+  }
+}
+
+variable "settings" {
+  description = "Node settings by section and key, as in docs/configuration.md. They are visible in the user data: use `secret_files` for secrets."
+  type        = any
+  default     = {}
+  nullable    = false
+  validation {
+    condition = can(keys(var.settings)) && can([for section, values in var.settings : [for key in keys(values) :
+      regex("^\\w+\\.\\w+=[^{]", "${section}.${key}=${jsonencode(values[key])}")
+    ]])
+    error_message = "`settings` must map sections to keys and values, such as `{ storage = { cache_bytes = \"1GiB\" } }`."
+  }
+  validation {
+    condition     = !anytrue([for section in ["node", "listen", "tls"] : can(var.settings[section])])
+    error_message = "Remove `node`, `listen` and `tls` from `settings`: the module derives them from the plan. `monitoring_cidrs` opens the admin port."
+  }
+}
+
+variable "environment" {
+  description = "Environment variables of the node process, such as OTEL_RESOURCE_ATTRIBUTES. They are visible in the user data."
+  type        = map(string)
+  default     = {}
+  nullable    = false
+  validation {
+    condition     = alltrue([for name, value in var.environment : can(regex("^[A-Za-z_]\\w*$", name)) && value != null])
+    error_message = "`environment` must map names of letters, digits and underscores to strings."
+  }
+}
+
+variable "secret_files" {
+  description = "Files in your `certs/` directory that `scripts/fill-secrets` delivers to /etc/atoll/certs on every node."
+  type        = set(string)
+  default     = []
+  nullable    = false
+  validation {
+    condition     = alltrue([for name in var.secret_files : can(regex("^\\w[\\w.-]*$", name))])
+    error_message = "`secret_files` must list file names without a directory, such as `otlp-headers`."
+  }
+  validation {
+    condition     = length(setintersection(var.secret_files, ["ca.key", "ca.crt", "node-ca.crt", "node.crt", "node.key"])) == 0
+    error_message = "`secret_files` must not include `ca.key`, which stays on your machine, or replace `ca.crt`, `node-ca.crt`, `node.crt` or `node.key`."
   }
 }

@@ -63,8 +63,8 @@ run "node" {
   assert {
     condition = alltrue([for text in [
       "DISK=vol-0123456789abcdef0", "nvme-Amazon_Elastic_Block_Store_vol0123456789abcdef0", "PACKAGE_SHA256=${filesha256("tests/package.deb")}"
-    ] : strcontains(aws_instance.node["eu-a-1"].user_data, text)])
-    error_message = "the user data lacks something:\n${aws_instance.node["eu-a-1"].user_data}"
+    ] : strcontains(local.user_data["eu-a-1"], text)])
+    error_message = "the user data lacks something:\n${local.user_data["eu-a-1"]}"
   }
   assert {
     condition     = endswith(output.nodes.eu-a-1.status, "admin@i-0123456789abcdef0 sudo atoll status --profile /etc/atoll/client.toml")
@@ -78,7 +78,7 @@ run "no_servers_come_by_themselves_unless_allowed" {
     error_message = "there is a group, or a signer"
   }
   assert {
-    condition     = !strcontains(aws_instance.node["eu-a-1"].user_data, "[scale]")
+    condition     = !strcontains(local.user_data["eu-a-1"], "[scale]")
     error_message = "earlier releases refuse this configuration"
   }
 }
@@ -106,8 +106,8 @@ run "servers_come_and_go" {
   }
   assert {
     condition = alltrue([for text in ["IDENTITIES=s3://packages/identities/AROAEXAMPLE", "id = \"@NODE@\"", "join = true", "[scale]"
-    ] : strcontains(base64decode(aws_launch_template.rack["a"].user_data), text)])
-    error_message = "the user data lacks something:\n${base64decode(aws_launch_template.rack["a"].user_data)}"
+    ] : strcontains(local.elastic_user_data["a"], text)])
+    error_message = "the user data lacks something:\n${local.elastic_user_data["a"]}"
   }
   assert {
     condition     = length(aws_launch_template.rack["a"].user_data) <= 16384 * 4 / 3
@@ -135,7 +135,7 @@ run "a_new_node_joins" {
     }
   }
   assert {
-    condition     = [for node in values(aws_instance.node) : strcontains(node.user_data, "join = true")] == [false, true]
+    condition     = [for text in values(local.user_data) : strcontains(text, "join = true")] == [false, true]
     error_message = "the wrong nodes join"
   }
 }
@@ -165,4 +165,133 @@ run "refused" {
   expect_failures = [
     var.package, var.image, var.architecture, var.instance_type, var.disk, var.elastic_max, var.operator_key, var.alarm_email
   ]
+}
+
+run "gp3_throughput_per_iops" {
+  command = plan
+  variables {
+    disk = { throughput = 751 }
+  }
+  expect_failures = [var.disk]
+}
+
+run "gp3_iops_per_gib" {
+  command = plan
+  variables {
+    disk = { size = 10, iops = 5001 }
+  }
+  expect_failures = [var.disk]
+}
+
+run "compaction_follows_the_disk" {
+  variables {
+    disk = { size = 10, iops = 5000, throughput = 1000 }
+  }
+  assert {
+    condition     = strcontains(local.user_data["eu-a-1"], "compaction_bytes_per_second_max = \"250MiB\"")
+    error_message = "compaction is not limited to a quarter of the throughput"
+  }
+}
+
+run "closed_by_default" {
+  assert {
+    condition     = strcontains(local.user_data["eu-a-1"], "127.0.0.1:7401") && length(aws_vpc_security_group_ingress_rule.monitoring) + length(aws_vpc_security_group_ingress_rule.gateway) == 0 && output.load_balancer == null
+    error_message = "the admin port or the gateway is reachable"
+  }
+}
+
+run "clients_and_monitoring" {
+  variables {
+    client_cidrs     = ["10.9.0.0/16"]
+    monitoring_cidrs = ["10.8.0.0/24"]
+    collector        = { cidrs = ["0.0.0.0/0"], port = 443 }
+  }
+  assert {
+    condition     = strcontains(local.user_data["eu-a-1"], "0.0.0.0:7401")
+    error_message = "the admin port listens on loopback"
+  }
+  assert {
+    condition     = [for rule in aws_vpc_security_group_ingress_rule.monitoring : "${rule.cidr_ipv4}:${rule.to_port}"] == ["10.8.0.0/24:7401"]
+    error_message = "the wrong networks may scrape"
+  }
+  assert {
+    condition     = aws_vpc_security_group_egress_rule.collector["0.0.0.0/0"].to_port == 443
+    error_message = "nodes cannot reach the collector"
+  }
+  assert {
+    condition     = one(aws_ec2_managed_prefix_list.peers["clients"].entry).cidr == "10.9.0.0/16" && aws_vpc_security_group_ingress_rule.quic["clients"].to_port == 7400
+    error_message = "clients cannot connect"
+  }
+}
+
+run "settings_override_defaults" {
+  variables {
+    elastic_max = 1
+    settings    = { storage = { compaction_bytes_per_second_max = 0 }, scale = { requests_per_second_max = 9 } }
+  }
+  assert {
+    condition = alltrue([for text in ["compaction_bytes_per_second_max = 0", "requests_per_second_max = 9", "command = [\"/usr"] :
+      strcontains(local.user_data["eu-a-1"], text) && strcontains(local.elastic_user_data["a"], text)
+    ])
+    error_message = "a setting is missing"
+  }
+  assert {
+    condition     = aws_autoscaling_group.rack["a"].protect_from_scale_in
+    error_message = "AWS may choose instances to terminate"
+  }
+}
+
+run "groups_can_be_force_deleted" {
+  variables {
+    elastic_max   = 1
+    allow_destroy = true
+  }
+  assert {
+    condition     = one(one(aws_autoscaling_group.rack["a"].instance_lifecycle_policy).retention_triggers).terminate_hook_abandon == "terminate"
+    error_message = "AWS refuses to force-delete a group that retains instances"
+  }
+}
+
+run "load_balancer" {
+  variables {
+    load_balancer = { names = ["kv.example.com"] }
+    settings      = { gateway = { http = "0.0.0.0:8000" } }
+  }
+  assert {
+    condition     = aws_lb.gateway[0].internal && one(aws_lb_target_group.gateway[0].health_check).path == "/readyz"
+    error_message = "the load balancer is public, or does not check /readyz"
+  }
+  assert {
+    condition     = [for rule in aws_vpc_security_group_ingress_rule.from_balancer : rule.to_port] == [8000, 7401] && aws_lb_target_group.gateway[0].port == 8000
+    error_message = "the load balancer cannot reach the gateway and the admin port"
+  }
+  assert {
+    condition     = contains(output.nodes.eu-a-1.shared.gateway.hosts, "kv.example.com")
+    error_message = "the certificate would lack a name"
+  }
+}
+
+run "invalid_networks_and_settings" {
+  command = plan
+  variables {
+    client_cidrs     = ["10.9.0.1/16"]
+    monitoring_cidrs = ["::/0"]
+    collector        = { cidrs = [], port = 0 }
+    load_balancer    = { names = ["https://kv"] }
+    settings         = { cache_bytes = 1 }
+    environment      = { "A B" = "c" }
+    secret_files     = ["../key"]
+  }
+  expect_failures = [
+    var.client_cidrs, var.monitoring_cidrs, var.collector, var.load_balancer, var.settings, var.environment, var.secret_files
+  ]
+}
+
+run "reserved_settings_and_files" {
+  command = plan
+  variables {
+    settings     = { node = { id = "other" } }
+    secret_files = ["ca.key"]
+  }
+  expect_failures = [var.settings, var.secret_files]
 }
