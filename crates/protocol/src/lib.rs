@@ -11,6 +11,7 @@
 pub mod get;
 pub mod put;
 pub mod wire;
+pub mod serial;
 pub mod change;
 pub mod ballot;
 pub mod directory;

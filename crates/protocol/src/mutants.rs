@@ -279,4 +279,104 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: the next replicas are lost in the last step of a factor change.
     SettledOnLostReplicas = "settled-on-lost-replicas", "Atoll 2026-12", "P1", Tests("atoll_protocol", "change::"),
         "the last surviving replica drops its data in favour of lost nodes";
+
+    /// A replica votes for a term below its promise (`protocol::serial`).
+    /// Circumstance: two proposers of one key.
+    VoteIgnoresTerm = "vote-ignores-term", "serial Atoll design", "P1", Cluster,
+        "two conditional writes both succeed";
+
+    /// A get returns a cell that lies beside a later promise (`protocol::serial`).
+    /// Circumstance: a cell that reaches a majority only after they have promised.
+    GetIgnoresPromise = "get-ignores-promise", "serial Atoll design", "P3", Tests("atoll_protocol", "serial::"),
+        "a get returns a value that is never decided";
+
+    /// An outvoted write-back counts for its get (`protocol::serial`).
+    /// Circumstance: a prepare between the read and the write-back.
+    WriteBackAlwaysCounts = "write-back-always-counts", "serial Atoll design", "P3", Tests("atoll_protocol", "serial::"),
+        "a get returns a value that a later round discards";
+
+    /// A round that changes nothing is answered without a majority (`protocol::serial`).
+    /// Circumstance: a proposer that has lost its term unnoticed.
+    FailedConditionAnswersEarly = "failed-condition-answers-early", "serial scylladb#6299", "P3", Cluster,
+        "a condition fails on an old value";
+
+    /// A proposer continues a term of another incarnation (`protocol::serial`).
+    /// Circumstance: a restart, or a second proposer.
+    TermOutlivesIncarnation = "term-outlives-incarnation", "serial Atoll design", "P1", Cluster,
+        "two cells of one term are not made from each other";
+
+    /// A proposer uses a later promise than the one that it prepared (`protocol::serial`).
+    /// Circumstance: a second prepare before the first accept.
+    MintUnderLostPromise = "mint-under-lost-promise", "serial Atoll design", "P1", Tests("atoll_protocol", "serial::"),
+        "a cell is accepted in the term of another proposer";
+
+    /// A replica votes while its data directory is being filled (`protocol::serial`).
+    /// Circumstance: an emptied disk.
+    FillingReplicaVotes = "filling-replica-votes", "serial Atoll design", "P1", Tests("atoll_protocol", "serial::"),
+        "a prepare misses a decided value";
+
+    /// A replica votes although it cannot read its record (`protocol::serial`).
+    /// Circumstance: a damaged block.
+    DamagedReplicaVotes = "damaged-replica-votes", "serial Atoll design", "P8", Tests("atoll_protocol", "serial::"),
+        "a replica breaks a promise that it cannot read";
+
+    /// A join drops the promise beside a copied cell (`protocol::serial`).
+    /// Circumstance: a move or refill between prepare and accept.
+    PromisesNotCopied = "promises-not-copied", "serial scylladb#5251", "P1", Tests("atoll_protocol", "serial::"),
+        "a new owner votes for an outvoted term";
+
+    /// A cell of an ended term is joined where its deletion was purged (`protocol::serial`).
+    /// Circumstance: a late copy.
+    OldTermAfterPurge = "old-term-after-purge", "serial Atoll design", "P6", Tests("atoll_protocol", "serial::"),
+        "a deleted serial value comes back";
+
+    /// A proposer keeps its term after the cut of a purge (`protocol::serial`).
+    /// Circumstance: a write during a purge round.
+    TermSurvivesCut = "term-survives-cut", "serial Atoll design", "P6", Tests("atoll_protocol", "serial::"),
+        "replicas that have purged the key refuse its new value permanently";
+
+    /// A replica takes an offer of a term that its cut has ended (`protocol::serial`).
+    /// Circumstance: a late accept during a purge round.
+    LateAcceptAfterCut = "late-accept-after-cut", "serial Atoll design", "P6", Tests("atoll_protocol", "serial::"),
+        "one replica keeps a value that the others refuse";
+
+    /// A round that is offered again is answered without a majority (`protocol::serial`).
+    /// Circumstance: a round that only its proposer has stored.
+    ResendAlwaysCounts = "resend-always-counts", "serial Atoll design", "P1", Tests("atoll_protocol", "serial::"),
+        "an acknowledged serial write is lost";
+
+    /// An expired value is reported as absent, but stays in the cell (`protocol::serial`).
+    /// Circumstance: clocks that differ.
+    ExpiryUndecided = "expiry-undecided", "serial Atoll design", "P3", Tests("atoll_protocol", "serial::"),
+        "an expired value is read again at another node";
+
+    /// An outvoted proposer does not look for its earlier round (`protocol::serial`).
+    /// Circumstance: a round that another proposer has completed.
+    RetryIsNew = "retry-is-new", "serial aws-sdk-java#2667", "P11", Cluster,
+        "an addition counts twice";
+
+    /// A round that is not listed counts as not applied, however short the list (`protocol::serial`).
+    /// Circumstance: eight other proposers, or a purge, before the retry.
+    ShortListMeansNo = "short-list-means-no", "serial Atoll design", "P11", Tests("atoll_protocol", "serial::"),
+        "a write takes effect twice";
+
+    /// A round is recognized only if the list could hold each of its changes (`protocol::serial`).
+    /// Circumstance: an outvoted round of more than eight changes.
+    LongRoundRunsAgain = "long-round-runs-again", "serial Atoll design", "P11", Tests("atoll_protocol", "serial::"),
+        "the additions of a hot key count twice";
+
+    /// A holder counts its lease from the reply (`protocol::serial`).
+    /// Circumstance: a slow reply.
+    LeaseCountedFromAnswer = "lease-counted-from-answer", "serial Atoll design", "P1", Tests("atoll_protocol", "serial::"),
+        "two clients hold a lease at once";
+
+    /// The value of a lease expires with its TTL, by the nodes' clocks (`protocol::serial`).
+    /// Circumstance: a node whose clock is ahead.
+    LeaseTakenByWallClock = "lease-taken-by-wall-clock", "serial Atoll design", "P1", Tests("atoll_protocol", "serial::"),
+        "a lease is free while its holder still counts";
+
+    /// A contender keeps counting when the version changes (`protocol::serial`).
+    /// Circumstance: a lease that is held for longer than its TTL.
+    LeaseRenewalUnnoticed = "lease-renewal-unnoticed", "serial Atoll design", "P1", Cluster,
+        "a renewed lease is taken from its holder";
 }

@@ -71,6 +71,9 @@ impl Keyspace {
             Name::new(&format!("{stem}{suffix}")).expect("a legal name with digits behind it");
         let mut numbered = Self { name, ..self.clone() };
         numbered.id = numbered.derive_grouped_id(grouping);
+        if self.id.is_serial() {
+            numbered.id = numbered.id.to_serial();
+        }
         numbered
     }
 

@@ -125,6 +125,18 @@ impl KeyspaceMap {
         self.by_name.values()
     }
 
+    /// Pairs of unrelated keyspaces with one id, which share their data. Ids of grouped and serial keyspaces have only 22 bits of
+    /// hash, and nodes that cannot reach each other do not see the collision.
+    pub fn collisions(&self) -> impl Iterator<Item = (&Name, &Name)> {
+        let is_alias = |keyspace: &Keyspace| {
+            self.iter().any(|other| other.id == keyspace.id && other.own_name() == keyspace.name)
+        };
+        self.iter().filter_map(move |second| {
+            let first = self.by_id(second.id).filter(|first| first.name != second.name)?;
+            (!is_alias(first) && !is_alias(second)).then_some((&first.name, &second.name))
+        })
+    }
+
     /// How many names there are.
     pub fn len(&self) -> usize {
         self.by_name.len()

@@ -114,6 +114,11 @@ impl Keyspace {
         }
     }
 
+    /// The conflict mode as users name it: `siblings`, `lww` or `serial`. [`Self::conflict`] of a serial keyspace is `lww`.
+    pub fn conflict_name(&self) -> &'static str {
+        if self.id.is_serial() { "serial" } else { self.conflict.as_str() }
+    }
+
     /// Replicas in one datacenter; 0 where there are none.
     pub fn replicas_in(&self, topology: &Topology, dc: DcIndex) -> u8 {
         self.pairs(topology).find(|(of, _)| *of == dc).map_or(0, |(_, factor)| factor)

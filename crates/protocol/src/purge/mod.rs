@@ -22,6 +22,7 @@
 //! Source: Almeida et al., "Scalable and Accurate Causality Tracking for Eventually Consistent Stores", 2014, for causally
 //! stable dots; why a timer does not do: scylladb#3560, CASSANDRA-6117.
 
+mod serial;
 #[cfg(test)]
 mod tests;
 
@@ -101,6 +102,13 @@ impl PurgeFrontier {
     /// every owner has this frontier.
     pub fn trim(&self, record: &mut Record, dots: Option<&[Dot]>) -> Trimmed {
         let now = WallTime::from_micros(self.timestamp.0);
+        if record.is_serial() {
+            return self.forget_serial(record, |dot, cell| {
+                !cell.is_visible(now)
+                    && cell.timestamp <= self.timestamp
+                    && dots.is_none_or(|dots| dots.contains(&dot))
+            });
+        }
         let is_lww = record.conflict() == Conflict::Lww;
         let is_due = |(dot, cell): &(Dot, &Cell)| {
             let is_seen = self.covers(*dot) || seeded_bug(Mutant::PurgeUnseen);
@@ -117,6 +125,9 @@ impl PurgeFrontier {
     /// Forgets these cells of `record`, as far as they are covered, whether a reader sees them or not: a complete owner has seen
     /// them superseded. Only for a replica that is not complete itself.
     pub fn discard(&self, record: &mut Record, dots: &[Dot]) -> Trimmed {
+        if record.is_serial() {
+            return self.forget_serial(record, |dot, _| dots.contains(&dot));
+        }
         let is_due = |dot: &Dot| dots.contains(dot) && self.covers(*dot);
         let due: Vec<Dot> = record.cells().map(|(dot, _)| dot).filter(is_due).collect();
         self.forget(record, &due)
@@ -140,7 +151,10 @@ impl PurgeFrontier {
 
     /// Whether a replica with this frontier has to look at its own record before it joins `incoming`.
     pub fn concerns(&self, incoming: &Record) -> bool {
-        incoming.cells().any(|(dot, _)| self.covers(dot))
+        match incoming.accepted() {
+            Some(round) => self.has_ended(round.term),
+            None => incoming.cells().any(|(dot, _)| self.covers(dot)),
+        }
     }
 
     /// What of a session's past a replica with this frontier may not have seen. The rest it has, or has seen superseded, even
@@ -168,6 +182,9 @@ impl PurgeFrontier {
     pub fn strip(&self, incoming: &mut Record, own: &Record) -> Vec<Dot> {
         if seeded_bug(Mutant::FrontierIgnored) {
             return Vec::new();
+        }
+        if incoming.is_serial() {
+            return self.strip_serial(incoming, own);
         }
         let is_stale = |dot: Dot| self.covers(dot) && !own.cells().any(|(live, _)| live == dot);
         let stale: Vec<Dot> =

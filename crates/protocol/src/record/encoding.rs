@@ -3,7 +3,7 @@
 //! ```text
 //! offset size                      all integers little-endian
 //!      0    1 version              1
-//!      1    1 conflict mode        0 siblings, 1 lww
+//!      1    1 conflict mode        0 siblings, 1 lww, 2 serial
 //!      2    2 entry count
 //!   then per entry, in order of incarnation:
 //!           8 incarnation
@@ -16,6 +16,11 @@
 //!           1 body                 0 value, 1 tombstone
 //!           4 value length         0 for a tombstone
 //!           … value
+//!   then, if serial:
+//!           8 time of the cell's term    0 without a cell
+//!          16 promise                    time and incarnation; zeros for none
+//!           1 round count
+//!      24 each round                     time, incarnation, counter
 //! ```
 //!
 //! Invariants
@@ -35,6 +40,9 @@ use crate::version::Timestamp;
 
 /// Version byte of the record encoding.
 const RECORD_VERSION: u8 = 1;
+
+/// The conflict mode byte of a serial record.
+const SERIAL_MODE: u8 = 2;
 
 /// Bytes before the entries.
 const HEAD_BYTES: usize = 1 + 1 + 2;
@@ -77,6 +85,7 @@ impl Record {
     fn encode_parts(&self, out: &mut impl FnMut(&[u8])) {
         let conflict = match self.conflict {
             Conflict::Siblings => 0,
+            Conflict::Lww if self.is_serial() => SERIAL_MODE,
             Conflict::Lww => 1,
         };
         let [low, high] = count_u16(self.entries.len()).to_le_bytes();
@@ -92,6 +101,9 @@ impl Record {
                 encode_cell(*counter, cell, out);
             }
         }
+        if let Some(paxos) = &self.paxos {
+            paxos.encode(out);
+        }
     }
 
     /// Length of [`Record::encode`] in bytes.
@@ -101,6 +113,7 @@ impl Record {
             + self.entries.len() * ENTRY_HEAD_BYTES
             + self.sibling_count() * CELL_HEAD_BYTES
             + values
+            + self.paxos.as_ref().map_or(0, |paxos| paxos.encoded_len())
     }
 
     /// Reads a record. Values are slices of `bytes`, not copies.
@@ -113,9 +126,10 @@ impl Record {
         if bytes.get_u8() != RECORD_VERSION {
             return Err(wrong("unknown version"));
         }
-        let conflict = match bytes.get_u8() {
+        let mode = bytes.get_u8();
+        let conflict = match mode {
             0 => Conflict::Siblings,
-            1 => Conflict::Lww,
+            1 | SERIAL_MODE => Conflict::Lww,
             _ => return Err(wrong("unknown conflict mode")),
         };
         let mut record = Self::empty(conflict);
@@ -129,6 +143,9 @@ impl Record {
             if !record.entries.push(incarnation, entry) {
                 return Err(wrong("incarnations out of order"));
             }
+        }
+        if mode == SERIAL_MODE {
+            record.decode_paxos(&mut bytes)?;
         }
         if !bytes.is_empty() {
             return Err(wrong("bytes after the end"));

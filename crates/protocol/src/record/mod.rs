@@ -7,6 +7,7 @@
 //! 2. It ships the *whole* record; replicas join it with theirs ([`Record::join`]).
 //! 3. In an `lww` keyspace the join keeps only the cell with the greatest (timestamp, dot), and no floors: contexts
 //!    there only push the clock forward.
+//! 4. A record of a serial keyspace is an `lww` record whose cell is ordered by Paxos terms instead (`paxos.rs`).
 //!
 //! Invariants
 //! - `join` is commutative, associative and idempotent; equal states have equal bytes (`encode`).
@@ -24,6 +25,7 @@
 mod encoding;
 mod entries;
 mod entry;
+mod paxos;
 mod pieces;
 mod put;
 mod version;
@@ -44,6 +46,7 @@ use entries::Entries;
 use entry::Entry;
 
 pub use encoding::RecordError;
+pub use paxos::{ROUNDS_MAX, RoundId, Term};
 pub use pieces::{PIECE_BYTES_MAX, PIECE_BYTES_MIN};
 pub use version::RecordVersion;
 
@@ -72,12 +75,13 @@ pub enum CellBody {
 pub struct Record {
     conflict: Conflict,
     entries: Entries,
+    paxos: Option<Box<paxos::Paxos>>,
 }
 
 impl Record {
     /// The record of a key that was never written.
     pub fn empty(conflict: Conflict) -> Self {
-        Self { conflict, entries: Entries::default() }
+        Self { conflict, entries: Entries::default(), paxos: None }
     }
 
     /// Adds `cell` under `dot`, superseding what `context` covers.
@@ -148,6 +152,9 @@ impl Record {
     /// If the two records are of keyspaces with different conflict modes: keys never change keyspace.
     pub fn join(&mut self, other: &Self) {
         assert_eq!(self.conflict, other.conflict, "a key has one conflict mode");
+        if self.is_serial() || other.is_serial() {
+            return self.join_serial(other);
+        }
         self.entries.add(other.entries.iter().map(|(incarnation, _)| incarnation));
         for (incarnation, theirs) in other.entries.iter() {
             self.entries.of(incarnation).join(theirs);
@@ -178,6 +185,9 @@ impl Record {
         self.conflict == other.conflict
             && match self.conflict {
                 Conflict::Siblings => other.entries.iter().all(is_absorbed),
+                Conflict::Lww if self.is_serial() || other.is_serial() => {
+                    self.absorbs_serial(other)
+                }
                 Conflict::Lww => {
                     let last = |record: &Self| {
                         record.cells().next().map(|(dot, cell)| (cell.timestamp, dot))
@@ -194,6 +204,9 @@ impl Record {
 
     /// The context of a reader of this record, for the key with `token`.
     pub fn context(&self, token: u64) -> Context {
+        if self.is_serial() {
+            return Context::serial(token, self.timestamp_max());
+        }
         let mut context = Context::new(token);
         for (incarnation, entry) in self.entries.iter() {
             context.observe(incarnation, entry.counter_max());
@@ -280,7 +293,7 @@ impl Record {
 
     /// True if the key was never written, as far as this record knows.
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.entries.is_empty() && !self.is_serial()
     }
 
     /// Greatest counter of `incarnation` in this record; 0 when it has none.
@@ -295,6 +308,9 @@ impl Record {
 
     /// Forgets the cells with these dots, of which the caller knows that they were superseded. Floors stay.
     pub fn remove(&mut self, dots: &[Dot]) {
+        if self.is_serial() && self.cells().any(|(dot, _)| dots.contains(&dot)) {
+            *self = self.promise_alone();
+        }
         for (incarnation, entry) in self.entries.iter_mut() {
             entry
                 .cells

@@ -45,6 +45,9 @@ impl Record {
     }
 
     fn pieces_of(&self, bytes_max: usize) -> Vec<Self> {
+        if self.is_serial() {
+            return vec![self.clone()];
+        }
         let (mut pieces, mut joined) = (Vec::new(), self.without_cells());
         while pieces.is_empty() || joined != *self {
             let piece = self.piece_of(bytes_max, Some(&joined.version()));

@@ -55,7 +55,8 @@ impl Record {
 
     /// True if joining this record into the one of `version` would change nothing.
     pub fn is_covered_by(&self, version: &RecordVersion) -> bool {
-        if self.conflict != version.conflict {
+        // A version does not have terms, so a serial record that differs is always sent.
+        if self.conflict != version.conflict || self.is_serial() {
             return false;
         }
         match self.conflict {

@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! bits 63..42  hash of the definition
-//!      41..40  kind: 0 ordinary; 1 (serial) and 2 (counter) are reserved
+//!      41..40  kind: 0 ordinary, 1 serial; 2 (counter) is reserved
 //!      39..32  rule: 0..=127 separator, 128..=191 the first 1 to 64 bytes, 255 the whole key; others are reserved
 //!      31..0   MARK
 //! ```
@@ -27,6 +27,9 @@ const MARK: u32 = 0xA701_16D5;
 /// First bit of the rule, and of the kind.
 const RULE_SHIFT: u32 = 32;
 const KIND_SHIFT: u32 = 40;
+
+/// The kind of a serial keyspace.
+const SERIAL: u64 = 1;
 
 /// First bit of the hash.
 const HASH_SHIFT: u32 = 42;
@@ -121,6 +124,18 @@ impl KeyspaceId {
         id
     }
 
+    /// The id of the serial keyspace with the same definition and grouping.
+    #[must_use]
+    pub fn to_serial(self) -> Self {
+        let rule = u64::from(self.grouping().unwrap_or_default().rule()) << RULE_SHIFT;
+        Self(self.0 >> HASH_SHIFT << HASH_SHIFT | SERIAL << KIND_SHIFT | rule | u64::from(MARK))
+    }
+
+    /// Whether the writes of each key are decided by consensus.
+    pub fn is_serial(self) -> bool {
+        self.0 & u64::from(u32::MAX) == u64::from(MARK) && self.0 >> KIND_SHIFT & 0b11 == SERIAL
+    }
+
     /// The part of a key of this keyspace that decides where it lies.
     ///
     /// # Errors
@@ -131,7 +146,7 @@ impl KeyspaceId {
         }
         let kind = self.0 >> KIND_SHIFT & 0b11;
         let rule = u8::try_from(self.0 >> RULE_SHIFT & 0xFF).map_err(|_| UnknownKind)?;
-        Grouping::of_rule(rule).filter(|_| kind == 0).ok_or(UnknownKind)
+        Grouping::of_rule(rule).filter(|_| kind <= SERIAL).ok_or(UnknownKind)
     }
 }
 
@@ -199,7 +214,7 @@ mod tests {
 
     #[test]
     fn kinds_of_later_versions_are_refused() {
-        for (kind, rule) in [(1_u64, 255_u64), (2, 255), (3, 47), (0, 192), (0, 254)] {
+        for (kind, rule) in [(1_u64, 192_u64), (2, 255), (3, 47), (0, 192), (0, 254)] {
             let id = KeyspaceId(kind << KIND_SHIFT | rule << RULE_SHIFT | u64::from(MARK));
             assert_eq!(id.grouping(), Err(UnknownKind), "{kind} {rule}");
         }

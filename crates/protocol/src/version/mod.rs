@@ -75,6 +75,9 @@ impl Timestamp {
     }
 }
 
+/// The only entry in the context of a serial key. Clients tell by it that the timestamp is a version.
+const SERIAL: Incarnation = Incarnation(u64::from_le_bytes(*b"\0serial\0"));
+
 /// What a client has seen of one key. Opaque to clients; see [`Context::encode`] for its bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Context {
@@ -101,6 +104,18 @@ pub enum ContextError {
 }
 
 impl Context {
+    /// The context of a serial key whose last write has the timestamp `version`.
+    pub fn serial(token: u64, version: Timestamp) -> Self {
+        let mut context = Self { timestamp: version, ..Self::new(token) };
+        context.observe(SERIAL, version.0.max(1));
+        context
+    }
+
+    /// Whether it is that of a serial key.
+    pub fn is_serial(&self) -> bool {
+        matches!(self.entries[..], [(SERIAL, _)])
+    }
+
     /// An empty context of the key with `token`: nothing seen.
     pub fn new(token: u64) -> Self {
         Self { token, ..Self::default() }

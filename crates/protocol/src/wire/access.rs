@@ -51,6 +51,7 @@ impl Request {
             Self::Scan(scan) => return data(&scan.keyspace, Right::Read),
             Self::Records(records) => return data(&records.keyspace, Right::Read),
             Self::Put(put) | Self::TracedPut(_, put) => return data(&put.keyspace, Right::Write),
+            Self::Serial(serial) => return data(&serial.keyspace, Right::Write),
             Self::Touch(get, _) => return data(&get.keyspace, Right::Write),
             Self::Cluster | Self::Features => {
                 return Access { rule: Rule::Anyone, class: Class::Discovery };
@@ -79,9 +80,9 @@ impl Request {
             Self::Revocations { .. } => Rule::Admin("revoking certificates"),
             Self::EditTopology(edits) | Self::EditTopologyWithScaling(edits) => unless_empty(edits),
             Self::ChangeTopology(_) | Self::ReplaceVoters { .. } => TOPOLOGY,
-            Self::CreateKeyspace(_) | Self::CreateGroupedKeyspace(..) => {
-                Rule::Admin("creating a keyspace")
-            }
+            Self::CreateKeyspace(_)
+            | Self::CreateGroupedKeyspace(..)
+            | Self::CreateSerialKeyspace(..) => Rule::Admin("creating a keyspace"),
             Self::Fault(_) => Rule::Admin("injecting faults"),
             Self::Repair(RepairCommand::Start) => Rule::Admin("starting a repair"),
             Self::Repair(RepairCommand::Pause) => Rule::Admin("pausing repair"),

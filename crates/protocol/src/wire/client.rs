@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::{
     ActivityReport, Catalog, ConditionsReport, Failure, FaultCommand, Features, HintsCommand,
     HintsReport, Kind, ListenersReport, Message, NodeReport, RecordsReply, RecordsRequest,
-    RepairCommand, RepairReport, Revocations, ScalingStatus, ScanItem, ScanRequest, StorageReport,
-    TombstonesReport,
+    RepairCommand, RepairReport, Revocations, ScalingStatus, ScanItem, ScanRequest, SerialReply,
+    SerialRequest, StorageReport, TombstonesReport,
 };
 use crate::change::{Action, Change, Rejection};
 use crate::ids::Name;
@@ -123,6 +123,10 @@ pub enum Request {
     },
     /// Records for a backup.
     Records(RecordsRequest),
+    /// Creates a serial keyspace; the conflict mode of the request is ignored.
+    CreateSerialKeyspace(KeyspaceRequest, Grouping),
+    /// A conditional write or an addition.
+    Serial(SerialRequest),
 }
 
 /// Read a key.
@@ -280,6 +284,8 @@ pub enum Reply {
     Catalog(Catalog),
     /// The answer to [`Request::Records`].
     Records(RecordsReply),
+    /// The answer to [`Request::Serial`].
+    Serial(SerialReply),
 }
 
 /// What an operator's command has done.

@@ -37,6 +37,8 @@ pub enum Feature {
     Changes = 10,
     /// Topologies with gateway passwords.
     Passwords = 11,
+    /// Serial keyspaces.
+    Serial = 12,
 }
 
 /// A set of [features](Feature).
@@ -74,7 +76,8 @@ impl Features {
         .with(Feature::Keyspaces)
         .with(Feature::Scatter)
         .with(Feature::Changes)
-        .with(Feature::Passwords);
+        .with(Feature::Passwords)
+        .with(Feature::Serial);
 
     /// These, and `feature`.
     #[must_use]
@@ -100,12 +103,12 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0b1111_1111_1111));
+        assert_eq!(Features::OWN, Features(0b1_1111_1111_1111));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");
         // A later version knows more.
-        assert_eq!(Features(0b1_1111_1111_1111).common(Features::OWN), Features::OWN);
-        assert_eq!(Features(0b1_0000_0000_0000).common(Features::OWN), Features::NONE);
+        assert_eq!(Features(0b11_1111_1111_1111).common(Features::OWN), Features::OWN);
+        assert_eq!(Features(0b10_0000_0000_0000).common(Features::OWN), Features::NONE);
     }
 }

@@ -33,6 +33,7 @@ mod repair;
 mod revocations;
 mod scaling;
 mod scan;
+mod serial;
 mod status;
 mod storage;
 
@@ -84,6 +85,7 @@ pub use repair::{
 pub use revocations::{Revocations, RevocationsReport};
 pub use scaling::{ScaleReply, ScaleRequest, ScalingStatus};
 pub use scan::{Pace, RangeEntry, RangeReply, RangeRequest, ScanItem, ScanRequest, Told, Wanted};
+pub use serial::{SerialReply, SerialRequest};
 pub use status::{
     FaultCommand, LinkFault, NodeReport, NodeState, NodeStatus, PathStatus, PeerStatus,
     SpeculationStatus, SuspicionState, SuspicionStatus,

@@ -10,14 +10,15 @@ use super::{
     Acknowledged, Activity, Condition, Failure, Features, HandoffReply, HandoffRequest,
     HintsCommand, HintsStatus, Introduction, Kind, ListenerStatus, Message, MoveReply, MoveRequest,
     NodeStatus, PurgeReply, PurgeRequest, PutRequest, RangeReply, RangeRequest, RepairCommand,
-    RepairReply, RepairRequest, RepairStatus, ScaleReply, ScaleRequest, StorageStatus,
-    TombstonesStatus,
+    RepairReply, RepairRequest, RepairStatus, ScaleReply, ScaleRequest, SerialReply, SerialRequest,
+    StorageStatus, TombstonesStatus,
 };
 use crate::ballot::{BallotReply, BallotRequest};
 use crate::directory::Verdict;
 use crate::ids::{DcIndex, KeyspaceId, NodeIndex, OperationId};
 use crate::keyspace::KeyspaceMap;
 use crate::record::RecordVersion;
+use crate::serial::Vote;
 use crate::time::WallTime;
 use crate::trace::TraceContext;
 
@@ -134,6 +135,15 @@ pub enum PeerRequest {
     Reach(NodeIndex),
     /// What the nodes understand that the asked one knows of.
     Features,
+    /// Propose this change of a serial key.
+    Propose {
+        /// The change.
+        request: SerialRequest,
+        /// The keyspace that its name means to the sender.
+        keyspace: KeyspaceId,
+        /// How often it has been forwarded.
+        hops: u8,
+    },
 }
 
 /// What a node answers another.
@@ -209,6 +219,8 @@ pub enum PeerReply {
     Reached(bool),
     /// The answer to [`PeerRequest::Features`].
     Features(Vec<(NodeIndex, Features)>),
+    /// The answer to [`PeerRequest::Propose`]. The payload is a record if the change returns the cell.
+    Decided(SerialReply),
 }
 
 /// The record that the sender of a read knows.
@@ -278,6 +290,13 @@ pub enum PeerNotice {
         /// Neighbours that the receiver forwards to; empty for a direct copy.
         relay_to: Vec<NodeIndex>,
     },
+    /// The answer to an `Apply` of a serial key. With a vote for a promise, the payload is the replica's record, if it has a cell.
+    Voted {
+        /// The offer.
+        operation: OperationId,
+        /// The vote.
+        vote: Vote,
+    },
 }
 
 /// What became of a record at one replica.
@@ -312,7 +331,7 @@ impl PeerNotice {
             }
             Self::Hold { coordinator, owner, .. } => exists(*coordinator) && exists(*owner),
             Self::Gossip(gossip) => gossip.silent.iter().all(|node| exists(*node)),
-            Self::Applied { .. } | Self::Cancel { .. } => true,
+            Self::Applied { .. } | Self::Cancel { .. } | Self::Voted { .. } => true,
         }
     }
 }

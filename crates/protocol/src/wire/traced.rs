@@ -10,6 +10,10 @@ impl Request {
     pub fn split_trace(self) -> (Self, Option<TraceContext>) {
         match self {
             Self::TracedGet(trace, get) => (Self::Get(get), Some(trace)),
+            Self::Serial(mut request) => {
+                let trace = request.trace.take();
+                (Self::Serial(request), trace)
+            }
             Self::TracedPut(trace, put) => (Self::Put(put), Some(trace)),
             plain => (plain, None),
         }
@@ -22,6 +26,10 @@ impl PeerRequest {
         match self {
             Self::TracedRead { trace, keyspace, key, known } => {
                 (Self::Read { keyspace, key, known }, Some(trace))
+            }
+            Self::Propose { mut request, keyspace, hops } => {
+                let trace = request.trace.take();
+                (Self::Propose { request, keyspace, hops }, trace)
             }
             Self::TracedForward { trace, request, local } => {
                 (Self::Forward { request, local }, Some(trace))

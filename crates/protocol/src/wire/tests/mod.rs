@@ -11,6 +11,7 @@ mod moves;
 mod purge;
 mod scaling;
 mod scan;
+mod serial;
 mod traces;
 mod variants;
 
@@ -126,6 +127,7 @@ fn requests() -> Vec<Request> {
     all.extend(keyspaces::requests());
     all.extend(changes::requests());
     all.extend(backup::requests());
+    all.extend(serial::requests());
     all
 }
 
@@ -374,6 +376,7 @@ fn replies() -> Vec<Reply> {
     all.extend(failures().into_iter().map(Reply::Failed));
     all.extend(changes::replies());
     all.extend(backup::replies());
+    all.push(Reply::Serial(serial::reply()));
     all
 }
 
@@ -503,7 +506,7 @@ fn peer_requests() -> Vec<PeerRequest> {
         .chain(traces::peer_requests())
         .chain(scan::peer_requests())
         .chain([keyspaces::peer_request(), PeerRequest::FetchTopology])
-        .chain([PeerRequest::Reach(NodeIndex(1)), PeerRequest::Features])
+        .chain([PeerRequest::Reach(NodeIndex(1)), PeerRequest::Features, serial::peer_request()])
         .collect()
 }
 
@@ -541,6 +544,7 @@ fn peer_replies() -> Vec<PeerReply> {
     all.extend(moves::replies().into_iter().map(PeerReply::Moves));
     all.extend(scaling::replies().into_iter().map(PeerReply::Scale));
     all.extend(changes::peer_replies());
+    all.push(PeerReply::Decided(serial::reply()));
     all
 }
 
@@ -566,6 +570,7 @@ fn peer_notices() -> Vec<PeerNotice> {
         PeerNotice::Applied { operation, outcome: ApplyOutcome::Durable },
         PeerNotice::Applied { operation, outcome: ApplyOutcome::Refused },
         PeerNotice::Cancel { request: 17 },
+        PeerNotice::Voted { operation, vote: crate::serial::Vote::Granted },
         traces::notice(),
         PeerNotice::Gossip(Gossip {
             boot: 1,

@@ -1,0 +1,49 @@
+//! Purges of serial records, which go by terms instead of dots.
+//!
+//! From its cut on, an owner takes no offer of a term up to the time of that cut (`serial::Acceptor`). After the repairs, every
+//! owner has therefore seen all cells of terms up to the frontier's time, and the frontier stands for their promises.
+
+use super::{PurgeFrontier, Trimmed};
+use crate::mutants::{Mutant, seeded_bug};
+use crate::record::{Cell, Record, Term};
+use crate::version::Dot;
+
+impl PurgeFrontier {
+    pub(super) fn has_ended(&self, term: Term) -> bool {
+        term.time <= self.timestamp
+    }
+
+    /// Forgets a cell of an ended term that `is_due`, and an ended promise that is left alone.
+    pub(super) fn forget_serial(
+        &self,
+        record: &mut Record,
+        is_due: impl Fn(Dot, &Cell) -> bool,
+    ) -> Trimmed {
+        assert!(record.is_serial(), "other records are purged by their dots");
+        let accepted = record.accepted();
+        if accepted.is_some_and(|round| !self.has_ended(round.term))
+            || record.cells().any(|(dot, cell)| !is_due(dot, cell))
+        {
+            return Trimmed::Nothing;
+        }
+        if record.promise().is_none_or(|promise| self.has_ended(promise)) {
+            *record = Record::empty(record.conflict());
+            return Trimmed::All;
+        }
+        *record = record.promise_alone();
+        accepted.map_or(Trimmed::Nothing, |_| Trimmed::Some)
+    }
+
+    /// Drops a cell of an ended term if `own` has no cell: whatever replaced it was purged.
+    pub(super) fn strip_serial(&self, incoming: &mut Record, own: &Record) -> Vec<Dot> {
+        if own.accepted().is_some()
+            || !self.concerns(incoming)
+            || seeded_bug(Mutant::OldTermAfterPurge)
+        {
+            return Vec::new();
+        }
+        let stale = incoming.cells().map(|(dot, _)| dot).collect();
+        *incoming = incoming.promise_alone();
+        stale
+    }
+}

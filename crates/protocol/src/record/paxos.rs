@@ -1,0 +1,171 @@
+//! The acceptor state in a record of a serial keyspace: the term of its cell, a promise, and the latest rounds.
+//!
+//! A join keeps the cell with the greatest (term, counter), and the greatest promise if that is above the cell's term. Repair,
+//! hints and moves therefore carry the state of Paxos without knowing it.
+//!
+//! Invariants
+//! - The cell's dot is of the incarnation of its term, and its timestamp is the version of the value.
+//! - A record with neither cell nor promise is the empty `lww` record.
+
+use bytes::{Buf, Bytes};
+use smallvec::SmallVec;
+
+use super::{Cell, Record, RecordError};
+use crate::ids::Incarnation;
+use crate::keyspace::Conflict;
+use crate::mutants::{Mutant, seeded_bug};
+use crate::version::{Dot, Timestamp};
+
+/// Proposers whose last round a cell remembers.
+pub const ROUNDS_MAX: usize = 8;
+
+/// Bytes of the state without its rounds, and of each round.
+const HEAD_BYTES: usize = 3 * 8 + 1;
+const ROUND_BYTES: usize = 3 * 8;
+
+/// A Paxos ballot: the right of one incarnation to write one key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Term {
+    /// Never zero.
+    pub time: Timestamp,
+    /// The proposer.
+    pub incarnation: Incarnation,
+}
+
+/// One accept round, which may hold many changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RoundId {
+    /// Its term.
+    pub term: Term,
+    /// The counter of its dot.
+    pub counter: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Paxos {
+    /// The time of the cell's term; zero without a cell.
+    accepted: Timestamp,
+    promise: Option<Term>,
+    rounds: SmallVec<[RoundId; 1]>,
+}
+
+impl Record {
+    /// A promise alone: what a prepare sends.
+    pub fn promising(term: Term) -> Self {
+        assert!(term.time > Timestamp(0), "zero means no term");
+        let paxos = Paxos { promise: Some(term), ..Paxos::default() };
+        Self { paxos: Some(Box::new(paxos)), ..Self::empty(Conflict::Lww) }
+    }
+
+    /// The cell of `round`: what an accept sends. See [`rounds`](Self::rounds) for `history`.
+    pub fn proposing(
+        round: RoundId,
+        cell: Cell,
+        history: impl IntoIterator<Item = RoundId>,
+    ) -> Self {
+        assert!(round.term.time > Timestamp(0) && round.counter > 0, "zero means none");
+        let rounds = history.into_iter().take(ROUNDS_MAX).collect();
+        let paxos = Paxos { accepted: round.term.time, promise: None, rounds };
+        let mut record = Self { paxos: Some(Box::new(paxos)), ..Self::empty(Conflict::Lww) };
+        record.entries.of(round.term.incarnation).cells.push((round.counter, cell));
+        record
+    }
+
+    /// Whether it holds state of a serial key.
+    pub fn is_serial(&self) -> bool {
+        self.paxos.is_some()
+    }
+
+    /// The round that wrote the cell of a serial key.
+    pub fn accepted(&self) -> Option<RoundId> {
+        let time = self.paxos.as_ref()?.accepted;
+        let (Dot { incarnation, counter }, _) = self.cells().next()?;
+        Some(RoundId { term: Term { time, incarnation }, counter })
+    }
+
+    /// A term above that of the cell.
+    pub fn promise(&self) -> Option<Term> {
+        self.paxos.as_ref()?.promise
+    }
+
+    /// The greatest term.
+    pub fn top_term(&self) -> Option<Term> {
+        self.promise().or_else(|| Some(self.accepted()?.term))
+    }
+
+    /// For each of the latest proposers, its last round that changed the key. The newest is first.
+    pub fn rounds(&self) -> &[RoundId] {
+        self.paxos.as_ref().map_or(&[], |paxos| &paxos.rounds)
+    }
+
+    /// Only the promise, if there is one.
+    #[must_use]
+    pub fn promise_alone(&self) -> Self {
+        self.promise().map_or_else(|| Self::empty(self.conflict), Self::promising)
+    }
+
+    pub(super) fn join_serial(&mut self, other: &Self) {
+        let promise = self.promise().max(
+            other
+                .promise()
+                .filter(|_| other.accepted().is_none() || !seeded_bug(Mutant::PromisesNotCopied)),
+        );
+        if other.rank() > self.rank() {
+            self.clone_from(other);
+        }
+        let term = self.accepted().map(|round| round.term);
+        self.paxos.get_or_insert_default().promise = promise.filter(|_| promise > term);
+        debug_assert!(self.rank() >= other.rank(), "a join keeps the later cell");
+    }
+
+    pub(super) fn absorbs_serial(&self, other: &Self) -> bool {
+        self.rank() >= other.rank() && self.top_term() >= other.top_term()
+    }
+
+    /// Orders cells. The content decides only if a copied data directory has used a round twice.
+    fn rank(&self) -> impl Ord + '_ {
+        (self.is_serial(), self.accepted(), self.cells().next(), self.rounds())
+    }
+
+    /// Reads the state that follows the entries.
+    pub(super) fn decode_paxos(&mut self, bytes: &mut Bytes) -> Result<(), RecordError> {
+        let count = usize::from(bytes.get(HEAD_BYTES - 1).copied().unwrap_or(u8::MAX));
+        if count > ROUNDS_MAX || bytes.len() < HEAD_BYTES + count * ROUND_BYTES {
+            return Err(RecordError { what: "truncated serial state" });
+        }
+        let term = |bytes: &mut Bytes| Term {
+            time: Timestamp(bytes.get_u64_le()),
+            incarnation: Incarnation(bytes.get_u64_le()),
+        };
+        let (accepted, promised) = (Timestamp(bytes.get_u64_le()), term(bytes));
+        bytes.advance(1);
+        let rounds = (0..count)
+            .map(|_| RoundId { term: term(bytes), counter: bytes.get_u64_le() })
+            .collect();
+        let promise = Some(promised).filter(|term| term.time.0 > 0);
+        self.paxos = Some(Box::new(Paxos { accepted, promise, rounds }));
+        let is_canonical = match self.accepted() {
+            Some(round) if promise.is_some() => accepted.0 > 0 && promised > round.term,
+            Some(_) => accepted.0 > 0 && promised.incarnation.0 == 0,
+            None => accepted.0 == 0 && count == 0 && promise.is_some(),
+        };
+        is_canonical.then_some(()).ok_or(RecordError { what: "inconsistent serial state" })
+    }
+}
+
+impl Paxos {
+    pub(super) fn encoded_len(&self) -> usize {
+        HEAD_BYTES + self.rounds.len() * ROUND_BYTES
+    }
+
+    pub(super) fn encode(&self, out: &mut impl FnMut(&[u8])) {
+        assert!(self.rounds.len() <= ROUNDS_MAX, "older rounds were dropped");
+        let (time, incarnation) =
+            self.promise.map_or((0, 0), |term| (term.time.0, term.incarnation.0));
+        out([self.accepted.0, time, incarnation].map(u64::to_le_bytes).as_flattened());
+        out(&[u8::try_from(self.rounds.len()).unwrap_or(u8::MAX)]);
+        for RoundId { term, counter } in &self.rounds {
+            out([term.time.0, term.incarnation.0, *counter].map(u64::to_le_bytes).as_flattened());
+        }
+    }
+}

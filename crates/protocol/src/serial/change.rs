@@ -1,0 +1,205 @@
+//! Changes: functions from the cell of a serial key to its next cell and an outcome.
+//!
+//! Invariants
+//! - A change depends only on the cell and the time, so a proposer can run it again in a later round.
+//! - Each write gets a version above that of the cell.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::record::{Cell, CellBody};
+use crate::time::WallTime;
+use crate::version::Timestamp;
+
+/// Identifies one write of a serial key. Later writes have greater versions, also after a delete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Version(pub u64);
+
+/// A text that is not a [`Version`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a version is the whole number that a read or write of the key returned")]
+pub struct VersionError;
+
+/// What must hold for a change to be applied.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Precondition {
+    /// Nothing.
+    #[default]
+    Always,
+    /// The key has no value.
+    Absent,
+    /// The key has a value.
+    Present,
+    /// The key has a value with this version.
+    Version(Version),
+}
+
+/// What a change does. A value travels beside it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Action {
+    /// Nothing; the cell is returned.
+    Read,
+    /// Writes the value, with a TTL or none.
+    Put(Option<Duration>),
+    /// Writes the value with this expiry.
+    PutUntil(WallTime),
+    /// Deletes the value.
+    Delete,
+    /// Extends the TTL to at least this, and keeps the version. The cell is returned.
+    Touch(Duration),
+    /// Adds to a counter.
+    Add(Addition),
+}
+
+/// An addition to a value that is a 64-bit integer in decimal. A missing value counts as 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Addition {
+    /// What is added.
+    pub amount: i64,
+    /// The lowest permitted sum, inclusive.
+    pub min: i64,
+    /// The highest permitted sum, inclusive.
+    pub max: i64,
+    /// The TTL if this creates the counter. An existing one keeps its expiry.
+    pub ttl: Option<Duration>,
+}
+
+/// An action under a condition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    /// What must hold.
+    pub condition: Precondition,
+    /// What is done then.
+    pub action: Action,
+}
+
+/// The result of a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    /// It was applied; the key has this version.
+    Applied(Version),
+    /// The addition was applied, with this sum.
+    Sum(Version, i64),
+    /// The condition does not hold. The key has this version, or no value.
+    ConditionFailed(Option<Version>),
+    /// The sum would overflow or leave its bounds. The counter has this value.
+    OutOfBounds(i64),
+    /// The value is not an integer.
+    NotAnInteger,
+}
+
+impl Change {
+    /// `action` without a condition.
+    pub fn always(action: Action) -> Self {
+        Self { condition: Precondition::Always, action }
+    }
+
+    /// Applies it to `cell`, which has not expired.
+    pub(super) fn apply(self, value: &Bytes, cell: &mut Cell, now: WallTime) -> Outcome {
+        let current = (cell.body != CellBody::Tombstone).then_some(Version(cell.timestamp.0));
+        if !self.condition.holds(current) {
+            return Outcome::ConditionFailed(current);
+        }
+        let timestamp = Timestamp(now.as_micros().max(cell.timestamp.0.saturating_add(1)));
+        // In a record, zero means no expiry.
+        let written = |value: Bytes, expires_at: Option<WallTime>| Cell {
+            timestamp,
+            expires_at: expires_at.map(|at| at.max(WallTime::from_micros(1))),
+            body: CellBody::Value(value),
+        };
+        match self.action {
+            Action::Read => {}
+            Action::Put(ttl) => *cell = written(value.clone(), ttl.map(|ttl| now.after(ttl))),
+            Action::PutUntil(at) => *cell = written(value.clone(), Some(at)),
+            Action::Delete => *cell = tombstone(timestamp),
+            Action::Touch(ttl) => {
+                cell.expires_at = cell.expires_at.map(|at| at.max(now.after(ttl)))
+            }
+            Action::Add(Addition { amount, min, max, ttl }) => {
+                let Some(before) = integer(&cell.body) else { return Outcome::NotAnInteger };
+                let sum = before.checked_add(amount).filter(|sum| (min..=max).contains(sum));
+                let Some(sum) = sum else { return Outcome::OutOfBounds(before) };
+                let expires_at =
+                    if current.is_some() { cell.expires_at } else { ttl.map(|ttl| now.after(ttl)) };
+                *cell = written(sum.to_string().into(), expires_at);
+                debug_assert_eq!(integer(&cell.body), Some(sum), "a sum reads back");
+                return Outcome::Sum(Version(timestamp.0), sum);
+            }
+        }
+        assert!(current <= Some(Version(cell.timestamp.0)), "versions only grow");
+        Outcome::Applied(Version(cell.timestamp.0))
+    }
+}
+
+impl Precondition {
+    /// That the key still has the version that was `read`, or still has no value.
+    pub fn unchanged(read: Option<Version>) -> Self {
+        read.map_or(Self::Absent, Self::Version)
+    }
+
+    fn holds(self, current: Option<Version>) -> bool {
+        match self {
+            Self::Always => true,
+            Self::Absent => current.is_none(),
+            Self::Present => current.is_some(),
+            Self::Version(version) => current == Some(version),
+        }
+    }
+}
+
+impl Action {
+    /// Whether its caller gets the cell.
+    pub fn returns_cell(self) -> bool {
+        matches!(self, Self::Read | Self::Touch(_))
+    }
+
+    /// The same with the keyspace's `default` TTL where it names none.
+    #[must_use]
+    pub fn or_ttl(self, default: Option<Duration>) -> Self {
+        match self {
+            Self::Put(ttl) => Self::Put(ttl.or(default)),
+            Self::Add(addition) => {
+                Self::Add(Addition { ttl: addition.ttl.or(default), ..addition })
+            }
+            Self::Read | Self::PutUntil(_) | Self::Delete | Self::Touch(_) => self,
+        }
+    }
+}
+
+impl Addition {
+    /// `amount`, without bounds or TTL.
+    pub fn of(amount: i64) -> Self {
+        Self { amount, min: i64::MIN, max: i64::MAX, ttl: None }
+    }
+}
+
+impl fmt::Display for Version {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl FromStr for Version {
+    type Err = VersionError;
+
+    fn from_str(text: &str) -> Result<Self, VersionError> {
+        text.parse().map(Self).map_err(|_| VersionError)
+    }
+}
+
+pub(super) fn tombstone(timestamp: Timestamp) -> Cell {
+    Cell { timestamp, expires_at: None, body: CellBody::Tombstone }
+}
+
+/// Surrounding white space is allowed, because a shell adds a newline.
+fn integer(body: &CellBody) -> Option<i64> {
+    match body {
+        CellBody::Tombstone => Some(0),
+        CellBody::Value(value) => str::from_utf8(value.trim_ascii()).ok()?.parse().ok(),
+    }
+}

@@ -1,0 +1,169 @@
+//! A lease on one serial key, as a client's state machine. No node holds a timer.
+//!
+//! 1. The value names the TTL and the holder. The holder renews it with a condition on its version.
+//! 2. A contender takes a key without a value, or one whose version it has watched for a whole TTL on its monotonic clock.
+//! 3. The value expires a minute after the TTL, so that a lease that was abandoned long ago is free at once.
+//!
+//! Invariants (I24)
+//! - The fence is the version of the write that took the lease, so it grows with each holder.
+//! - A holder counts from before its request, and a contender from after its reply. Holders do not overlap by their own count
+//!   while their clock rates differ by less than 1%, and the nodes' clocks by less than a minute.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::{Action, Change, Precondition, Version};
+use crate::mutants::{Mutant, seeded_bug};
+use crate::time::MonoTime;
+
+/// How much longer than the lease its value lives.
+const EXPIRY_MARGIN: Duration = Duration::from_secs(60);
+
+/// Renewals within one TTL.
+const RENEWALS: u32 = 3;
+
+/// The longest pause between two reads of a contender, or before a retry.
+const POLL_MAX: Duration = Duration::from_millis(250);
+
+/// The next request for the key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LeaseRequest {
+    /// A linearizable get, answered with [`LeaseMachine::on_read`].
+    Read,
+    /// This change with [`LeaseMachine::value`], answered with [`LeaseMachine::on_written`].
+    Write(Change),
+}
+
+/// What a holder has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tenure {
+    /// The fencing number.
+    pub fence: Version,
+    /// When it ends without a renewal. An ended tenure is never extended.
+    pub until: MonoTime,
+}
+
+/// Who has the key, as a read shows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Occupant {
+    /// No one else.
+    None,
+    /// Another holder, with its label.
+    Holder(String),
+    /// A value that is not a lease. It is never overwritten.
+    OtherValue,
+}
+
+/// One acquisition of a lease, and its renewals.
+#[derive(Debug)]
+pub struct LeaseMachine {
+    ttl: Duration,
+    value: Bytes,
+    /// The condition of the next write; `None` if a read must come first.
+    condition: Option<Precondition>,
+    due: MonoTime,
+    /// Another holder's version, and when it was first seen.
+    watched: Option<(Version, MonoTime)>,
+    tenure: Option<Tenure>,
+}
+
+impl LeaseMachine {
+    /// A contender. `id` must be random; `label` is for people.
+    pub fn new(ttl: Duration, id: u64, label: &str) -> Self {
+        assert!(!ttl.is_zero(), "a lease lasts");
+        let value = format!("lease {}ms {id:016x} {label}", ttl.as_nanos().div_ceil(1_000_000));
+        Self {
+            ttl,
+            value: value.into(),
+            condition: Some(Precondition::Absent),
+            due: MonoTime::ZERO,
+            watched: None,
+            tenure: None,
+        }
+    }
+
+    /// The value of its writes.
+    pub fn value(&self) -> &Bytes {
+        &self.value
+    }
+
+    /// The tenure, once the lease was taken.
+    pub fn tenure(&self) -> Option<Tenure> {
+        self.tenure
+    }
+
+    /// The next request, and when to send it.
+    pub fn request(&self) -> (MonoTime, LeaseRequest) {
+        let margin =
+            if seeded_bug(Mutant::LeaseTakenByWallClock) { Duration::ZERO } else { EXPIRY_MARGIN };
+        let action = Action::Put(Some(self.ttl.saturating_add(margin)));
+        (
+            self.due,
+            self.condition.map_or(LeaseRequest::Read, |condition| {
+                LeaseRequest::Write(Change { condition, action })
+            }),
+        )
+    }
+
+    /// The change that releases the lease; `None` if a read must come first.
+    pub fn release(&self) -> Option<Change> {
+        self.tenure
+            .and(self.condition)
+            .map(|condition| Change { condition, action: Action::Delete })
+    }
+
+    /// The write that was `sent` then has been applied.
+    pub fn on_written(&mut self, sent: MonoTime, now: MonoTime, version: Version) {
+        assert!(sent <= now, "the clock is monotonic");
+        let from = if seeded_bug(Mutant::LeaseCountedFromAnswer) { now } else { sent };
+        let until = from.after(self.ttl - self.ttl / 100);
+        match &mut self.tenure {
+            Some(tenure) if now < tenure.until => tenure.until = until,
+            None if now < until => self.tenure = Some(Tenure { fence: version, until }),
+            Some(_) | None => {}
+        }
+        (self.condition, self.due) =
+            (Some(Precondition::Version(version)), sent.after(self.ttl / RENEWALS));
+    }
+
+    /// The condition of the write did not hold.
+    pub fn on_refused(&mut self) {
+        self.condition = None;
+    }
+
+    /// The request failed, or its outcome is unknown.
+    pub fn on_failed(&mut self, now: MonoTime) {
+        (self.condition, self.due) = (None, now.after(POLL_MAX.min(self.ttl / 20)));
+    }
+
+    /// The key has this version and value, or none.
+    pub fn on_read(&mut self, now: MonoTime, found: Option<(Version, &[u8])>) -> Occupant {
+        self.on_failed(now);
+        let is_own = found.is_some_and(|(_, value)| value == self.value);
+        if let Some(tenure) = self.tenure.as_mut().filter(|_| !is_own) {
+            tenure.until = tenure.until.min(now);
+            return Occupant::None;
+        }
+        if let Some((version, value)) = found.filter(|_| !is_own) {
+            let Some((ttl, label)) = parse(value) else { return Occupant::OtherValue };
+            let is_same = |(watched, _): &(Version, MonoTime)| {
+                *watched == version || seeded_bug(Mutant::LeaseRenewalUnnoticed)
+            };
+            let since = self.watched.filter(is_same).map_or(now, |(_, since)| since);
+            self.watched = Some((version, since));
+            if now.since(since) < ttl {
+                return Occupant::Holder(label.to_owned());
+            }
+        }
+        (self.condition, self.due) =
+            (Some(Precondition::unchanged(found.map(|(version, _)| version))), now);
+        Occupant::None
+    }
+}
+
+/// The TTL and the label in the value of a lease.
+fn parse(value: &[u8]) -> Option<(Duration, &str)> {
+    let (millis, rest) = str::from_utf8(value).ok()?.strip_prefix("lease ")?.split_once("ms ")?;
+    Some((Duration::from_millis(millis.parse().ok()?), rest.split_once(' ')?.1))
+}

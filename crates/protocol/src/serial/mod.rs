@@ -1,0 +1,48 @@
+//! Serial keyspaces: Paxos for each key, with the acceptor's state in the record (`record/paxos.rs`).
+//!
+//! ```text
+//! changes ─▶ Proposal ─ promise ─▶ Acceptor ─ vote, cell ─▶ Proposal ─ new cell ─▶ Acceptor ─ vote ─▶ outcomes
+//!                 └─── the proposer still has its term ───────▲
+//! ```
+//!
+//! Both phases are sent and counted like puts. A get reads a majority, and needs a proposer only if its result is not
+//! [settled](is_settled).
+//!
+//! Invariants
+//! - The operations of one key are linearizable (I23), and a change takes effect at most once (I25).
+//! - Every copy of a record is joined. Only votes have conditions.
+//!
+//! Source: Rystsov, "CASPaxos", 2018; `docs/decisions/0043`.
+
+pub mod lease;
+mod proposal;
+mod acceptor;
+mod change;
+#[cfg(test)]
+mod tests;
+
+pub use acceptor::{Acceptor, Vote};
+pub use change::{Action, Addition, Change, Outcome, Precondition, Version, VersionError};
+pub use proposal::{Decision, Next, Proposal, Proposer};
+
+use crate::mutants::{Mutant, seeded_bug};
+use crate::quorum::Level;
+use crate::record::Record;
+use crate::time::WallTime;
+
+/// `level`, raised to a majority of all replicas.
+pub fn write_level(level: Level) -> Level {
+    if matches!(level, Level::All | Level::EachQuorum) { level } else { Level::Quorum }
+}
+
+/// The same for reads, which stay at `ONE` and `LOCAL_ONE`. Those may return an old or undecided value.
+pub fn read_level(level: Level) -> Level {
+    if matches!(level, Level::One | Level::LocalOne) { level } else { write_level(level) }
+}
+
+/// Whether `record`, which a majority holds, is the answer of a get. The holder of a promise may not have seen the cell, and an
+/// expiry has to be decided, because clocks differ.
+pub fn is_settled(record: &Record, now: WallTime) -> bool {
+    let has_expired = record.cells().any(|(_, cell)| cell.expires_at.is_some_and(|at| at <= now));
+    (record.promise().is_none() || seeded_bug(Mutant::GetIgnoresPromise)) && !has_expired
+}

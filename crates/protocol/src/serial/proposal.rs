@@ -1,0 +1,278 @@
+//! The proposer's side of Paxos, for the changes that wait for one key.
+//!
+//! 1. [`Proposal::offer`] makes a promise, unless the own record shows that this incarnation still has its term.
+//! 2. With a term, it applies all changes in order to the latest known cell, and offers the result as one round.
+//! 3. After a round without a majority it starts again. If the latest cell lists one of its rounds, that round's outcomes stand
+//!    once the cell is accepted. If the list shows that none took effect, the changes run again. Otherwise it gives up.
+//!
+//! Invariants
+//! - A node runs one proposal for a key at a time, so a cell needs to list only the last round of each proposer.
+//! - No outcome is returned before a majority has accepted a cell, not even a failed condition.
+//! - The cells of one term form a chain: each is made from the one before.
+
+use bytes::Bytes;
+
+use super::change::tombstone;
+use super::{Action, Change, Outcome, Vote};
+use crate::keyspace::Conflict;
+use crate::mutants::{Mutant, seeded_bug};
+use crate::record::{Cell, ROUNDS_MAX, Record, RoundId, Term};
+use crate::time::WallTime;
+use crate::version::{Dot, Timestamp};
+
+/// The proposer's replica at the moment of an offer.
+#[derive(Clone, Copy, Debug)]
+pub struct Proposer<'a> {
+    /// Its record, with everything that this incarnation has offered.
+    pub stored: &'a Record,
+    /// Its clock.
+    pub now: WallTime,
+    /// An unused dot.
+    pub dot: Dot,
+    /// Terms up to this time have ended.
+    pub floor: Timestamp,
+    /// The time of its purge frontier.
+    pub purged: Timestamp,
+}
+
+/// The result of one change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Decision {
+    /// What became of it.
+    pub outcome: Outcome,
+    /// The cell after it.
+    pub cell: Cell,
+    /// The round that applied it.
+    pub round: RoundId,
+}
+
+/// What the driver does after an offer has been counted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Next {
+    /// Make the next offer.
+    Offer,
+    /// Make it after a pause: too few replicas have voted.
+    Retry,
+    /// Make it after a round trip, in which another proposer can finish.
+    Yield,
+    /// Stop.
+    GiveUp,
+    /// Answer each change.
+    Decided(Vec<Decision>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Idle,
+    Preparing(Term),
+    Prepared(Term),
+    /// A cell is offered that contains the attempt with this index.
+    Accepting(usize),
+    Accepted(usize),
+    Contended,
+    Abandoned,
+}
+
+/// One run of all changes.
+#[derive(Debug)]
+struct Attempt {
+    /// `None` if it changed nothing.
+    round: Option<RoundId>,
+    decisions: Vec<Decision>,
+}
+
+/// The changes of one key that are decided together.
+#[derive(Debug)]
+pub struct Proposal {
+    changes: Vec<(Change, Bytes)>,
+    attempts: Vec<Attempt>,
+    /// The join of the records that came with votes.
+    learned: Record,
+    /// Some replica refuses terms up to this time.
+    refused: Timestamp,
+    /// The latest promise of another proposer that was waited for.
+    yielded_to: Timestamp,
+    stage: Stage,
+}
+
+impl Proposal {
+    /// A proposal of `changes`, each with its value, in this order.
+    pub fn new(changes: Vec<(Change, Bytes)>) -> Self {
+        assert!(!changes.is_empty(), "a proposal has a change");
+        let (learned, never) = (Record::empty(Conflict::Lww), Timestamp::default());
+        Self {
+            changes,
+            attempts: Vec::new(),
+            learned,
+            refused: never,
+            yielded_to: never,
+            stage: Stage::Idle,
+        }
+    }
+
+    /// Whether it adds no data, so that a full disk still takes it.
+    pub fn needs_no_space(&self) -> bool {
+        self.changes
+            .iter()
+            .all(|(change, _)| matches!(change.action, Action::Delete | Action::Read))
+    }
+
+    /// The record to join into the own one and to send to all replicas; `None` if [`advance`](Self::advance) is due instead.
+    pub fn offer(&mut self, own: Proposer<'_>) -> Option<Record> {
+        if self.stage == Stage::Abandoned {
+            return None;
+        }
+        let mut known = own.stored.clone();
+        known.join(&self.learned);
+        if let Some(term) = self.own_term(&known, own) {
+            return self.accept(RoundId { term, counter: own.dot.counter }, &known, own);
+        }
+        let incarnation = own.dot.incarnation;
+        if let Some(rival) = known
+            .promise()
+            .filter(|term| term.incarnation != incarnation && term.time > self.yielded_to)
+        {
+            (self.yielded_to, self.stage) = (rival.time, Stage::Contended);
+            return None;
+        }
+        let seen = known
+            .top_term()
+            .map(|term| term.time)
+            .unwrap_or_default()
+            .max(own.floor)
+            .max(self.refused);
+        let term = Term {
+            time: Timestamp(own.now.as_micros().max(seen.0.saturating_add(1))),
+            incarnation,
+        };
+        self.stage = Stage::Preparing(term);
+        Some(Record::promising(term))
+    }
+
+    /// Takes a vote on the latest offer, and the replica's record if one came with it.
+    pub fn on_vote(&mut self, vote: Vote, record: Option<&Record>) {
+        if let Some(record) = record.filter(|record| record.is_serial()) {
+            self.learned.join(record);
+        }
+        if let Vote::Outvoted(time) | Vote::Ended(time) = vote {
+            self.refused = self.refused.max(time);
+        }
+        if let (Vote::Outvoted(time), Stage::Preparing(_) | Stage::Accepting(_)) =
+            (vote, self.stage)
+        {
+            (self.yielded_to, self.stage) = (time, Stage::Contended);
+        }
+    }
+
+    /// A majority has voted for the latest offer.
+    pub fn on_majority(&mut self) {
+        self.stage = match self.stage {
+            Stage::Preparing(term) => Stage::Prepared(term),
+            Stage::Accepting(attempt) => Stage::Accepted(attempt),
+            other => other,
+        };
+    }
+
+    /// What follows the latest offer.
+    pub fn advance(&mut self) -> Next {
+        match self.stage {
+            Stage::Prepared(_) => Next::Offer,
+            Stage::Idle | Stage::Preparing(_) | Stage::Accepting(_) => Next::Retry,
+            Stage::Contended => Next::Yield,
+            Stage::Abandoned => Next::GiveUp,
+            Stage::Accepted(attempt) => {
+                self.stage = Stage::Abandoned;
+                let Attempt { decisions, .. } = self.attempts.swap_remove(attempt);
+                assert_eq!(decisions.len(), self.changes.len(), "each change is answered");
+                Next::Decided(decisions)
+            }
+        }
+    }
+
+    /// Makes no further offer. Returns whether a change may have taken effect, or still may.
+    pub fn abandon(&mut self) -> bool {
+        self.stage = Stage::Abandoned;
+        self.attempts.iter().any(|attempt| attempt.round.is_some())
+    }
+
+    /// The term in which this node may offer a cell.
+    fn own_term(&self, known: &Record, own: Proposer<'_>) -> Option<Term> {
+        let top = known.top_term()?;
+        let is_prepared = |term| term == top || seeded_bug(Mutant::MintUnderLostPromise);
+        let is_own = |term: Term| {
+            term.incarnation == own.dot.incarnation || seeded_bug(Mutant::TermOutlivesIncarnation)
+        };
+        let holds = match self.stage {
+            Stage::Prepared(term) => is_prepared(term) && is_own(term),
+            _ => known.promise().is_none() && is_own(top),
+        };
+        let has_ended = top.time <= own.floor && !seeded_bug(Mutant::TermSurvivesCut);
+        (holds && !has_ended && top.time > self.refused).then_some(top)
+    }
+
+    fn accept(&mut self, round: RoundId, known: &Record, own: Proposer<'_>) -> Option<Record> {
+        let mut cell = known
+            .cells()
+            .next()
+            .map_or_else(|| tombstone(round.term.time), |(_, cell)| cell.clone());
+        let history = known.rounds().iter().copied();
+        let is_listed =
+            |attempt: &Attempt| attempt.round.is_some_and(|round| known.rounds().contains(&round));
+        if let Some(found) =
+            self.attempts.iter().position(is_listed).filter(|_| !seeded_bug(Mutant::RetryIsNew))
+        {
+            if self.changes.len() > ROUNDS_MAX && seeded_bug(Mutant::LongRoundRunsAgain) {
+                self.run_changes(round, &mut cell, own.now);
+            }
+            self.stage = if seeded_bug(Mutant::ResendAlwaysCounts) {
+                Stage::Accepted(found)
+            } else {
+                Stage::Accepting(found)
+            };
+            return Some(Record::proposing(round, cell, history));
+        }
+        if self.may_be_forgotten(known, own.purged) && !seeded_bug(Mutant::ShortListMeansNo) {
+            self.stage = Stage::Abandoned;
+            return None;
+        }
+        // Other replicas may have purged what had expired by the frontier's time.
+        let now = own.now.max(WallTime::from_micros(own.purged.0.saturating_add(1)));
+        let (attempt, index) = (self.run_changes(round, &mut cell, now), self.attempts.len());
+        let listed = attempt.round;
+        self.attempts.push(attempt);
+        let is_early = listed.is_none() && seeded_bug(Mutant::FailedConditionAnswersEarly);
+        self.stage = if is_early { Stage::Accepted(index) } else { Stage::Accepting(index) };
+        let others = history.filter(|earlier| {
+            listed.is_none() || earlier.term.incarnation != round.term.incarnation
+        });
+        Some(Record::proposing(round, cell, listed.into_iter().chain(others)))
+    }
+
+    /// Whether an earlier attempt could have taken effect although `known` does not list it.
+    fn may_be_forgotten(&self, known: &Record, purged: Timestamp) -> bool {
+        let Some(first) = self.attempts.iter().find_map(|attempt| attempt.round) else {
+            return false;
+        };
+        let reaches_back = known.rounds().last().is_some_and(|oldest| *oldest < first);
+        !reaches_back && (known.rounds().len() == ROUNDS_MAX || first.term.time <= purged)
+    }
+
+    fn run_changes(&self, round: RoundId, cell: &mut Cell, now: WallTime) -> Attempt {
+        let (stored, mut has_changed) = (cell.clone(), false);
+        let run = |(change, value): &(Change, Bytes)| {
+            if !cell.is_visible(now) {
+                *cell = tombstone(cell.timestamp);
+            }
+            let before = (cell.timestamp, cell.expires_at);
+            let outcome = change.apply(value, cell, now);
+            has_changed |= before != (cell.timestamp, cell.expires_at);
+            Decision { outcome, cell: cell.clone(), round }
+        };
+        let decisions = self.changes.iter().map(run).collect();
+        assert!(cell.timestamp >= stored.timestamp, "versions only grow");
+        if !has_changed && seeded_bug(Mutant::ExpiryUndecided) {
+            *cell = stored;
+        }
+        Attempt { round: has_changed.then_some(round), decisions }
+    }
+}
