@@ -423,4 +423,14 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: the node was cut off when the password was created.
     StaleNodeSkipsRevoke = "stale-node-skips-revoke", "Atoll 2026-12", "P10", Tests("atoll_node", "control::topology::decide::"),
         "a password stays valid after its revocation was acknowledged";
+
+    /// Serial records are synced only periodically (`store/replica/stripe`).
+    /// Circumstance: a power loss under `periodic` durability.
+    VoteBeforeSync = "vote-before-sync", "serial Atoll design", "P1", Tests("atoll_node", "store::replica::"),
+        "a replica forgets its vote";
+
+    /// A forwarded change is sent to the next replica when its connection breaks (`request/coordinator/serial`).
+    /// Circumstance: a proposer that dies after its accept.
+    AddRepeatedByForwarder = "add-repeated-by-forwarder", "serial Atoll design", "P11", Cluster,
+        "an addition counts twice";
 }

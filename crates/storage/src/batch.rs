@@ -32,6 +32,7 @@ pub struct Batch {
     key_bytes_longest: usize,
     value_bytes_longest: usize,
     purpose: Purpose,
+    needs_sync: bool,
     /// Keys whose older values the operations make obsolete.
     deleted: Vec<Bytes>,
 }
@@ -79,6 +80,15 @@ impl Batch {
         self.purpose = purpose;
     }
 
+    /// Makes the batch durable before it can be read, also with [`Durability::Periodic`](crate::Durability::Periodic).
+    pub fn require_sync(&mut self) {
+        self.needs_sync = true;
+    }
+
+    pub(crate) fn needs_sync(&self) -> bool {
+        self.needs_sync
+    }
+
     /// Notes that an operation of this batch deletes `key`, so that the space of its older values is
     /// [reclaimed](crate::Engine::plan_reclaim) without waiting for more writes. Changes nothing that is stored.
     pub fn note_deleted(&mut self, key: Bytes) {
@@ -101,6 +111,7 @@ impl Batch {
         let purposes = batches.iter().filter(|batch| !batch.is_empty()).map(Batch::purpose);
         all.purpose = purposes.min().unwrap_or_default();
         for mut batch in batches {
+            all.needs_sync |= batch.needs_sync;
             all.deleted.append(&mut batch.deleted);
             all.record.extend_from_slice(batch.record.get(HEADROOM_BYTES..).unwrap_or_default());
             all.digests.extend_from_slice(&batch.digests);
@@ -153,7 +164,7 @@ impl Batch {
 
     /// The operations in the log's format, and the digests of their values.
     pub(crate) fn into_encoded(self) -> EncodedBatch {
-        EncodedBatch { record: self.record, digests: self.digests }
+        EncodedBatch { record: self.record, digests: self.digests, needs_sync: self.needs_sync }
     }
 
     fn push(&mut self, kind: OperationKind, key: &[u8], value: &[u8]) {
@@ -173,6 +184,7 @@ impl Batch {
 /// A batch on its way to the log.
 #[derive(Clone, Debug)]
 pub(crate) struct EncodedBatch {
+    pub(crate) needs_sync: bool,
     /// [`HEADROOM_BYTES`] and the operations in the log's format.
     record: Vec<u8>,
     /// The digest of each operation's value.

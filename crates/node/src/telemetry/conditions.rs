@@ -33,6 +33,8 @@ pub enum ConditionKind {
     ClockWrong,
     /// A keyspace was defined twice, differently, while nodes could not reach each other.
     KeyspaceDefinedTwice,
+    /// Two keyspaces that were created while nodes could not reach each other have the same id.
+    KeyspaceIdShared,
     /// The admin port is not where the configuration says.
     AdminPortTaken,
     /// The node was removed from the cluster.
@@ -75,6 +77,7 @@ impl ConditionKind {
             Self::ClaimedTwice => "claimed-twice",
             Self::ClockWrong => "clock-wrong",
             Self::KeyspaceDefinedTwice => "keyspace-defined-twice",
+            Self::KeyspaceIdShared => "keyspace-id-shared",
             Self::AdminPortTaken => "admin-port-taken",
             Self::Removed => "removed",
             Self::CertificateEnds => "certificate-ends",
@@ -96,6 +99,7 @@ impl ConditionKind {
             | Self::DataLost
             | Self::ReplicasDiffer
             | Self::Removed
+            | Self::KeyspaceIdShared
             | Self::ClaimedTwice
             | Self::CertificateEnded
             | Self::CertificateRevoked

@@ -40,6 +40,14 @@ counters! {
     Puts = "puts", Count, "atoll.coordinator.puts" "{put}";
     /// Gets that this node coordinated.
     Gets = "gets", Count, "atoll.coordinator.gets" "{get}";
+    /// Changes of serial keys that this node decided, including failed conditions.
+    SerialChanges = "serial_changes", Count, "atoll.serial.changes" "{change}";
+    /// Prepare rounds of serial keys. A node that wrote a key last needs none.
+    SerialPrepares = "serial_prepares", Count, "atoll.serial.prepares" "{round}";
+    /// Accept rounds of serial keys. One decides all changes that wait for its key.
+    SerialAccepts = "serial_accepts", Count, "atoll.serial.accepts" "{round}";
+    /// Times that this node waited for another proposer of a serial key.
+    SerialContentions = "serial_contentions", Count, "atoll.serial.contentions" "{round}";
     /// Replicas that missed a put.
     ReplicasMissed = "replicas_missed", Count, "atoll.coordinator.replicas_missed" "{replica}";
     /// Puts and gets that began again because the topology had changed.

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use atoll_protocol::ids::{Epoch, KeyspaceId};
 use atoll_protocol::purge::{PurgeFrontier, Trimmed};
 use atoll_protocol::token::Partition;
+use atoll_protocol::version::Timestamp;
 use atoll_protocol::wire::{Cut, PURGE_PARTITIONS_MAX, PurgeReply, PurgeRequest, RECORDS_MAX};
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -46,6 +47,9 @@ impl Purge {
         // From here on it is noted what is minted; the clock is read afterwards.
         replica.frontiers().begin_cut(id, partitions);
         let (wall, incarnation) = (env.wall(), replica.incarnation());
+        for partition in partitions {
+            replica.frontiers().end_terms(*partition, Timestamp(wall.as_micros()));
+        }
         let minted = partitions.iter().map(|partition| replica.minted_durably(*partition));
         let minted = join_all(minted).await.into_iter().collect::<Result<_, _>>();
         let minted = minted.map_err(|error| error.to_string())?;

@@ -56,11 +56,13 @@ pub(super) fn unavailable(target: &Target, level: Level, short: Shortfall) -> Fa
 impl Coordinator {
     /// The failure of an operation that ends because this node stops.
     pub(super) fn stopping(&self) -> Failure {
+        self.not_serving("it is stopping")
+    }
+
+    pub(super) fn not_serving(&self, reason: &str) -> Failure {
         let view = self.inner.cluster.view();
         match view.node_name(self.inner.cluster.own()) {
-            Some(node) => {
-                Failure::NotServing { node: node.clone(), reason: "it is stopping".to_owned() }
-            }
+            Some(node) => Failure::NotServing { node: node.clone(), reason: reason.to_owned() },
             None => Failure::Internal { detail: "this node is not in its own topology".to_owned() },
         }
     }

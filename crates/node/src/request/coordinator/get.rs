@@ -21,6 +21,10 @@ impl Coordinator {
         mut get: Get,
         answer: impl FnOnce(Result<GetAnswer, Failure>) + Send + 'static,
     ) {
+        if get.is_linearizable() {
+            self.count_get();
+            return self.get_serial(get, Box::new(answer));
+        }
         if let Some(record) = self.read_alone(&get) {
             self.count_get();
             return answer(Ok(GetAnswer { record, answered: 1, touched_at: None }));

@@ -20,6 +20,8 @@
 //!   which an outbox has no room is refused; the replica does not count as down (`admission.rs`).
 
 mod lag;
+mod serial;
+mod candidates;
 mod get;
 mod put;
 mod session;
@@ -74,6 +76,7 @@ pub(crate) use failure::overloaded;
 pub use operations::Operations;
 pub use request::{Get, GetAnswer, Put};
 pub use scan::{Found, Scan, ScanPage, ScanPurpose};
+pub use serial::{Decided, SerialChange};
 pub use slots::{OPERATIONS_MAX, OperationSlot};
 pub use target::Target;
 
@@ -98,6 +101,7 @@ struct Inner {
     handoff: Handoff,
     operations: Operations,
     counters: Counters,
+    serial: serial::SerialKeys,
     hedges: HedgeBudget,
     slow_replicas: SlowReplicas,
     tasks: Tasks,
@@ -122,6 +126,7 @@ impl Coordinator {
             handoff,
             operations: Operations::new(first_id),
             counters,
+            serial: serial::SerialKeys::default(),
             hedges: HedgeBudget::new(),
             slow_replicas,
             tasks,

@@ -11,8 +11,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use atoll_protocol::ids::{DcIndex, NodeIndex, OperationId};
 use atoll_protocol::put::PutInput;
+use atoll_protocol::record::Record;
+use atoll_protocol::serial::Vote;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::ApplyOutcome;
+use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::lag::LagBook;
@@ -68,6 +71,17 @@ impl Operations {
             Some(put) => put.take(input),
             None if outcome == ApplyOutcome::Durable => self.lag.acknowledged(operation, from),
             None => {}
+        }
+    }
+
+    /// Replica `from` has voted on an offer. `record` is its own, or empty.
+    pub fn on_voted(&self, from: NodeIndex, operation: OperationId, vote: Vote, record: Bytes) {
+        let put = self.puts.lock().get(&operation).cloned();
+        match (put, (!record.is_empty()).then(|| Record::decode(record)).transpose()) {
+            (Some(put), Ok(record)) => put.take_vote(from, vote, record.as_ref()),
+            (Some(put), Err(_)) => put.take_vote(from, Vote::Abstained, None),
+            (None, _) if vote == Vote::Granted => self.lag.acknowledged(operation, from),
+            (None, _) => {}
         }
     }
 

@@ -338,8 +338,9 @@ impl RunningGet {
             if to == inner.cluster.own() {
                 let stored = target.stored.clone();
                 let applied = match before {
-                    None => inner.replica.apply(stored, piece).await,
-                    Some(before) => inner.replica.extend(stored, piece, before).await,
+                    None if keyspace.is_serial() => inner.replica.confirm(stored, piece).await,
+                    None => inner.replica.apply(stored, piece).await.map(drop),
+                    Some(before) => inner.replica.extend(stored, piece, before).await.map(drop),
                 };
                 match applied {
                     Ok(_) if self.coordinator.admits_own(target) => continue,

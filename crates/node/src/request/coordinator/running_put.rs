@@ -18,9 +18,11 @@ use atoll_protocol::ids::{DcIndex, NodeIndex, OperationId};
 use atoll_protocol::limits::Limit;
 use atoll_protocol::put::{Miss, PutEffect, PutInput, PutMachine, PutOutcome};
 use atoll_protocol::record::{CellBody, Record};
+use atoll_protocol::serial::{Proposal, Vote};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Acknowledged, Failure, Invalid, PeerNotice};
+use parking_lot::Mutex;
 
 use super::Target;
 use super::driver::{Machine, Operation, Run, Running};
@@ -30,7 +32,9 @@ use super::report::Subject;
 use super::request::PutParams;
 use super::timeline::{CallKind, CallOutcome};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::store::replica::{MintError, MintRequest, Minted, Minter, WriteOutcome};
+use crate::store::replica::{
+    MintError, MintRequest, Minted, Minter, Replica, StoredKey, WriteOutcome,
+};
 use crate::telemetry::counters::Counter;
 
 /// One put.
@@ -46,6 +50,8 @@ pub(super) struct PutOperation {
     is_deletion: bool,
     /// The record, once there is one. Set with the [`Run`] locked.
     minted: OnceLock<Minted>,
+    /// The proposal whose offer the record is, for a serial key. Its acknowledgements are votes.
+    proposal: Option<Arc<Mutex<Proposal>>>,
 }
 
 /// What changes beside the machine.
@@ -65,12 +71,32 @@ impl PutOperation {
         body: &CellBody,
     ) -> Self {
         let is_deletion = *body == CellBody::Tombstone;
-        Self { id, target, params, context, is_deletion, minted: OnceLock::new() }
+        Self { id, target, params, context, is_deletion, minted: OnceLock::new(), proposal: None }
+    }
+
+    /// The next offer of `proposal`.
+    pub(super) fn offering(
+        id: OperationId,
+        target: Target,
+        params: PutParams,
+        proposal: Arc<Mutex<Proposal>>,
+    ) -> Self {
+        Self {
+            proposal: Some(proposal),
+            ..Self::new(id, (target, params), Context::default(), &CellBody::Tombstone)
+        }
     }
 
     /// The same put as the operation `id`, for other owners.
     fn again(&self, id: OperationId, target: Target) -> Self {
-        Self { id, target, context: self.context.clone(), minted: OnceLock::new(), ..*self }
+        Self {
+            id,
+            target,
+            context: self.context.clone(),
+            minted: OnceLock::new(),
+            proposal: None,
+            ..*self
+        }
     }
 }
 
@@ -145,6 +171,10 @@ impl Operation for PutOperation {
             }
             PutEffect::WakeAt(at) => run.wake_at(at),
             PutEffect::Finish(Ok(outcome)) => run.answer(Ok(put.acknowledged(outcome))),
+            // A proposal plans its next offer itself.
+            PutEffect::Finish(Err(error)) if put.operation.proposal.is_some() => {
+                run.answer(Err(put_failure(error, target, put.operation.params.level)))
+            }
             PutEffect::Finish(Err(error)) => {
                 let PutParams { level, deadline, .. } = put.operation.params;
                 let (failure, first) = (put_failure(error, target, level), put.clone());
@@ -178,12 +208,57 @@ impl Operation for PutOperation {
 impl RunningPut {
     /// Has the own replica mint the record; everything else follows from that.
     pub(super) fn begin(self: &Arc<Self>, request: MintRequest) {
+        self.submit(|replica, key| replica.mint(key, request, self.clone()));
+    }
+
+    /// The same for the next offer of `proposal`.
+    pub(super) fn begin_offer(self: &Arc<Self>, proposal: Arc<Mutex<Proposal>>) {
+        self.submit(|replica, key| {
+            replica.offer(key, proposal, self.operation.params.deadline, self.clone())
+        });
+    }
+
+    /// Counts a vote on an offer. The first replica that knows a later term ends the count: waiting for a silent one would only
+    /// delay the next prepare.
+    pub(super) fn take_vote(
+        self: &Arc<Self>,
+        from: NodeIndex,
+        vote: Vote,
+        record: Option<&Record>,
+    ) {
+        let Some(proposal) = &self.operation.proposal else { return };
+        if let Vote::Ended(time) = vote {
+            // Otherwise a majority could go on in a term that this replica never takes.
+            self.coordinator
+                .inner
+                .replica
+                .frontiers()
+                .end_terms(self.operation.target.partition, time);
+        }
         let mut run = self.lock();
-        run.wake_at(request.deadline);
+        if !run.is_answered() {
+            proposal.lock().on_vote(vote, record);
+        }
+        if matches!(vote, Vote::Outvoted(_) | Vote::Ended(_))
+            && let Some(answer) = run.take_answer(None)
+        {
+            answer(Err(self.nothing_acked()));
+        }
+        // An outvoted record was stored, and needs no hint.
+        let input = match vote {
+            Vote::Granted | Vote::Outvoted(_) => PutInput::Acked { from },
+            Vote::Ended(_) | Vote::Abstained => PutInput::Failed { from },
+        };
+        self.handle(&mut run, input);
+    }
+
+    fn submit(self: &Arc<Self>, enqueue: impl FnOnce(&Replica, StoredKey) -> Result<(), Limit>) {
+        let mut run = self.lock();
+        run.wake_at(self.operation.params.deadline);
         self.set_timer(&mut run);
         drop(run);
         let stored = self.operation.target.stored.clone();
-        if let Err(limit) = self.coordinator.inner.replica.mint(stored, request, self.clone()) {
+        if let Err(limit) = enqueue(&self.coordinator.inner.replica, stored) {
             self.fail_unminted(&mut self.lock(), overloaded(limit));
         }
     }
@@ -313,6 +388,13 @@ impl Minter for RunningPut {
         }
         if !self.coordinator.admits_own(&self.operation.target) {
             return self.fail_unminted(&mut run, self.nothing_acked());
+        }
+        if minted.record.is_serial() {
+            let phase = minted
+                .record
+                .accepted()
+                .map_or(Counter::SerialPrepares, |_| Counter::SerialAccepts);
+            self.coordinator.inner.counters.increment(phase);
         }
         self.operation.minted.get_or_init(|| minted);
         self.coordinator.inner.operations.register(self.operation.id, self.clone());

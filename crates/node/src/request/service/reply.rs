@@ -15,6 +15,7 @@ use atoll_protocol::limits::Limit;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{CellBody, PIECE_BYTES_MAX, Record};
 use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::version::Context;
 use atoll_protocol::wire::{self, Acknowledged, CellMeta, Envelope, Failure, Reply};
 use bytes::{Bytes, BytesMut};
 use smallvec::SmallVec;
@@ -63,7 +64,7 @@ impl ReplyTo {
 
     /// Sends what a get of a key with this token has found.
     pub(super) fn found(self, answer: &GetAnswer, token: u64) {
-        let GetAnswer { record, answered, touched_at } = answer;
+        let GetAnswer { record, touched_at, .. } = answer;
         if record.encoded_len() > PIECE_BYTES_MAX {
             // A client that merges these siblings and puts the result gets to see the others.
             let answer = GetAnswer { record: record.piece(None), ..*answer };
@@ -72,8 +73,14 @@ impl ReplyTo {
         // Few records need a look at the clock.
         let expires = record.cells().any(|(_, cell)| cell.expires_at.is_some());
         let now = if expires { self.context.parts.deps.env.wall() } else { WallTime::default() };
-        let (cells, payload) = visible_cells(record, now.max(touched_at.unwrap_or(now)));
-        let context = record.context(token).encode();
+        self.found_at(answer, &record.context(token), now.max(touched_at.unwrap_or(now)));
+    }
+
+    /// Sends the values that have not expired at `now`.
+    pub(super) fn found_at(self, answer: &GetAnswer, context: &Context, now: WallTime) {
+        let GetAnswer { record, answered, .. } = answer;
+        let (cells, payload) = visible_cells(record, now);
+        let context = context.encode();
         self.send(&Reply::Get { context, cells, answered: *answered }, payload);
     }
 

@@ -68,6 +68,9 @@ impl DeletionMarks {
 
 /// When something of `record` is dead; `None` for never.
 pub(super) fn dead_from(record: &Record) -> Option<WallTime> {
+    if record.is_serial() && record.accepted().is_none() {
+        return Some(WallTime::from_micros(0));
+    }
     let from = record.cells().filter_map(|(_, cell)| match cell.body {
         CellBody::Tombstone => Some(WallTime::from_micros(0)),
         CellBody::Value(_) => cell.expires_at,

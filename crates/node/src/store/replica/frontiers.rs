@@ -27,6 +27,8 @@ pub struct Frontiers {
     stored: RwLock<BTreeMap<(KeyspaceId, Partition), Arc<PurgeFrontier>>>,
     /// By partition, the oldest first: every mint looks at those of its own.
     cuts: Mutex<BTreeMap<Partition, VecDeque<OpenCut>>>,
+    /// Up to when the terms of serial keys have ended in each partition.
+    ended: RwLock<BTreeMap<Partition, Timestamp>>,
 }
 
 /// A cut of a partition, and what was minted after it.
@@ -41,7 +43,7 @@ impl Frontiers {
     /// Those that the node had stored.
     pub fn new(stored: impl IntoIterator<Item = StoredFrontier>) -> Self {
         let stored = stored.into_iter().map(|(of, frontier)| (of, Arc::new(frontier))).collect();
-        Self { stored: RwLock::new(stored), cuts: Mutex::default() }
+        Self { stored: RwLock::new(stored), ..Self::default() }
     }
 
     /// The frontier that `key` lies under.
@@ -133,6 +135,27 @@ impl Frontiers {
         let cuts = self.cuts.lock();
         let cut = cuts.get(&partition)?.iter().find(|cut| cut.id == id)?;
         Some(cut.least.is_none_or(|least| least > timestamp))
+    }
+
+    /// Ends the terms of serial keys in `partition` up to `time`: the next write of each key prepares again.
+    pub fn end_terms(&self, partition: Partition, time: Timestamp) {
+        self.ended
+            .write()
+            .entry(partition)
+            .and_modify(|ended| *ended = time.max(*ended))
+            .or_insert(time);
+    }
+
+    /// Up to when the terms of `key` have ended, and the time of its frontier.
+    pub(super) fn term_floor(
+        &self,
+        key: &StoredKey,
+        partitions: Partitions,
+    ) -> (Timestamp, Timestamp) {
+        let purged =
+            self.of(key, partitions).map(|frontier| frontier.timestamp()).unwrap_or_default();
+        let ended = self.ended.read().get(&key.partition(partitions)).copied().unwrap_or_default();
+        (ended.max(purged), purged)
     }
 
     /// Notes that something was minted.

@@ -109,7 +109,13 @@ impl Inner {
             let page = self.engine.scan_some(range, limit, &takes);
             let page = page.map_err(|error| self.unread(&error))?;
             let entry = |(key, record): (Bytes, Bytes)| {
-                let digest = record_digest(&record);
+                let mut digest = record_digest(&record);
+                if keyspace.is_serial()
+                    && Record::decode(record.clone()).is_ok_and(|record| record.promise().is_some())
+                {
+                    // The cell may be undecided. A digest that no other replica lists makes the coordinator read the key with a get.
+                    digest ^= self.current.lock().incarnation.0;
+                }
                 let bytes = match told {
                     Told::Sizes => value_bytes(record, now)?,
                     _ if record.len() > PIECE_BYTES_MIN => None,

@@ -5,17 +5,12 @@ use std::sync::atomic::Ordering;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::time::MonoTime;
 
-use super::{ReadSource, Replica, ReplicaError};
+use super::{Inner, ReadSource, Replica, ReplicaError};
 
 impl Replica {
     /// Whether this replica answers reads.
     pub fn standing(&self) -> ServingState {
-        match self.inner.standing.load(Ordering::Acquire) {
-            of if of == ServingState::Undecided as u8 => ServingState::Undecided,
-            of if of == ServingState::Serving as u8 => ServingState::Serving,
-            of if of == ServingState::Unconfirmed as u8 => ServingState::Unconfirmed,
-            _ => ServingState::Filling,
-        }
+        self.inner.standing()
     }
 
     /// From now on answers reads, or not.
@@ -53,6 +48,17 @@ impl Replica {
             ServingState::Undecided | ServingState::Filling | ServingState::Unconfirmed => {
                 Err(ReplicaError::Filling)
             }
+        }
+    }
+}
+
+impl Inner {
+    pub(super) fn standing(&self) -> ServingState {
+        match self.standing.load(Ordering::Acquire) {
+            of if of == ServingState::Undecided as u8 => ServingState::Undecided,
+            of if of == ServingState::Serving as u8 => ServingState::Serving,
+            of if of == ServingState::Unconfirmed as u8 => ServingState::Unconfirmed,
+            _ => ServingState::Filling,
         }
     }
 }

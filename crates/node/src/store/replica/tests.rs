@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::{Incarnation, KeyspaceId};
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::purge::{PurgeFrontier, Trimmed};
-use atoll_protocol::record::{Cell, CellBody, Record};
+use atoll_protocol::record::{Cell, CellBody, Record, RoundId, Term};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partitions;
 use atoll_protocol::version::{Context, Dot, Timestamp};
-use atoll_storage::{Engine, Options, RealDisk};
+use atoll_storage::{Durability, Engine, Options, RealDisk};
 use bytes::Bytes;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
@@ -576,4 +577,28 @@ async fn a_refused_put_does_not_block_cuts_on_a_full_disk() {
     assert!(bench.replica.minted_durably(partition).await.is_err());
     bench.replica.write_refused().await;
     assert_eq!(bench.replica.minted_durably(partition).await.unwrap(), 1);
+}
+
+#[tokio::test]
+async fn a_vote_is_synced_under_periodic_durability() {
+    let options = Options { durability: Durability::Periodic, ..Options::default() };
+    let bench = Bench::with(TempDir::new().unwrap(), options);
+    bench.replica.set_standing(ServingState::Serving);
+    let syncs = || bench.replica.inner.engine.statistics().fsyncs;
+    let before = syncs();
+    bench.put(&key("plain"), b"v", blind(&key("plain"))).await;
+    assert_eq!(syncs(), before);
+
+    let term = Term { time: Timestamp(5), incarnation: Incarnation(99) };
+    let cell =
+        Cell { timestamp: Timestamp(6), expires_at: None, body: CellBody::Value("v".into()) };
+    let offers =
+        [Record::promising(term), Record::proposing(RoundId { term, counter: 1 }, cell, [])];
+    for (count, offer) in (1..).zip(offers) {
+        let (voted, ballot) = tokio::sync::oneshot::channel();
+        let key = StoredKey::new(KEYSPACE.to_serial(), b"k");
+        bench.replica.vote_then(key, offer.encode(), |ballot| voted.send(ballot).unwrap());
+        assert_eq!(ballot.await.unwrap().unwrap().0, atoll_protocol::serial::Vote::Granted);
+        assert_eq!(syncs(), before + count);
+    }
 }

@@ -137,7 +137,7 @@ impl Writer {
         if batch.is_empty() {
             return Ok(Ok(()));
         }
-        if self.store.options.durability != Durability::Periodic {
+        if self.store.options.durability != Durability::Periodic || batch.needs_sync() {
             return Ok(Err(batch));
         }
         let Some(log) = self.log.try_lock().filter(|open| self.has_room(&open.log)) else {
@@ -261,7 +261,9 @@ impl Writer {
             .health
             .settle(log.append(batches, count))
             .inspect_err(|_| self.unchecked_bytes_left.store(0, Ordering::Relaxed))?;
-        if store.options.durability == Durability::Fsync && !seeded_bug(Mutant::AckBeforeFsync) {
+        let needs_sync = store.options.durability == Durability::Fsync
+            || batches.iter().any(|batch| batch.needs_sync);
+        if needs_sync && !seeded_bug(Mutant::AckBeforeFsync) {
             self.log_sync.run(&log.plan_sync())?;
         }
         let bytes = appended.operations.len() as u64;

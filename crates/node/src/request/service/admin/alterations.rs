@@ -136,12 +136,13 @@ impl AdminService {
         }
         if view.keyspaces.by_name(&wanted.name).is_none()
             && view.dropped_keyspace(&wanted.name).is_none()
+            && view.keyspaces.by_id(wanted.id).is_none()
         {
             return Ok(wanted);
         }
         self.parts.check_versions(Feature::Keyspaces)?;
         let is_free = |definition: &Keyspace| match view.keyspaces.by_name(&definition.name) {
-            None => true,
+            None => view.keyspaces.by_id(definition.id).is_none(),
             // An earlier attempt has defined it, and not named it.
             Some(known) => known.id == definition.id && is_unnamed(&view.topology, known.id),
         };

@@ -3,7 +3,7 @@
 //! If an earlier, different definition has the name, the client is told the name that its own keyspace got.
 
 use atoll_protocol::ids::Name;
-use atoll_protocol::keyspace::{DEFAULT_RECORD_BYTES_MAX, Keyspace};
+use atoll_protocol::keyspace::{Conflict, DEFAULT_RECORD_BYTES_MAX, Keyspace};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::{GROUP_BYTES_MAX, Grouping};
 use atoll_protocol::topology::Topology;
@@ -14,18 +14,32 @@ use crate::cluster::state::ChangeError;
 use crate::request::service::keyspace_sync::METADATA;
 use crate::telemetry::conditions::ConditionKind;
 
+/// Whether a new keyspace is serial.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Ordinary,
+    Serial,
+}
+
 impl AdminService {
     pub(super) async fn create_keyspace(
         &self,
         request: KeyspaceRequest,
         grouping: Grouping,
+        kind: Kind,
         deadline: MonoTime,
     ) -> Result<Reply, Failure> {
         if grouping != Grouping::WholeKey {
             self.parts.check_versions(Feature::Scans)?;
         }
         let name = request.name.clone();
-        let wanted = self.definable(self.define(request, grouping)?, grouping)?;
+        let mut wanted = self.define(request, grouping)?;
+        if kind == Kind::Serial {
+            self.parts.check_versions(Feature::Serial)?;
+            wanted.conflict = Conflict::Lww;
+            wanted.id = wanted.derive_grouped_id(grouping).to_serial();
+        }
+        let wanted = self.definable(wanted, grouping)?;
         let (id, defined_as, own_name) = (wanted.id, wanted.name.clone(), wanted.own_name());
         let (cluster, called) = (self.parts.deps.cluster.clone(), name.clone());
         let changed = self.parts.deps.env.blocking(move || {

@@ -23,6 +23,7 @@ use super::grants::{hides_keyspaces, right_to, visible_to, without_names};
 use super::keyspace_sync::KeyspaceSync;
 use super::reply::ReplyTo;
 use super::reports::Reports;
+use create::Kind;
 
 use topology::Form;
 
@@ -88,10 +89,13 @@ impl AdminService {
             }
             Request::Explain { keyspace, key } => self.explain(keyspace, key, deadline, reply_to),
             Request::CreateKeyspace(request) => {
-                self.create(request, Grouping::WholeKey, deadline, reply_to);
+                self.create(request, Grouping::WholeKey, Kind::Ordinary, deadline, reply_to);
             }
             Request::CreateGroupedKeyspace(request, grouping) => {
-                self.create(request, grouping, deadline, reply_to);
+                self.create(request, grouping, Kind::Ordinary, deadline, reply_to);
+            }
+            Request::CreateSerialKeyspace(request, grouping) => {
+                self.create(request, grouping, Kind::Serial, deadline, reply_to);
             }
             Request::Fault(command) => self.fault(&command, reply_to),
             Request::Get(_)
@@ -100,6 +104,7 @@ impl AdminService {
             | Request::Put(_)
             | Request::TracedPut(..)
             | Request::Records(_)
+            | Request::Serial(_)
             | Request::Scan(_) => unreachable!("the client service executes data requests"),
         }
     }
@@ -170,12 +175,13 @@ impl AdminService {
         self: &Arc<Self>,
         request: KeyspaceRequest,
         grouping: Grouping,
+        kind: Kind,
         deadline: MonoTime,
         reply_to: ReplyTo,
     ) {
         let service = self.clone();
         let ask = async move {
-            let created = service.create_keyspace(request, grouping, deadline).await;
+            let created = service.create_keyspace(request, grouping, kind, deadline).await;
             created.unwrap_or_else(Reply::Failed)
         };
         reply_to.ask_all(ask, deadline, unknown());

@@ -11,9 +11,12 @@ use std::time::Duration;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::limits::Limit;
-use atoll_protocol::time::MonoTime;
+use atoll_protocol::serial::write_level;
+use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::version::Context;
 use atoll_protocol::wire::{
-    self, Class, Failure, Feature, GetRequest, Invalid, PutBody, PutRequest, Request,
+    self, Class, Failure, Feature, GetRequest, Invalid, PutBody, PutRequest, Reply, Request,
+    SerialRequest,
 };
 use bytes::Bytes;
 
@@ -111,6 +114,7 @@ impl ClientService {
         let refused = overloaded(Limit::OperationsInflight);
         let asked = match request {
             Request::Put(put) => RequestKind::Put(put.level),
+            Request::Serial(serial) => RequestKind::Put(write_level(serial.level)),
             Request::Get(get) | Request::Touch(get, _) => RequestKind::Get(get.level),
             _ => return None,
         };
@@ -136,6 +140,7 @@ impl ClientService {
             Request::Get(get) => self.get(get, None, params, reply_to),
             Request::Touch(get, ttl) => self.touch(get, ttl, params, reply_to),
             Request::Put(put) => self.put_for(put, payload, params, reply_to),
+            Request::Serial(serial) => self.change(serial, payload, params, reply_to),
             Request::Scan(scan) => self.scan(scan, params, reply_to),
             Request::Records(records) => self.records(records, params, reply_to),
             request => self.admin.execute(request, params.deadline, reply_to),
@@ -180,13 +185,52 @@ impl ClientService {
         let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
         let get = Get { target, level: get.level, local, at_least, ttl, deadline, arrival };
         let (asked, service) = (RequestKind::Get(get.level), self.clone());
+        let (is_serial, is_decided) = (get.target.keyspace.id.is_serial(), get.is_linearizable());
         self.parts.coordinator.get(get, move |result| {
             service.parts.record_latency(asked, arrival.at, result.as_ref().err());
             match result {
+                Ok(found) if is_serial => {
+                    // This node's clock must not hide a value that was decided to be live.
+                    let now = if is_decided {
+                        WallTime::default()
+                    } else {
+                        service.parts.deps.env.wall()
+                    };
+                    reply_to.found_at(
+                        &found,
+                        &Context::serial(token, found.record.timestamp_max()),
+                        now,
+                    );
+                }
                 Ok(found) => reply_to.found(&found, token),
                 Err(failure) => reply_to.fail(failure),
             }
         });
+    }
+
+    /// Begins a conditional write or an addition.
+    fn change(
+        &self,
+        request: SerialRequest,
+        value: Bytes,
+        params: RequestParams,
+        reply_to: ReplyTo,
+    ) {
+        self.busy.extend(params.arrival.at);
+        let (asked, parts) = (RequestKind::Put(write_level(request.level)), self.parts.clone());
+        self.puts.change(
+            request,
+            value,
+            params,
+            None,
+            Box::new(move |result| {
+                parts.record_latency(asked, params.arrival.at, result.as_ref().err());
+                match result {
+                    Ok(decided) => reply_to.send(&Reply::Serial(decided.reply), Bytes::new()),
+                    Err(failure) => reply_to.fail(failure),
+                }
+            }),
+        );
     }
 
     /// Begins the put of a client.

@@ -102,6 +102,8 @@ impl ClientService {
             range.start = range.start.max(cursor.place.to_vec());
         }
         let items_max = if items_max == 0 { ITEMS_DEFAULT } else { items_max.min(ITEMS_MAX) };
+        let level =
+            if keyspace.id.is_serial() { atoll_protocol::serial::read_level(level) } else { level };
         let scan = Scan {
             keyspace,
             range,

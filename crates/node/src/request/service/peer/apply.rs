@@ -48,6 +48,9 @@ impl PeerService {
         if !incoming.relay_to.is_empty() {
             self.relay(&incoming);
         }
+        if incoming.keyspace.is_serial() {
+            return self.on_offer(incoming, span);
+        }
         let service = self.clone();
         if !incoming.relay_to.is_empty() && seeded_bug(Mutant::RelayAcksBeforeWrite) {
             let (operation, outcome) = (incoming.operation, ApplyOutcome::Durable);
@@ -169,7 +172,11 @@ impl PeerService {
         planned: Epoch,
     ) -> Result<(), ReplicaError> {
         let (key, request) = self.admitted_key(keyspace, key, planned)?;
-        self.parts.deps.replica.apply_for_request(key, record).await?;
+        if keyspace.is_serial() {
+            self.parts.deps.replica.confirm(key, record).await?;
+        } else {
+            self.parts.deps.replica.apply_for_request(key, record).await?;
+        }
         self.check_admitted(request)
     }
 

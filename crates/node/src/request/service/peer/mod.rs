@@ -3,6 +3,7 @@
 mod introductions;
 mod gossip;
 mod range;
+mod serial;
 mod apply;
 mod cancelled;
 
@@ -26,7 +27,7 @@ use tokio::sync::oneshot;
 use super::ServiceParts;
 use super::keyspace_sync::KeyspaceSync;
 use super::params::RequestParams;
-use super::put::{Origin, PutRouter};
+use super::put::{Forwarded, Origin, PutRouter};
 use super::reports::Reports;
 use crate::cluster::net::{PeerLink, Peers};
 use crate::deps::Deps;
@@ -152,6 +153,9 @@ impl PeerService {
             PeerNotice::Applied { operation, outcome } => {
                 self.parts.coordinator.operations().on_applied(from.peer, operation, outcome);
             }
+            PeerNotice::Voted { operation, vote } => {
+                self.parts.coordinator.operations().on_voted(from.peer, operation, vote, payload);
+            }
             PeerNotice::Gossip(gossip) => self.hear_gossip(from, epoch, gossip),
             PeerNotice::Cancel { request } => self.cancelled.note(from.id, request),
         }
@@ -212,9 +216,7 @@ impl PeerService {
             PeerRequest::Extend { keyspace, key, before } => {
                 return repaired(self.extend(keyspace, &key, payload, before, planned).await);
             }
-            PeerRequest::Tree(request) => {
-                return self.answer_on_trees(from, request, payload).await;
-            }
+            PeerRequest::Tree(tree) => return self.answer_on_trees(from, tree, payload).await,
             PeerRequest::Ballot(ballot) => return self.answer_on_epochs(Some(ballot)).await,
             PeerRequest::Topology => return self.answer_on_epochs(None).await,
             PeerRequest::Range(request) => return self.list(request, deadline, planned).await,
@@ -225,6 +227,10 @@ impl PeerService {
             PeerRequest::Forward { request, local } => {
                 let params = RequestParams { local, ..params };
                 self.put_for_peer(from, request, payload, params, planned).await
+            }
+            PeerRequest::Propose { request, keyspace, hops } => {
+                let by = Forwarded { keyspace, hops };
+                return self.propose(from, request, payload, by, params, planned).await;
             }
             PeerRequest::TracedRead { .. } | PeerRequest::TracedForward { .. } => {
                 unreachable!("the trace was split off")
@@ -244,9 +250,7 @@ impl PeerService {
             }
             PeerRequest::Revocations { lists } => self.reports.revoke(&lists).await,
             PeerRequest::Moves(request) => PeerReply::Moves(self.parts.moves.answer(request).await),
-            PeerRequest::Scale(request) => {
-                PeerReply::Scale(self.parts.scaling.answer(request).await)
-            }
+            PeerRequest::Scale(scale) => PeerReply::Scale(self.parts.scaling.answer(scale).await),
             PeerRequest::Listeners => PeerReply::Listeners(self.reports.own_listeners()),
             PeerRequest::Probe => PeerReply::Noted,
             PeerRequest::Reach(node) => PeerReply::Reached(self.parts.changes.reaches(node).await),

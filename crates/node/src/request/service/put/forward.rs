@@ -12,24 +12,18 @@ use std::time::Duration;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::limits::Limit;
 use atoll_protocol::put::Liveness;
-use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{
     Acknowledged, Failure, Feature, Invalid, PeerReply, PeerRequest, PutRequest,
 };
 use bytes::Bytes;
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
 
 use super::PutRouter;
 use crate::cluster::net::CallError;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::request::coordinator::{Answer, Coordinator, Target, overloaded};
+use crate::request::coordinator::{Answer, Target, overloaded};
 use crate::request::service::params::RequestParams;
 use crate::telemetry::{Span, SpanKind};
-
-/// A peer that was heard so recently gets a put without a probe. If it has just died, the put is like one that was in flight.
-const HEARD_WITHIN: Duration = Duration::from_millis(10);
 
 impl PutRouter {
     pub(super) async fn forward(
@@ -53,7 +47,9 @@ impl PutRouter {
             Some(span) => PeerRequest::TracedForward { trace: span.context(), request: put, local },
         };
         let mut candidates = self.forward_candidates(&target, local);
-        while let Some(node) = self.next_candidate(&mut candidates, deadline).await {
+        while let Some(node) =
+            self.parts.coordinator.next_candidate(&mut candidates, deadline).await
+        {
             if self.parts.deps.peers.is_full(node) {
                 is_any_full = true;
                 continue;
@@ -98,36 +94,6 @@ impl PutRouter {
         }
         let dc = target.view.dc_name(local).cloned();
         answer(Err(Failure::Unavailable { level, dc, needed: 1, alive: 0 }));
-    }
-
-    /// Takes the next candidate off the list: the first one if it shows that it is alive, otherwise the first to answer a probe.
-    async fn next_candidate(
-        &self,
-        candidates: &mut Vec<NodeIndex>,
-        deadline: MonoTime,
-    ) -> Option<NodeIndex> {
-        let Deps { env, peers, .. } = &self.parts.deps;
-        let (first, now) = (*candidates.first()?, env.mono());
-        let is_heard = now.since(peers.last_heard(first)) <= HEARD_WITHIN;
-        if candidates.len() == 1 || is_heard || seeded_bug(Mutant::ForwardedToSilent) {
-            return Some(candidates.remove(0));
-        }
-        let probe = |node| async move {
-            let answer = peers.call(node, &PeerRequest::Probe, Bytes::new(), deadline).await;
-            // A full outbox is reported as such.
-            (answer.is_ok() || peers.is_full(node)).then_some(node)
-        };
-        let mut probes = FuturesUnordered::from_iter([probe(first)]);
-        let patience = Coordinator::patience_with(peers.rtt(first)).min(deadline.since(now) / 4);
-        let mut alive = env.until(now.after(patience), probes.next()).await.flatten().flatten();
-        if alive.is_none() {
-            probes.extend(candidates.iter().skip(1).copied().map(probe));
-        }
-        while alive.is_none() {
-            alive = probes.next().await?;
-        }
-        candidates.retain(|node| Some(*node) != alive);
-        alive
     }
 
     /// Live replicas, nearest first. A replica of another datacenter coordinates only when the local one has none

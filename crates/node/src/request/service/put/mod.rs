@@ -1,6 +1,7 @@
 //! Validates a put, and either coordinates it on this node or forwards it to a replica.
 
 mod forward;
+mod serial;
 
 use std::sync::Arc;
 
@@ -15,6 +16,8 @@ use super::check::{check_context, check_key, check_session, check_size};
 use super::params::RequestParams;
 use crate::request::coordinator::{Answer, Put, Target};
 use crate::store::replica::Expiry;
+
+pub(super) use serial::Forwarded;
 
 /// Who sent a put. One that was forwarded is forwarded again only if the owners have changed since: each time by a later epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +59,9 @@ impl PutRouter {
             Ok(checked) => checked,
             Err(invalid) => return answer(Err(invalid.into())),
         };
+        if target.keyspace.id.is_serial() {
+            return self.put_serial(target, &put, value, params, answer);
+        }
         let own = self.parts.deps.cluster.own();
         let is_replica = target.replicas.is_complete(own);
         let is_passed_on = origin == Origin::Client && self.has_better_coordinator(&target);

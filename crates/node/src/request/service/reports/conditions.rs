@@ -4,6 +4,7 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Condition, ConditionsReport, PeerReply, PeerRequest, Reply};
 
 use super::{NodeAnswer, Reports};
+use crate::telemetry::conditions::ConditionKind;
 
 impl Reports {
     /// The conditions of every node. A released node does not know the question: that is no trouble.
@@ -30,6 +31,20 @@ impl Reports {
             certificates.warn();
         }
         self.parts.changes.report_losses();
+        self.report_collisions();
         self.parts.deps.conditions.list()
+    }
+
+    fn report_collisions(&self) {
+        let (view, conditions) = (self.parts.deps.cluster.view(), &self.parts.deps.conditions);
+        match view.keyspaces.collisions().find(|(first, _)| view.keyspace(first).is_some()) {
+            None => conditions.clear(ConditionKind::KeyspaceIdShared, ""),
+            Some((first, second)) => {
+                let detail = format!(
+                    "keyspaces `{first}` and `{second}` have the same id, and share their data; export it, load it into new keyspaces with other names, and drop `{first}`"
+                );
+                conditions.raise(ConditionKind::KeyspaceIdShared, "", detail);
+            }
+        }
     }
 }

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::super::{MintRequest, Minter, ReplicaError, StoredKey, deletions};
-use super::Image;
+use super::{Image, OfferJob, VoteJob};
 
 /// Called by the stripe with the outcome of an apply. It must not wait for anything.
 pub(in crate::store::replica) type Then = Box<dyn FnOnce(Result<Applied, ReplicaError>) + Send>;
@@ -30,6 +30,10 @@ pub(in crate::store::replica) enum Job {
     },
     /// A record from another node.
     Apply { key: StoredKey, record: Bytes, admission: Admission, then: Then },
+    /// An offer of this node for a serial key.
+    Offer { key: StoredKey, job: OfferJob },
+    /// A vote on a record of a serial key.
+    Vote { key: StoredKey, job: VoteJob },
     /// The last counter minted in a partition, once it is durable.
     Cut { partition: Partition, cut: oneshot::Sender<u64> },
     /// Forget something of the record of a key, as far as the frontier allows.
@@ -68,16 +72,22 @@ impl Job {
     /// The key whose record it may need.
     pub(super) fn key(&self) -> Option<&StoredKey> {
         match self {
-            Self::Mint { key, .. } | Self::Apply { key, .. } | Self::Purge { key, .. } => Some(key),
+            Self::Mint { key, .. }
+            | Self::Apply { key, .. }
+            | Self::Purge { key, .. }
+            | Self::Offer { key, .. }
+            | Self::Vote { key, .. } => Some(key),
             Self::Cut { .. } | Self::Retry { .. } => None,
         }
     }
 
     pub(in crate::store::replica) fn partition(&self, partitions: Partitions) -> Partition {
         match self {
-            Self::Mint { key, .. } | Self::Apply { key, .. } | Self::Purge { key, .. } => {
-                key.partition(partitions)
-            }
+            Self::Mint { key, .. }
+            | Self::Apply { key, .. }
+            | Self::Purge { key, .. }
+            | Self::Offer { key, .. }
+            | Self::Vote { key, .. } => key.partition(partitions),
             Self::Cut { partition, .. } => *partition,
             // It goes to every stripe.
             Self::Retry { .. } => Partition(0),

@@ -24,6 +24,7 @@ mod image;
 mod not_minted;
 mod overlap;
 mod purge;
+mod serial;
 mod space;
 mod write;
 
@@ -34,8 +35,9 @@ use std::time::Duration;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
 use atoll_protocol::record::Record;
-use atoll_protocol::time::WallTime;
+use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partition;
+use atoll_storage::Purpose;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
@@ -55,6 +57,7 @@ use overlap::Overlap;
 
 pub use draft::Applied;
 pub(super) use draft::{Admission, Forget, Job, Then};
+pub(super) use serial::{OfferJob, Sender, VoteJob};
 
 /// Jobs in one batch: 256 records of 10 KiB are 2.5 MiB of log, a few milliseconds of disk.
 const BATCH_JOBS_MAX: usize = 256;
@@ -187,6 +190,8 @@ impl Stripe {
                     Err(error) => then(Err(error)),
                 }
             }
+            Job::Offer { key, job } => return self.begin_offer(draft, key, job),
+            Job::Vote { key, job } => return self.begin_vote(draft, key, job),
             Job::Cut { partition, cut } => self.cut(draft, partition, cut),
             Job::Retry { done } => self.write_again(draft, done),
             Job::Purge { key, frontier, what, purged } => {
@@ -203,23 +208,34 @@ impl Stripe {
         None
     }
 
+    /// Whether there is time and space to mint a record of `key`.
+    fn may_mint(
+        &self,
+        key: &StoredKey,
+        purpose: Purpose,
+        deadline: MonoTime,
+    ) -> Result<(), MintError> {
+        let expired = self.inner.env.mono() >= deadline;
+        if expired && !seeded_bug(Mutant::ExpiredPutApplied) {
+            return Err(MintError::Expired);
+        }
+        if !self.admits(purpose) {
+            return Err(MintError::Storage { detail: space::DISK_FULL.to_owned() });
+        }
+        if self.unwritten.len() >= UNWRITTEN_KEYS_MAX && !self.unwritten.contains_key(key) {
+            let detail = "the disk refuses writes".to_owned();
+            return Err(MintError::Storage { detail });
+        }
+        Ok(())
+    }
+
     fn mint(
         &self,
         draft: &mut Draft,
         key: StoredKey,
         request: &MintRequest,
     ) -> Result<Minted, NotMinted> {
-        let expired = self.inner.env.mono() >= request.deadline;
-        if expired && !seeded_bug(Mutant::ExpiredPutApplied) {
-            return Err(MintError::Expired.into());
-        }
-        if !self.admits(space::purpose_of_put(&request.body)) {
-            return Err(MintError::Storage { detail: space::DISK_FULL.to_owned() }.into());
-        }
-        if self.unwritten.len() >= UNWRITTEN_KEYS_MAX && !self.unwritten.contains_key(&key) {
-            let detail = "the disk refuses writes".to_owned();
-            return Err(MintError::Storage { detail }.into());
-        }
+        self.may_mint(&key, space::purpose_of_put(&request.body), request.deadline)?;
         let unread = seeded_bug(Mutant::OnlyNewCellShipped) && !draft.writes.contains_key(&key);
         let current = if unread {
             Ok(Record::empty(request.conflict))
@@ -296,7 +312,8 @@ impl Stripe {
             Admission::Frontier | Admission::Before(_) => self.strip(draft, &key, &mut incoming)?,
             Admission::Unchecked => Applied::Joined,
         };
-        if applied != Applied::Joined && incoming.cells().next().is_none() {
+        if applied != Applied::Joined && incoming.cells().next().is_none() && !incoming.is_serial()
+        {
             return Ok(applied);
         }
         let purpose = self.purpose_of(&key, &incoming);
@@ -369,7 +386,7 @@ impl Stripe {
     /// Counts a pair of an `lww` keyspace of which one write disappears without having been seen by the other: the
     /// incoming one is older than what is stored.
     fn count_lww_loser(&self, stored: &Record, incoming: &Record) {
-        let is_lww = incoming.conflict() == Conflict::Lww;
+        let is_lww = incoming.conflict() == Conflict::Lww && !incoming.is_serial();
         let is_other = stored != incoming && !stored.is_empty();
         if is_lww && is_other && incoming.timestamp_max() <= stored.timestamp_max() {
             self.inner.counters.increment(Counter::LwwWritesDropped);

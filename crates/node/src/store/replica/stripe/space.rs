@@ -40,7 +40,10 @@ impl Stripe {
     /// The purpose of storing `record`, which came from another node.
     pub(super) fn purpose_of(&self, key: &StoredKey, record: &Record) -> Purpose {
         let newest = record.cells().map(|(_, cell)| cell).max_by_key(|cell| cell.timestamp);
-        let Some(newest) = newest else { return Purpose::Store };
+        let Some(newest) = newest else {
+            // The delete of a serial key may need a promise first.
+            return if record.is_serial() { Purpose::Tombstone } else { Purpose::Store };
+        };
         if newest.body == CellBody::Tombstone {
             return Purpose::Tombstone;
         }

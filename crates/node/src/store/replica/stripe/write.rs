@@ -103,6 +103,10 @@ impl Stripe {
                 batch.delete(key.as_bytes());
                 continue;
             };
+            // Gets count stored serial records as votes, so copies are synced too.
+            if image.record().is_serial() && !seeded_bug(Mutant::VoteBeforeSync) {
+                batch.require_sync();
+            }
             if is_whole
                 && seeded_bug(Mutant::DeleteDropsRecord)
                 && image.record().cells().all(|(_, cell)| cell.body == CellBody::Tombstone)

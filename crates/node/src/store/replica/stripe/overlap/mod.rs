@@ -57,7 +57,9 @@ impl Stripe {
                 Some(job) = self.jobs.recv(), if has_room => job,
             };
             let waits = match &job {
-                Job::Mint { key, .. } if is_free(key) => self.begin(&mut next, job),
+                Job::Mint { key, .. } | Job::Offer { key, .. } if is_free(key) => {
+                    self.begin(&mut next, job)
+                }
                 _ => Some(job),
             };
             self.taken.extend(waits);

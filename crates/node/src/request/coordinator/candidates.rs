@@ -1,0 +1,51 @@
+//! Chooses the node that a write is forwarded to. A write cannot be sent twice, so that node must first show that it is alive.
+
+use std::time::Duration;
+
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::PeerRequest;
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+
+use super::{Coordinator, Inner};
+use crate::mutants::{Mutant, seeded_bug};
+
+/// A peer that was heard so recently gets a put without a probe. If it has just died, the put is like one that was in flight.
+const HEARD_WITHIN: Duration = Duration::from_millis(10);
+
+impl Coordinator {
+    /// Takes the next candidate off the list: the first one if it shows that it is alive, otherwise the first to answer a probe.
+    pub(crate) async fn next_candidate(
+        &self,
+        candidates: &mut Vec<NodeIndex>,
+        deadline: MonoTime,
+    ) -> Option<NodeIndex> {
+        let Inner { env, peers, cluster, .. } = &*self.inner;
+        let (first, now) = (*candidates.first()?, env.mono());
+        let is_heard = first == cluster.own() || now.since(peers.last_heard(first)) <= HEARD_WITHIN;
+        if candidates.len() == 1 || is_heard || seeded_bug(Mutant::ForwardedToSilent) {
+            return Some(candidates.remove(0));
+        }
+        let probe = |node| async move {
+            if node == cluster.own() {
+                return Some(node);
+            }
+            let answer = peers.call(node, &PeerRequest::Probe, Bytes::new(), deadline).await;
+            // A full outbox is reported as such.
+            (answer.is_ok() || peers.is_full(node)).then_some(node)
+        };
+        let mut probes = FuturesUnordered::from_iter([probe(first)]);
+        let patience = Coordinator::patience_with(peers.rtt(first)).min(deadline.since(now) / 4);
+        let mut alive = env.until(now.after(patience), probes.next()).await.flatten().flatten();
+        if alive.is_none() {
+            probes.extend(candidates.iter().skip(1).copied().map(probe));
+        }
+        while alive.is_none() {
+            alive = probes.next().await?;
+        }
+        candidates.retain(|node| Some(*node) != alive);
+        alive
+    }
+}

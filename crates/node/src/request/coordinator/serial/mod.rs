@@ -1,0 +1,62 @@
+//! Requests for serial keys (`protocol::serial`).
+//!
+//! ```text
+//! change ─▶ route.rs ─this node─▶ queue.rs ─batch─▶ propose.rs ─each offer─▶ running_put.rs
+//!    ▲          └─▶ another replica
+//! read.rs: a get whose result is not settled
+//! ```
+//!
+//! Invariants
+//! - Safety does not depend on which replica proposes. Routing only avoids prepares and contention.
+//! - A change goes to a second proposer only after the first has answered that it had no effect.
+
+mod read;
+mod route;
+mod propose;
+mod queue;
+
+use atoll_protocol::quorum::Level;
+use atoll_protocol::record::Record;
+use atoll_protocol::serial::Change;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::SerialReply;
+use bytes::Bytes;
+
+use super::slots::OperationSlot;
+use super::{Answer, Target};
+use crate::telemetry::Arrival;
+
+pub(super) use queue::SerialKeys;
+
+/// A change of a serial key.
+pub struct SerialChange {
+    /// The key.
+    pub target: Target,
+    /// Raised to at least `QUORUM`.
+    pub level: Level,
+    /// What to do.
+    pub change: Change,
+    /// Its value.
+    pub value: Bytes,
+    /// How often it has been forwarded.
+    pub hops: u8,
+    /// When the client stops waiting; at most `purge_after` from now, because a purge forgets which rounds took effect.
+    pub deadline: MonoTime,
+    /// When it came, and its trace.
+    pub arrival: Arrival,
+}
+
+/// The result of a change.
+pub struct Decided {
+    /// What the client is told.
+    pub reply: SerialReply,
+    /// The key after the change, if the change returns it.
+    pub record: Option<Record>,
+}
+
+/// An admitted change.
+struct Pending {
+    request: SerialChange,
+    answer: Answer<Decided>,
+    _slot: OperationSlot,
+}

@@ -1,0 +1,200 @@
+//! Drives the proposals of one key: each offer is sent and counted like a put, under the latest topology.
+//!
+//! Invariant: after a cell with a change was offered, the only failure is `Unknown`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_protocol::record::Record;
+use atoll_protocol::serial::{Action, Decision, Next, Proposal};
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::version::Context;
+use atoll_protocol::wire::{Acknowledged, Failure, Invalid, QuorumKind, SerialReply};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use super::{Decided, Pending};
+use crate::request::coordinator::request::PutParams;
+use crate::request::coordinator::running_put::{PutOperation, RunningPut};
+use crate::request::coordinator::{Coordinator, Target};
+use crate::telemetry::Arrival;
+use crate::telemetry::counters::Counter;
+
+/// What a phase takes besides the round trip: a sync at each end. It doubles with each pause.
+const SYNC_TIME: Duration = Duration::from_millis(2);
+
+/// Doublings at most, which give 128 ms.
+const DOUBLINGS_MAX: u32 = 6;
+
+impl Coordinator {
+    /// Proposes a change at this node, behind those that wait for its key.
+    pub(super) fn propose(&self, pending: Pending) {
+        let Some(mut turn) = self.inner.serial.push(pending) else { return };
+        let this = self.clone();
+        self.inner.tasks.spawn_until_stopped("propose", async move {
+            while let Some(batch) = turn.next_batch() {
+                this.decide(batch).await;
+            }
+        });
+    }
+
+    async fn decide(&self, mut batch: Vec<Pending>) {
+        let now = self.inner.env.mono();
+        for late in batch.extract_if(.., |pending| pending.request.deadline <= now) {
+            (late.answer)(Err(Failure::Deadline {
+                level: late.request.level,
+                dc: None,
+                needed: 1,
+                answered: 0,
+            }));
+        }
+        let Some((proposal, target, params)) = self.plan(&batch, now) else { return };
+        let proposal = Arc::new(Mutex::new(proposal));
+        match self.run_proposal(&proposal, &target, params).await {
+            Ok((decisions, acked)) => {
+                self.inner.counters.add(Counter::SerialChanges, batch.len() as u64);
+                batch
+                    .into_iter()
+                    .zip(decisions)
+                    .for_each(|(pending, decision)| answer(pending, decision, acked));
+            }
+            Err(failure) if proposal.lock().abandon() => {
+                for Pending { request, answer, .. } in batch {
+                    answer(Err(match &failure {
+                        _ if request.change.action == Action::Read => not_applied(failure.clone()),
+                        Failure::Unknown { .. } => failure.clone(),
+                        _ => {
+                            Failure::Unknown { level: params.level, dc: None, needed: 1, acked: 0 }
+                        }
+                    }));
+                }
+            }
+            Err(failure) => batch
+                .into_iter()
+                .for_each(|pending| self.pass_on(pending, not_applied(failure.clone()))),
+        }
+    }
+
+    /// One proposal for all of `batch`, which runs until the latest deadline; `None` if it is empty.
+    fn plan(&self, batch: &[Pending], now: MonoTime) -> Option<(Proposal, Target, PutParams)> {
+        let requests = || batch.iter().map(|pending| &pending.request);
+        let last = requests().max_by_key(|request| request.deadline)?;
+        let params = PutParams {
+            level: last.level,
+            local: self.inner.cluster.own_dc(),
+            quorum: QuorumKind::Strict,
+            deadline: last.deadline,
+            arrival: Arrival {
+                at: now,
+                trace: requests().find_map(|request| request.arrival.trace),
+            },
+        };
+        let changes = requests().map(|request| (request.change, request.value.clone())).collect();
+        Some((Proposal::new(changes), last.target.clone(), params))
+    }
+
+    /// Makes offers until the changes are decided; their decisions, and the number of votes.
+    async fn run_proposal(
+        &self,
+        proposal: &Arc<Mutex<Proposal>>,
+        target: &Target,
+        mut params: PutParams,
+    ) -> Result<(Vec<Decision>, u16), Failure> {
+        let (env, mut pauses) = (&self.inner.env, 0);
+        loop {
+            let counted = self
+                .begin_offer(proposal, target, params)?
+                .await
+                .unwrap_or_else(|_| Err(self.stopping()));
+            if counted.is_ok() {
+                proposal.lock().on_majority();
+            }
+            let next = proposal.lock().advance();
+            params.arrival.at = env.mono();
+            let (failure, is_contended) = match (next, counted) {
+                (Next::Decided(decisions), counted) => {
+                    return Ok((decisions, counted.map_or(0, |votes| votes.acked)));
+                }
+                (_, Ok(_)) => continue,
+                (
+                    next @ (Next::Offer | Next::Retry | Next::Yield),
+                    Err(failure @ Failure::Unknown { .. }),
+                ) => (failure, next == Next::Yield),
+                (_, Err(failure)) => return Err(failure),
+            };
+            let mut pause = env.jitter(SYNC_TIME * (1 << pauses));
+            if is_contended {
+                self.inner.counters.increment(Counter::SerialContentions);
+                self.inner.serial.note_contended(target.stored.token(), params.arrival.at);
+                let round_trips = target
+                    .replicas
+                    .nodes
+                    .iter()
+                    .filter_map(|(node, _)| self.inner.peers.rtt(*node));
+                pause += round_trips.max().unwrap_or_default();
+            }
+            (params.arrival.at, pauses) =
+                (params.arrival.at.after(pause), DOUBLINGS_MAX.min(pauses + 1));
+            if params.arrival.at >= params.deadline {
+                return Err(failure);
+            }
+            env.sleep(pause).await;
+        }
+    }
+
+    /// Begins the next offer. The receiver gets the result of the count.
+    fn begin_offer(
+        &self,
+        proposal: &Arc<Mutex<Proposal>>,
+        first: &Target,
+        params: PutParams,
+    ) -> Result<oneshot::Receiver<Result<Acknowledged, Failure>>, Failure> {
+        let view = self.inner.cluster.view();
+        if view.topology.is_dropped_since(first.keyspace.id, first.planned()) {
+            return Err(Invalid::UnknownKeyspace { name: first.keyspace.name.clone() }.into());
+        }
+        let target = match Arc::ptr_eq(&view, &first.view) {
+            true => first.clone(),
+            false => {
+                Target::at((view, first.keyspace.clone()), first.key.clone(), first.stored.clone())
+            }
+        };
+        if !target.replicas.is_complete(self.inner.cluster.own()) {
+            return Err(self.not_serving("the key has moved to other nodes"));
+        }
+        self.has_room(&target, params.level, params.local)?;
+        let (slot, machine) = (self.enter()?, self.admit_put(&target, &params)?);
+        let (sender, counted) = oneshot::channel();
+        let operation = PutOperation::offering(
+            self.inner.operations.next_id(),
+            target,
+            params,
+            proposal.clone(),
+        );
+        let answer = Box::new(move |result| drop(sender.send(result)));
+        RunningPut::new(self.clone(), slot, operation, machine, answer)
+            .begin_offer(proposal.clone());
+        Ok(counted)
+    }
+}
+
+fn answer(
+    Pending { request, answer, .. }: Pending,
+    Decision { outcome, cell, round }: Decision,
+    acked: u16,
+) {
+    let context = Context::serial(request.target.stored.binding(), cell.timestamp);
+    let acknowledged = Acknowledged { context: context.encode(), siblings: 1, acked, held: 0 };
+    let record = request.change.action.returns_cell().then(|| Record::proposing(round, cell, []));
+    answer(Ok(Decided { reply: SerialReply { outcome, acknowledged }, record }));
+}
+
+/// `failure` for a change that is known to have had no effect.
+pub(super) fn not_applied(failure: Failure) -> Failure {
+    match failure {
+        Failure::Unknown { level, dc, needed, acked } => {
+            Failure::Deadline { level, dc, needed, answered: acked }
+        }
+        other => other,
+    }
+}

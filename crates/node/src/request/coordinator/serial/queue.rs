@@ -1,0 +1,97 @@
+//! The serial keys that this node is proposing for, with the changes that wait, and the keys that it has lost to other proposers.
+//!
+//! Invariant: a key has a queue exactly while one [`Turn`] exists for it. Queues are bounded by the operation slots.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::token::Token;
+use parking_lot::Mutex;
+
+use super::Pending;
+use crate::store::replica::StoredKey;
+
+/// Changes in one round: a stripe applies them in well under a millisecond.
+const ROUND_CHANGES_MAX: usize = 1_024;
+
+/// For how long the changes of a contended key go to one proposer for all datacenters: dozens of round trips between them.
+const CONTENDED_FOR: Duration = Duration::from_secs(5);
+
+/// Contended keys that are remembered, 16 bytes each.
+const CONTENDED_MAX: usize = 4_096;
+
+type Queues = Arc<Mutex<BTreeMap<StoredKey, VecDeque<Pending>>>>;
+
+#[derive(Default)]
+pub(in crate::request::coordinator) struct SerialKeys {
+    queues: Queues,
+    contended_until: Mutex<BTreeMap<Token, MonoTime>>,
+}
+
+/// The right to propose for one key.
+pub(super) struct Turn {
+    queues: Queues,
+    /// `None` once the queue was removed.
+    key: Option<StoredKey>,
+}
+
+impl SerialKeys {
+    /// Queues a change. Returns the turn if no proposal runs for its key.
+    pub(super) fn push(&self, pending: Pending) -> Option<Turn> {
+        match self.queues.lock().entry(pending.request.target.stored.clone()) {
+            Entry::Occupied(mut queue) => {
+                queue.get_mut().push_back(pending);
+                None
+            }
+            Entry::Vacant(vacant) => {
+                let key = Some(vacant.key().clone());
+                vacant.insert([pending].into());
+                Some(Turn { queues: self.queues.clone(), key })
+            }
+        }
+    }
+
+    pub(super) fn note_contended(&self, token: Token, now: MonoTime) {
+        let mut contended = self.contended_until.lock();
+        if contended.len() >= CONTENDED_MAX {
+            contended.clear();
+        }
+        contended.insert(token, now.after(CONTENDED_FOR));
+    }
+
+    pub(super) fn is_contended(&self, token: Token, now: MonoTime) -> bool {
+        self.contended_until.lock().get(&token).is_some_and(|until| now < *until)
+    }
+}
+
+impl Turn {
+    /// The changes of the next round, which have one level. `None` ends the turn.
+    pub(super) fn next_batch(&mut self) -> Option<Vec<Pending>> {
+        let mut queues = self.queues.lock();
+        let queue = queues.get_mut(self.key.as_ref()?)?;
+        let Some(level) = queue.front().map(|first| first.request.level) else {
+            queues.remove(&self.key.take()?);
+            return None;
+        };
+        let count = queue
+            .iter()
+            .take(ROUND_CHANGES_MAX)
+            .take_while(|next| next.request.level == level)
+            .count();
+        Some(if count == queue.len() {
+            std::mem::take(queue).into()
+        } else {
+            queue.drain(..count).collect()
+        })
+    }
+}
+
+impl Drop for Turn {
+    /// Only a node that stops leaves changes behind.
+    fn drop(&mut self) {
+        drop(self.key.take().and_then(|key| self.queues.lock().remove(&key)));
+    }
+}

@@ -1,0 +1,59 @@
+//! Linearizable gets, and touches, of serial keys.
+//!
+//! A get reads a majority and counts only write-backs that are votes. If it is outvoted, or its result is not settled, the
+//! proposer decides a change that only reads.
+
+use atoll_protocol::serial::{Action, Change, is_settled, read_level, write_level};
+use atoll_protocol::wire::Failure;
+use bytes::Bytes;
+
+use super::propose::not_applied;
+use super::{Decided, SerialChange};
+use crate::request::coordinator::{Answer, Coordinator, Get, GetAnswer};
+
+impl Get {
+    /// Whether its answer is decided, including whether the value has expired. A session needs nothing more.
+    pub fn is_linearizable(&self) -> bool {
+        self.target.keyspace.id.is_serial()
+            && (read_level(self.level) == write_level(self.level)
+                || self.at_least.is_some()
+                || self.ttl.is_some())
+    }
+}
+
+impl Coordinator {
+    pub(in crate::request::coordinator) fn get_serial(&self, get: Get, answer: Answer<GetAnswer>) {
+        let get = Get { level: write_level(get.level), at_least: None, ..get };
+        if get.ttl.is_some() {
+            return self.read_at_proposer(get, answer);
+        }
+        let slot = match self.enter() {
+            Ok(slot) => slot,
+            Err(failure) => return answer(Err(failure)),
+        };
+        let (this, again) = (self.clone(), get.clone());
+        let settle = move |read: Result<GetAnswer, Failure>| match read {
+            Ok(found) if is_settled(&found.record, this.inner.env.wall()) => answer(Ok(found)),
+            Ok(_) | Err(Failure::Unavailable { .. }) => this.read_at_proposer(again, answer),
+            Err(failure) => answer(Err(failure)),
+        };
+        self.begin_get(slot, get, Box::new(settle));
+    }
+
+    fn read_at_proposer(&self, get: Get, answer: Answer<GetAnswer>) {
+        let Get { target, level, ttl, deadline, arrival, .. } = get;
+        let change = Change::always(ttl.map_or(Action::Read, Action::Touch));
+        let found = |Decided { reply, record }| {
+            let record = record.ok_or_else(|| Failure::Internal {
+                detail: "the proposer returned no record".to_owned(),
+            })?;
+            Ok(GetAnswer { record, answered: reply.acknowledged.acked, touched_at: None })
+        };
+        let request =
+            SerialChange { target, level, change, value: Bytes::new(), hops: 0, deadline, arrival };
+        self.change(
+            request,
+            Box::new(move |decided| answer(decided.map_err(not_applied).and_then(found))),
+        );
+    }
+}

@@ -1,0 +1,141 @@
+//! Chooses the proposer of a change: the first live replica of the key in this datacenter, so that it keeps its term. For a key
+//! that several datacenters contend for, it is the first live replica of all.
+
+use atoll_protocol::directory::ServingState;
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::limits::Limit;
+use atoll_protocol::put::Liveness;
+use atoll_protocol::record::Record;
+use atoll_protocol::serial::{Action, write_level};
+use atoll_protocol::wire::{Failure, Invalid, PeerReply, PeerRequest, SerialRequest};
+
+use super::{Decided, Pending, SerialChange};
+use crate::cluster::net::CallError;
+use crate::cluster::state::PerReplica;
+use crate::mutants::{Mutant, seeded_bug};
+use crate::request::coordinator::{Answer, Coordinator, Inner, overloaded};
+
+/// Forwards of one change: to the proposer of its datacenter, and from there to that of a contended key.
+const HOPS_MAX: u8 = 2;
+
+impl Coordinator {
+    /// Begins a change of a serial key, here or at another replica. Returns at once.
+    pub fn change(&self, mut request: SerialChange, answer: Answer<Decided>) {
+        request.level = write_level(request.level);
+        request.change.action = request.change.action.or_ttl(request.target.keyspace.ttl);
+        let pending = match self.enter() {
+            Ok(slot) => Pending { request, answer, _slot: slot },
+            Err(failure) => return answer(Err(failure)),
+        };
+        let proposers = self.proposers(&pending.request);
+        if pending.request.hops >= HOPS_MAX || proposers.first() == Some(&self.inner.cluster.own())
+        {
+            return self.propose(pending);
+        }
+        let failure =
+            Failure::Unavailable { level: pending.request.level, dc: None, needed: 1, alive: 0 };
+        self.forward(pending, proposers.into_vec(), failure);
+    }
+
+    /// Forwards a client's change that this node could not propose, if another replica may do better. It has had no effect.
+    pub(super) fn pass_on(&self, pending: Pending, failure: Failure) {
+        if pending.request.hops > 0 || !is_of_one_node(&failure) {
+            return (pending.answer)(Err(failure));
+        }
+        let mut others = self.proposers(&pending.request).into_vec();
+        others.retain(|node| *node != self.inner.cluster.own());
+        self.forward(pending, others, failure);
+    }
+
+    /// The live replicas, the best proposer first.
+    fn proposers(&self, request: &SerialChange) -> PerReplica<NodeIndex> {
+        let Inner { cluster, peers, replica, serial, .. } = &*self.inner;
+        let (own, now) = (cluster.own(), request.arrival.at);
+        let is_contended = serial.is_contended(request.target.stored.token(), now);
+        let is_impaired = |node| match node == own {
+            true => replica.is_refusing() || replica.standing() != ServingState::Serving,
+            false => peers.is_quiet(node, now),
+        };
+        let live = request
+            .target
+            .replicas
+            .complete()
+            .filter(|(node, _)| *node == own || peers.liveness(*node) == Liveness::Alive);
+        let mut live: PerReplica<_> = live.collect();
+        live.sort_by_key(|&(node, dc)| {
+            // The sender has passed over the replicas before this one.
+            let is_chosen = node == own && request.hops > 0 && !is_contended;
+            (!is_chosen, is_impaired(node), !is_contended && dc != cluster.own_dc(), dc)
+        });
+        live.into_iter().map(|(node, _)| node).collect()
+    }
+
+    /// Asks `candidates` in turn until one takes the change. `failure` is the answer if there is none.
+    fn forward(&self, mut pending: Pending, mut candidates: Vec<NodeIndex>, mut failure: Failure) {
+        let this = self.clone();
+        pending.request.hops += 1;
+        self.inner.tasks.spawn("forward-change", async move {
+            while let Some(node) =
+                this.next_candidate(&mut candidates, pending.request.deadline).await
+            {
+                if node == this.inner.cluster.own() {
+                    return this.propose(pending);
+                }
+                match this.propose_at(node, &pending.request).await {
+                    None => {}
+                    Some(Err(refused)) if is_of_one_node(&refused) => failure = refused,
+                    Some(result) => return (pending.answer)(result),
+                }
+            }
+            (pending.answer)(Err(failure));
+        });
+    }
+
+    /// The answer of `node`; `None` if the change was not sent.
+    async fn propose_at(
+        &self,
+        node: NodeIndex,
+        change: &SerialChange,
+    ) -> Option<Result<Decided, Failure>> {
+        let SerialChange { ref target, level, change, ref value, hops, deadline, arrival } =
+            *change;
+        if self.inner.peers.is_full(node) {
+            return Some(Err(overloaded(Limit::OutboxFrames)));
+        }
+        let request = SerialRequest {
+            keyspace: target.keyspace.name.clone(),
+            key: target.key.clone(),
+            level,
+            change,
+            trace: arrival.trace,
+        };
+        let request = PeerRequest::Propose { request, keyspace: target.keyspace.id, hops };
+        match self
+            .inner
+            .peers
+            .call_planned((node, target.planned()), &request, value.clone(), deadline)
+            .await
+        {
+            Ok((PeerReply::Decided(reply), record)) => {
+                Some(Ok(Decided { reply, record: Record::decode(record).ok() }))
+            }
+            Ok((PeerReply::Failed(Failure::Invalid(Invalid::UnknownKeyspace { .. })), _))
+            | Err(CallError::NotSent) => None,
+            Ok((PeerReply::Failed(failure), _)) => Some(Err(failure)),
+            Err(CallError::Lost)
+                if change.action == Action::Read || seeded_bug(Mutant::AddRepeatedByForwarder) =>
+            {
+                None
+            }
+            Ok(_) | Err(_) => Some(Err(Failure::Unknown { level, dc: None, needed: 1, acked: 0 })),
+        }
+    }
+}
+
+/// Whether a proposer has refused a change for a reason that another one may not have.
+fn is_of_one_node(failure: &Failure) -> bool {
+    matches!(
+        failure,
+        Failure::Storage { .. } | Failure::NotServing { .. } | Failure::Unavailable { .. }
+    )
+}

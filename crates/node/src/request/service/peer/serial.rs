@@ -1,0 +1,85 @@
+//! Offers and forwarded changes of serial keys.
+
+use std::sync::Arc;
+
+use atoll_protocol::ids::Epoch;
+use atoll_protocol::serial::Vote;
+use atoll_protocol::wire::{Failure, PeerNotice, PeerReply, SerialRequest};
+use bytes::Bytes;
+use tokio::sync::oneshot;
+
+use super::PeerService;
+use super::apply::Incoming;
+use crate::cluster::net::PeerLink;
+use crate::request::coordinator::Decided;
+use crate::request::service::params::RequestParams;
+use crate::request::service::put::Forwarded;
+use crate::store::replica::Ballot;
+use crate::telemetry::{OpenSpan, SpanKind};
+
+impl PeerService {
+    /// Votes on a prepare or an accept. A replica that has handed the partition over abstains.
+    pub(super) fn on_offer(self: &Arc<Self>, offer: Incoming, span: Option<OpenSpan>) {
+        let Incoming { operation, coordinator, keyspace, key, record, planned, .. } = offer;
+        let answer = move |service: &Self, ballot: Ballot| {
+            if let Some(span) = span {
+                let error = ballot.as_ref().err().map(ToString::to_string);
+                service.parts.deps.tracer.close_write(&span, |span| {
+                    span.named("vote").of_kind(SpanKind::Server).failed(error)
+                });
+            }
+            let (vote, record) = ballot.unwrap_or((Vote::Abstained, Bytes::new()));
+            let send = |vote, record| {
+                service.parts.deps.peers.notify(
+                    coordinator,
+                    &PeerNotice::Voted { operation, vote },
+                    record,
+                )
+            };
+            // A full outbox still takes a notice without a record.
+            if let Err(error) = send(vote, record).or_else(|_| send(Vote::Abstained, Bytes::new()))
+            {
+                tracing::debug!(?coordinator, %error, "vote not sent");
+            }
+        };
+        match self.admitted_key(keyspace, &key, planned) {
+            Ok((key, request)) => {
+                let service = self.clone();
+                self.parts.deps.replica.vote_then(key, record, move |ballot| {
+                    answer(&service, service.check_admitted(request).and(ballot))
+                });
+            }
+            Err(error) => answer(self, Err(error)),
+        }
+    }
+
+    /// Proposes a change that another node has forwarded.
+    pub(super) async fn propose(
+        &self,
+        from: &PeerLink,
+        request: SerialRequest,
+        value: Bytes,
+        by: Forwarded,
+        params: RequestParams,
+        planned: Epoch,
+    ) -> (PeerReply, Bytes) {
+        self.parts.wait_for_peers(params.deadline).await;
+        self.catch_up_with(from, planned, params.deadline).await;
+        let (sender, decided) = oneshot::channel();
+        let unknown = Failure::Unknown { level: request.level, dc: None, needed: 1, acked: 0 };
+        self.puts.change(
+            request,
+            value,
+            params,
+            Some(by),
+            Box::new(|result| drop(sender.send(result))),
+        );
+        match decided.await.unwrap_or(Err(unknown)) {
+            Ok(Decided { reply, record }) => (
+                PeerReply::Decided(reply),
+                record.map(|record| record.encode()).unwrap_or_default(),
+            ),
+            Err(failure) => (PeerReply::Failed(failure), Bytes::new()),
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! Validates changes of serial keys, and turns ordinary puts into changes without a condition.
+
+use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::quorum::Level;
+use atoll_protocol::serial::{Action, Change};
+use atoll_protocol::wire::{Acknowledged, Invalid, PutRequest, QuorumKind, SerialRequest};
+use bytes::Bytes;
+
+use super::PutRouter;
+use crate::request::coordinator::{Answer, Decided, SerialChange, Target};
+use crate::request::service::check::{check_key, check_size};
+use crate::request::service::params::RequestParams;
+
+/// What a peer says of a change that it has forwarded.
+#[derive(Clone, Copy)]
+pub(in crate::request::service) struct Forwarded {
+    pub(in crate::request::service) keyspace: KeyspaceId,
+    pub(in crate::request::service) hops: u8,
+}
+
+impl PutRouter {
+    /// Checks a change, and begins it.
+    pub(in crate::request::service) fn change(
+        &self,
+        request: SerialRequest,
+        value: Bytes,
+        params: RequestParams,
+        forwarded: Option<Forwarded>,
+        answer: Answer<Decided>,
+    ) {
+        let SerialRequest { keyspace: name, key, level, change, .. } = request;
+        let target = check_key(&key).and_then(|()| Target::locate(&self.parts.deps.cluster, &name, key)).and_then(|target| {
+            if forwarded.is_some_and(|by| by.keyspace != target.keyspace.id) {
+                return Err(Invalid::UnknownKeyspace { name });
+            }
+            if !target.keyspace.id.is_serial() {
+                let detail = format!(
+                    "conditions, counters and leases need a serial keyspace, and `{name}` has the conflict mode {}; create one with \
+                     `atoll keyspace create NAME --conflict serial`",
+                    target.keyspace.conflict
+                );
+                return Err(Invalid::Keyspace { detail });
+            }
+            if matches!(change.action, Action::Put(_) | Action::PutUntil(_)) {
+                check_size(&target.keyspace, &target.key, &value)?;
+            }
+            Ok(target)
+        });
+        match target {
+            Ok(target) => {
+                let hops = forwarded.map_or(0, |by| by.hops);
+                self.parts.coordinator.change(
+                    SerialChange { hops, ..self.bounded(target, level, change, value, params) },
+                    answer,
+                );
+            }
+            Err(invalid) => answer(Err(invalid.into())),
+        }
+    }
+
+    /// Begins a checked put or delete of a serial key. Its context and session are not needed.
+    pub(super) fn put_serial(
+        &self,
+        target: Target,
+        put: &PutRequest,
+        value: Bytes,
+        params: RequestParams,
+        answer: Answer<Acknowledged>,
+    ) {
+        if put.quorum == QuorumKind::Sloppy {
+            let detail = format!(
+                "keyspace `{}` is serial, so only its replicas can acknowledge a write; omit `sloppy`",
+                put.keyspace
+            );
+            return answer(Err(Invalid::Keyspace { detail }.into()));
+        }
+        let change = self.bounded(
+            target,
+            put.level,
+            Change::always(put.body.action(put.ttl)),
+            value,
+            params,
+        );
+        self.parts.coordinator.change(
+            change,
+            Box::new(|decided| answer(decided.map(|decided| decided.reply.acknowledged))),
+        );
+    }
+
+    /// A client's change, with a deadline that no purge can precede.
+    fn bounded(
+        &self,
+        target: Target,
+        level: Level,
+        change: Change,
+        value: Bytes,
+        params: RequestParams,
+    ) -> SerialChange {
+        let RequestParams { deadline, arrival, .. } = params;
+        let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
+        SerialChange { target, level, change, value, hops: 0, deadline, arrival }
+    }
+}

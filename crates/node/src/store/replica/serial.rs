@@ -1,0 +1,71 @@
+//! The replica as proposer and acceptor of serial keys (`protocol::serial`). Its stripes do the work.
+
+use std::sync::Arc;
+
+use atoll_protocol::limits::Limit;
+use atoll_protocol::serial::{Proposal, Vote};
+use atoll_protocol::time::MonoTime;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use super::stripe::{Job, OfferJob, Sender, VoteJob};
+use super::{Minter, Replica, ReplicaError, StoredKey, overloaded};
+
+/// A vote, and the replica's record if the proposer needs it.
+pub type Ballot = Result<(Vote, Bytes), ReplicaError>;
+
+impl Replica {
+    /// Makes the next offer of `proposal` and stores it. `minter` is called as for [`mint`](Self::mint).
+    ///
+    /// # Errors
+    /// [`Limit::StripeQueue`] when the queue is full.
+    pub fn offer(
+        &self,
+        key: StoredKey,
+        proposal: Arc<Mutex<Proposal>>,
+        deadline: MonoTime,
+        minter: Arc<dyn Minter>,
+    ) -> Result<(), Limit> {
+        let job = OfferJob { proposal, deadline, minter, since: self.inner.env.mono() };
+        self.enqueue(Job::Offer { key, job }).map_err(|_| Limit::StripeQueue)
+    }
+
+    /// Votes on a proposer's offer. `then` is called as for [`apply_then`](Self::apply_then).
+    pub fn vote_then(
+        &self,
+        key: StoredKey,
+        record: Bytes,
+        then: impl FnOnce(Ballot) + Send + 'static,
+    ) {
+        let (inner, since) = (self.inner.clone(), self.inner.env.mono());
+        let then = Box::new(move |ballot| {
+            let now = inner.env.mono();
+            inner.throttle.note(now, now.since(since));
+            then(ballot);
+        });
+        self.submit_vote(key, VoteJob { record, sender: Sender::Proposer, then });
+    }
+
+    /// Joins a serial record that a get writes back.
+    ///
+    /// # Errors
+    /// As [`apply`](Self::apply), and if this replica does not vote for it.
+    pub async fn confirm(&self, key: StoredKey, record: Bytes) -> Result<(), ReplicaError> {
+        let (voted, ballot) = oneshot::channel();
+        let then = Box::new(move |ballot| drop(voted.send(ballot)));
+        self.submit_vote(key, VoteJob { record, sender: Sender::Get, then });
+        match ballot.await.map_err(|_| ReplicaError::Stopping)?? {
+            (Vote::Granted, _) => Ok(()),
+            _ => Err(ReplicaError::Storage("the write-back is outvoted".to_owned())),
+        }
+    }
+
+    fn submit_vote(&self, key: StoredKey, job: VoteJob) {
+        if let Some(Job::Vote { job, .. }) =
+            self.enqueue(Job::Vote { key, job }).err().map(|job| *job)
+        {
+            (job.then)(Err(overloaded()));
+        }
+    }
+}

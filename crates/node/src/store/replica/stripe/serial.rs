@@ -1,0 +1,167 @@
+//! Offers and votes for serial keys, as jobs of a stripe.
+//!
+//! Invariant: an offer or a vote is decided on the record as this batch leaves it, and counts only once the batch is synced.
+
+use std::sync::Arc;
+
+use atoll_protocol::directory::ServingState;
+use atoll_protocol::keyspace::Conflict;
+use atoll_protocol::record::Record;
+use atoll_protocol::serial::{Acceptor, Proposal, Proposer, Vote};
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::version::Dot;
+use atoll_storage::Purpose;
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::super::{Ballot, MintError, Minted, Minter, ReplicaError, StoredKey};
+use super::space::DISK_FULL;
+use super::{Applied, Draft, Image, Job, NotMinted, Stripe, Waiter, Write};
+
+/// The next offer of a proposal of this node.
+pub(in crate::store::replica) struct OfferJob {
+    pub(in crate::store::replica) proposal: Arc<Mutex<Proposal>>,
+    pub(in crate::store::replica) deadline: MonoTime,
+    pub(in crate::store::replica) minter: Arc<dyn Minter>,
+    /// When it was queued.
+    pub(in crate::store::replica) since: MonoTime,
+}
+
+/// A record to vote on.
+pub(in crate::store::replica) struct VoteJob {
+    pub(in crate::store::replica) record: Bytes,
+    pub(in crate::store::replica) sender: Sender,
+    pub(in crate::store::replica) then: Box<dyn FnOnce(Ballot) + Send>,
+}
+
+/// Who asks for a vote.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::store::replica) enum Sender {
+    Proposer,
+    Get,
+}
+
+impl Stripe {
+    /// As [`begin`](Self::begin).
+    pub(super) fn begin_offer(
+        &self,
+        draft: &mut Draft,
+        key: StoredKey,
+        job: OfferJob,
+    ) -> Option<Job> {
+        match self.offer(draft, &key, &job) {
+            Err(NotMinted::Cold) => return Some(Job::Offer { key, job }),
+            Err(NotMinted::Refused(error)) => job.minter.minted(Err(error)),
+            Ok(minted) => {
+                draft.waiters.push(Waiter::Mint(job.minter.clone(), job.since));
+                job.minter.minted(Ok(minted));
+            }
+        }
+        None
+    }
+
+    /// As [`begin`](Self::begin).
+    pub(super) fn begin_vote(
+        &self,
+        draft: &mut Draft,
+        key: StoredKey,
+        job: VoteJob,
+    ) -> Option<Job> {
+        match self.vote(draft, &key, &job) {
+            Err(ReplicaError::NotInMemory) => return Some(Job::Vote { key, job }),
+            Err(error) => (job.then)(Err(error)),
+            Ok(ballot) => {
+                let then = move |written: Result<_, _>| (job.then)(written.map(|_| ballot));
+                draft.waiters.push(Waiter::Apply(Applied::Joined, Box::new(then)));
+            }
+        }
+        None
+    }
+
+    fn offer(
+        &self,
+        draft: &mut Draft,
+        key: &StoredKey,
+        job: &OfferJob,
+    ) -> Result<Minted, NotMinted> {
+        if self.inner.standing() != ServingState::Serving {
+            return Err(ReplicaError::Filling.into());
+        }
+        let mut proposal = job.proposal.lock();
+        let purpose = if proposal.needs_no_space() { Purpose::Tombstone } else { Purpose::Store };
+        self.may_mint(key, purpose, job.deadline)?;
+        let stored = self.current(draft, key, Conflict::Lww)?;
+        let dot = {
+            let mut life = self.inner.current.lock();
+            let incarnation = life.incarnation;
+            let counter = life.minted.entry(key.partition(self.inner.partitions)).or_default();
+            *counter = stored.counter_max(incarnation).max(*counter) + 1;
+            Dot { incarnation, counter: *counter }
+        };
+        let (floor, purged) = self.inner.frontiers.term_floor(key, self.inner.partitions);
+        let own = Proposer { stored: &stored, now: self.inner.env.wall(), dot, floor, purged };
+        // The proposal tells its driver why it has no offer.
+        let record = proposal.offer(own).ok_or(MintError::Expired)?;
+        let bytes = record.encode();
+        draft.minted.insert(key.clone());
+        self.join_offer(
+            draft,
+            key,
+            &stored,
+            Image::encoded(record.clone(), bytes.clone()),
+            purpose,
+        );
+        Ok(Minted { record, bytes })
+    }
+
+    fn vote(&self, draft: &mut Draft, key: &StoredKey, job: &VoteJob) -> Ballot {
+        let mut offer = Record::decode(job.record.clone())
+            .map_err(|error| ReplicaError::Storage(error.to_string()))?;
+        let stored = match self.current(draft, key, Conflict::Lww) {
+            Err(ReplicaError::Damaged(_)) => None,
+            stored => Some(stored?),
+        };
+        let (floor, _) = self.inner.frontiers.term_floor(key, self.inner.partitions);
+        let acceptor = Acceptor { stored: stored.as_ref(), standing: self.inner.standing(), floor };
+        let vote = match job.sender {
+            Sender::Proposer => acceptor.vote(&offer),
+            Sender::Get if self.strip(draft, key, &mut offer)? == Applied::Joined => {
+                acceptor.confirm(&offer)
+            }
+            Sender::Get => Vote::Ended(floor),
+        };
+        let (Vote::Granted | Vote::Outvoted(_), Some(stored)) = (vote, stored) else {
+            return Ok((vote, Bytes::new()));
+        };
+        let purpose = self.purpose_of(key, &offer);
+        if !self.admits(purpose) {
+            return Err(ReplicaError::Storage(DISK_FULL.to_owned()));
+        }
+        let is_wanted =
+            vote == Vote::Granted && offer.accepted().is_none() && stored.accepted().is_some();
+        self.join_offer(draft, key, &stored, Image::encoded(offer, job.record.clone()), purpose);
+        Ok((vote, if is_wanted { stored.encode() } else { Bytes::new() }))
+    }
+
+    /// Adds `offer` to the batch. A promise is a merge operand, so that the value is not written again.
+    fn join_offer(
+        &self,
+        draft: &mut Draft,
+        key: &StoredKey,
+        stored: &Record,
+        offer: Image,
+        purpose: Purpose,
+    ) {
+        match offer.record().accepted() {
+            Some(_) => draft.note(key, purpose),
+            None => draft.limit_purpose(purpose),
+        }
+        if offer.record().absorbs(stored) {
+            return draft.insert(key.clone(), Write::Whole(offer));
+        }
+        draft.join(key.clone(), offer.into_record());
+        if let Some(refused) = self.unwritten.get(key) {
+            draft.join(key.clone(), refused.clone());
+        }
+    }
+}
