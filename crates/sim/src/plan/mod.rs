@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 pub use check::{PlanError, Problem};
 pub use draw::{
     ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, HINTS_ALONE, LOST_DC, LOST_MACHINES,
-    LOST_NODE, MOVES, PURGES, REGROUPING, SCANS, THREE_REGIONS, TOUCHES,
+    LOST_NODE, MOVES, PURGES, REGROUPING, SCANS, SERIAL, THREE_REGIONS, TOUCHES,
 };
 pub use file::{FailureFile, FileError};
 
@@ -212,6 +212,8 @@ pub struct DataFeatures {
     pub keyspace_changes: u32,
     /// Backups that are attempted while a keyspace is written.
     pub backups: u32,
+    /// Clients of a serial keyspace.
+    pub serial_clients: u32,
 }
 
 /// Weights of the kinds of operation.

@@ -11,6 +11,7 @@ use atoll_node::runtime::env::BoxFuture;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::serial::Vote;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::wire::{
     self, ApplyOutcome, Kind, PeerNotice, PeerReply, PeerRequest, Reply, Request,
@@ -175,7 +176,13 @@ impl TapLink {
                 self.recorder.sight_bytes(keyspace, &key, &frame.payload);
             }
             PeerNotice::Cancel { .. } => self.recorder.reach("read cancelled"),
-            PeerNotice::Gossip(_) => {}
+            PeerNotice::Voted { vote: Vote::Outvoted(_), .. } => {
+                self.recorder.reach("offer outvoted")
+            }
+            PeerNotice::Voted { vote: Vote::Ended(_), .. } => {
+                self.recorder.reach("offer of an ended term")
+            }
+            PeerNotice::Voted { .. } | PeerNotice::Gossip(_) => {}
         }
     }
 

@@ -80,7 +80,7 @@ pub(super) fn change_factors(world: &World, control: &Control, count: u32) {
 
 /// Any number of replicas that the founding nodes can hold, in each datacenter; two at least, because the recorder does not see what
 /// a lone replica purges. One datacenter may have none: it gets its first ones with a later change.
-fn other_factors(topology: &Topology, prng: &mut Prng) -> Vec<(Name, u8)> {
+pub(super) fn other_factors(topology: &Topology, prng: &mut Prng) -> Vec<(Name, u8)> {
     let fewest = if topology.dcs().len() == 1 { 2 } else { 1 };
     let factor = |(dc, name): (_, Name)| {
         let nodes = topology.candidates(dc).len() as u64;

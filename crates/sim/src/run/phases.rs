@@ -33,6 +33,7 @@ use super::rest::{
 };
 use super::scaling::{begin_scaling, check_scaling};
 use super::scans::check_scans;
+use super::serial::{Serial, check_serial, start_serial};
 use super::steering::{resume_moves, steer_moves};
 use super::visitor::{PATIENCE, READ_DEADLINE, new_client};
 
@@ -52,6 +53,7 @@ struct Done {
     altered: Altered,
     backups: Backups,
     losses: Losses,
+    serial: Serial,
     incident: Doing,
 }
 
@@ -170,6 +172,7 @@ fn add_key(world: &World, keyspace: &Keyspace, placement: &Placement, key: Bytes
 /// Clients and faults; what administrators did meanwhile.
 fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     let workload = world.plan().workload.clone();
+    let serial = start_serial(world);
     let deadline = Duration::from_millis(workload.deadline_ms);
     let control = Control::new(workload.operations);
     let levels: Vec<Level> =
@@ -208,13 +211,13 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     if !world.run_until(over, |_| control.is_over()) {
         world.recorder.find("I13 liveness", "a client's operation did not end".to_owned());
     }
-    Done { deeds, changes, altered, backups, losses, incident }
+    Done { deeds, changes, altered, backups, losses, serial, incident }
 }
 
 /// Everything heals, comes back, and is read.
 fn liveness(
     world: &mut World,
-    (keys, Done { deeds, changes, altered, backups, losses, .. }): (&[KeyId], &Done),
+    (keys, Done { deeds, changes, altered, backups, losses, serial, .. }): (&[KeyId], &Done),
     resting: &[BTreeMap<&'static str, usize>],
 ) {
     world.heal();
@@ -260,6 +263,7 @@ fn liveness(
     check_belief_stands(world);
     check_repair(world);
     check_keyspaces(world, deeds);
+    check_serial(world, serial);
 }
 
 /// Reads every key at `ALL` until that succeeds; false if time runs out.

@@ -63,6 +63,7 @@ fn quiet(seed: u64) -> Plan {
                 touch_per_mille: 200,
                 keyspace_changes: 2,
                 backups: 0,
+                serial_clients: 0,
             },
         },
         faults: Vec::new(),

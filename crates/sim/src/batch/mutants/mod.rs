@@ -11,7 +11,7 @@ use std::time::Duration;
 use crate::enumerate;
 use crate::plan::{
     ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, LOST_NODE, MOVES, PURGES,
-    REGROUPING, SCANS, THREE_REGIONS, TOUCHES, Tier,
+    REGROUPING, SCANS, SERIAL, THREE_REGIONS, TOUCHES, Tier,
 };
 
 use super::candidates::{Candidate, reached};
@@ -33,6 +33,12 @@ pub struct Hunt {
 
 /// Kinds of trouble without which a mutant hardly ever shows. Plans for it have them for certain.
 const NEEDS: &[(&str, &[&str])] = &[
+    ("vote-ignores-term", &[SERIAL]),
+    ("failed-condition-answers-early", &[SERIAL]),
+    ("term-outlives-incarnation", &[SERIAL]),
+    ("retry-is-new", &[SERIAL]),
+    ("lease-renewal-unnoticed", &[SERIAL]),
+    ("add-repeated-by-forwarder", &[SERIAL]),
     ("removed-key-kept", &[BACKUPS, PURGES]),
     ("manifest-first", &[BACKUPS]),
     ("prune-ignores-marker", &[BACKUPS]),

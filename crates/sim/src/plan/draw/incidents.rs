@@ -3,7 +3,9 @@
 use atoll_prng::Prng;
 
 use super::workload::small;
-use super::{ALTERATIONS, BACKUPS, ELASTIC, HINTS_ALONE, LOST_MACHINES, MOVES, PURGES, Share};
+use super::{
+    ALTERATIONS, BACKUPS, ELASTIC, HINTS_ALONE, LOST_MACHINES, MOVES, PURGES, SERIAL, Share,
+};
 use crate::plan::{FaultKind, Healers, Incident, Plan};
 
 /// A machine is lost, and there is no spare.
@@ -27,7 +29,7 @@ const INCIDENTS: [(&str, Incident, u32); 4] = [
 ];
 
 /// The faults and workloads that an incident removes from a plan.
-const DISPLACED: [&str; 12] = [
+const DISPLACED: [&str; 13] = [
     "wipe",
     "lose_part",
     "restore",
@@ -40,6 +42,7 @@ const DISPLACED: [&str; 12] = [
     LOST_MACHINES,
     MOVES,
     PURGES,
+    SERIAL,
 ];
 
 /// Time for deletions, a purge, and then a move.

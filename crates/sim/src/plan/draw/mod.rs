@@ -20,6 +20,7 @@ mod knobs;
 mod network;
 mod processes;
 mod scene;
+mod serial;
 mod shape;
 mod storage;
 mod workload;
@@ -30,6 +31,7 @@ use super::{DcShape, Fault, FaultKind, Healers, Knobs, Mix, Plan, Tier};
 
 pub use data::{ALTERATIONS, BACKUPS, COLD_KEYS, SCANS, TOUCHES};
 pub use incidents::{EMPTIED_FOUNDER, LOST_DC, LOST_NODE, REGROUPING};
+pub use serial::SERIAL;
 
 /// Runs of 1 000 with sloppy writes.
 const SLOPPY_PER_MILLE: u32 = 250;
@@ -132,6 +134,7 @@ impl Plan {
                 TOUCHES,
                 ALTERATIONS,
                 BACKUPS,
+                SERIAL,
                 COLD_KEYS,
                 THREE_REGIONS,
                 LOST_NODE,
@@ -178,6 +181,9 @@ impl Plan {
         plan.draw_incident(&share);
         plan.draw_cold_keys(share(COLD_KEYS));
         plan.draw_backups(share(BACKUPS));
+        if share(SERIAL) == Share::All {
+            plan.draw_serial();
+        }
         debug_assert_eq!(plan.check(), Ok(()), "seed {seed} draws a plan that cannot be run");
         plan
     }

@@ -1,0 +1,101 @@
+//! A client that sends requests for serial keys to one node, and moves on to another after a failure.
+
+use std::time::Duration;
+
+use atoll_protocol::ids::Name;
+use atoll_protocol::quorum::Level;
+use atoll_protocol::serial::{Change, Version};
+use atoll_protocol::wire::{GetRequest, Reply, Request, SerialRequest};
+use bytes::Bytes;
+
+use crate::check::serial::Told;
+use crate::exec::Exec;
+use crate::record::Recorder;
+use crate::run::admin::Admin;
+use crate::world::World;
+
+/// Requests of 1 000 after which it moves on without a failure.
+const MOVES_PER_MILLE: u32 = 100;
+
+pub(super) struct SerialClient {
+    pub(super) admin: Admin,
+    pub(super) recorder: Recorder,
+    pub(super) exec: Exec,
+    pub(super) node: usize,
+    nodes: usize,
+}
+
+pub(super) fn keyspace() -> Name {
+    Name::new("serial").expect("a legal name")
+}
+
+impl SerialClient {
+    /// Runs `work` with a new client.
+    pub(super) fn spawn<F: Future<Output = ()> + Send + 'static>(
+        world: &World,
+        work: impl FnOnce(Self) -> F,
+    ) {
+        let Some((mut admin, owner)) = Admin::new(world) else { return };
+        let nodes = usize::from(world.plan().shape.nodes());
+        let client = Self {
+            node: admin.prng.index(nodes),
+            admin,
+            recorder: world.recorder.clone(),
+            exec: world.exec.clone(),
+            nodes,
+        };
+        world.exec.spawn(owner, "serial", Box::pin(work(client)));
+    }
+
+    /// A get, or a touch with `ttl`; `None` if it fails.
+    pub(super) async fn read(
+        &mut self,
+        key: &str,
+        ttl: Option<Duration>,
+    ) -> Option<Option<(Version, Bytes)>> {
+        let get = GetRequest {
+            keyspace: keyspace(),
+            key: key.to_owned().into(),
+            level: Level::LocalQuorum,
+            at_least: None,
+        };
+        let request = match ttl {
+            None => Request::Get(get),
+            Some(ttl) => Request::Touch(get, ttl),
+        };
+        let (Reply::Get { cells, .. }, value) = self.ask(&request, Bytes::new()).await? else {
+            return None;
+        };
+        Some(cells.first().map(|cell| (Version(cell.timestamp.0), value)))
+    }
+
+    /// `None` if the node says that the change has had no effect.
+    pub(super) async fn write(&mut self, key: &str, change: Change, value: Bytes) -> Option<Told> {
+        let request = SerialRequest {
+            keyspace: keyspace(),
+            key: key.to_owned().into(),
+            level: Level::One,
+            change,
+            trace: None,
+        };
+        match self.ask(&Request::Serial(request), value).await {
+            Some((Reply::Serial(reply), _)) => Some(Told::Outcome(reply.outcome)),
+            Some((Reply::Failed(failure), _)) if !failure.may_have_applied() => None,
+            _ => Some(Told::Unknown),
+        }
+    }
+
+    async fn ask(&mut self, request: &Request, value: Bytes) -> Option<(Reply, Bytes)> {
+        let answer = self.admin.ask(self.node, request, value).await;
+        let has_failed = matches!(answer, None | Some((Reply::Failed(_), _)));
+        self.recorder.reach(if has_failed {
+            "serial request failed"
+        } else {
+            "serial request decided"
+        });
+        if has_failed || self.admin.prng.per_mille(MOVES_PER_MILLE) {
+            self.node = self.admin.prng.index(self.nodes);
+        }
+        answer
+    }
+}

@@ -1,0 +1,144 @@
+//! Draws and records the operations on serial keys.
+//!
+//! Clients act on a common beat, so that their requests meet. They use one or two keys at a time, and return to earlier ones, which
+//! may have been purged or moved meanwhile.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use atoll_prng::Prng;
+use atoll_protocol::serial::{Action, Addition, Change, Outcome, Precondition, Version};
+use parking_lot::Mutex;
+
+use super::client::SerialClient;
+use crate::check::serial::{OPERATIONS_MAX, Operation, Told};
+use crate::run::epochs::RETRY_DELAY;
+
+/// Beats in a run.
+const BEATS: u32 = 30;
+
+/// Unknown writes of a key after which clients leave it: each one multiplies the checker's work.
+const UNKNOWN_MAX: usize = 5;
+
+/// Values are padded up to this, so that memtables are flushed.
+const VALUE_BYTES_MAX: usize = 300;
+
+pub(in crate::run) struct Workload {
+    span: Duration,
+    keys: usize,
+    /// Beats after which the clients turn to the next key.
+    beats_per_key: usize,
+    deletes_per_mille: u32,
+    histories: Mutex<BTreeMap<usize, Vec<Operation>>>,
+}
+
+impl Workload {
+    pub(super) fn new(seed: u64, span: Duration) -> Self {
+        let mut prng = Prng::stream(seed, "serial/workload");
+        let deletes_per_mille = if prng.per_mille(500) { 50 } else { 400 };
+        Self {
+            span,
+            keys: 1 + prng.index(5),
+            beats_per_key: 1 + prng.index(6),
+            deletes_per_mille,
+            histories: Mutex::default(),
+        }
+    }
+
+    pub(super) fn histories(&self) -> BTreeMap<usize, Vec<Operation>> {
+        self.histories.lock().clone()
+    }
+
+    /// Runs one client under faults.
+    pub(super) async fn drive(&self, mut client: SerialClient) {
+        let env = client.admin.env.clone();
+        let began = env.mono();
+        for beat in 0..BEATS {
+            let offset = Duration::from_micros(1 << client.admin.prng.below(17));
+            let due = began.after(self.span * beat / BEATS + offset);
+            if due.after(self.span / BEATS) < env.mono() {
+                continue;
+            }
+            env.sleep_until(due).await;
+            let (key, seen) = self.usable_key(beat as usize / self.beats_per_key % self.keys);
+            let change = self.draw(&mut client.admin.prng, seen);
+            self.run(&mut client, key, change).await;
+        }
+    }
+
+    /// Reads and writes every key until that succeeds.
+    pub(super) async fn finish(&self, mut client: SerialClient) {
+        for key in self.histories().into_keys() {
+            for action in [Action::Read, Action::Add(Addition::of(1))] {
+                while self
+                    .run(&mut client, key, Change::always(action))
+                    .await
+                    .is_none_or(|told| told == Told::Unknown)
+                {
+                    client.admin.env.sleep(RETRY_DELAY).await;
+                }
+            }
+        }
+    }
+
+    /// The key in this place whose history has room, and the last version that was seen of it.
+    fn usable_key(&self, mut key: usize) -> (usize, Option<Version>) {
+        let histories = self.histories.lock();
+        let is_full = |history: &Vec<Operation>| {
+            history.len() >= OPERATIONS_MAX / 2
+                || history.iter().filter(|it| it.told == Told::Unknown).count() >= UNKNOWN_MAX
+        };
+        while histories.get(&key).is_some_and(is_full) {
+            key += self.keys;
+        }
+        let version = |operation: &Operation| match operation.told {
+            Told::Read(Some((version, _)))
+            | Told::Outcome(Outcome::Applied(version) | Outcome::Sum(version, _)) => Some(version),
+            _ => None,
+        };
+        (key, histories.get(&key).and_then(|history| history.iter().rev().find_map(version)))
+    }
+
+    fn draw(&self, prng: &mut Prng, seen: Option<Version>) -> Change {
+        let conditions = [
+            Precondition::Always,
+            Precondition::Absent,
+            Precondition::Present,
+            Precondition::unchanged(seen),
+        ];
+        let condition = prng.pick(&conditions).copied().unwrap_or_default();
+        let (ttl, amount) =
+            (Duration::from_millis(prng.between(1, 2_000)), prng.between(1, 999).cast_signed());
+        match prng.below(12) {
+            _ if prng.per_mille(self.deletes_per_mille) => {
+                Change { condition, action: Action::Delete }
+            }
+            0..=3 => Change::always(Action::Read),
+            4 => Change::always(Action::Touch(ttl)),
+            5..=7 => Change::always(Action::Add(Addition::of(amount))),
+            8 => Change::always(Action::Add(Addition { min: 0, ..Addition::of(-amount) })),
+            _ => Change { condition, action: Action::Put(prng.per_mille(300).then_some(ttl)) },
+        }
+    }
+
+    async fn run(&self, client: &mut SerialClient, key: usize, change: Change) -> Option<Told> {
+        let (name, begin) = (format!("key-{key}"), client.exec.now().as_nanos());
+        let (value, width) = (
+            client.admin.prng.below(1 << 40).cast_signed(),
+            client.admin.prng.index(VALUE_BYTES_MAX),
+        );
+        let told = if change.action.returns_cell() {
+            let ttl = if let Action::Touch(ttl) = change.action { Some(ttl) } else { None };
+            let number =
+                |text: &[u8]| String::from_utf8_lossy(text).trim().parse().unwrap_or(i64::MIN);
+            Told::Read(
+                client.read(&name, ttl).await?.map(|(version, text)| (version, number(&text))),
+            )
+        } else {
+            client.write(&name, change, format!("{value:width$}").into()).await?
+        };
+        let operation = Operation { begin, end: client.exec.now().as_nanos(), change, value, told };
+        self.histories.lock().entry(key).or_default().push(operation);
+        Some(told)
+    }
+}
