@@ -31,6 +31,7 @@ mod suggestions;
 mod fault;
 mod flags;
 mod keyspace;
+mod lease;
 mod load;
 mod log;
 mod log_targets;
@@ -127,6 +128,8 @@ fn execute(command: Command, console: &mut Console) -> Result<(), Error> {
             Command::Get(args) => data::get(args, console).await,
             Command::Delete(args) => data::delete(args, console).await,
             Command::Touch(args) => data::touch(args, console).await,
+            Command::Add(args) => data::add(args, console).await,
+            Command::Lease(args) => lease::lease(args, console).await,
             Command::Scan(args) => data::scan(args, console).await,
             Command::Export(args) => data::export(args, console).await,
             Command::Load(args) => load::load(args, &RealEnv::create(), console).await,

@@ -7,11 +7,10 @@ use atoll_protocol::units::parse_span;
 use crate::dev::parse_percent;
 
 /// Words that are no commands of Atoll, with what to do instead.
-const WORDS: [(&[&str], &str); 9] = [
-    (
-        &["add", "insert", "store", "update", "upsert", "write"],
-        "`atoll set KEY VALUE` writes a value",
-    ),
+const WORDS: [(&[&str], &str); 11] = [
+    (&["decr", "incr", "increment"], "`atoll add KEY N` adds to a counter"),
+    (&["lock"], "`atoll lease run NAME -- COMMAND` runs a command under a lock"),
+    (&["insert", "store", "update", "upsert", "write"], "`atoll set KEY VALUE` writes a value"),
     (&["cat", "fetch", "read", "select"], "`atoll get KEY` reads a value"),
     (&["find", "keys", "list", "ls"], "`atoll scan` lists keys, `atoll keyspace list` keyspaces"),
     (&["copy", "import"], "`atoll load FILE` stores the rows of a file"),

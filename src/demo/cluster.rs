@@ -107,9 +107,14 @@ impl<'a> DemoCluster<'a> {
 
     /// The default keyspace as the client in `dc` sees it.
     pub(super) fn keyspace(&self, dc: &Name) -> Keyspace {
+        self.client(dc).keyspace(DEFAULT_KEYSPACE_NAME)
+    }
+
+    /// The client in `dc`.
+    pub(super) fn client(&self, dc: &Name) -> &Client {
         let client = self.clients.iter().find(|(name, _)| name == dc);
         let (_, client) = client.expect("every datacenter has a client");
-        client.keyspace(DEFAULT_KEYSPACE_NAME)
+        client
     }
 
     /// Emulated round-trip times from the home datacenter to the others, shortest first.

@@ -12,6 +12,7 @@ async fn the_python_package_passes_its_tests() {
     let cluster =
         DevCluster::start(Seats::one().await, include_str!("../../topology/single-dc.toml"), &[])
             .await;
+    cluster.cli().ok(&["keyspace", "create", "serial", "--conflict", "serial"]).await;
     let mut pytest = shell(&format!(
         "exec python3 -m pytest -q -p no:cacheprovider '{ROOT}/bindings/python/tests'"
     ));

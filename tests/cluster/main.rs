@@ -89,6 +89,7 @@ mod files;
 mod batches;
 mod altered;
 mod grants;
+mod serial;
 
 mod gateway;
 mod languages;

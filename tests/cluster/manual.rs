@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::harness::{Cli, HAS_PYTHON_PACKAGE, ROOT, Seats, is_available, shell};
 
-const PAGES: [&str; 9] = [
+const PAGES: [&str; 10] = [
     "README.md",
     "docs/first-steps.md",
     "docs/keyspaces.md",
@@ -17,6 +17,7 @@ const PAGES: [&str; 9] = [
     "docs/http.md",
     "docs/data-modelling.md",
     "docs/python.md",
+    "docs/serial.md",
     "docs/backups.md",
 ];
 

@@ -4,7 +4,7 @@ Start with connect(), or with connect_async() for asyncio.
 """
 
 from ._base import Session
-from ._native import VERSION
+from ._native import VERSION, Lease
 from .aio import AsyncClient, AsyncKeyspace, connect_async
 from .arguments import Level
 from .blocking import Client, Keyspace, connect
@@ -13,6 +13,7 @@ from .errors import (
     AuthError,
     BatchError,
     ClosedError,
+    ConditionFailedError,
     ConflictError,
     DeadlineError,
     DeniedError,
@@ -39,6 +40,7 @@ __all__ = [
     "BatchError",
     "Client",
     "ClosedError",
+    "ConditionFailedError",
     "ConflictError",
     "DeadlineError",
     "Delete",
@@ -48,6 +50,7 @@ __all__ = [
     "InvalidError",
     "Item",
     "Keyspace",
+    "Lease",
     "Level",
     "Operation",
     "OverloadedError",

@@ -5,12 +5,13 @@ both clients.
 """
 
 from collections.abc import Callable, Generator, Iterable
+from contextlib import suppress
 from os import PathLike
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
-from ._native import Connection, Request
+from ._native import Connection, Lease, Request, version_of
 from .arguments import Data, Duration, to_bytes, to_seconds
-from .errors import AtollError, BatchError, ConflictError, InvalidError
+from .errors import AtollError, BatchError, ConditionFailedError, ConflictError, InvalidError
 from .operations import Delete, Get, Operation, Put
 from .results import Result, Versions, Written
 
@@ -21,6 +22,8 @@ Resolver: TypeAlias = Callable[[list[bytes]], Data | None]
 # As in the Rust SDK.
 UPDATE_ROUNDS = 5
 PAGE_SIZE_MAX = 10_000
+# Each failed round means that another client has succeeded.
+SERIAL_UPDATE_ROUNDS = 1_000
 
 
 class Target(NamedTuple):
@@ -71,6 +74,8 @@ class Target(NamedTuple):
 
     def update(self, key: Data, resolve: Resolver, ttl: Duration | None) -> Call[bytes | None]:
         found = yield from self.read(Get(key))
+        if version_of(found.context) is not None:
+            return (yield from self.compare_and_set(key, found, resolve, ttl))
         has_written = False
         try:
             for _ in range(UPDATE_ROUNDS):
@@ -95,6 +100,49 @@ class Target(NamedTuple):
             may_have_applied=True,
             retryable=True,
         )
+
+    def compare_and_set(
+        self, key: Data, found: Versions, resolve: Resolver, ttl: Duration | None
+    ) -> Call[bytes | None]:
+        for _ in range(SERIAL_UPDATE_ROUNDS):
+            value = resolve([value.data for value in found.values])
+            try:
+                if value is None:
+                    yield from self.delete(Delete(key, if_version=found.version))
+                    return None
+                yield from self.write(Put(key, value, ttl=ttl, if_version=found.version))
+                return to_bytes(value)
+            except ConditionFailedError:
+                found = yield from self.read(Get(key))
+        raise ConflictError(
+            "other writers keep changing the key; nothing was written", retryable=True
+        )
+
+    def add(
+        self,
+        key: Data,
+        amount: int,
+        at_least: int | None,
+        at_most: int | None,
+        ttl: Duration | None,
+    ) -> Call[int]:
+        total: int = yield Request.add(
+            self, to_bytes(key), amount, at_least, at_most, to_seconds(ttl)
+        )
+        return total
+
+    def acquire(
+        self, key: Data, ttl: Duration, wait: Duration | None, label: str | None
+    ) -> Call[Lease]:
+        lease: Lease = yield Request.acquire(
+            self, to_bytes(key), to_seconds(ttl), to_seconds(wait), label
+        )
+        return lease
+
+    def release(self, lease: Lease) -> Call[None]:
+        # The lease then ends with its TTL. The work under it has not failed.
+        with suppress(AtollError):
+            yield Request.release(self, lease)
 
     def pages(
         self, prefix: Data, start: Data, end: Data, page_size: int, *, keys_only: bool

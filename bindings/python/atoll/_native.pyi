@@ -5,10 +5,19 @@ VERSION: str
 
 # Keyspace, level, timeout, traceparent, sloppy.
 _Target: TypeAlias = tuple[str, str | None, float | None, str | None, bool]
-# Verb, key, value, TTL, context.
-_Operation: TypeAlias = tuple[str, bytes, bytes, float | None, str | None]
+# Verb, key, value, TTL, context, if absent, if version.
+_Operation: TypeAlias = tuple[str, bytes, bytes, float | None, str | None, bool, int | None]
 # Prefix, start, end, page size, keys only.
 _Range: TypeAlias = tuple[bytes, bytes, bytes, int, bool]
+
+def version_of(context: str) -> int | None: ...
+
+@final
+class Lease:
+    @property
+    def fence(self) -> int: ...
+    @property
+    def remaining(self) -> float: ...
 
 @final
 class Request:
@@ -20,6 +29,21 @@ class Request:
     def one(target: _Target, operation: _Operation) -> Request: ...
     @staticmethod
     def batch(target: _Target, operations: list[_Operation]) -> Request: ...
+    @staticmethod
+    def add(
+        target: _Target,
+        key: bytes,
+        amount: int,
+        min: int | None,
+        max: int | None,
+        ttl: float | None,
+    ) -> Request: ...
+    @staticmethod
+    def acquire(
+        target: _Target, key: bytes, ttl: float | None, wait: float | None, label: str | None
+    ) -> Request: ...
+    @staticmethod
+    def release(target: _Target, lease: Lease) -> Request: ...
     @staticmethod
     def page(target: _Target, range: _Range, cursor: str | None) -> Request: ...
 

@@ -1,15 +1,16 @@
 """The asyncio client."""
 
 from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import asynccontextmanager
 from os import PathLike
 from typing import TYPE_CHECKING, cast
 
 from . import _loop
 from ._base import BaseClient, BaseKeyspace, Call, Resolver, T
-from ._native import Request
+from ._native import Lease, Request
 from .arguments import Data, Duration
 from .errors import AtollError
-from .operations import Delete, Get, Operation, Put, Set, Touch
+from .operations import Delete, Expected, Get, Operation, Put, Set, Touch
 from .results import Item, Result, Versions, Written
 
 if TYPE_CHECKING:
@@ -34,10 +35,21 @@ class AsyncKeyspace(BaseKeyspace):
         return await self._run(self._at(level).get_many(keys))
 
     async def set(
-        self, key: Data, value: Data, *, ttl: Duration | None = None, level: str | None = None
+        self,
+        key: Data,
+        value: Data,
+        *,
+        ttl: Duration | None = None,
+        level: str | None = None,
+        if_absent: bool = False,
+        if_version: Expected = ...,
     ) -> Written:
         """Replace the current values of the key."""
-        return await self._run(self._at(level).write(Set(key, value, ttl=ttl)))
+        return await self._run(
+            self._at(level).write(
+                Set(key, value, ttl=ttl, if_absent=if_absent, if_version=if_version)
+            )
+        )
 
     async def put(
         self,
@@ -47,15 +59,51 @@ class AsyncKeyspace(BaseKeyspace):
         context: str | None = None,
         ttl: Duration | None = None,
         level: str | None = None,
+        if_absent: bool = False,
+        if_version: Expected = ...,
     ) -> Written:
         """Replace only the values that the context covers; the others become siblings."""
-        return await self._run(self._at(level).write(Put(key, value, context=context, ttl=ttl)))
+        return await self._run(
+            self._at(level).write(
+                Put(
+                    key, value, context=context, ttl=ttl, if_absent=if_absent, if_version=if_version
+                )
+            )
+        )
 
     async def delete(
-        self, key: Data, *, context: str | None = None, level: str | None = None
+        self,
+        key: Data,
+        *,
+        context: str | None = None,
+        level: str | None = None,
+        if_version: Expected = ...,
     ) -> None:
         """Delete the current values, or those that the context covers."""
-        await self._run(self._at(level).delete(Delete(key, context=context)))
+        await self._run(self._at(level).delete(Delete(key, context=context, if_version=if_version)))
+
+    async def add(
+        self,
+        key: Data,
+        amount: int = 1,
+        *,
+        at_least: int | None = None,
+        at_most: int | None = None,
+        ttl: Duration | None = None,
+    ) -> int:
+        """Add to a counter in a serial keyspace, and return the sum. ttl applies to a new one."""
+        return await self._run(self._target.add(key, amount, at_least, at_most, ttl))
+
+    @asynccontextmanager
+    async def lease(
+        self, key: Data, ttl: Duration, *, wait: Duration | None = None, label: str | None = None
+    ) -> AsyncIterator[Lease]:
+        """Hold a lease in a serial keyspace; raise ConditionFailedError if the wait is over."""
+        lease = await self._run(self._target.acquire(key, ttl, wait, label))
+        try:
+            yield lease
+        finally:
+            await self._run(self._target.release(lease))
 
     async def touch(self, key: Data, ttl: Duration, *, level: str | None = None) -> Versions:
         """Extend the TTL to at least this duration, and return the values."""

@@ -1,14 +1,15 @@
 """The blocking client."""
 
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from os import PathLike
 from typing import TYPE_CHECKING, cast
 
 from ._base import BaseClient, BaseKeyspace, Call, Resolver, T
-from ._native import Request
+from ._native import Lease, Request
 from .arguments import Data, Duration
 from .errors import AtollError
-from .operations import Delete, Get, Operation, Put, Set, Touch
+from .operations import Delete, Expected, Get, Operation, Put, Set, Touch
 from .results import Item, Result, Versions, Written
 
 if TYPE_CHECKING:
@@ -31,10 +32,21 @@ class Keyspace(BaseKeyspace):
         return self._run(self._at(level).get_many(keys))
 
     def set(
-        self, key: Data, value: Data, *, ttl: Duration | None = None, level: str | None = None
+        self,
+        key: Data,
+        value: Data,
+        *,
+        ttl: Duration | None = None,
+        level: str | None = None,
+        if_absent: bool = False,
+        if_version: Expected = ...,
     ) -> Written:
         """Replace the current values of the key."""
-        return self._run(self._at(level).write(Set(key, value, ttl=ttl)))
+        return self._run(
+            self._at(level).write(
+                Set(key, value, ttl=ttl, if_absent=if_absent, if_version=if_version)
+            )
+        )
 
     def put(
         self,
@@ -44,13 +56,51 @@ class Keyspace(BaseKeyspace):
         context: str | None = None,
         ttl: Duration | None = None,
         level: str | None = None,
+        if_absent: bool = False,
+        if_version: Expected = ...,
     ) -> Written:
         """Replace only the values that the context covers; the others become siblings."""
-        return self._run(self._at(level).write(Put(key, value, context=context, ttl=ttl)))
+        return self._run(
+            self._at(level).write(
+                Put(
+                    key, value, context=context, ttl=ttl, if_absent=if_absent, if_version=if_version
+                )
+            )
+        )
 
-    def delete(self, key: Data, *, context: str | None = None, level: str | None = None) -> None:
+    def delete(
+        self,
+        key: Data,
+        *,
+        context: str | None = None,
+        level: str | None = None,
+        if_version: Expected = ...,
+    ) -> None:
         """Delete the current values, or those that the context covers."""
-        self._run(self._at(level).delete(Delete(key, context=context)))
+        self._run(self._at(level).delete(Delete(key, context=context, if_version=if_version)))
+
+    def add(
+        self,
+        key: Data,
+        amount: int = 1,
+        *,
+        at_least: int | None = None,
+        at_most: int | None = None,
+        ttl: Duration | None = None,
+    ) -> int:
+        """Add to a counter in a serial keyspace, and return the sum. ttl applies to a new one."""
+        return self._run(self._target.add(key, amount, at_least, at_most, ttl))
+
+    @contextmanager
+    def lease(
+        self, key: Data, ttl: Duration, *, wait: Duration | None = None, label: str | None = None
+    ) -> Iterator[Lease]:
+        """Hold a lease in a serial keyspace; raise ConditionFailedError if the wait is over."""
+        lease = self._run(self._target.acquire(key, ttl, wait, label))
+        try:
+            yield lease
+        finally:
+            self._run(self._target.release(lease))
 
     def touch(self, key: Data, ttl: Duration, *, level: str | None = None) -> Versions:
         """Extend the TTL to at least this duration, and return the values."""

@@ -75,6 +75,15 @@ class ClosedError(AtollError):
     """The client was closed."""
 
 
+class ConditionFailedError(AtollError):
+    """A condition or bound does not hold, or a lease is taken. Nothing was written."""
+
+    version: int | None = None
+    """After a conditional write: the version of the value, or None if the key has none."""
+    value: int | None = None
+    """After add(): the value of the counter."""
+
+
 class ConflictError(AtollError):
     """The key has too many siblings, or other writers keep overtaking an update."""
 

@@ -1,6 +1,12 @@
 """The operations of a batch. Each is like the keyspace method of the same name."""
 
+from types import EllipsisType
+from typing import TypeAlias
+
 from .arguments import Data, Duration, to_bytes, to_seconds
+
+# None is the version of a missing key, so it cannot also mean "no condition".
+Expected: TypeAlias = int | EllipsisType | None
 
 
 class Operation:
@@ -13,9 +19,13 @@ class Operation:
         value: Data = b"",
         ttl: Duration | None = None,
         context: str | None = None,
+        *,
+        if_absent: bool = False,
+        if_version: Expected = ...,
     ) -> None:
         self.key = to_bytes(key)
-        self._encoded = (verb, self.key, to_bytes(value), to_seconds(ttl), context)
+        condition = (if_absent or if_version is None, None if if_version is ... else if_version)
+        self._encoded = (verb, self.key, to_bytes(value), to_seconds(ttl), context, *condition)
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.key!r}>"
@@ -31,24 +41,43 @@ class Get(Operation):
 class Set(Operation):
     """Replace the values of a key. The result is a Written."""
 
-    def __init__(self, key: Data, value: Data, *, ttl: Duration | None = None) -> None:
-        super().__init__("set", key, value, ttl)
+    def __init__(
+        self,
+        key: Data,
+        value: Data,
+        *,
+        ttl: Duration | None = None,
+        if_absent: bool = False,
+        if_version: Expected = ...,
+    ) -> None:
+        super().__init__("set", key, value, ttl, if_absent=if_absent, if_version=if_version)
 
 
 class Put(Operation):
     """Replace only the values that the context covers. The result is a Written."""
 
     def __init__(
-        self, key: Data, value: Data, *, context: str | None = None, ttl: Duration | None = None
+        self,
+        key: Data,
+        value: Data,
+        *,
+        context: str | None = None,
+        ttl: Duration | None = None,
+        if_absent: bool = False,
+        if_version: Expected = ...,
     ) -> None:
-        super().__init__("put", key, value, ttl, context)
+        super().__init__(
+            "put", key, value, ttl, context, if_absent=if_absent, if_version=if_version
+        )
 
 
 class Delete(Operation):
     """Delete a key. The result is None."""
 
-    def __init__(self, key: Data, *, context: str | None = None) -> None:
-        super().__init__("delete", key, context=context)
+    def __init__(
+        self, key: Data, *, context: str | None = None, if_version: Expected = ...
+    ) -> None:
+        super().__init__("delete", key, context=context, if_version=if_version)
 
 
 class Touch(Operation):

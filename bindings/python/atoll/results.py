@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias
 
+from ._native import version_of
 from .errors import SiblingsError
 
 
@@ -25,6 +26,11 @@ class Versions:
     def __bool__(self) -> bool:
         return bool(self.values)
 
+    @property
+    def version(self) -> int | None:
+        """The version for if_version. None without a value, or if the keyspace is not serial."""
+        return version_of(self.context) if self.values else None
+
     def single(self) -> bytes | None:
         """Return the only value or None; raise SiblingsError if there are several."""
         if len(self.values) > 1:
@@ -43,6 +49,11 @@ class Written(NamedTuple):
     context: str
     siblings: int
     """The number of values that the key has now, including this one."""
+
+    @property
+    def version(self) -> int | None:
+        """The version of this write; None if the keyspace is not serial."""
+        return version_of(self.context)
 
 
 class Item(NamedTuple):

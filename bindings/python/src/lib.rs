@@ -9,9 +9,16 @@ mod completions;
 mod connection;
 mod request;
 mod outcome;
+mod lease;
 mod process;
 
 use pyo3::prelude::*;
+
+/// The version in the context of a serial key.
+#[pyfunction]
+fn version_of(context: &str) -> Option<u64> {
+    Some(context.parse::<atoll_client::Context>().ok()?.version()?.0)
+}
 
 // Locks are taken only while the GIL is held, so `fork` never copies one in its locked state.
 #[pymodule(gil_used = true)]
@@ -19,5 +26,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("VERSION", env!("CARGO_PKG_VERSION"))?;
     module.add_class::<connection::Connection>()?;
     module.add_class::<completions::Completions>()?;
+    module.add_class::<lease::Lease>()?;
+    module.add_function(wrap_pyfunction!(version_of, module)?)?;
     module.add_class::<request::Request>()
 }

@@ -9,12 +9,16 @@ use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyTuple, PyType};
 
+use crate::lease::Lease;
+
 /// The result of a request.
 pub(crate) enum Outcome {
     Done,
     Key(BatchResult),
     Batch(Vec<Result<BatchResult, Error>>),
     Page(Page),
+    Sum(i64),
+    Lease(Lease),
     Failed(Error),
 }
 
@@ -52,6 +56,8 @@ impl Outcome {
                 let items = page.items().iter().map(item).collect::<PyResult<Vec<_>>>()?;
                 (items, page.cursor().map(ToString::to_string)).into_bound_py_any(py)
             }
+            Self::Sum(sum) => sum.into_bound_py_any(py),
+            Self::Lease(lease) => lease.into_bound_py_any(py),
             Self::Failed(error) => {
                 let retry_after = error.retry_after().map(|wait| wait.as_secs_f64());
                 let arguments = (
@@ -60,7 +66,15 @@ impl Outcome {
                     error.is_retryable(),
                     retry_after,
                 );
-                error_class(py, error.kind())?.call1(arguments)
+                let exception = error_class(py, error.kind())?.call1(arguments)?;
+                match error {
+                    Error::ConditionFailed { current } => {
+                        exception.setattr("version", current.map(|version| version.0))?
+                    }
+                    Error::OutOfBounds { current } => exception.setattr("value", current)?,
+                    _ => {}
+                }
+                Ok(exception)
             }
         }
     }
@@ -91,6 +105,7 @@ fn error_class(py: Python<'_>, kind: ErrorKind) -> PyResult<Bound<'_, PyAny>> {
         ErrorKind::Conflict => "ConflictError",
         ErrorKind::SessionBehind => "SessionBehindError",
         ErrorKind::Storage => "StorageError",
+        ErrorKind::ConditionFailed => "ConditionFailedError",
         ErrorKind::Closed => "ClosedError",
         _ => "InternalError",
     })

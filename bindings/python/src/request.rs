@@ -5,10 +5,13 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_client::{Batch, BatchRequest, Context, Cursor, Error, Keyspace, Level, TraceContext};
+use atoll_client::{
+    Batch, BatchRequest, Precondition, Context, Cursor, Error, Keyspace, Level, TraceContext, Version,
+};
 use bytes::Bytes;
 use pyo3::prelude::*;
 
+use crate::lease::Lease;
 use crate::outcome::{Outcome, invalid};
 
 /// A century, as on the command line.
@@ -29,6 +32,9 @@ pub(crate) enum Work {
     One(Operation),
     Batch(Vec<Operation>),
     Page(Range),
+    Add { key: Vec<u8>, amount: i64, min: Option<i64>, max: Option<i64>, ttl: Option<Duration> },
+    Acquire { key: Vec<u8>, ttl: Duration, wait: Option<Duration>, label: Option<String> },
+    Release(Option<Arc<atoll_client::Lease>>),
 }
 
 pub(crate) struct Options {
@@ -44,6 +50,7 @@ pub(crate) struct Operation {
     value: Bytes,
     ttl: Option<Duration>,
     after: Option<Context>,
+    condition: Precondition,
 }
 
 enum Verb {
@@ -64,8 +71,8 @@ pub(crate) struct Range {
 /// Keyspace, level, timeout, traceparent, sloppy.
 type RawTarget = (String, Option<String>, Option<f64>, Option<String>, bool);
 
-/// Verb, key, value, TTL, context.
-type RawOperation = (String, Vec<u8>, Vec<u8>, Option<f64>, Option<String>);
+/// Verb, key, value, TTL, context, if absent, if version.
+type RawOperation = (String, Vec<u8>, Vec<u8>, Option<f64>, Option<String>, bool, Option<u64>);
 
 /// Prefix, start, end, page size, keys only.
 type RawRange = (Vec<u8>, Vec<u8>, Vec<u8>, u32, bool);
@@ -105,6 +112,36 @@ impl Request {
             target,
             Work::Batch(operations.into_iter().map(Operation::parse).collect::<PyResult<_>>()?),
         )
+    }
+
+    #[staticmethod]
+    fn add(
+        target: RawTarget,
+        key: Vec<u8>,
+        amount: i64,
+        min: Option<i64>,
+        max: Option<i64>,
+        ttl: Option<f64>,
+    ) -> PyResult<Self> {
+        Self::data(target, Work::Add { key, amount, min, max, ttl: duration("ttl", ttl)? })
+    }
+
+    #[staticmethod]
+    fn acquire(
+        target: RawTarget,
+        key: Vec<u8>,
+        ttl: Option<f64>,
+        wait: Option<f64>,
+        label: Option<String>,
+    ) -> PyResult<Self> {
+        let ttl = duration("ttl", ttl)?.ok_or_else(|| invalid("a lease needs a ttl"))?;
+        let wait = if wait == Some(0.0) { Some(Duration::ZERO) } else { duration("wait", wait)? };
+        Self::data(target, Work::Acquire { key, ttl, wait, label })
+    }
+
+    #[staticmethod]
+    fn release(target: RawTarget, lease: &Lease) -> PyResult<Self> {
+        Self::data(target, Work::Release(lease.is_own().then(|| lease.held.clone())))
     }
 
     #[staticmethod]
@@ -154,6 +191,23 @@ impl Work {
                 let batch = requests.fold(keyspace.batch(), Batch::with);
                 Ok(Outcome::Batch(batch.await.into_iter().collect()))
             }
+            Self::Add { key, amount, min, max, ttl } => {
+                let add =
+                    with!(keyspace.add(key, *amount), at_least(*min), at_most(*max), ttl(*ttl));
+                let add = with!(
+                    add,
+                    level(options.level),
+                    deadline(options.timeout),
+                    trace(options.trace)
+                );
+                Ok(Outcome::Sum(add.await?.sum()))
+            }
+            Self::Acquire { key, ttl, wait, label } => {
+                let acquire = with!(keyspace.lease(key, *ttl), wait(*wait), label(label));
+                Ok(Outcome::Lease(Lease::new(acquire.await?)))
+            }
+            Self::Release(Some(lease)) => lease.release().await.map(|()| Outcome::Done),
+            Self::Release(None) => Ok(Outcome::Done),
             Self::Page(Range { bounds: [prefix, start, end], page_size, is_keys_only, cursor }) => {
                 let scan = keyspace.scan().prefix(prefix).from(start).to(end).page_size(*page_size);
                 let scan = if *is_keys_only { scan.keys_only() } else { scan };
@@ -171,7 +225,12 @@ impl Work {
 
 impl Operation {
     fn parse(raw: RawOperation) -> PyResult<Self> {
-        let (verb, key, value, ttl, context) = raw;
+        let (verb, key, value, ttl, context, if_absent, if_version) = raw;
+        let condition = match (if_absent, if_version) {
+            (false, None) => Precondition::Always,
+            (true, Some(_)) => return Err(invalid("pass either if_absent or if_version")),
+            (_, version) => Precondition::unchanged(version.map(Version)),
+        };
         let ttl = duration("ttl", ttl)?;
         let verb = match verb.as_str() {
             "get" => Verb::Get,
@@ -181,7 +240,7 @@ impl Operation {
             "touch" => Verb::Touch(ttl.ok_or_else(|| invalid("a touch needs a ttl"))?),
             other => return Err(invalid(format!("unknown operation `{other}`"))),
         };
-        Ok(Self { verb, key, value: value.into(), ttl, after: parse(context)? })
+        Ok(Self { verb, key, value: value.into(), ttl, after: parse(context)?, condition })
     }
 
     fn build(&self, keyspace: &Keyspace, options: &Options) -> BatchRequest {
@@ -198,10 +257,13 @@ impl Operation {
         }
         macro_rules! write {
             ($request:expr) => {
-                read!(if options.is_sloppy { $request.sloppy() } else { $request })
+                read!(
+                    if options.is_sloppy { $request.sloppy() } else { $request }
+                        .only_if(self.condition)
+                )
             };
         }
-        let Self { verb, key, value, ttl, after } = self;
+        let Self { verb, key, value, ttl, after, .. } = self;
         match verb {
             Verb::Get => read!(keyspace.get(key)),
             Verb::Touch(ttl) => read!(keyspace.touch(key, *ttl)),

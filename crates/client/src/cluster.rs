@@ -118,6 +118,11 @@ impl Snapshot {
         self.keyspaces.by_name(keyspace).map(|keyspace| keyspace.conflict)
     }
 
+    /// Whether a keyspace is known to be serial.
+    pub(crate) fn is_serial(&self, keyspace: &Name) -> bool {
+        self.keyspaces.by_name(keyspace).is_some_and(|keyspace| keyspace.id.is_serial())
+    }
+
     /// The replicas of a key in one datacenter; none if the keyspace is unknown or has none there.
     pub(crate) fn replicas(&self, key: Key<'_>, dc: DcIndex) -> &[NodeIndex] {
         let Key { keyspace, key, token } = key;

@@ -11,6 +11,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use atoll_protocol::limits::VERSION_ENTRIES_MAX;
+use atoll_protocol::serial::Version;
 use atoll_protocol::version::{self, ContextError};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -61,6 +62,12 @@ pub enum ContextParseError {
 }
 
 impl Context {
+    /// The version of the last write that it covers, which may be a delete. `None` unless the keyspace is serial.
+    pub fn version(&self) -> Option<Version> {
+        let context = version::Context::decode_any(&self.0).ok()?;
+        context.is_serial().then(|| Version(context.timestamp().0))
+    }
+
     /// The context as text of `[A-Za-z0-9_-]`, for URLs, command lines and columns.
     pub fn to_base64url(&self) -> String {
         URL_SAFE_NO_PAD.encode(&self.0)

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use atoll_protocol::change::{Reason, Rejection};
 use atoll_protocol::ids::Name;
+use atoll_protocol::serial::Version;
 use atoll_protocol::session::SessionFull;
 use atoll_protocol::wire::{Failure, Invalid};
 use atoll_quic::{BindError, ConnectError, CredentialsError};
@@ -72,6 +73,8 @@ pub enum ErrorKind {
     Internal,
     /// The client was closed.
     Closed,
+    /// A condition or bound does not hold for the key, and nothing was written.
+    ConditionFailed,
 }
 
 /// A node or address that could not be reached, and why.
@@ -188,6 +191,32 @@ pub enum Error {
     /// The client was closed.
     #[error("the client is closed")]
     Closed,
+    /// The condition of a write does not hold.
+    #[error(
+        "the condition failed: the key has {}; nothing was written",
+        current.map_or_else(|| "no value".to_owned(), |version| format!("version {version}"))
+    )]
+    ConditionFailed {
+        /// The version of the key's value; `None` if it has none.
+        current: Option<Version>,
+    },
+    /// The sum of an addition would overflow, or leave its bounds.
+    #[error("the sum would be out of bounds: the counter is {current}; nothing was written")]
+    OutOfBounds {
+        /// The value of the counter.
+        current: i64,
+    },
+    /// The key of an addition has another kind of value.
+    #[error(
+        "the value is not a 64-bit integer in decimal; nothing was written. Set it to a number, or delete it"
+    )]
+    NotAnInteger,
+    /// A lease was not free within the time to wait.
+    #[error("the lease is held by `{}`", holder.escape_debug())]
+    LeaseHeld {
+        /// The label of its holder.
+        holder: String,
+    },
 }
 
 impl Error {
@@ -207,8 +236,11 @@ impl Error {
             Self::Conflict { .. } => ErrorKind::Conflict,
             Self::Socket(_) | Self::Malformed { .. } => ErrorKind::Internal,
             Self::Rejected(Rejection { reason: Reason::Undecided, .. }) => ErrorKind::Unknown,
-            Self::Rejected(_) => ErrorKind::Invalid,
+            Self::Rejected(_) | Self::NotAnInteger => ErrorKind::Invalid,
             Self::Closed => ErrorKind::Closed,
+            Self::ConditionFailed { .. } | Self::OutOfBounds { .. } | Self::LeaseHeld { .. } => {
+                ErrorKind::ConditionFailed
+            }
         }
     }
 
@@ -232,6 +264,10 @@ impl Error {
             | Self::Unreachable { .. }
             | Self::Backlog { .. }
             | Self::SessionFull(_)
+            | Self::ConditionFailed { .. }
+            | Self::OutOfBounds { .. }
+            | Self::LeaseHeld { .. }
+            | Self::NotAnInteger
             | Self::Closed => false,
         }
     }
@@ -263,6 +299,10 @@ impl Error {
             | Self::Auth(_)
             | Self::Malformed { .. }
             | Self::SessionFull(_)
+            | Self::ConditionFailed { .. }
+            | Self::OutOfBounds { .. }
+            | Self::LeaseHeld { .. }
+            | Self::NotAnInteger
             | Self::Closed => false,
         }
     }

@@ -60,6 +60,7 @@ pub use admin::*;
 pub use atoll_protocol::ids::Name;
 pub use atoll_protocol::keyspace::{Conflict, Keyspace as KeyspaceDefinition};
 pub use atoll_protocol::quorum::Level;
+pub use atoll_protocol::serial::{Precondition, Version, VersionError};
 pub use atoll_protocol::session::{SessionFull, SessionTokenError};
 pub use atoll_protocol::trace::{SpanId, TraceContext, TraceContextError, TraceId};
 #[doc(hidden)]
@@ -75,9 +76,9 @@ pub use profile::{
     AdminFiles, DcFailover, Profile, ProfileError, ProfileFile, ProfileProblem, Role, find_profile,
 };
 pub use request::{
-    Batch, BatchError, BatchRequest, BatchResult, BatchResults, Cursor, CursorParseError, Delete,
-    Get, GetMany, Item, Items, Keyspace, Page, Put, RequestFuture, Resolution, Scan, Set, Touch,
-    Update, Updated,
+    Acquire, Add, Added, Batch, BatchError, BatchRequest, BatchResult, BatchResults, Cursor,
+    CursorParseError, Delete, Get, GetMany, Item, Items, Keyspace, Lease, Page, Put, RequestFuture,
+    Resolution, Scan, Set, Touch, Update, Updated,
 };
 pub use session::{SessionParseError, SessionToken};
 pub use versions::{Deleted, Siblings, Value, Versions, Written};

@@ -193,3 +193,8 @@ fn score(candidate: &Candidate) -> u128 {
 pub(crate) fn has_healthy(candidates: &[Candidate]) -> bool {
     candidates.iter().any(|candidate| class(candidate).0 == 0)
 }
+
+/// The first of the best `replicas`. Nodes choose the proposer of a serial key in the same order, so it need not forward.
+pub(crate) fn first(replicas: &[Candidate]) -> Option<NodeIndex> {
+    replicas.iter().min_by_key(|candidate| class(candidate)).map(|candidate| candidate.node)
+}

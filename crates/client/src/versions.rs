@@ -9,6 +9,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use atoll_protocol::record::PIECE_BYTES_MIN;
+use atoll_protocol::serial::Version;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::version::{Dot, Timestamp};
 use atoll_protocol::wire::{Acknowledged, CellMeta};
@@ -98,6 +99,11 @@ pub enum Deleted {
 }
 
 impl Versions {
+    /// The version of the value, for a conditional write. `None` if there is no value, or the keyspace is not serial.
+    pub fn version(&self) -> Option<Version> {
+        self.context().version().filter(|_| !self.is_none())
+    }
+
     /// Cuts a reply's payload into its values; `None` when the lengths do not fill it exactly.
     pub(crate) fn from_reply(
         context: Bytes,
@@ -228,6 +234,11 @@ impl Value {
 }
 
 impl Written {
+    /// The version of this write. `None` unless the keyspace is serial.
+    pub fn version(&self) -> Option<Version> {
+        self.context.version()
+    }
+
     pub(crate) fn new(acknowledged: Acknowledged) -> Self {
         let Acknowledged { context, siblings, acked, held } = acknowledged;
         Self { context: Context::new(context), siblings, acked, held }

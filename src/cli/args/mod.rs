@@ -16,7 +16,7 @@ use super::{
 /// Exit codes, for the end of the help.
 const AFTER_HELP: &str = "Exit codes: 0 success, 1 internal error, 2 usage error, 3 not found, 4 unavailable, \
     5 deadline exceeded (outcome of a write unknown), 6 conflict (siblings where one value was expected), \
-    7 certificate or TLS error, 8 degraded or damaged.";
+    7 certificate or TLS error, 8 degraded or damaged, 9 condition failed.";
 
 /// Atoll: a geo-replicated key-value store.
 #[derive(Debug, Parser)]
@@ -42,6 +42,10 @@ pub(super) enum Command {
     Put(data::PutArgs),
     /// Extend a key's TTL
     Touch(data::TouchArgs),
+    /// Add to an exact counter in a serial keyspace, and print the sum
+    Add(data::AddArgs),
+    /// Run a command under a lock with a fencing number, in a serial keyspace
+    Lease(super::lease::LeaseArgs),
     /// Scan a key group, a range, a prefix or a whole keyspace
     Scan(data::ScanArgs),
     /// Export keys and values for `atoll load`, including siblings and expiry times

@@ -23,7 +23,7 @@ use std::io::{self, IsTerminal, Read};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use atoll_client::{Client, Context, Deleted, Level, TraceContext};
+use atoll_client::{Client, Context, Deleted, Level, Precondition, TraceContext, Version};
 use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
 use atoll_protocol::units::parse_positive_span;
 use clap::{ArgAction, Args};
@@ -33,6 +33,7 @@ use super::context::connect_for;
 use super::exit::Error;
 use super::output::{Console, Format};
 
+mod add;
 mod export;
 mod many;
 mod print;
@@ -43,9 +44,10 @@ mod session;
 mod tests;
 
 use many::{PrefixArgs, delete_many, delete_prefix, get_many};
-use print::{print_deleted, print_found, print_set, print_written, warn_of_siblings};
+use print::{failed_write, print_deleted, print_found, print_set, print_written, warn_of_siblings};
 use session::{RequestTarget, SessionFile};
 
+pub(super) use add::{AddArgs, add};
 pub(super) use export::{ExportArgs, export};
 pub(super) use scan::{ScanArgs, scan};
 
@@ -117,6 +119,29 @@ struct ValueArgs {
     ttl: Option<Duration>,
     #[command(flatten)]
     sloppy: SloppyArg,
+    #[command(flatten)]
+    only_if: ConditionArgs,
+}
+
+/// The condition of a write.
+#[derive(Clone, Copy, Debug, Args)]
+#[group(multiple = false)]
+struct ConditionArgs {
+    /// Write only if the key has no value; otherwise exit with code 9. Needs a serial keyspace
+    #[arg(long)]
+    if_absent: bool,
+    /// Write only if the key has this version; otherwise exit with code 9. Needs a serial keyspace
+    #[arg(long, value_name = "VERSION")]
+    if_version: Option<Version>,
+}
+
+impl ConditionArgs {
+    fn condition(self) -> Precondition {
+        match (self.if_absent, self.if_version) {
+            (false, None) => Precondition::Always,
+            (_, version) => Precondition::unchanged(version),
+        }
+    }
 }
 
 /// Whether fallbacks count.
@@ -152,6 +177,9 @@ pub(super) struct DeleteArgs {
     /// Delete the versions that this causal context covers [default: those that a read at --level returns]
     #[arg(long, value_name = "CONTEXT")]
     context: Option<Context>,
+    /// Delete only if the key has this version; otherwise exit with code 9. Needs a serial keyspace
+    #[arg(long, value_name = "VERSION", conflicts_with = "prefix")]
+    if_version: Option<Version>,
     #[command(flatten)]
     sloppy: SloppyArg,
 }
@@ -170,13 +198,13 @@ pub(super) struct TouchArgs {
 
 /// `atoll set`.
 pub(super) async fn set(args: SetArgs, console: &mut Console) -> Result<(), Error> {
-    let SetArgs { at, value: ValueArgs { value, file, ttl, sloppy, .. } } = args;
+    let SetArgs { at, value: ValueArgs { value, file, ttl, sloppy, only_if, .. } } = args;
     let value = take_value(value.as_deref(), file, console)?;
     let KeyArgs { key, how: at } = at;
     let session = at.session.map(SessionFile::open).transpose()?;
     let client = connect_for(&at.connect, &at.keyspace.keyspace).await?;
     let target = RequestTarget::new(&client, &at.keyspace.keyspace, session);
-    let mut set = target.keyspace.set(key_bytes(key), value);
+    let mut set = target.keyspace.set(key_bytes(key), value).only_if(only_if.condition());
     if let Some(ttl) = ttl {
         set = set.ttl(ttl);
     }
@@ -189,7 +217,7 @@ pub(super) async fn set(args: SetArgs, console: &mut Console) -> Result<(), Erro
     if let Some(trace) = trace(at.trace, &client, console) {
         set = set.trace(trace);
     }
-    let written = set.await.map_err(Error::write)?;
+    let written = set.await.map_err(|error| failed_write(error, at.output, console))?;
     target.save()?;
     client.close().await;
     warn_of_siblings(&written, console);
@@ -198,13 +226,13 @@ pub(super) async fn set(args: SetArgs, console: &mut Console) -> Result<(), Erro
 
 /// `atoll put`.
 pub(super) async fn put(args: PutArgs, console: &mut Console) -> Result<(), Error> {
-    let PutArgs { at, value: ValueArgs { value, file, ttl, sloppy, .. }, context } = args;
+    let PutArgs { at, value: ValueArgs { value, file, ttl, sloppy, only_if, .. }, context } = args;
     let value = take_value(value.as_deref(), file, console)?;
     let KeyArgs { key, how: at } = at;
     let session = at.session.map(SessionFile::open).transpose()?;
     let client = connect_for(&at.connect, &at.keyspace.keyspace).await?;
     let target = RequestTarget::new(&client, &at.keyspace.keyspace, session);
-    let mut put = target.keyspace.put(key_bytes(key), value);
+    let mut put = target.keyspace.put(key_bytes(key), value).only_if(only_if.condition());
     if let Some(context) = &context {
         put = put.after(context);
     }
@@ -220,7 +248,7 @@ pub(super) async fn put(args: PutArgs, console: &mut Console) -> Result<(), Erro
     if let Some(trace) = trace(at.trace, &client, console) {
         put = put.trace(trace);
     }
-    let written = put.await.map_err(Error::write)?;
+    let written = put.await.map_err(|error| failed_write(error, at.output, console))?;
     target.save()?;
     client.close().await;
     warn_of_siblings(&written, console);
@@ -254,7 +282,13 @@ pub(super) async fn get(args: GetArgs, console: &mut Console) -> Result<(), Erro
 
 /// `atoll delete`.
 pub(super) async fn delete(args: DeleteArgs, console: &mut Console) -> Result<(), Error> {
-    let DeleteArgs { mut keys, all, how: at, context, sloppy } = args;
+    let DeleteArgs { mut keys, all, how: at, context, if_version, sloppy } = args;
+    if if_version.is_some() && keys.len() > 1 {
+        return Err(Error::usage(
+            "a version belongs to one key",
+            "delete each key with its own command",
+        ));
+    }
     if all.is_given() {
         return delete_prefix(all, (at, sloppy), console).await;
     }
@@ -265,7 +299,10 @@ pub(super) async fn delete(args: DeleteArgs, console: &mut Console) -> Result<()
     let session = at.session.map(SessionFile::open).transpose()?;
     let client = connect_for(&at.connect, &at.keyspace.keyspace).await?;
     let target = RequestTarget::new(&client, &at.keyspace.keyspace, session);
-    let mut delete = target.keyspace.delete(key_bytes(key));
+    let mut delete = target
+        .keyspace
+        .delete(key_bytes(key))
+        .only_if(if_version.map_or(Precondition::Always, Precondition::Version));
     if let Some(context) = &context {
         delete = delete.after(context);
     }
@@ -278,7 +315,7 @@ pub(super) async fn delete(args: DeleteArgs, console: &mut Console) -> Result<()
     if let Some(trace) = trace(at.trace, &client, console) {
         delete = delete.trace(trace);
     }
-    let deleted = delete.await.map_err(Error::write)?;
+    let deleted = delete.await.map_err(|error| failed_write(error, at.output, console))?;
     target.save()?;
     client.close().await;
     if matches!(deleted, Deleted::Nothing { .. }) {

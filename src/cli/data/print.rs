@@ -5,12 +5,13 @@
 //!   `value_base64`); nothing is ever replaced or cut.
 //! - A table may cut a value; then stderr says so.
 
-use atoll_client::{Context, Deleted, Value, Versions, Written};
+use atoll_client::{Context, Deleted, Value, Version, Versions, Written};
 use atoll_protocol::ids::Name;
 use atoll_protocol::limits::{SIBLINGS_MAX, SIBLINGS_WARN};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
+use serde_json::json;
 
 use super::scan::Shown;
 use crate::cli::exit::Error;
@@ -42,6 +43,9 @@ struct WrittenJson<'a> {
     acked: u16,
     held: u16,
     siblings: u16,
+    /// Only in a serial keyspace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<Version>,
     #[serde(serialize_with = "as_text")]
     context: &'a Context,
 }
@@ -53,6 +57,9 @@ struct FoundJson<'a> {
     #[serde(flatten)]
     key: KeyText,
     values: Vec<ValueJson>,
+    /// Only in a serial keyspace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<Version>,
     #[serde(serialize_with = "as_text")]
     context: &'a Context,
 }
@@ -67,6 +74,9 @@ pub(super) struct ItemJson<'a> {
     values: Option<Vec<ValueJson>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     context: Option<String>,
+    /// Only in a serial keyspace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<Version>,
 }
 
 /// One value of a get as JSON.
@@ -107,9 +117,31 @@ pub(super) fn print_set(
     console: &mut Console,
 ) -> Result<(), Error> {
     if output == Format::Table {
-        return console.data(format!("stored{}", held_by(written)));
+        let version =
+            written.version().map(|version| format!(", version {version}")).unwrap_or_default();
+        return console.data(format!("stored{}{version}", held_by(written)));
     }
     print_written(written, output, console)
+}
+
+/// The error of a write. With JSON output, the state on which a condition has failed is printed for scripts.
+pub(super) fn failed_write(
+    error: atoll_client::Error,
+    output: Format,
+    console: &mut Console,
+) -> Error {
+    let current = match &error {
+        atoll_client::Error::ConditionFailed { current } => {
+            json!({"applied": false, "version": current})
+        }
+        atoll_client::Error::OutOfBounds { current } => json!({"applied": false, "value": current}),
+        _ => return Error::write(error),
+    };
+    if output == Format::Json {
+        // A closed pipe must not turn the failure into exit code 0.
+        _ = console.json(&current);
+    }
+    Error::write(error)
 }
 
 /// Where a write is.
@@ -129,9 +161,16 @@ pub(super) fn print_written(
     output: Format,
     console: &mut Console,
 ) -> Result<(), Error> {
+    if output == Format::Table && written.version().is_some() {
+        return print_set(written, output, console);
+    }
     let context = written.context();
     let (acked, held, siblings) = (written.acked(), written.held(), written.siblings());
-    print(&WrittenJson { deleted: None, acked, held, siblings, context }, output, console)
+    print(
+        &WrittenJson { deleted: None, version: written.version(), acked, held, siblings, context },
+        output,
+        console,
+    )
 }
 
 /// The answer to a delete.
@@ -152,7 +191,7 @@ pub(super) fn print_deleted(
         Deleted::Nothing { .. } => (false, 0, 0, 0),
     };
     let deleted = Some(is_deleted);
-    print(&WrittenJson { deleted, acked, held, siblings, context }, output, console)
+    print(&WrittenJson { deleted, version: None, acked, held, siblings, context }, output, console)
 }
 
 fn print(written: &WrittenJson<'_>, output: Format, console: &mut Console) -> Result<(), Error> {
@@ -189,6 +228,7 @@ pub(super) fn print_found(
             key: key_text(key),
             values: found.values().iter().map(value_json).collect(),
             context: found.context(),
+            version: found.version(),
         })?,
         Format::Table if !found.is_none() => print_table(found, console)?,
         Format::Table => {}
@@ -222,6 +262,7 @@ pub(super) fn item_json<'a>(
         keyspace,
         key: key_text(key),
         values: versions.map(|versions| versions.values().iter().map(value_json).collect()),
+        version: versions.and_then(Versions::version),
         context: versions.map(|versions| versions.context().to_base64url()),
     }
 }
@@ -256,7 +297,7 @@ fn print_table(found: &Versions, console: &mut Console) -> Result<(), Error> {
         ("BYTES", Align::Right),
         ("WRITTEN", Align::Left),
         ("EXPIRES", Align::Left),
-        ("DOT", Align::Left),
+        (found.version().map_or("DOT", |_| "VERSION"), Align::Left),
     ]);
     for value in found.values() {
         table.row([
@@ -264,7 +305,7 @@ fn print_table(found: &Versions, console: &mut Console) -> Result<(), Error> {
             value.bytes().len().to_string(),
             moment(value.written_at()),
             value.expires_at().map_or_else(|| NOTHING.to_owned(), moment),
-            value.dot().to_string(),
+            found.version().map_or_else(|| value.dot().to_string(), |version| version.to_string()),
         ]);
     }
     if found.is_conflict() {

@@ -11,6 +11,7 @@
 //! | 6 | conflict: siblings where one value was asked |
 //! | 7 | certificates, TLS, or the role does not allow it |
 //! | 8 | degraded: `status --check` or `storage verify` found something, or a backup is damaged |
+//! | 9 | a condition or bound does not hold, or a lease is taken or lost |
 //!
 //! 1. Commands return [`Error`]; what lower layers said stays inside, word for word.
 //! 2. [`exit_code`] maps it to a number, exhaustively and in one place.
@@ -74,6 +75,10 @@ pub(super) enum Error {
     Row { place: String, cause: Box<Error> },
     /// A load stopped in the middle.
     LoadStopped { hint: String, cause: Box<Error> },
+    /// The command of `lease run` failed.
+    Command { code: u8 },
+    /// The command of `lease run` was stopped.
+    LeaseLost,
     /// A backup command failed.
     Backup(atoll_backup::Error),
     /// A node did not start, or did not stop cleanly.
@@ -177,6 +182,8 @@ pub(super) fn exit_code(error: &Error) -> u8 {
         Error::Profile(ProfileError::NoAdmin) => 7,
         Error::Profile(_) => 2,
         Error::Client { error, .. } | Error::Unfinished(error) => code_of_kind(error.kind()),
+        Error::Command { code } => *code,
+        Error::LeaseLost => 9,
         Error::NotFound { .. } => 3,
         Error::Siblings { .. } => 6,
         Error::Degraded { .. } | Error::Damaged { .. } => 8,
@@ -201,6 +208,7 @@ fn code_of_kind(kind: ErrorKind) -> u8 {
         | ErrorKind::SessionBehind => 4,
         ErrorKind::Unknown | ErrorKind::Deadline => 5,
         ErrorKind::Conflict => 6,
+        ErrorKind::ConditionFailed => 9,
         ErrorKind::Denied | ErrorKind::Auth => 7,
         // The SDK may learn new kinds; all that are known and not above are internal.
         _ => 1,

@@ -76,9 +76,9 @@ struct CreateArgs {
     /// Replication factor per datacenter, such as eu=3,us=3; unlisted datacenters use the topology's default
     #[arg(long, value_name = "DC=N,…", value_delimiter = ',', value_parser = parse_replicas)]
     rf: Vec<(Name, u8)>,
-    /// Conflict resolution for concurrent writes: siblings (keep all) or lww (last write wins)
-    #[arg(long, value_name = "siblings|lww", default_value_t = Conflict::Siblings)]
-    conflict: Conflict,
+    /// Conflict resolution for concurrent writes: siblings (keep all), lww (last write wins) or serial (consensus per key, for conditions, counters and leases)
+    #[arg(long, value_name = "siblings|lww|serial", default_value = "siblings", value_parser = parse_mode)]
+    conflict: Mode,
     /// Default TTL for values written without one, such as 30d
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_span)]
     ttl: Option<Duration>,
@@ -91,6 +91,22 @@ struct CreateArgs {
     output: ReportArg,
     #[command(flatten)]
     connect: ConnectArgs,
+}
+
+/// A conflict mode as users name it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mode {
+    Available(Conflict),
+    Serial,
+}
+
+fn parse_mode(text: &str) -> Result<Mode, &'static str> {
+    if atoll_protocol::units::is_word(text, "serial") {
+        return Ok(Mode::Serial);
+    }
+    text.parse()
+        .map(Mode::Available)
+        .map_err(|_| "it is not a conflict mode: write `siblings`, `lww` or `serial`")
 }
 
 /// Which keys lie together.
@@ -172,11 +188,14 @@ async fn create(args: CreateArgs, console: &mut Console) -> Result<(), Error> {
     let request = KeyspaceRequest {
         name: name.clone(),
         replication_factor: rf,
-        conflict,
+        conflict: if let Mode::Available(conflict) = conflict { conflict } else { Conflict::Lww },
         ttl,
         record_bytes_max,
     };
     let created = match grouping.grouping() {
+        grouping if conflict == Mode::Serial => {
+            client.create_serial_keyspace(request, grouping).await
+        }
         Grouping::WholeKey => client.create_keyspace(request).await,
         grouping => client.create_grouped_keyspace(request, grouping).await,
     };

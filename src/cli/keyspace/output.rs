@@ -162,7 +162,7 @@ pub(super) fn table(keyspaces: &[&KeyspaceDefinition]) -> Columns {
         let ttl = keyspace.ttl.map(|ttl| humantime::format_duration(ttl).to_string());
         table.row([
             keyspace.name.to_string(),
-            keyspace.conflict.to_string(),
+            keyspace.conflict_name().to_owned(),
             replicas.join(","),
             ttl.unwrap_or_else(|| NOTHING.to_owned()),
             format!("{} B", keyspace.record_bytes_max),
@@ -183,7 +183,7 @@ pub(super) fn json(keyspace: &KeyspaceDefinition) -> KeyspaceJson<'_> {
         name: &keyspace.name,
         id: format!("{:016x}", keyspace.id.0),
         replication_factor: &keyspace.replication_factor,
-        conflict: keyspace.conflict.as_str(),
+        conflict: keyspace.conflict_name(),
         ttl_seconds: keyspace.ttl.map(|ttl| ttl.as_secs()),
         record_bytes_max: keyspace.record_bytes_max,
         group_by,

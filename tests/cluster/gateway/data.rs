@@ -115,3 +115,34 @@ async fn a_batch_has_a_result_for_each_operation_and_a_scan_finds_each_key_once(
     assert_eq!(gateway.get("/v1/keyspaces/other/keys/k").await.body, b"chosen");
     assert_eq!(gateway.get("/v1/status").await.json()["nodes"][0]["up"], true);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn preconditions_are_enforced_or_refused() {
+    let mut cluster = Cluster::single().await;
+    let gateway = Gateway::enable(&mut cluster, "").await;
+    atoll(&cluster.cli(), "keyspace create s --conflict serial").await;
+    gateway
+        .send(&format!("PUT {KEYS}/k\nIf-None-Match: *"), "")
+        .await
+        .refused(409, "wrong-keyspace-kind");
+    let send = async |method: &str, header: &str| {
+        gateway.send(&format!("{method} /v1/keyspaces/s/keys/k\n{header}"), "").await
+    };
+    let add =
+        async |query: &str| gateway.send(&format!("POST /v1/keyspaces/s/add/k{query}"), "").await;
+
+    send("PUT", "If-Match: *").await.refused(412, "condition-failed");
+    let first = send("PUT", "If-None-Match: *").await.is(204).header("etag").to_owned();
+    assert_eq!(send("PUT", "If-None-Match: *").await.is(412).header("etag"), first);
+    assert_eq!(send("GET", "").await.is(200).header("etag"), first);
+    for header in ["If-Match: W/\"1\"", "If-Match: \"1\", \"2\"", "If-None-Match: \"1\""] {
+        send("PUT", header).await.is(400);
+    }
+    let second = send("PUT", &format!("If-Match: {first}")).await.is(204);
+    send("DELETE", &format!("If-Match: {first}")).await.is(412);
+    add("").await.refused(409, "not-an-integer");
+    send("DELETE", &format!("If-Match: {}", second.header("etag"))).await.is(204);
+    assert_eq!(add("?by=2").await.is(200).json(), 2);
+    add("?by=-3&min=0").await.refused(409, "out-of-bounds");
+    assert_eq!(add("").await.is(200).json(), 3);
+}

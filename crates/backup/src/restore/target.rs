@@ -137,11 +137,13 @@ impl Job<'_> {
             ttl: source.ttl,
             record_bytes_max: Some(source.record_bytes_max),
         };
+        let create = if source.id.is_serial() {
+            Request::CreateSerialKeyspace
+        } else {
+            Request::CreateGroupedKeyspace
+        };
         // A retry finds the name taken, so the catalog decides whether this has worked.
-        let created = self
-            .cluster
-            .send(Request::CreateGroupedKeyspace(request, grouping), Bytes::new())
-            .await;
+        let created = self.cluster.send(create(request, grouping), Bytes::new()).await;
         let Some(found) = find(&self.cluster.catalog(None).await?, &temporary).cloned() else {
             created?;
             return Err(Error::new(

@@ -45,6 +45,18 @@ impl Client {
         self.create(Request::CreateGroupedKeyspace(request, grouping)).await
     }
 
+    /// The same for a serial keyspace, whatever the conflict mode of `request`. All nodes must run this version or a later one.
+    ///
+    /// # Errors
+    /// As [`create_keyspace`](Self::create_keyspace).
+    pub async fn create_serial_keyspace(
+        &self,
+        request: KeyspaceRequest,
+        grouping: Grouping,
+    ) -> Result<u16, Error> {
+        self.create(Request::CreateSerialKeyspace(request, grouping)).await
+    }
+
     async fn create(&self, request: Request) -> Result<u16, Error> {
         let job = self.control(request, Operation::Write);
         let answer = self.dispatcher.run(&job).await?;

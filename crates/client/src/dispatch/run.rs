@@ -177,6 +177,9 @@ impl Run<'_> {
             self.warm(snapshot, &near);
             near.retain(|candidate| !self.is_excluded(snapshot, candidate.node));
             if routing::has_healthy(&near) {
+                if self.job.operation == Operation::Write && snapshot.is_serial(key.keyspace) {
+                    return routing::first(&near);
+                }
                 return routing::choose(&near, random);
             }
         }

@@ -67,11 +67,14 @@ impl Delete {
         self
     }
 
+    conditions!();
     limits!();
 
     async fn run(self) -> Result<Deleted, Error> {
         let limits = self.target.begin();
-        if self.write.context.is_none() && !self.target.is_last_write_winning(&limits).await? {
+        let is_blind =
+            self.write.context.is_none() && self.write.condition == crate::Precondition::Always;
+        if is_blind && !self.target.is_last_write_winning(&limits).await? {
             return self.read_and_delete(limits).await;
         }
         let written = self.target.put(self.write, limits).await?;

@@ -16,6 +16,7 @@ use atoll_protocol::ids::{Name, NameError};
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::limits::KEY_BYTES_MAX;
 use atoll_protocol::quorum::Level;
+use atoll_protocol::serial::{Change, Precondition};
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::wire::{GetRequest, Invalid, PutBody, PutRequest, QuorumKind, Reply, Request};
 use bytes::Bytes;
@@ -46,18 +47,40 @@ macro_rules! limits {
     };
 }
 
+/// The conditions that every write has.
+macro_rules! conditions {
+    () => {
+        /// Writes only if `condition` holds, and fails with [`Error::ConditionFailed`](crate::Error::ConditionFailed) otherwise.
+        /// Needs a serial keyspace.
+        pub fn only_if(mut self, condition: crate::Precondition) -> Self {
+            self.write.condition = condition;
+            self
+        }
+
+        /// Writes only if the key has this version. `None`, which a get of a missing key gives, means that it has no value.
+        pub fn if_version(self, version: impl Into<Option<crate::Version>>) -> Self {
+            self.only_if(crate::Precondition::unchanged(version.into()))
+        }
+    };
+}
+
+mod lease;
+mod add;
 mod batch;
 mod delete;
 mod get;
 mod put;
 mod scan;
+mod serial;
 mod set;
 mod touch;
 mod update;
 
+pub use add::{Add, Added};
 pub use batch::{Batch, BatchError, BatchRequest, BatchResult, BatchResults, GetMany};
 pub use delete::Delete;
 pub use get::Get;
+pub use lease::{Acquire, Lease};
 pub use put::Put;
 pub use scan::{Cursor, CursorParseError, Item, Items, Page, Scan};
 pub use set::Set;
@@ -139,6 +162,16 @@ impl Keyspace {
         Update::new(target, self.profile.read_level, Box::new(resolve))
     }
 
+    /// Adds to a counter in a serial keyspace. See [`Add`].
+    pub fn add(&self, key: impl AsRef<[u8]>, amount: i64) -> Add {
+        Add::new(self.target(key.as_ref(), self.profile.write_level), amount)
+    }
+
+    /// Takes a lease in a serial keyspace. See [`Acquire`].
+    pub fn lease(&self, key: impl AsRef<[u8]>, ttl: Duration) -> Acquire {
+        Acquire::new(self.target(key.as_ref(), Level::Quorum), ttl)
+    }
+
     /// The same keyspace with other levels, limits and failover.
     #[must_use]
     pub fn with(&self, profile: Profile) -> Self {
@@ -184,6 +217,7 @@ struct Write {
     context: Option<Context>,
     ttl: Option<Duration>,
     quorum: QuorumKind,
+    condition: Precondition,
 }
 
 impl Target {
@@ -233,7 +267,16 @@ impl Target {
 
     /// Runs one put.
     async fn put(&self, write: Write, limits: Limits) -> Result<Written, Error> {
-        let Write { body, value, context, ttl, quorum } = write;
+        let Write { body, value, context, ttl, quorum, condition } = write;
+        if condition != Precondition::Always {
+            if quorum == QuorumKind::Sloppy {
+                return Err(Error::message(
+                    &"a conditional write cannot be sloppy; omit one of the two",
+                ));
+            }
+            let change = Change { condition, action: body.action(ttl) };
+            return Ok(self.change(change, value, limits).await?.0);
+        }
         let (keyspace, key, level) = (self.name()?, self.key.clone(), self.level);
         let context = context.as_ref().map(Context::to_bytes);
         let at_least = self.at_least(&keyspace)?;
@@ -289,11 +332,25 @@ impl Target {
 
 impl Write {
     fn value(value: Bytes, context: Option<Context>) -> Self {
-        Self { body: PutBody::Value, value, context, ttl: None, quorum: QuorumKind::Strict }
+        Self {
+            body: PutBody::Value,
+            value,
+            context,
+            ttl: None,
+            quorum: QuorumKind::Strict,
+            condition: Precondition::Always,
+        }
     }
 
     fn tombstone(context: Option<Context>) -> Self {
         let (body, value) = (PutBody::Tombstone, Bytes::new());
-        Self { body, value, context, ttl: None, quorum: QuorumKind::Strict }
+        Self {
+            body,
+            value,
+            context,
+            ttl: None,
+            quorum: QuorumKind::Strict,
+            condition: Precondition::Always,
+        }
     }
 }

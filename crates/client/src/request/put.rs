@@ -90,6 +90,12 @@ impl Put {
         self
     }
 
+    /// Writes only if the key has no value. Needs a serial keyspace.
+    pub fn if_absent(self) -> Self {
+        self.only_if(crate::Precondition::Absent)
+    }
+
+    conditions!();
     limits!();
 }
 

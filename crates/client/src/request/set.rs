@@ -67,11 +67,19 @@ impl Set {
         self
     }
 
+    /// Writes only if the key has no value. Needs a serial keyspace.
+    pub fn if_absent(self) -> Self {
+        self.only_if(crate::Precondition::Absent)
+    }
+
+    conditions!();
     limits!();
 
     async fn run(self) -> Result<Written, Error> {
         let limits = self.target.begin();
-        if self.target.is_last_write_winning(&limits).await? {
+        if self.write.condition != crate::Precondition::Always
+            || self.target.is_last_write_winning(&limits).await?
+        {
             return self.target.put(self.write, limits).await;
         }
         loop {

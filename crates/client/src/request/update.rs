@@ -42,6 +42,9 @@ pub enum Resolution {
 /// Its result must be right however often and in whatever order values are merged. That is so for a union of sets or the
 /// greater of two numbers, and not for a counter: of two clients that read 4 and write 5, one would be forgotten.
 ///
+/// In a serial keyspace it is atomic instead: the write has the version of the read as its condition, and both are repeated until
+/// that holds or the deadline passes.
+///
 /// ```no_run
 /// # async fn show(users: atoll_client::Keyspace) -> Result<(), atoll_client::Error> {
 /// use std::collections::BTreeSet;
@@ -94,6 +97,9 @@ impl Update {
     async fn run(mut self) -> Result<Updated, Error> {
         let limits = self.target.begin();
         let mut found = self.target.get(self.read_level, limits).await?;
+        if found.context().version().is_some() {
+            return Box::pin(self.compare_and_set(found, limits)).await;
+        }
         for rounds in 1..=ROUNDS_MAX {
             let write = match (self.resolve)(found.values()) {
                 Resolution::Put(value) => Write::value(value, Some(found.context().clone())),
@@ -118,6 +124,28 @@ impl Update {
             }
         }
         Err(Error::Conflict { rounds: ROUNDS_MAX, last: None })
+    }
+
+    async fn compare_and_set(
+        mut self,
+        mut found: Versions,
+        limits: super::Limits,
+    ) -> Result<Updated, Error> {
+        let mut rounds = 0;
+        loop {
+            rounds += 1;
+            let write = match (self.resolve)(found.values()) {
+                Resolution::Put(value) => Write::value(value, None),
+                Resolution::Delete => Write::tombstone(None),
+            };
+            let condition = crate::Precondition::unchanged(found.version());
+            match self.target.put(Write { condition, ..write }, limits).await {
+                Err(Error::ConditionFailed { .. }) => {
+                    found = self.target.get(Level::Quorum, limits).await?
+                }
+                written => return Ok(Updated { context: written?.context().clone(), rounds }),
+            }
+        }
     }
 }
 

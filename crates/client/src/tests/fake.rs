@@ -228,6 +228,8 @@ impl Shared {
             Request::Change(_)
             | Request::Passwords
             | Request::Catalog { .. }
+            | Request::Serial(_)
+            | Request::CreateSerialKeyspace(..)
             | Request::Records(_) => {
                 let unknown = Invalid::Message { detail: "unknown variant".to_owned() };
                 return Ok((Reply::Failed(unknown.into()), empty));

@@ -269,6 +269,7 @@ impl Collected<'_> {
         let (context, values, siblings) = match &outcome {
             Outcome::Found(found) => (found.context(), Some(values_of(found)), None),
             Outcome::Written(written) => (written.context(), None, Some(written.siblings())),
+            Outcome::Added(added) => (added.written().context(), None, None),
             Outcome::Deleted(context) => (context, None, None),
         };
         let result =

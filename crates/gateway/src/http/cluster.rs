@@ -125,7 +125,7 @@ pub(super) async fn status(client: &Client, cluster: Name) -> Result<Reply, Prob
 async fn visible_keyspaces(client: &Client) -> Result<Vec<Keyspace>, Error> {
     let describe = |of: KeyspaceDefinition| Keyspace {
         name: of.name.to_string(),
-        conflict: of.conflict.as_str(),
+        conflict: of.conflict_name(),
         replication_factor: of
             .replication_factor
             .iter()

@@ -4,8 +4,8 @@ use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
 use hyper::Method;
 
 use super::params::Param::{
-    self, Context, Cursor, From, Key, KeysOnly, Level, Limit, Prefix, Session, Sloppy, Timeout, To,
-    Ttl,
+    self, By, Context, Cursor, From, Key, KeysOnly, Level, Limit, Max, Min, Prefix, Session,
+    Sloppy, Timeout, To, Ttl,
 };
 
 /// The body of a batch: two values of the largest size in base64, or a thousand of 4 KiB.
@@ -18,6 +18,7 @@ pub(super) enum Operation {
     Put,
     Delete,
     Touch,
+    Add,
     Batch,
     Scan,
     Keyspaces,
@@ -32,7 +33,7 @@ pub(super) struct Endpoint {
     pub(super) path: &'static str,
 }
 
-pub(super) const ENDPOINTS: [Endpoint; 13] = [
+pub(super) const ENDPOINTS: [Endpoint; 15] = [
     Operation::Get.at("/v1/keyspaces/{keyspace}/keys/{key}"),
     Operation::Put.at("/v1/keyspaces/{keyspace}/keys/{key}"),
     Operation::Delete.at("/v1/keyspaces/{keyspace}/keys/{key}"),
@@ -41,6 +42,8 @@ pub(super) const ENDPOINTS: [Endpoint; 13] = [
     Operation::Put.at("/v1/keyspaces/{keyspace}/keys"),
     Operation::Delete.at("/v1/keyspaces/{keyspace}/keys"),
     Operation::Touch.at("/v1/keyspaces/{keyspace}/touch"),
+    Operation::Add.at("/v1/keyspaces/{keyspace}/add/{key}"),
+    Operation::Add.at("/v1/keyspaces/{keyspace}/add"),
     Operation::Batch.at("/v1/keyspaces/{keyspace}/batch"),
     Operation::Scan.at("/v1/keyspaces/{keyspace}/scan"),
     Operation::Keyspace.at("/v1/keyspaces/{keyspace}"),
@@ -60,6 +63,7 @@ impl Operation {
             Self::Put => "put",
             Self::Delete => "delete",
             Self::Touch => "touch",
+            Self::Add => "add",
             Self::Batch => "batch",
             Self::Scan => "scan",
             Self::Keyspaces => "keyspaces",
@@ -74,6 +78,7 @@ impl Operation {
             Self::Put => "Write a value. Without a context it replaces the current ones",
             Self::Delete => "Delete a key. This succeeds for a key that does not exist",
             Self::Touch => "Extend a key's TTL, and read its value",
+            Self::Add => "Add to a counter in a serial keyspace, and read the sum",
             Self::Batch => {
                 "Run several operations, each with its own result. A batch is not atomic"
             }
@@ -90,7 +95,7 @@ impl Operation {
         match self {
             Self::Put => Method::PUT,
             Self::Delete => Method::DELETE,
-            Self::Touch | Self::Batch => Method::POST,
+            Self::Touch | Self::Add | Self::Batch => Method::POST,
             Self::Get | Self::Scan | Self::Keyspaces | Self::Keyspace | Self::Status => Method::GET,
         }
     }
@@ -102,6 +107,7 @@ impl Operation {
             Self::Put => &[Key, Level, Timeout, Session, Ttl, Context, Sloppy],
             Self::Delete => &[Key, Level, Timeout, Session, Context, Sloppy],
             Self::Touch => &[Key, Level, Timeout, Session, Ttl],
+            Self::Add => &[Key, Level, Timeout, Session, Ttl, By, Min, Max],
             Self::Batch => &[Level, Timeout, Session, Sloppy],
             Self::Scan => &[Level, Timeout, Prefix, From, To, Limit, Cursor, KeysOnly],
             Self::Keyspaces | Self::Keyspace | Self::Status => &[],

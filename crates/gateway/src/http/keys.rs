@@ -1,6 +1,6 @@
 //! Operations on one key, alone or in a batch.
 
-use atoll_client::{Client, Context, ErrorKind, Keyspace, Session, Versions, Written};
+use atoll_client::{Added, Client, Context, ErrorKind, Keyspace, Session, Versions, Written};
 use bytes::Bytes;
 
 use super::endpoints::Operation;
@@ -14,6 +14,7 @@ pub(super) enum Outcome {
     Found(Versions),
     Written(Written),
     Deleted(Context),
+    Added(Added),
 }
 
 /// Applies to an SDK request the options that all have, and those that are named. The builders share no trait.
@@ -34,7 +35,8 @@ macro_rules! configured {
         })*
         $(if $options.is_sloppy {
             request = request.$sloppy();
-        })?
+        }
+        request = request.only_if($options.condition);)?
         request.into_future()
     }};
 }
@@ -51,7 +53,9 @@ pub(super) async fn serve(
     let keyspace = open(client, session.as_ref(), keyspace);
     let reply = match execute(&keyspace, operation, options, value).await {
         Ok(Outcome::Found(found)) => reply_of(found, operation),
+        Ok(Outcome::Added(added)) => Reply::json(&added.sum()).tagged(added.written().version()),
         Ok(Outcome::Written(written)) => Reply::no_content()
+            .tagged(written.version())
             .with(CONTEXT, written.context().to_base64url())
             .with(SIBLINGS, written.siblings().to_string()),
         Ok(Outcome::Deleted(context)) => Reply::no_content().with(CONTEXT, context.to_base64url()),
@@ -64,7 +68,7 @@ pub(super) fn open(client: &Client, session: Option<&Session>, keyspace: &str) -
     session.map_or_else(|| client.keyspace(keyspace), |session| session.keyspace(keyspace))
 }
 
-/// Executes a put, delete, touch or get.
+/// Executes a put, delete, addition, touch or get.
 pub(super) async fn execute(
     keyspace: &Keyspace,
     operation: Operation,
@@ -100,6 +104,10 @@ pub(super) async fn execute(
             };
             Ok(Outcome::Deleted(delete.await?.context().clone()))
         }
+        Operation::Add => {
+            let add = keyspace.add(key, options.amount.unwrap_or(1));
+            Ok(Outcome::Added(configured!(add, options, ttl, at_least, at_most).await?))
+        }
         Operation::Touch => {
             let ttl = options
                 .ttl
@@ -127,11 +135,12 @@ impl Problem {
 }
 
 fn reply_of(found: Versions, operation: Operation) -> Reply {
-    let context = found.context().to_base64url();
+    let (context, version) = (found.context().to_base64url(), found.version());
     let mut problem = match found {
         Versions::One { value, .. } => {
             let expires_at = value.expires_at().map(rfc3339);
             return Reply::ok(BINARY, value.into_bytes())
+                .tagged(version)
                 .with(CONTEXT, context)
                 .with(EXPIRES_AT, expires_at);
         }
@@ -142,7 +151,7 @@ fn reply_of(found: Versions, operation: Operation) -> Reply {
                 values.len()
             );
             let mut problem = Problem::new(Code::Siblings, detail).after(operation);
-            problem.values = Some(values_of(&found));
+            problem.values = Some(values_of(&found).into());
             problem
         }
     };

@@ -13,6 +13,7 @@ mod keys;
 mod scan;
 mod cluster;
 mod body;
+mod preconditions;
 mod endpoints;
 mod params;
 mod reply;

@@ -86,6 +86,25 @@ fn parameters(endpoint: Endpoint) -> Vec<Value> {
             all.push(describe(param, "header", HEADER_PREFIX));
         }
     }
+    if matches!(endpoint.operation, Operation::Put | Operation::Delete) {
+        for (name, pattern, description) in [
+            (
+                "if-match",
+                r#"^(\*|"?[0-9]{1,19}"?)$"#,
+                "Serial keyspaces: write only if the key has this ETag, or with `*` any value.",
+            ),
+            (
+                "if-none-match",
+                r"^\*$",
+                "Serial keyspaces: write only if the key has no value. Excludes `if-match`.",
+            ),
+        ] {
+            let schema = json!({"type": "string", "pattern": pattern});
+            all.push(
+                json!({"name": name, "in": "header", "description": description, "schema": schema}),
+            );
+        }
+    }
     all
 }
 
@@ -104,6 +123,7 @@ fn request_body(operation: Operation, schemas: &mut SchemaGenerator) -> Option<V
 fn success(operation: Operation, schemas: &mut SchemaGenerator) -> (u16, Value) {
     let mut headers = BTreeMap::from([
         (CONTEXT.to_string(), header("The context for the next write of this key.")),
+        ("etag".to_owned(), header("The version of the value, in a serial keyspace.")),
         (SESSION.to_string(), header("The session for the next request, if this one had one.")),
     ]);
     let schema = match operation {
@@ -129,6 +149,7 @@ fn success(operation: Operation, schemas: &mut SchemaGenerator) -> (u16, Value) 
                 json!({"description": "The write has met its consistency level.", "headers": headers}),
             );
         }
+        Operation::Add => schemas.subschema_for::<i64>(),
         Operation::Batch => schemas.subschema_for::<BatchResults>(),
         Operation::Scan => schemas.subschema_for::<Page>(),
         Operation::Keyspaces => schemas.subschema_for::<Keyspaces>(),

@@ -1,5 +1,7 @@
 //! Errors as problem details (RFC 9457), and how those of the SDK map to them.
 
+use std::num::NonZeroU64;
+
 use atoll_client::{Error, ErrorKind, Failure, Invalid};
 use hyper::StatusCode;
 use schemars::JsonSchema;
@@ -52,6 +54,10 @@ codes! {
     TooManySiblings = "too-many-siblings", CONFLICT;
     TokenMismatch = "token-mismatch", CONFLICT;
     LevelImpossible = "level-impossible", CONFLICT;
+    WrongKeyspaceKind = "wrong-keyspace-kind", CONFLICT;
+    NotAnInteger = "not-an-integer", CONFLICT;
+    OutOfBounds = "out-of-bounds", CONFLICT;
+    ConditionFailed = "condition-failed", PRECONDITION_FAILED;
     TooLarge = "too-large", PAYLOAD_TOO_LARGE;
     UnsupportedEncoding = "unsupported-encoding", UNSUPPORTED_MEDIA_TYPE;
     LoginThrottled = "too-many-failed-logins", TOO_MANY_REQUESTS;
@@ -85,7 +91,10 @@ pub(super) struct Problem {
     pub(super) context: Option<String>,
     /// With `siblings`: the concurrent values.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) values: Option<Vec<Value>>,
+    pub(super) values: Option<Box<[Value]>>,
+    /// With `condition-failed`: the version of the value, if the key has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) version: Option<NonZeroU64>,
 }
 
 impl Problem {
@@ -100,6 +109,7 @@ impl Problem {
             retry_after: matches!(status.as_u16(), 408 | 429 | 503 | 504).then_some(1),
             context: None,
             values: None,
+            version: None,
         }
     }
 
@@ -112,6 +122,9 @@ impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         let mut problem = Self::new(code_of(&error), error.to_string());
         problem.may_have_applied = error.may_have_applied();
+        if let Error::ConditionFailed { current: Some(version) } = error {
+            problem.version = NonZeroU64::new(version.0);
+        }
         let asked =
             error.retry_after().and_then(|wait| wait.as_millis().div_ceil(1_000).try_into().ok());
         problem.retry_after = problem.retry_after.max(asked);
@@ -160,11 +173,17 @@ fn code_of(error: &Error) -> Code {
             Invalid::Level { .. } => Code::LevelImpossible,
             Invalid::Context { .. } => Code::TokenMismatch,
             Invalid::TooManySiblings { .. } => Code::TooManySiblings,
+            Invalid::Keyspace { .. } => Code::WrongKeyspaceKind,
             _ => Code::Invalid,
         };
     }
     match error.kind() {
         ErrorKind::Invalid if matches!(error, Error::SessionFull(_)) => Code::SessionTooLarge,
+        ErrorKind::Invalid if matches!(error, Error::NotAnInteger) => Code::NotAnInteger,
+        ErrorKind::ConditionFailed if matches!(error, Error::OutOfBounds { .. }) => {
+            Code::OutOfBounds
+        }
+        ErrorKind::ConditionFailed => Code::ConditionFailed,
         ErrorKind::Invalid => Code::Invalid,
         ErrorKind::Denied => Code::Denied,
         ErrorKind::Unavailable | ErrorKind::Unreachable | ErrorKind::Closed => Code::Unavailable,

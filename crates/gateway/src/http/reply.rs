@@ -57,6 +57,11 @@ impl Reply {
         self
     }
 
+    /// Adds the version of a serial key as its entity tag.
+    pub(super) fn tagged(self, version: Option<impl std::fmt::Display>) -> Self {
+        self.with(header::ETAG, version.map(|version| format!("\"{version}\"")))
+    }
+
     pub(super) fn into_response(self) -> Response {
         let mut response = Response::new(Body::from(self.body));
         *response.status_mut() = self.status;
@@ -76,5 +81,6 @@ impl From<Problem> for Reply {
             .with(header::WWW_AUTHENTICATE, challenge)
             .with(header::RETRY_AFTER, problem.retry_after.map(|seconds| seconds.to_string()))
             .with(CONTEXT, problem.context)
+            .tagged(problem.version)
     }
 }

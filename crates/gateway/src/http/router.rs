@@ -20,7 +20,7 @@ use super::endpoints::{ENDPOINTS, Endpoint, Operation};
 use super::params::{Options, Param, percent_decode};
 use super::problem::{Code, Problem};
 use super::reply::{JSON, Reply};
-use super::{batch, body, cluster, json, keys, openapi, scan};
+use super::{batch, body, cluster, json, keys, openapi, preconditions, scan};
 use crate::connections::Slot;
 use crate::login::{Caller, LoginError, Logins};
 use crate::memory::{Budget, Exhausted, Reservation};
@@ -120,7 +120,10 @@ impl Api {
         let mut reply =
             self.execute(operation, &client, keyspace, &mut options, body, &mut memory).await?;
         // The result of a write is never dropped: a batch has reserved its own, and the others are short.
-        if !matches!(operation, Operation::Batch | Operation::Put | Operation::Delete) {
+        if !matches!(
+            operation,
+            Operation::Add | Operation::Batch | Operation::Put | Operation::Delete
+        ) {
             memory.grow(reply.body.len()).map_err(|full| Problem::from(full).after(operation))?;
         }
         reply.body = memory.attach(reply.body);
@@ -138,9 +141,11 @@ impl Api {
         memory: &mut Reservation,
     ) -> Result<Reply, Problem> {
         match operation {
-            Operation::Get | Operation::Put | Operation::Delete | Operation::Touch => {
-                Ok(keys::serve(client, keyspace, operation, options, body).await)
-            }
+            Operation::Get
+            | Operation::Put
+            | Operation::Delete
+            | Operation::Touch
+            | Operation::Add => Ok(keys::serve(client, keyspace, operation, options, body).await),
             Operation::Batch => {
                 Box::pin(batch::serve(self.host.env(), client, keyspace, options, &body, memory))
                     .await
@@ -187,6 +192,7 @@ fn parse(endpoint: Endpoint, head: &Parts) -> Result<(&str, Options), Problem> {
         .map_err(|error| Problem::invalid(format!("keyspace: {error}")))?;
     let mut options =
         Options::parse(endpoint.params(), head.uri.query().unwrap_or_default(), &head.headers)?;
+    options.condition = preconditions::condition(endpoint.operation, &head.headers)?;
     if let Some(key) = key {
         options.set(Param::Key, &percent_decode(key)?)?;
     }

@@ -10,7 +10,9 @@ use std::fmt::Display;
 use std::str::FromStr;
 use std::time::Duration;
 
-use atoll_client::{Client, Context, Cursor, Level, Session, SessionToken, TraceContext};
+use atoll_client::{
+    Client, Context, Cursor, Level, Precondition, Session, SessionToken, TraceContext,
+};
 use atoll_protocol::limits::{DCS_MAX, KEY_BYTES_MAX};
 use hyper::HeaderMap;
 use serde_json::{Value, json};
@@ -49,6 +51,9 @@ pub(super) enum Param {
     Limit,
     Cursor,
     KeysOnly,
+    By,
+    Min,
+    Max,
 }
 
 /// The parameters of one request.
@@ -63,6 +68,10 @@ pub(super) struct Options {
     pub(super) is_sloppy: bool,
     pub(super) trace: Option<TraceContext>,
     pub(super) scan: ScanOptions,
+    pub(super) condition: Precondition,
+    pub(super) amount: Option<i64>,
+    pub(super) at_least: Option<i64>,
+    pub(super) at_most: Option<i64>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -107,6 +116,9 @@ impl Param {
             Self::Limit => "limit",
             Self::Cursor => "cursor",
             Self::KeysOnly => "keys_only",
+            Self::By => "by",
+            Self::Min => "min",
+            Self::Max => "max",
         }
     }
 
@@ -137,6 +149,9 @@ impl Param {
             Self::Limit => "The most keys in the page. Default: 1000.",
             Self::Cursor => "The cursor of the previous page. Repeat its prefix and range.",
             Self::KeysOnly => "Omit values and contexts.",
+            Self::By => "The amount to add; it may be negative. Default: 1.",
+            Self::Min => "The lowest permitted sum (inclusive).",
+            Self::Max => "The highest permitted sum (inclusive).",
         }
     }
 
@@ -156,6 +171,9 @@ impl Param {
             Self::Sloppy | Self::KeysOnly => json!({"type": "boolean"}),
             Self::Prefix | Self::From | Self::To => {
                 json!({"type": "string", "maxLength": KEY_BYTES_MAX})
+            }
+            Self::By | Self::Min | Self::Max => {
+                json!({"type": "integer", "minimum": i64::MIN, "maximum": i64::MAX})
             }
             Self::Limit => json!({"type": "integer", "minimum": 1, "maximum": PAGE_MAX}),
         }
@@ -220,6 +238,7 @@ impl Options {
             ))),
         };
         let flag = || text.to_ascii_lowercase().parse().map_err(|_| wrong("true or false"));
+        let integer = || text.parse().map(Some).map_err(|_| wrong("a 64-bit integer"));
         let duration = || {
             parse_duration(text).ok_or_else(|| {
                 wrong("a positive whole number of seconds, or one with the unit ms, s, m, h or d")
@@ -260,6 +279,9 @@ impl Options {
                 self.scan.cursor =
                     Some(parse_token(text).ok_or_else(|| wrong("the cursor of a page"))??)
             }
+            Param::By => self.amount = integer()?,
+            Param::Min => self.at_least = integer()?,
+            Param::Max => self.at_most = integer()?,
             Param::KeysOnly => self.scan.is_keys_only = flag()?,
         }
         Ok(())

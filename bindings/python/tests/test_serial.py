@@ -1,0 +1,53 @@
+"""Conditions, counters and leases, in the serial keyspace that tests/cluster/languages.rs creates."""
+
+import asyncio
+import pickle
+from concurrent.futures import ThreadPoolExecutor
+
+import atoll
+import pytest
+
+
+@pytest.fixture
+def keys():
+    with atoll.Client(timeout=30) as client:
+        yield client.keyspace("serial")
+
+
+def test_a_failed_condition_has_the_current_version(keys):
+    missing = keys.get_versions("name").version
+    first = keys.set("name", "ada", if_version=missing).version
+    for condition in [{"if_absent": True}, {"if_version": missing}, {"if_version": first + 1}]:
+        with pytest.raises(atoll.ConditionFailedError) as failed:
+            keys.put("name", "bob", **condition)
+        assert pickle.loads(pickle.dumps(failed.value)).version == first
+    keys.delete("name", if_version=keys.get_versions("name").version)
+    assert keys.get("name") is None
+
+
+def test_additions_and_updates_are_atomic(keys):
+    def work(_):
+        keys.add("count")
+        keys.update("count", lambda values: str(int(values[0]) + 1))
+
+    with ThreadPoolExecutor(4) as threads:
+        list(threads.map(work, range(20)))
+    with pytest.raises(atoll.ConditionFailedError) as failed:
+        keys.add("count", -41, at_least=0)
+    assert failed.value.value == 40
+
+
+def test_a_lease_excludes_others_and_its_fence_grows(keys):
+    async def take():
+        async with (
+            atoll.AsyncClient(timeout=30) as client,
+            client.keyspace("serial").lease("job", 300, wait=0) as lease,
+        ):
+            return lease.fence
+
+    with keys.lease("job", 300, label="first") as first:
+        assert first.remaining > 0
+        with pytest.raises(atoll.ConditionFailedError, match="first"):
+            asyncio.run(take())
+    assert first.remaining == 0
+    assert asyncio.run(take()) > first.fence

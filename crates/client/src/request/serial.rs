@@ -1,0 +1,43 @@
+//! Sends one change of a serial key.
+//!
+//! Invariant: a change with an unknown outcome is never sent again. An addition would count twice, and a failed condition would not
+//! say whether the first attempt had caused it.
+
+use atoll_protocol::serial::{Action, Change, Outcome};
+use atoll_protocol::wire::{Reply, Request, SerialRequest};
+use bytes::Bytes;
+
+use super::{Limits, Target};
+use crate::error::{Error, Operation};
+use crate::versions::Written;
+
+impl Target {
+    /// Runs `change`; the write, and the sum of an addition (0 for other changes).
+    pub(super) async fn change(
+        &self,
+        change: Change,
+        value: Bytes,
+        limits: Limits,
+    ) -> Result<(Written, i64), Error> {
+        let (keyspace, key, level) = (self.name()?, self.key.clone(), self.level);
+        // A full session must refuse before anything is written.
+        self.at_least(&keyspace)?;
+        let request =
+            Request::Serial(SerialRequest { keyspace, key, level, change, trace: self.trace });
+        let job = self.job(request, value, (Operation::Write, level), limits)?;
+        let answer = self.keyspace.dispatcher.run(&job).await?;
+        let Reply::Serial(reply) = &answer.reply else { return Err(answer.unexpected()) };
+        let written = Written::new(reply.acknowledged.clone());
+        self.note(written.context(), &answer, &limits).await?;
+        match reply.outcome {
+            Outcome::Applied(_) if matches!(change.action, Action::Add(_)) => {
+                Err(answer.unexpected())
+            }
+            Outcome::Applied(_) => Ok((written, 0)),
+            Outcome::Sum(_, sum) => Ok((written, sum)),
+            Outcome::ConditionFailed(current) => Err(Error::ConditionFailed { current }),
+            Outcome::OutOfBounds(current) => Err(Error::OutOfBounds { current }),
+            Outcome::NotAnInteger => Err(Error::NotAnInteger),
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Serial keyspaces: conditions, counters and leases, through the command line and the SDK.
+
+use std::time::Duration;
+
+use atoll_client::{Error, Resolution};
+use futures_util::future::join_all;
+use rustix::process::Signal;
+use serde_json::json;
+
+use crate::grants::{run, shop};
+use crate::harness::{Cli, Cluster, PATIENCE, Process, Seats, admin_port, http, until};
+use crate::topology::decided;
+
+/// Creates the serial keyspace `s`, and returns a command line that uses it.
+async fn serial(cluster: &Cluster) -> Cli {
+    decided(&cluster.cli()).await;
+    run(&cluster.cli(), "keyspace create s --conflict serial").await.expect_code(0);
+    cluster.cli().with_env("ATOLL_KEYSPACE", "s")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_condition_writes_nothing_and_returns_the_current_version() {
+    let cluster = Cluster::single().await;
+    let cli = serial(&cluster).await;
+    for line in ["set k v --if-absent", "add k 1", "lease run k -- true"] {
+        run(&cluster.cli(), line).await.expect_code(2).expect_words(&["--conflict serial"]);
+    }
+    let version = async |line: &str, code| {
+        run(&cli, &format!("{line} -o json")).await.expect_code(code).json()["version"].clone()
+    };
+    let first = version("set k one --if-absent", 0).await;
+    assert_eq!(version("put k two --if-absent", 9).await, first);
+    assert_eq!(version("get k", 0).await, first);
+    let second = version(&format!("set k two --if-version {first}"), 0).await;
+    assert!(second.as_u64() > first.as_u64());
+    assert_eq!(version(&format!("delete k --if-version {first}"), 9).await, second);
+    run(&cli, "add k 1").await.expect_code(2).expect_words(&["not a 64-bit integer"]);
+    assert_eq!(run(&cli, "get k -o raw").await.text(), "two");
+    version(&format!("delete k --if-version {second}"), 0).await;
+    assert!(version(&format!("set k three --if-version {second}"), 9).await.is_null());
+
+    version("set k brief --if-absent --ttl 1ms", 0).await;
+    assert_eq!(run(&cli, "add k 2").await.text().trim(), "2");
+    let refused = run(&cli, "add k -3 --min 0 -o json").await.expect_code(9);
+    assert_eq!(refused.json(), json!({"applied": false, "value": 2}));
+    run(&cli, &format!("add k {}", i64::MAX)).await.expect_code(9);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_commands_work_on_serial_keys() {
+    let cluster = Cluster::single().await;
+    let (cli, shop) = (serial(&cluster).await, shop(&cluster));
+    cluster.write("rows.csv", "key,value\na,1\nb,2\nc,3\n");
+    for line in [
+        "load rows.csv",
+        "add a 4",
+        "delete b",
+        "export rows.jsonl",
+        "keyspace create copy --conflict serial",
+        "load rows.jsonl -k copy",
+        "backup keygen key.txt",
+        "backup create",
+        "backup restore -k s --as restored",
+        "keyspace grant s shop read",
+    ] {
+        let cli = if line.starts_with("backup") { cluster.cli() } else { cli.clone() };
+        let cli = cli.with_env("ATOLL_BACKUP_REPOSITORY", cluster.path("repository"));
+        run(&cli.with_env("ATOLL_BACKUP_KEY_FILE", cluster.path("key.txt")), line)
+            .await
+            .expect_code(0);
+    }
+    run(&shop, "add a 1 -k s").await.expect_code(2);
+    for keyspace in ["s", "copy", "restored"] {
+        assert_eq!(run(&cli, &format!("add a 1 -k {keyspace}")).await.text().trim(), "6");
+        run(&cli, &format!("set missing v --if-version 1 -k {keyspace}")).await.expect_code(9);
+        let scanned = run(&cli, &format!("scan -k {keyspace} -o json")).await.expect_code(0);
+        assert_eq!(scanned.text().lines().count(), 2, "{}", scanned.text());
+    }
+    run(&cli, "explain a").await.expect_code(0).expect_words(&["eu-0"]);
+    run(&cli, "keyspace list").await.expect_words(&["serial"]);
+    let (_, page) = http(&admin_port(&cli, 0).await, "GET /metrics").await;
+    let changes = page.lines().find(|line| line.starts_with("atoll_serial_changes"));
+    assert!(!changes.unwrap().ends_with(" 0"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_additions_and_updates_are_exact_with_each_node_down_in_turn() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
+    serial(&cluster).await;
+    let mut sums = Vec::new();
+    for down in 0..3 {
+        assert!(cluster.stop(down).await.success());
+        let keyspace = cluster.client().await.keyspace("s");
+        let add = async |_| keyspace.add("n", 1).deadline(PATIENCE).await.unwrap().sum();
+        sums.extend(join_all((0..40).map(add)).await);
+        let append = async |_| {
+            let update = keyspace.update("text", |values| {
+                let before = values.first().map_or(0, |value| value.bytes().len());
+                Resolution::Put("x".repeat(before + 1).into())
+            });
+            update.deadline(PATIENCE).await.unwrap()
+        };
+        join_all((0..5).map(append)).await;
+        assert_eq!(keyspace.get("text").await.unwrap().bytes().unwrap().len(), 5 * (down + 1));
+        cluster.restart(down).await;
+        cluster.connected().await;
+    }
+    sums.sort_unstable();
+    assert_eq!(sums, Vec::from_iter(1..=120));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lease_excludes_others_and_its_command_ends_with_it() {
+    let cluster = Cluster::single().await;
+    let cli = serial(&cluster).await;
+    let locks = cluster.client().await.keyspace("s");
+    let acquire = || locks.lease("job", Duration::from_secs(600)).label("the test");
+    let first = acquire().await.unwrap();
+    assert!(matches!(acquire().wait(Duration::ZERO).await, Err(Error::LeaseHeld { .. })));
+    run(&cli, "lease run job --wait 0s -- true").await.expect_code(9).expect_words(&["the test"]);
+    first.release().await.unwrap();
+    let script = "echo $ATOLL_LEASE_FENCE; exit 42";
+    let ran = cli.run(&["lease", "run", "job", "--", "sh", "-c", script]).await.expect_code(42);
+    let second: u64 = ran.text().trim().parse().unwrap();
+    assert!(second > first.fence());
+    run(&cli, "lease run job --wait 0s -- no-such-program").await.expect_code(2);
+
+    let script = "echo holding; exec tail -f /dev/null";
+    let mut command =
+        cli.command(&["lease", "run", "job", "--ttl", "3s", "--", "sh", "-c", script]);
+    let mut holder = Process::spawn(command.as_std_mut(), &cluster.path("holder.log")).unwrap();
+    holder.prints(&["holding"]).await;
+    holder.signal(Signal::STOP);
+    let last = acquire().wait(PATIENCE).await.unwrap();
+    holder.signal(Signal::CONT);
+    assert_eq!(holder.ended().await.0.code(), Some(9));
+    assert!(last.fence() > second);
+    run(&cli, "lease run job --wait 0s -- true").await.expect_code(9);
+    drop(last);
+    until("the dropped lease is released", async || {
+        acquire().wait(Duration::ZERO).await.map(drop).map_err(|error| error.to_string())
+    })
+    .await;
+}
