@@ -8,8 +8,12 @@ Groups hold their instances (`mock_groups.py`), and functions run (`mock_functio
 import copy
 import sys
 
+import mock_alarms  # noqa: F401
+import mock_faults  # noqa: F401
 import mock_functions  # noqa: F401
 import mock_groups  # noqa: F401
+import mock_network  # noqa: F401
+import mock_tunnels  # noqa: F401
 
 from moto.ec2.models.instances import Instance
 from moto.server import main
