@@ -19,8 +19,10 @@ use crate::version::{Dot, Timestamp};
 /// Proposers whose last round a cell remembers.
 pub const ROUNDS_MAX: usize = 8;
 
-/// Bytes of the state without its rounds, and of each round.
+/// Bytes of the state without its rounds: a time, a promise and a count.
 const HEAD_BYTES: usize = 3 * 8 + 1;
+
+/// Bytes of a round: time, incarnation and counter.
 const ROUND_BYTES: usize = 3 * 8;
 
 /// A Paxos ballot: the right of one incarnation to write one key.

@@ -217,6 +217,10 @@ impl<O: Operation> Drop for Running<O> {
         if !run.is_answered() {
             run.answer(Err(self.coordinator.stopping()));
         }
-        self.coordinator.report(self.operation.subject(), &run.timeline);
+        let subject = self.operation.subject();
+        if let Some(end) = run.timeline.end.as_mut().filter(|_| subject.is_round()) {
+            end.failure = None;
+        }
+        self.coordinator.report(subject, &run.timeline);
     }
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::quorum::Level;
+use atoll_protocol::serial::write_level;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::Failure;
 
@@ -24,6 +25,13 @@ pub(super) struct Subject<'a> {
     pub(super) target: &'a Target,
     pub(super) level: Level,
     pub(super) arrival: Arrival,
+}
+
+impl Subject<'_> {
+    /// Whether it is one round of a serial request, whose failure need not be that of the request.
+    pub(super) fn is_round(&self) -> bool {
+        self.target.keyspace.id.is_serial() && self.level == write_level(self.level)
+    }
 }
 
 impl Coordinator {
@@ -46,7 +54,7 @@ impl Coordinator {
         }
     }
 
-    /// Reports an operation that failed before it began.
+    /// Reports an operation that failed before it began, or a serial request whose rounds have all failed.
     pub(super) fn report_refused(&self, subject: Subject<'_>, failure: &Failure) {
         let mut timeline = Timeline::new(&self.inner.tracer, subject.arrival);
         timeline.finish(Some(failure));

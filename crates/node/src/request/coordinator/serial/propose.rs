@@ -50,7 +50,8 @@ impl Coordinator {
         }
         let Some((proposal, target, params)) = self.plan(&batch, now) else { return };
         let proposal = Arc::new(Mutex::new(proposal));
-        match self.run_proposal(&proposal, &target, params).await {
+        let decided = self.run_proposal(&proposal, &target, params).await;
+        match decided.inspect_err(|failure| self.report_refused(params.subject(&target), failure)) {
             Ok((decisions, acked)) => {
                 self.inner.counters.add(Counter::SerialChanges, batch.len() as u64);
                 batch

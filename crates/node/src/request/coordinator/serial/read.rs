@@ -35,7 +35,10 @@ impl Coordinator {
         let settle = move |read: Result<GetAnswer, Failure>| match read {
             Ok(found) if is_settled(&found.record, this.inner.env.wall()) => answer(Ok(found)),
             Ok(_) | Err(Failure::Unavailable { .. }) => this.read_at_proposer(again, answer),
-            Err(failure) => answer(Err(failure)),
+            Err(failure) => {
+                this.report_refused(again.subject(), &failure);
+                answer(Err(failure));
+            }
         };
         self.begin_get(slot, get, Box::new(settle));
     }

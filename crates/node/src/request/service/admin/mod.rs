@@ -80,12 +80,8 @@ impl AdminService {
                 self.change(change, Form::Keyspace, deadline, reply_to);
             }
             Request::DropKeyspace { keyspace, keep } => {
-                self.change(
-                    Change::DropKeyspace { keyspace, keep },
-                    Form::Keyspace,
-                    deadline,
-                    reply_to,
-                );
+                let change = Change::DropKeyspace { keyspace, keep };
+                self.change(change, Form::Keyspace, deadline, reply_to);
             }
             Request::Explain { keyspace, key } => self.explain(keyspace, key, deadline, reply_to),
             Request::CreateKeyspace(request) => {
