@@ -55,7 +55,7 @@ async fn other_commands_work_on_serial_keys() {
         "load rows.csv",
         "add a 4",
         "delete b",
-        "export rows.jsonl",
+        "export --file rows.jsonl",
         "keyspace create copy --conflict serial",
         "load rows.jsonl -k copy",
         "backup keygen key.txt",
@@ -69,7 +69,7 @@ async fn other_commands_work_on_serial_keys() {
             .await
             .expect_code(0);
     }
-    run(&shop, "add a 1 -k s").await.expect_code(2);
+    run(&shop, "add a 1 -k s").await.expect_code(7);
     for keyspace in ["s", "copy", "restored"] {
         assert_eq!(run(&cli, &format!("add a 1 -k {keyspace}")).await.text().trim(), "6");
         run(&cli, &format!("set missing v --if-version 1 -k {keyspace}")).await.expect_code(9);

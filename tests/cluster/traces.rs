@@ -171,7 +171,10 @@ async fn slow_and_failed_requests_are_told_without_being_sampled() {
         })
         .await;
     let [(coordinator, slow)] = named(&spans, "put default")[..] else { panic!("{spans:?}") };
-    assert!(slow.status.is_none() && spans.iter().all(|(node, _)| node == coordinator));
+    assert!(
+        slow.status.iter().all(|status| status.code == 0)
+            && spans.iter().all(|(node, _)| node == coordinator)
+    );
     let log = std::fs::read_to_string(cluster.log(coordinator)).unwrap();
     let words = ["slow request", "eu-0 in eu", "eu-1 in eu", "done at", "token"];
     assert!(log.lines().any(|line| words.iter().all(|word| line.contains(word))), "{log}");

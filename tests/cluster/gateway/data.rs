@@ -124,7 +124,7 @@ async fn preconditions_are_enforced_or_refused() {
     gateway
         .send(&format!("PUT {KEYS}/k\nIf-None-Match: *"), "")
         .await
-        .refused(409, "wrong-keyspace-kind");
+        .refused(400, "invalid-request");
     let send = async |method: &str, header: &str| {
         gateway.send(&format!("{method} /v1/keyspaces/s/keys/k\n{header}"), "").await
     };
@@ -134,7 +134,7 @@ async fn preconditions_are_enforced_or_refused() {
     send("PUT", "If-Match: *").await.refused(412, "condition-failed");
     let first = send("PUT", "If-None-Match: *").await.is(204).header("etag").to_owned();
     assert_eq!(send("PUT", "If-None-Match: *").await.is(412).header("etag"), first);
-    assert_eq!(send("GET", "").await.is(200).header("etag"), first);
+    assert_eq!(gateway.get("/v1/keyspaces/s/keys/k").await.is(200).header("etag"), first);
     for header in ["If-Match: W/\"1\"", "If-Match: \"1\", \"2\"", "If-None-Match: \"1\""] {
         send("PUT", header).await.is(400);
     }

@@ -8,9 +8,7 @@ use axum::body::{Body, HttpBody};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::HeaderMap;
-use hyper::header::{
-    CONTENT_ENCODING, CONTENT_RANGE, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE,
-};
+use hyper::header::{CONTENT_ENCODING, CONTENT_RANGE, IF_UNMODIFIED_SINCE};
 
 use super::problem::{Code, Problem};
 use crate::memory::Reservation;
@@ -26,11 +24,11 @@ pub(super) fn check_write_headers(headers: &HeaderMap) -> Result<(), Problem> {
             "the body is stored as it is sent; remove Content-Encoding",
         ));
     }
-    let unsupported = [IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE, CONTENT_RANGE];
+    let unsupported = [IF_UNMODIFIED_SINCE, CONTENT_RANGE];
     match unsupported.iter().find(|name| headers.contains_key(*name)) {
         None => Ok(()),
         Some(name) => Err(Problem::invalid(format!(
-            "`{name}` is not supported: writes are neither conditional nor partial; to keep concurrent writes, send Atoll-Context"
+            "`{name}` is not supported: a write replaces the whole value, and its only conditions are If-Match and If-None-Match"
         ))),
     }
 }

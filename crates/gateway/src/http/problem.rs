@@ -54,7 +54,6 @@ codes! {
     TooManySiblings = "too-many-siblings", CONFLICT;
     TokenMismatch = "token-mismatch", CONFLICT;
     LevelImpossible = "level-impossible", CONFLICT;
-    WrongKeyspaceKind = "wrong-keyspace-kind", CONFLICT;
     NotAnInteger = "not-an-integer", CONFLICT;
     OutOfBounds = "out-of-bounds", CONFLICT;
     ConditionFailed = "condition-failed", PRECONDITION_FAILED;
@@ -173,7 +172,6 @@ fn code_of(error: &Error) -> Code {
             Invalid::Level { .. } => Code::LevelImpossible,
             Invalid::Context { .. } => Code::TokenMismatch,
             Invalid::TooManySiblings { .. } => Code::TooManySiblings,
-            Invalid::Keyspace { .. } => Code::WrongKeyspaceKind,
             _ => Code::Invalid,
         };
     }
