@@ -150,13 +150,14 @@ pub(crate) fn describe(frame: &Frame) -> String {
 }
 
 /// Streams of QUIC never deliver twice; notices, replies and reads must survive it all the same, because relays and
-/// repairs repeat them. A put must not: it would be a second put.
+/// repairs repeat them. A forwarded put or serial change is never repeated: it would be a second write.
 fn may_arrive_twice(frame: &Frame) -> bool {
     match Kind::from_byte(frame.kind) {
         Some(Kind::PeerNotice | Kind::PeerReply) => true,
-        Some(Kind::PeerRequest) => {
-            !matches!(wire::from_frame::<PeerRequest>(frame), Ok(PeerRequest::Forward { .. }))
-        }
+        Some(Kind::PeerRequest) => !matches!(
+            wire::from_frame::<PeerRequest>(frame),
+            Ok(PeerRequest::Forward { .. } | PeerRequest::Propose { .. })
+        ),
         Some(Kind::Request | Kind::Reply) | None => false,
     }
 }
