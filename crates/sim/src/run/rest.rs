@@ -120,6 +120,11 @@ pub(super) fn check_repair(world: &mut World) {
     if moved > 0 && world.purged() > purged_before {
         moved = moved_in_two_cycles(world);
     }
+    // `heal_without_reads` does not know the serial keys, so they get their time to heal here.
+    let end = world.exec.now().after(HEALING);
+    while moved > 0 && world.plan().workload.data.serial_clients > 0 && world.exec.now() < end {
+        moved = moved_in_two_cycles(world);
+    }
     if moved > 0 {
         let detail = format!("replicas agree, and {moved} records were moved");
         world.recorder.find("I3 repair comes to rest", detail);
