@@ -95,3 +95,28 @@ async fn a_lost_machine_and_an_emptied_disk_do_not_wait_for_each_other() {
     assert_eq!(cli.ok(&["get", "k", "--level", "ALL", "-o", "raw"]).await.stdout, b"v");
     client.close().await;
 }
+
+/// In the edited file the newcomer sorts first, so every founder has another index there.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_emptied_founder_with_an_edited_topology_file_does_not_mistake_its_peers() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
+    let cli = cluster.cli();
+    cli.ok(&["set", "k", "v", "--level", "ALL"]).await;
+    decided(&cli).await;
+    let newcomer = Newcomer::prepare(&cluster, ["eu", "b", "a-1"]);
+    let (_process, address) = (newcomer.start(), newcomer.address.to_string());
+    cli.ok(&["topology", "add", "eu/b/a-1", &address, "--capacity", "0"]).await;
+    let file = fs::read_to_string(cluster.topology()).unwrap();
+    let entry = format!("[[node]]\nid = 'a-1'\ndc = 'eu'\nrack = 'b'\naddress = '{address}'\n");
+    fs::write(cluster.topology(), format!("{file}\n{entry}")).unwrap();
+    assert!(cluster.stop(2).await.success());
+    fs::remove_dir_all(cluster.path("eu-2")).unwrap();
+
+    let mut first =
+        crate::harness::spawn_node(&cluster.config("eu-2"), &cluster.path("first.log"), &[]);
+    let (status, log) = first.ended().await;
+    assert!(!status.success() && log.contains("start the node again"), "{log}");
+    cluster.restart(2).await;
+    succeeds(&cli, &["status", "--check"]).await;
+    replicas_equal(&cluster.client().await, "k", 3).await;
+}

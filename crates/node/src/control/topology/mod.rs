@@ -14,6 +14,7 @@
 //!
 //! Invariants
 //! - A topology is stored before it is published, and a vote before it is told.
+//! - While a node runs, a node index never changes its meaning.
 //! - A node votes only while it answers reads: an emptied directory may have forgotten what it said.
 
 mod decide;
@@ -43,6 +44,10 @@ pub use decide::ChangeError;
 /// What a node says that was removed.
 const REMOVED: &str = "this node was removed from the cluster: stop it. To have it back, empty its data directory, set `join = true`, \
                        and add it again";
+
+/// Why a node stops whose own index and links were taken from another founding file.
+const RENUMBERED: &str = "the topology file lists other nodes than the cluster was founded with. The cluster's topology is now stored \
+                          in the data directory: start the node again";
 
 /// The epochs of one node. Cheap to clone.
 #[derive(Clone)]
@@ -86,8 +91,13 @@ impl Epochs {
 
     /// Stores and publishes `topology`, unless there is a later one.
     async fn install(&self, topology: Topology) -> Result<Arc<View>, MetaError> {
-        let Deps { env, cluster, conditions, .. } = &self.inner.deps;
+        let Deps { env, cluster, conditions, meta, .. } = &self.inner.deps;
         let (epoch, to) = (topology.epoch(), cluster.clone());
+        if renumbers(&cluster.view().topology, &topology) {
+            let meta = meta.clone();
+            env.blocking(move || meta.store_topology(&topology)).await?;
+            env.exit(RENUMBERED);
+        }
         let view = env.blocking(move || to.change_topology(topology)).await?;
         if view.topology.epoch() == epoch {
             tracing::info!(%epoch, "the topology has changed");
@@ -105,4 +115,13 @@ impl Epochs {
             conditions.raise(ConditionKind::Removed, "", REMOVED);
         }
     }
+}
+
+/// Whether `own` is from a topology file whose node indices mean other nodes in `later`.
+fn renumbers(own: &Topology, later: &Topology) -> bool {
+    let [before, after] =
+        [own, later].map(|of| of.nodes().iter().map(|node| (&node.name, node.dc)));
+    own.epoch() == Epoch(1)
+        && later.epoch() > own.epoch()
+        && !before.eq(after.take(own.nodes().len()))
 }
