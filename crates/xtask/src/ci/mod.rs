@@ -136,6 +136,7 @@ fn second_lane(scope: Scope) -> Vec<Step> {
         steps.extend([
             Step::Simulator(&["run", "--seeds", "1000"]),
             Step::Simulator(&["run", "--tier", "quic", "--seeds", "100"]),
+            Step::Simulator(&["run", "--with", "serial", "--seeds", "200"]),
             Step::Simulator(&["enumerate", "--images", "30000"]),
             Step::Script("terraform/tests/run quick"),
             // `services` has no tests, and its drivers take minutes to build.
@@ -149,6 +150,7 @@ fn second_lane(scope: Scope) -> Vec<Step> {
         Step::Beside("fuzz", &["clippy", "--all-targets"]),
         Step::Beside("bindings/python", &["clippy"]),
         Step::Script("monitoring/tests/run quick"),
+        Step::Script("tests/linearizability/run quick"),
         Step::Deny(&["deny", "check", "--hide-inclusion-graph", "bans", "licenses", "sources"]),
     ]);
     steps

@@ -51,6 +51,7 @@ fn every_step_says_what_it_runs() {
         "bindings/python/tests/install",
         "cargo xtask sim run --seeds 1000",
         "cargo xtask sim run --tier quic --seeds 100",
+        "cargo xtask sim run --with serial --seeds 200",
         "cargo xtask sim enumerate --images 30000",
         "terraform/tests/run quick",
         "cd benches/rivals && cargo test -p engines --no-default-features",
@@ -60,6 +61,7 @@ fn every_step_says_what_it_runs() {
         "cd fuzz && cargo clippy --all-targets --no-default-features",
         "cd bindings/python && cargo clippy --no-default-features",
         "monitoring/tests/run quick",
+        "tests/linearizability/run quick",
         "cargo deny check --hide-inclusion-graph bans licenses sources",
     ];
     assert_eq!(described, expected);

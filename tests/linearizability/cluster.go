@@ -1,0 +1,120 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+const keyspace = "serial"
+
+// Each has one node at first, and one replica of each key. Clients in different datacenters use different proposers.
+var datacenters = []string{"ap", "eu", "us"}
+
+// cluster is a running `atoll dev`.
+type cluster struct {
+	atoll, dir string
+	supervisor *exec.Cmd
+	urls       []string
+	password   string
+}
+
+type node struct {
+	ID      string
+	Pid     int
+	DataDir string `json:"data_dir"`
+}
+
+// start must be followed by stop, also after an error.
+func (c *cluster) start(ctx context.Context, mutant string) error {
+	topology := "cluster = 'check'\npartitions = 16\n"
+	for _, dc := range datacenters {
+		topology += fmt.Sprintf("[[dc]]\nname = '%s'\nreplication_factor = 1\n[[node]]\nid = '%[1]s-1'\ndc = '%[1]s'\nrack = 'a'\n", dc)
+	}
+	if err := os.WriteFile(filepath.Join(c.dir, "topology.toml"), []byte(topology), 0o600); err != nil {
+		return err
+	}
+	supervisor := c.command(context.Background(), "dev --topology topology.toml")
+	if mutant != "" {
+		supervisor.Env = append(supervisor.Env, "ATOLL_MUTANT="+mutant)
+	}
+	if err := supervisor.Start(); err != nil {
+		return err
+	}
+	c.supervisor = supervisor
+	if err := c.run(ctx, "status --check", "keyspace create "+keyspace+" --conflict serial", "dev env"); err != nil {
+		return err
+	}
+	exports, err := c.command(ctx, "dev env").Output()
+	for _, line := range strings.Split(strings.ReplaceAll(string(exports), "'", ""), "\n") {
+		switch name, value, _ := strings.Cut(line, "="); name {
+		case "export ATOLL_HTTP_ALL":
+			c.urls = strings.Split(value, ",")
+		case "export ATOLL_PASSWORD":
+			c.password = value
+		}
+	}
+	return err
+}
+
+func (c *cluster) stop() {
+	if c.supervisor != nil && c.supervisor.Process.Signal(os.Interrupt) == nil {
+		_ = c.supervisor.Wait()
+	}
+}
+
+// command inherits no environment, which could name another cluster.
+func (c *cluster) command(ctx context.Context, line string) *exec.Cmd {
+	command := exec.CommandContext(ctx, c.atoll, strings.Fields(line)...)
+	command.Dir = c.dir
+	command.Env = []string{"ATOLL_PROFILE=" + filepath.Join(c.dir, ".atoll", "client.toml")}
+	return command
+}
+
+// run retries each command until it succeeds.
+func (c *cluster) run(ctx context.Context, lines ...string) error {
+	for _, line := range lines {
+		if err := retry(ctx, func() error {
+			if output, err := c.command(ctx, line).CombinedOutput(); err != nil {
+				return fmt.Errorf("atoll %s: %w\n%s", line, err, output)
+			}
+			return nil
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *cluster) nodes() (nodes []node, err error) {
+	roster, err := os.ReadFile(filepath.Join(c.dir, ".atoll", "nodes.json"))
+	if err == nil {
+		err = json.Unmarshal(roster, &nodes)
+	}
+	return nodes, err
+}
+
+func retry(ctx context.Context, attempt func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	for {
+		if err := attempt(); err == nil || !pause(ctx, 300*time.Millisecond) {
+			return err
+		}
+	}
+}
+
+// pause returns false if ctx ends first.
+func pause(ctx context.Context, span time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(span):
+		return true
+	}
+}

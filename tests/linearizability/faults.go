@@ -1,0 +1,69 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"math/rand"
+	"os"
+	"syscall"
+	"time"
+)
+
+var faults = []string{"partition", "kill", "pause", "add a node", "empty a disk", "kill all", "remove the node"}
+
+// injectFaults runs whole cycles of all faults for at least span. The cluster recovers between two faults.
+func (c *cluster) injectFaults(ctx context.Context, span time.Duration, random *rand.Rand) error {
+	for began, cycle := time.Now(), 2; time.Since(began) < span; cycle++ {
+		extra := fmt.Sprintf("%s-%d", datacenters[random.Intn(len(datacenters))], cycle)
+		for _, fault := range faults {
+			pause(ctx, 2*time.Second)
+			nodes, err := c.nodes()
+			if err != nil {
+				return err
+			}
+			fmt.Printf("%4.0f s: %s\n", time.Since(began).Seconds(), fault)
+			lasts := time.Duration(1000+random.Intn(5000)) * time.Millisecond
+			if err := c.inject(ctx, fault, nodes[random.Intn(len(nodes))], extra, lasts); err != nil {
+				return err
+			}
+			if err := c.run(ctx, "status --check"); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (c *cluster) inject(ctx context.Context, fault string, victim node, extra string, lasts time.Duration) error {
+	if victim.Pid <= 0 {
+		return fmt.Errorf("%s has ended unexpectedly", victim.ID)
+	}
+	begin, end := []string{"dev kill " + victim.ID}, []string{"dev start " + victim.ID}
+	switch fault {
+	case "partition":
+		begin, end = []string{"fault partition " + victim.ID}, []string{"fault heal"}
+	case "kill all":
+		for _, dc := range datacenters {
+			begin, end = append(begin, "dev kill "+dc), append(end, "dev start "+dc)
+		}
+	case "pause":
+		if err := syscall.Kill(victim.Pid, syscall.SIGSTOP); err != nil {
+			return err
+		}
+		pause(ctx, lasts)
+		return syscall.Kill(victim.Pid, syscall.SIGCONT)
+	case "add a node":
+		return c.run(ctx, "dev add "+extra)
+	case "remove the node":
+		return c.run(ctx, "dev remove "+extra)
+	}
+	if err := c.run(ctx, begin...); err != nil {
+		return err
+	}
+	if fault != "empty a disk" {
+		pause(ctx, lasts)
+	} else if err := os.RemoveAll(victim.DataDir); err != nil {
+		return err
+	}
+	return c.run(ctx, end...)
+}

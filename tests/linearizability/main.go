@@ -1,0 +1,91 @@
+// Records the history of a serial keyspace on real processes under faults, and checks it for linearizability with Porcupine.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/anishathalye/porcupine"
+)
+
+var (
+	atoll   = flag.String("atoll", "atoll", "absolute path of the program")
+	seconds = flag.Int("seconds", 120, "minimum duration of the faults")
+	seed    = flag.Int64("seed", 1, "seed of requests and faults")
+	mutant  = flag.String("mutant", "", "seeded bug whose history must be rejected; needs a debug build")
+)
+
+func main() {
+	flag.Parse()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	dir, err := os.MkdirTemp("", "atoll-linearizability-")
+	if err == nil {
+		err = run(ctx, dir)
+	}
+	if err != nil {
+		fmt.Fprintf(os.Stderr, "error: %v\nlogs and visualizations are in %s\n", err, dir)
+		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context, dir string) error {
+	w, err := record(ctx, &cluster{atoll: *atoll, dir: dir})
+	if err != nil {
+		return err
+	}
+	results := map[porcupine.CheckResult]int{}
+	for key, history := range w.histories {
+		result, info := porcupine.CheckOperationsVerbose(model, history, time.Minute)
+		results[result]++
+		if result == porcupine.Illegal && *mutant == "" {
+			if err := porcupine.VisualizePath(model, info, filepath.Join(dir, key+".html")); err != nil {
+				return err
+			}
+		}
+	}
+	fmt.Printf("requests: %v\nkeys: %v\n", w.outcomes, results)
+	switch {
+	case w.outcomes[applied] < 1000 || w.outcomes[failed] < 100:
+		return errors.New("too few requests were answered")
+	case *mutant == "" && results[porcupine.Ok] < len(w.histories):
+		return errors.New("the history was not accepted")
+	case *mutant != "" && results[porcupine.Illegal] == 0:
+		return fmt.Errorf("the history of %s was not rejected; is this a debug build?", *mutant)
+	}
+	return os.RemoveAll(dir)
+}
+
+func record(ctx context.Context, c *cluster) (*workload, error) {
+	defer c.stop()
+	if err := c.start(ctx, *mutant); err != nil {
+		return nil, err
+	}
+	w, random := newWorkload(c), rand.New(rand.NewSource(*seed))
+	loadCtx, endLoad := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	for id := range clients {
+		own := rand.New(rand.NewSource(random.Int63()))
+		running.Add(1)
+		go func() {
+			defer running.Done()
+			w.runClient(loadCtx, id, own)
+		}()
+	}
+	err := c.injectFaults(ctx, time.Duration(*seconds)*time.Second, random)
+	endLoad()
+	running.Wait()
+	if err == nil {
+		err = w.readAll(ctx)
+	}
+	return w, err
+}
