@@ -10,7 +10,7 @@ use crate::compare::{Clients, Service};
 
 /// Atoll, and what asks it.
 pub(crate) struct Atoll {
-    cluster: DevCluster,
+    pub(crate) cluster: DevCluster,
     dir: PathBuf,
     clients: [Clients<AtollAsker>; 1],
 }

@@ -111,7 +111,7 @@ pub(crate) async fn compare<S: Service>(
 }
 
 /// Runs `lap`, after a rest, against the servers `asked`, while `other` have nothing to do.
-async fn measure<A: Asker>(
+pub(crate) async fn measure<A: Asker>(
     lap: &Loop,
     askers: &mut Vec<A>,
     (asked, other): (&[Pid], &[Pid]),

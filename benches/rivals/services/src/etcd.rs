@@ -26,7 +26,7 @@ pub(crate) struct EtcdCluster {
 
 /// Asks etcd over one of the connections.
 pub(crate) struct EtcdAsker {
-    connection: Connection,
+    pub(crate) connection: Connection,
 }
 
 /// Connections of a client.

@@ -3,6 +3,7 @@
 //! Atoll meets one of them at a time. Both run all the time, and are asked in turns. Medians are printed, and ratios that were taken
 //! within a round.
 
+mod serial;
 mod atoll;
 mod cassandra;
 mod redis;
@@ -83,6 +84,8 @@ enum Rival {
     Baseline,
     Redis,
     Etcd,
+    /// Serial keyspaces, beside plain puts and etcd's compare-and-swap
+    Serial,
     Cassandra,
 }
 
@@ -109,6 +112,7 @@ async fn run(arguments: &Arguments) -> Result<(), Failure> {
             Rival::Baseline => beside_baseline(arguments).await?,
             Rival::Redis => beside_redis(arguments).await?,
             Rival::Etcd => beside_etcd(arguments).await?,
+            Rival::Serial => beside_compare_and_swap(arguments).await?,
             Rival::Cassandra => beside_cassandra(arguments).await?,
         }
     }
@@ -159,6 +163,17 @@ async fn beside_etcd(arguments: &Arguments) -> Result<(), Failure> {
     let requests =
         [PUT_QUORUM.at_least(4.0).p99_at_most(0.3), GET_QUORUM.at_least(4.0), SCAN_QUORUM];
     compare(arguments, 3, &mut etcd, &requests).await?;
+    etcd.servers.stop().await
+}
+
+async fn beside_compare_and_swap(arguments: &Arguments) -> Result<(), Failure> {
+    serial::across_regions(arguments).await?;
+    let Some(version) = server::version(&arguments.etcd).await? else {
+        return skip("etcd is not installed (Debian: etcd-server)");
+    };
+    println!("\n{version}");
+    let mut etcd = EtcdCluster::start(&arguments.etcd, &arguments.dir.join("etcd-cas")).await?;
+    serial::compare(arguments, &mut etcd).await?;
     etcd.servers.stop().await
 }
 

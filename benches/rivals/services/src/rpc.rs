@@ -1,4 +1,4 @@
-//! What is said to a member of etcd: three calls of its gRPC services, with the members of messages that are needed.
+//! What is said to a member of etcd: four calls of its gRPC services, with the members of messages that are needed.
 //!
 //! Numbers and types are those of `etcdserverpb` and `mvccpb` in etcd's `rpc.proto` and `kv.proto`, version 3.
 
@@ -14,6 +14,9 @@ use tonic_prost::ProstCodec;
 /// Longest wait for a connection.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 
+/// `CompareTarget.MOD`.
+const MOD_REVISION: i32 = 2;
+
 /// One gRPC connection to one member; its clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct Connection {
@@ -24,6 +27,8 @@ pub(crate) struct Connection {
 struct ResponseHeader {
     #[prost(uint64, tag = "2")]
     member_id: u64,
+    #[prost(int64, tag = "3")]
+    revision: i64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -62,6 +67,39 @@ struct RangeResponse {
     kvs: Vec<KeyValue>,
 }
 
+/// Compares for equality, which is the default `result`.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Compare {
+    #[prost(int32, tag = "2")]
+    target: i32,
+    #[prost(bytes = "vec", tag = "3")]
+    key: Vec<u8>,
+    #[prost(int64, optional, tag = "6")]
+    mod_revision: Option<i64>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct RequestOp {
+    #[prost(message, optional, tag = "2")]
+    request_put: Option<PutRequest>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct TxnRequest {
+    #[prost(message, repeated, tag = "1")]
+    compare: Vec<Compare>,
+    #[prost(message, repeated, tag = "2")]
+    success: Vec<RequestOp>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct TxnResponse {
+    #[prost(message, optional, tag = "1")]
+    header: Option<ResponseHeader>,
+    #[prost(bool, tag = "2")]
+    succeeded: bool,
+}
+
 #[derive(Clone, PartialEq, prost::Message)]
 struct StatusRequest {}
 
@@ -96,6 +134,26 @@ impl Connection {
         let put = PutRequest { key: key.into_bytes(), value };
         let _: PutResponse = self.call("/etcdserverpb.KV/Put", put).await?;
         Ok(())
+    }
+
+    /// Writes it if its last change has this `revision`, which is 0 for a missing key. Returns the new revision.
+    pub(crate) async fn compare_and_swap(
+        &mut self,
+        key: String,
+        revision: i64,
+        value: Vec<u8>,
+    ) -> Result<i64, Failure> {
+        let key = key.into_bytes();
+        let txn = TxnRequest {
+            compare: vec![Compare {
+                target: MOD_REVISION,
+                key: key.clone(),
+                mod_revision: Some(revision),
+            }],
+            success: vec![RequestOp { request_put: Some(PutRequest { key, value }) }],
+        };
+        let TxnResponse { header, succeeded } = self.call("/etcdserverpb.KV/Txn", txn).await?;
+        Ok(header.filter(|_| succeeded).ok_or("the comparison failed")?.revision)
     }
 
     /// Reads `key`, or all keys from it up to an `end` that is not empty; how many there are. Linearizable, which is the default.
