@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_client::{
-    Batch, BatchRequest, Precondition, Context, Cursor, Error, Keyspace, Level, TraceContext, Version,
+    Batch, BatchRequest, Context, Cursor, Error, Keyspace, Level, Precondition, TraceContext,
+    Version,
 };
 use bytes::Bytes;
 use pyo3::prelude::*;

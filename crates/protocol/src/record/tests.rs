@@ -595,7 +595,8 @@ fn what_encode_never_writes_is_refused() {
     };
     let bad = [
         (vec![2, 0, 0, 0], "unknown version"),
-        (vec![1, 2, 0, 0], "unknown conflict mode"),
+        (vec![1, 2, 0, 0], "truncated serial state"),
+        (vec![1, 3, 0, 0], "unknown conflict mode"),
         (vec![1, 0, 255, 255], "too many incarnations"),
         (record(0, &[entry(1, 0, &[])]), "an empty entry"),
         (record(0, &[entry(2, 1, &[]), entry(1, 1, &[])]), "incarnations out of order"),
