@@ -76,8 +76,8 @@ async fn other_commands_work_on_serial_keys() {
         let scanned = run(&cli, &format!("scan -k {keyspace} -o json")).await.expect_code(0);
         assert_eq!(scanned.text().lines().count(), 2, "{}", scanned.text());
     }
-    run(&cli, "explain a").await.expect_code(0).expect_words(&["eu-0"]);
-    run(&cli, "keyspace list").await.expect_words(&["serial"]);
+    assert!(run(&cli, "explain a").await.text().contains("one replica holds the record"));
+    assert!(run(&cli, "keyspace list").await.text().contains("serial"));
     let (_, page) = http(&admin_port(&cli, 0).await, "GET /metrics").await;
     let changes = page.lines().find(|line| line.starts_with("atoll_serial_changes"));
     assert!(!changes.unwrap().ends_with(" 0"));

@@ -88,7 +88,7 @@ fn what_cannot_be_typed_says_why() {
         ("status --storage --check", "cannot be used with"),
         ("tombstones -o raw", "invalid value 'raw'"),
         ("keyspace create k --rf eu", "write for example eu=3"),
-        ("keyspace create k --conflict last", "write `siblings` or `lww`"),
+        ("keyspace create k --conflict last", "write `siblings`, `lww` or `serial`"),
         ("node --config f --log =x=", "error, warn, info"),
         ("cert ca --cluster demo --days 0", "1.."),
         ("storage dump f --limit 0", "1.."),
