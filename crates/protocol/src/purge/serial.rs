@@ -1,4 +1,4 @@
-//! Purges of serial records, which go by terms instead of dots.
+//! Purges of serial records, which compare terms instead of dots.
 //!
 //! From its cut on, an owner takes no offer of a term up to the time of that cut (`serial::Acceptor`). After the repairs, every
 //! owner has therefore seen all cells of terms up to the frontier's time, and the frontier stands for their promises.
