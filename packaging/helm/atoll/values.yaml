@@ -31,15 +31,40 @@ certificates:
   adminSecret: ""
 
 gateway:
+  # The HTTP gateway. `tlsSecret` and `allowPlaintext` also apply to Redis and memcached.
   enabled: true
   # Secret with tls.crt and tls.key. Default: RELEASE-gateway.
   tlsSecret: ""
-  # Serve HTTP without TLS. Use this only behind a TLS proxy or service mesh.
+  # Serve without TLS. Use this only behind a TLS proxy or service mesh.
   allowPlaintext: false
   # Each entry is a Service named RELEASE-KEY. It takes `port`, `annotations`, and other fields of a
   # Service's spec, such as `type` and `loadBalancerSourceRanges`.
   services:
     gateway:
+      type: ClusterIP
+
+redis:
+  enabled: false
+  # As `gateway.services`.
+  services:
+    redis:
+      type: ClusterIP
+
+memcached:
+  enabled: false
+  database: 0
+  # The client name of connections without credentials. If empty, they are refused. Requires `allowFrom`.
+  client: ""
+  # Serve memcached without TLS. Requires `allowFrom`.
+  plaintext: false
+  # Who may connect: the `from` entries of a NetworkPolicy, such as {ipBlock: {cidr: 10.9.1.0/24}}.
+  allowFrom: []
+  # Required with `allowFrom`. `open` admits everyone to the nodes' other ports. `closed` leaves them
+  # to your own NetworkPolicies, which must allow 7400/UDP.
+  otherPorts: ""
+  # As `gateway.services`.
+  services:
+    memcached:
       type: ClusterIP
 
 # Node settings by section, such as {storage: {cache_bytes: 1GiB}}. See docs/configuration.md.

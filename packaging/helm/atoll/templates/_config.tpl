@@ -18,10 +18,22 @@ ca = "/etc/atoll/certs/ca.crt"
 certificate = "/etc/atoll/certs/@POD@.crt"
 key = "/etc/atoll/certs/@POD@.key"
 {{- $settings := deepCopy $values.settings }}
-{{- if $values.gateway.enabled }}
+{{- with include "atoll.gatewayPorts" .root | fromJson }}
 {{- $tls := dict "certificate" "/etc/atoll/gateway/tls.crt" "key" "/etc/atoll/gateway/tls.key" }}
 {{- $gateway := ternary (dict "allow_plaintext" true) $tls $values.gateway.allowPlaintext }}
-{{- $settings = merge $settings (dict "gateway" (set $gateway "http" "@ANY@:7480")) }}
+{{- range $name, $port := . }}
+{{- $_ := set $gateway (ternary "http" $name (eq $name "gateway")) (printf "@ANY@:%v" $port) }}
+{{- end }}
+{{- if .memcached }}
+{{- $_ := set $gateway "memcached_database" (int $values.memcached.database) }}
+{{- with $values.memcached.client }}
+{{- $_ := set $gateway "memcached_client" . }}
+{{- end }}
+{{- if $values.memcached.plaintext }}
+{{- $_ := set $gateway "plaintext" (list "memcached") }}
+{{- end }}
+{{- end }}
+{{- $settings = merge $settings (dict "gateway" $gateway) }}
 {{- end }}
 {{- range $section, $keys := $settings }}
 
@@ -31,6 +43,18 @@ key = "/etc/atoll/certs/@POD@.key"
 {{ $key }} = {{ include "atoll.tomlValue" (list $value) }}
 {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* The port of each enabled gateway, by the name of its values, as JSON. */}}
+{{- define "atoll.gatewayPorts" -}}
+{{- $ports := dict }}
+{{- range $name, $port := dict "gateway" 7480 "redis" 6379 "memcached" 11211 }}
+{{- /* With --reuse-values, a release of an older chart lacks some of these values. */}}
+{{- if (get $.Values $name | default dict).enabled }}
+{{- $_ := set $ports $name $port }}
+{{- end }}
+{{- end }}
+{{- toJson $ports }}
 {{- end }}
 
 {{/* The only element of a list, as an inline TOML value. */}}

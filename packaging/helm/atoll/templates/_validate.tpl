@@ -34,8 +34,22 @@
 {{- range keys (pick (.Values.settings.gateway | default dict) "http" "certificate" "key" "allow_plaintext") }}
 {{- fail (printf "settings.gateway.%s is managed by the chart: use the gateway values instead" .) }}
 {{- end }}
-{{- if hasKey .Values.gateway.services "nodes" }}
-{{- fail "gateway.services.nodes has the name of the headless Service: choose another key" }}
+{{- range keys (pick (.Values.settings.gateway | default dict) "redis" "redis_client" "memcached" "memcached_client" "memcached_database" "plaintext") }}
+{{- fail (printf "settings.gateway.%s is managed by the chart: use the redis and memcached values instead" .) }}
+{{- end }}
+{{- $ports := include "atoll.gatewayPorts" . | fromJson }}
+{{- $services := dict "nodes" "the headless Service" }}
+{{- range $gateway, $_ := $ports }}
+{{- range $name, $_ := (get $.Values $gateway).services }}
+{{- $path := printf "%s.services.%s" $gateway $name }}
+{{- with get $services $name }}
+{{- fail (printf "%s has the name of %s: choose another key" $path .) }}
+{{- end }}
+{{- $_ := set $services $name $path }}
+{{- end }}
+{{- end }}
+{{- if $ports.memcached }}
+{{- include "atoll.validateMemcached" . }}
 {{- end }}
 {{- if and .Values.gateway.allowPlaintext .Values.gateway.tlsSecret }}
 {{- fail "gateway.allowPlaintext turns TLS off: unset it, or unset gateway.tlsSecret" }}
@@ -46,5 +60,32 @@
 {{- if ne (toJson $old) (toJson (get $new $key)) }}
 {{- fail (printf "%s cannot be changed after installation: set it back to %s" $key (toJson $old)) }}
 {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Only named networks may reach memcached without TLS or credentials. */}}
+{{- define "atoll.validateMemcached" -}}
+{{- $memcached := .Values.memcached }}
+{{- if $memcached.allowFrom }}
+{{- range $memcached.allowFrom }}
+{{- if hasSuffix "/0" (dig "ipBlock" "cidr" "" .) }}
+{{- fail "memcached.allowFrom admits every address: list the networks of your clients" }}
+{{- end }}
+{{- end }}
+{{- /* No default is safe: policies add up, so `open` overrides the user's, and `closed` needs them. */}}
+{{- if not $memcached.otherPorts }}
+{{- fail "memcached.allowFrom adds a NetworkPolicy: set memcached.otherPorts to closed if your own policies cover the nodes, or else to open" }}
+{{- end }}
+{{- range $name, $service := $memcached.services }}
+{{- $keepsSource := eq (get $service "externalTrafficPolicy") "Local" }}
+{{- if and (or $service.externalIPs (has $service.type (list "NodePort" "LoadBalancer"))) (not $keepsSource) }}
+{{- fail (printf "memcached.services.%s hides client addresses from memcached.allowFrom: set its externalTrafficPolicy to Local" $name) }}
+{{- end }}
+{{- if and (eq (get $service "type") "LoadBalancer") (not $service.loadBalancerSourceRanges) }}
+{{- fail (printf "memcached.services.%s accepts every address: set its loadBalancerSourceRanges" $name) }}
+{{- end }}
+{{- end }}
+{{- else if or $memcached.client $memcached.plaintext .Values.gateway.allowPlaintext }}
+{{- fail "memcached without TLS or credentials needs memcached.allowFrom: list the networks or pods that may connect" }}
 {{- end }}
 {{- end }}

@@ -12,14 +12,15 @@ spec:
   ports:
     - {name: quic, port: 7400, protocol: UDP}
     - {name: admin, port: 7401}
-{{- if .Values.gateway.enabled }}
-{{- range $name, $service := .Values.gateway.services }}
+{{- $http := ternary "http" "https" .Values.gateway.allowPlaintext }}
+{{- range $gateway, $port := include "atoll.gatewayPorts" . | fromJson }}
+{{- range $name, $service := (get $.Values $gateway).services }}
 ---
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ $.Release.Name }}-{{ $name }}
-  labels: {{- include "atoll.labels" (list $ "gateway") | nindent 4 }}
+  labels: {{- include "atoll.labels" (list $ $gateway) | nindent 4 }}
   {{- with $service.annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
@@ -29,8 +30,8 @@ spec:
   {{- end }}
   selector: {{- $labels | nindent 4 }}
   ports:
-    - name: {{ ternary "http" "https" $.Values.gateway.allowPlaintext }}
-      port: {{ $service.port | default 7480 }}
-      targetPort: gateway
+    - name: {{ ternary $http (print "tcp-" $gateway) (eq $gateway "gateway") }}
+      port: {{ $service.port | default $port }}
+      targetPort: {{ $gateway }}
 {{- end }}
 {{- end }}

@@ -1,6 +1,7 @@
 {{- /* One StatefulSet per zone: a node's certificate names its rack, and a pod template cannot pin ordinals to zones. */}}
 {{- $labels := include "atoll.labels" (list . "node") }}
-{{- $gatewayTls := and .Values.gateway.enabled (not .Values.gateway.allowPlaintext) }}
+{{- $gatewayPorts := include "atoll.gatewayPorts" . | fromJson }}
+{{- $gatewayTls := and $gatewayPorts (not .Values.gateway.allowPlaintext) }}
 {{- range $rack := include "atoll.racks" . | fromJsonArray }}
 {{- with $ }}
 {{- $selector := set (fromYaml $labels) "atoll/rack" $rack.name }}
@@ -92,8 +93,8 @@ spec:
           ports:
             - {name: quic, containerPort: 7400, protocol: UDP}
             - {name: admin, containerPort: 7401}
-            {{- if .Values.gateway.enabled }}
-            - {name: gateway, containerPort: 7480}
+            {{- range $name, $port := $gatewayPorts }}
+            - {name: {{ $name }}, containerPort: {{ $port }}}
             {{- end }}
           # Allows 30 minutes for recovery, or for waiting to be added to the cluster.
           startupProbe:
