@@ -10,17 +10,18 @@ pub use atoll_protocol::scale::{
 };
 pub use atoll_protocol::token::Grouping;
 pub use atoll_protocol::topology::{
-    Edit as TopologyEdit, KeyspaceEdit, PasswordEdit, PasswordHash, PasswordId, PasswordReport,
-    Right, Topology,
+    AcrossKeys, Database, DatabaseEdit, DatabaseModes, Edit as TopologyEdit, IfAbsent,
+    KeyspaceEdit, PasswordEdit, PasswordHash, PasswordId, PasswordReport, Right, Topology,
 };
 pub use atoll_protocol::wire::{
     Activity, ActivityReport, ChangeReport, ClusterView, Condition, ConditionsReport,
-    CounterStatus, Explanation, FaultCommand, HintsCommand, HintsReport, HintsStatus, HintsWaiting,
-    KeyspaceReport, KeyspaceRequest, LinkFault, ListenerStatus, ListenersReport, NodeReport,
-    NodeState, NodeStatus, PathStatus, PeerStatus, PurgeObstacle, RepairCommand, RepairReport,
-    RepairStatus, ReplicaReport, ReplicaState, Revocations, RevocationsReport, ScalingStatus,
-    Severity, StorageReport, StorageStatus, SuspicionState, SuspicionStatus, TombstonesReport,
-    TombstonesStatus, Unit, VersionSummary, WorkerError, WorkerStatus,
+    CounterStatus, DatabaseReport, Explanation, FaultCommand, HintsCommand, HintsReport,
+    HintsStatus, HintsWaiting, KeyspaceReport, KeyspaceRequest, LinkFault, ListenerStatus,
+    ListenersReport, NodeReport, NodeState, NodeStatus, PathStatus, PeerStatus, PurgeObstacle,
+    RepairCommand, RepairReport, RepairStatus, ReplicaReport, ReplicaState, Revocations,
+    RevocationsReport, ScalingStatus, Severity, StorageReport, StorageStatus, SuspicionState,
+    SuspicionStatus, TombstonesReport, TombstonesStatus, Unit, VersionSummary, WorkerError,
+    WorkerStatus,
 };
 
 pub use crate::password::Password;

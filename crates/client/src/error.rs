@@ -279,6 +279,11 @@ impl Error {
         invalid.to_string().starts_with("malformed message")
     }
 
+    /// True if a read met a Redis collection. [`Get::with_types`](crate::Get::with_types) reads it.
+    pub fn is_typed_value(&self) -> bool {
+        self.failure().is_some_and(Failure::is_typed_value)
+    }
+
     /// True if repeating the same request, perhaps later, can succeed without a change to it. Ask
     /// [`Self::may_have_applied`] as well before repeating a write.
     pub fn is_retryable(&self) -> bool {

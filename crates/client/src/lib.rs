@@ -60,6 +60,7 @@ pub use admin::*;
 pub use atoll_protocol::ids::Name;
 pub use atoll_protocol::keyspace::{Conflict, Keyspace as KeyspaceDefinition};
 pub use atoll_protocol::quorum::Level;
+pub use atoll_protocol::record::ValueType;
 pub use atoll_protocol::serial::{Precondition, Version, VersionError};
 pub use atoll_protocol::session::{SessionFull, SessionTokenError};
 pub use atoll_protocol::trace::{SpanId, TraceContext, TraceContextError, TraceId};

@@ -8,7 +8,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use atoll_protocol::record::PIECE_BYTES_MIN;
+use atoll_protocol::record::{PIECE_BYTES_MIN, ValueType};
 use atoll_protocol::serial::Version;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::version::{Dot, Timestamp};
@@ -65,6 +65,7 @@ pub enum Versions {
 pub struct Value {
     bytes: Bytes,
     meta: CellMeta,
+    value_type: ValueType,
 }
 
 /// A key has siblings where one value was asked for.
@@ -99,6 +100,19 @@ pub enum Deleted {
 }
 
 impl Versions {
+    /// Takes the tags off the values of a typed read.
+    pub(crate) fn untagged(mut self) -> Option<Self> {
+        let values = match &mut self {
+            Self::None { .. } => &mut [],
+            Self::One { value, .. } => std::slice::from_mut(value),
+            Self::Many { values, .. } => values,
+        };
+        for value in values {
+            (value.value_type, value.bytes) = ValueType::untag(&value.bytes)?;
+        }
+        Some(self)
+    }
+
     /// The version of the value, for a conditional write. `None` if there is no value, or the keyspace is not serial.
     pub fn version(&self) -> Option<Version> {
         self.context().version().filter(|_| !self.is_none())
@@ -117,7 +131,11 @@ impl Versions {
             if length > payload.len() {
                 return None;
             }
-            values.push(Value { bytes: payload.split_to(length), meta: *meta });
+            values.push(Value {
+                bytes: payload.split_to(length),
+                meta: *meta,
+                value_type: ValueType::PLAIN,
+            });
         }
         if !payload.is_empty() {
             return None;
@@ -198,6 +216,11 @@ impl Versions {
 }
 
 impl Value {
+    /// Its type, after a read `with_types`. Other reads return only strings, without their flags.
+    pub fn value_type(&self) -> ValueType {
+        self.value_type
+    }
+
     /// The value itself.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes

@@ -379,4 +379,39 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a lease that is held for longer than its TTL.
     LeaseRenewalUnnoticed = "lease-renewal-unnoticed", "serial Atoll design", "P1", Cluster,
         "a renewed lease is taken from its holder";
+
+    /// Sibling hashes are merged as a plain union (`protocol::redis`).
+    /// Circumstance: a removal beside a concurrent write.
+    HashesUnited = "hashes-united", "redis Atoll design", "P2", Cluster,
+        "a deleted field returns";
+
+    /// Only the newest sibling of a hash is read (`protocol::redis`).
+    /// Circumstance: fields written on both sides of a partition.
+    NewestHashWins = "newest-hash-wins", "redis Atoll design", "P1", Cluster,
+        "an acknowledged field is lost";
+
+    /// A native delete of a hash does not keep its context (`protocol::redis`).
+    /// Circumstance: a field that is written concurrently.
+    NativeDeleteWithoutLineage = "native-delete-without-lineage", "redis Atoll design", "P2", Tests("atoll_protocol", "redis::"),
+        "a deleted session returns";
+
+    /// The deletion of a hash is purged while a sibling lives (`protocol::redis`).
+    /// Circumstance: a purge after a concurrent write.
+    DeletionPurgedAlone = "deletion-purged-alone", "redis Atoll design", "P2", Tests("atoll_protocol", "redis::"),
+        "a deleted session returns";
+
+    /// A purged deletion is refused when it comes with a live sibling (`protocol::redis`).
+    /// Circumstance: a concurrent write that arrives after the purge.
+    DeletionStrippedAlone = "deletion-stripped-alone", "redis Atoll design", "P2", Tests("atoll_protocol", "redis::"),
+        "a deleted session returns at one replica";
+
+    /// A longer TTL writes the value again (`protocol::redis`).
+    /// Circumstance: a concurrent deletion.
+    LongerTtlRewrites = "longer-ttl-rewrites", "redis Atoll design", "P2", Tests("atoll_protocol", "redis::"),
+        "a deleted session returns";
+
+    /// The result of a script is offered although the key has changed since (`protocol::redis`).
+    /// Circumstance: another proposer while the script runs.
+    StaleComputationOffered = "stale-computation-offered", "redis Atoll design", "P1", Tests("atoll_protocol", "serial::"),
+        "an acknowledged write is lost";
 }

@@ -49,6 +49,9 @@ impl MonoTime {
 pub struct WallTime(u64);
 
 impl WallTime {
+    /// The last instant.
+    pub const MAX: Self = Self(u64::MAX);
+
     /// An instant `micros` microseconds after the Unix epoch.
     pub const fn from_micros(micros: u64) -> Self {
         Self(micros)

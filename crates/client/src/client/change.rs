@@ -3,7 +3,7 @@
 use atoll_protocol::change::Change;
 use atoll_protocol::ids::Name;
 use atoll_protocol::topology::{PasswordEdit, PasswordReport, Topology};
-use atoll_protocol::wire::{ChangeReport, Reply, Request};
+use atoll_protocol::wire::{ChangeReport, DatabaseReport, Reply, Request};
 
 use super::Client;
 use crate::dispatch::Job;
@@ -52,6 +52,26 @@ impl Client {
         let answer = self.dispatcher.run(&job).await?;
         match answer.reply {
             Reply::Passwords(reports) => Ok(reports),
+            _ => Err(answer.unexpected()),
+        }
+    }
+
+    /// Lists the Redis databases that this client has a right to. [`change`](Self::change) creates and removes them.
+    ///
+    /// # Errors
+    /// Those of any read.
+    pub async fn databases(&self) -> Result<Vec<DatabaseReport>, Error> {
+        let answer = match self
+            .dispatcher
+            .run(&Job::control(Request::Databases, Operation::Read, &self.profile))
+            .await
+        {
+            // A cluster with an older node has none.
+            Err(error) if error.is_not_understood() => return Ok(Vec::new()),
+            answer => answer?,
+        };
+        match answer.reply {
+            Reply::Databases(reports) => Ok(reports),
             _ => Err(answer.unexpected()),
         }
     }

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use atoll_protocol::quorum::Level;
 use atoll_protocol::scan::Cursor;
 use atoll_protocol::token::Token;
-use atoll_protocol::wire::{RecordSelection, Reply, Request};
+use atoll_protocol::wire::{RecordSelection, Reply, Request, TypedRead};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
@@ -35,14 +36,24 @@ impl Client {
             Request::Put(put) => {
                 (Operation::Write, near(put.keyspace.clone(), (put.key.clone(), None), put.level))
             }
-            Request::Get(get) => {
+            Request::Get(get) | Request::Typed(TypedRead::Get(get)) => {
                 (Operation::Read, near(get.keyspace.clone(), (get.key.clone(), None), get.level))
             }
-            Request::Records(read) => (
+            Request::Records(read) | Request::Typed(TypedRead::Records(read)) => (
                 Operation::Read,
                 near(read.keyspace.clone(), start_of(&read.selection), read.level),
             ),
-            Request::Catalog { .. } => (Operation::Read, Aim::Anyone),
+            Request::Redis(redis) => (
+                Operation::Write,
+                near(
+                    redis.keyspace.clone(),
+                    (redis.key.clone(), None),
+                    redis.level.unwrap_or(Level::Quorum),
+                ),
+            ),
+            Request::Catalog { .. } | Request::Databases | Request::Features => {
+                (Operation::Read, Aim::Anyone)
+            }
             _ => (Operation::Write, Aim::Anyone),
         };
         let limits =

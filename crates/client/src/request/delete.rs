@@ -85,7 +85,7 @@ impl Delete {
     async fn read_and_delete(&self, limits: Limits) -> Result<Deleted, Error> {
         let mut deleted = None;
         loop {
-            let found = self.target.get(self.target.level, limits).await?;
+            let found = self.target.get_any(limits).await?;
             if let Versions::None { context } = found {
                 return Ok(deleted.unwrap_or(Deleted::Nothing { context }));
             }

@@ -26,16 +26,24 @@ use crate::versions::Versions;
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Get {
     target: Target,
+    has_types: bool,
 }
 
 impl Get {
     pub(super) fn new(target: Target) -> Self {
-        Self { target }
+        Self { target, has_types: false }
     }
 
     /// How many replicas must answer; the profile's read level by default.
     pub fn level(mut self, level: Level) -> Self {
         self.target.level = level;
+        self
+    }
+
+    /// Also returns Redis collections and memcached flags; see [`Value::value_type`](crate::Value::value_type). Without this, a
+    /// collection is an error.
+    pub fn with_types(mut self) -> Self {
+        self.has_types = true;
         self
     }
 
@@ -49,6 +57,9 @@ impl IntoFuture for Get {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             let limits = self.target.begin();
+            if self.has_types {
+                return Box::pin(self.target.get_typed(limits)).await;
+            }
             self.target.get(self.target.level, limits).await
         })
     }

@@ -18,7 +18,9 @@ use atoll_protocol::limits::KEY_BYTES_MAX;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::serial::{Change, Precondition};
 use atoll_protocol::trace::TraceContext;
-use atoll_protocol::wire::{GetRequest, Invalid, PutBody, PutRequest, QuorumKind, Reply, Request};
+use atoll_protocol::wire::{
+    GetRequest, Invalid, PutBody, PutRequest, QuorumKind, Reply, Request, TypedRead,
+};
 use bytes::Bytes;
 
 use crate::context::Context;
@@ -242,6 +244,23 @@ impl Target {
         self.find(level, limits, Request::Get).await
     }
 
+    /// A get of values with their types.
+    async fn get_typed(&self, limits: Limits) -> Result<Versions, Error> {
+        match self.find(self.level, limits, |get| Request::Typed(TypedRead::Get(get))).await {
+            // A cluster with an older node has no types.
+            Err(error) if error.is_not_understood() => self.get(self.level, limits).await,
+            found => found,
+        }
+    }
+
+    /// A get for the context of a write, whatever type the key has.
+    async fn get_any(&self, limits: Limits) -> Result<Versions, Error> {
+        match self.get(self.level, limits).await {
+            Err(error) if error.is_typed_value() => Box::pin(self.get_typed(limits)).await,
+            found => found,
+        }
+    }
+
     /// Runs what answers like a get.
     async fn find(
         &self,
@@ -258,6 +277,11 @@ impl Target {
             return Err(answer.unexpected());
         };
         let found = Versions::from_reply(context.clone(), cells, answer.payload.clone());
+        let found = if let Request::Typed(_) = job.request {
+            found.and_then(Versions::untagged)
+        } else {
+            found
+        };
         let Some(found) = found else {
             return Err(answer.malformed("the values do not fill the payload"));
         };

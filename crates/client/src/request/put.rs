@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use atoll_protocol::quorum::Level;
+use atoll_protocol::record::ValueType;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::wire::{PutBody, QuorumKind};
 use bytes::Bytes;
@@ -38,11 +39,12 @@ use crate::versions::{Versions, Written};
 pub struct Put {
     target: Target,
     write: Write,
+    value_type: ValueType,
 }
 
 impl Put {
     pub(super) fn new(target: Target, value: Bytes) -> Self {
-        Self { target, write: Write::value(value, None) }
+        Self { target, write: Write::value(value, None), value_type: ValueType::PLAIN }
     }
 
     /// Supersedes what was seen at `context`: of a get, of an earlier put, or kept as text.
@@ -95,6 +97,12 @@ impl Put {
         self.only_if(crate::Precondition::Absent)
     }
 
+    /// Writes the value with the type that a read [with types](crate::Get::with_types) has returned.
+    pub fn value_type(mut self, value_type: ValueType) -> Self {
+        self.value_type = value_type;
+        self
+    }
+
     conditions!();
     limits!();
 }
@@ -103,7 +111,10 @@ impl IntoFuture for Put {
     type Output = Result<Written, crate::Error>;
     type IntoFuture = RequestFuture<Written>;
 
-    fn into_future(self) -> Self::IntoFuture {
+    fn into_future(mut self) -> Self::IntoFuture {
+        let expires_at =
+            if let PutBody::ValueUntil(at) = self.write.body { Some(at) } else { None };
+        self.write.body = PutBody::value(self.value_type, expires_at);
         Box::pin(async move {
             let limits = self.target.begin();
             self.target.put(self.write, limits).await

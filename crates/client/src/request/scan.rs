@@ -11,7 +11,7 @@ use std::time::Duration;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::scan::{KeyFilter, Segment};
 use atoll_protocol::token::Token;
-use atoll_protocol::wire::{Pace, Reply, Request, ScanItem, ScanRequest, Wanted};
+use atoll_protocol::wire::{Pace, Reply, Request, ScanItem, ScanRequest, TypedRead, Wanted};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
@@ -51,6 +51,7 @@ pub struct Scan {
     segment: Segment,
     level: Level,
     wanted: Wanted,
+    has_types: bool,
     pace: Pace,
     items_max: u32,
     cursor: Option<Cursor>,
@@ -104,6 +105,7 @@ impl Scan {
             segment: Segment::default(),
             level,
             wanted: Wanted::Values,
+            has_types: false,
             pace: Pace::Resting,
             items_max: 0,
             cursor: None,
@@ -147,6 +149,13 @@ impl Scan {
         self
     }
 
+    /// Also returns Redis collections and memcached flags; see [`Value::value_type`](crate::Value::value_type). Without this, a
+    /// collection is an error.
+    pub fn with_types(mut self) -> Self {
+        self.has_types = true;
+        self
+    }
+
     /// Does not let gets and puts go first, as a scan of more than a group otherwise does. They take longer meanwhile.
     pub fn fast(mut self) -> Self {
         self.pace = Pace::Prompt;
@@ -178,7 +187,7 @@ impl Scan {
     pub async fn page(&self) -> Result<Page, Error> {
         let keyspace = self.keyspace.name.clone().map_err(|error| Error::message(&error))?;
         let profile = &self.keyspace.profile;
-        let request = Request::Scan(ScanRequest {
+        let scan = ScanRequest {
             keyspace: keyspace.clone(),
             keys: self.keys.clone(),
             segment: self.segment,
@@ -187,20 +196,36 @@ impl Scan {
             items_max: self.items_max,
             wanted: self.wanted,
             pace: self.pace,
-        });
+        };
+        let request = if self.has_types {
+            Request::Typed(TypedRead::Scan(scan.clone()))
+        } else {
+            Request::Scan(scan.clone())
+        };
         let reach = routing::reach(self.level, profile.dc_failover);
         let token = self.cursor.as_ref().and_then(Cursor::token);
         let aim = Aim::Key { keyspace, key: self.keys.prefix.clone(), token, reach };
         let limits = Limits::begin(profile, self.deadline);
         let limits = Limits { attempt_timeout: self.deadline / 2, ..limits };
         let operation = Operation::Read;
-        let job = Job { request, payload: Bytes::new(), operation, aim, limits, trace: None };
-        let answer = self.keyspace.dispatcher.run(&job).await?;
+        let mut job = Job { request, payload: Bytes::new(), operation, aim, limits, trace: None };
+        let answer = match self.keyspace.dispatcher.run(&job).await {
+            // A cluster with an older node has no types.
+            Err(error) if self.has_types && error.is_not_understood() => {
+                job.request = Request::Scan(scan);
+                self.keyspace.dispatcher.run(&job).await?
+            }
+            answer => answer?,
+        };
         let Reply::Page { items, cursor, examined } = &answer.reply else {
             return Err(answer.unexpected());
         };
         let mut values = answer.payload.clone();
-        let items = items.iter().map(|item| Item::from_reply(item, &mut values));
+        let items = items.iter().map(|item| {
+            let item = Item::from_reply(item, &mut values)?;
+            let Request::Typed(_) = job.request else { return Some(item) };
+            Some(Item { versions: item.versions.untagged()?, ..item })
+        });
         let items = items.collect::<Option<Vec<Item>>>().filter(|_| values.is_empty());
         let Some(items) = items else {
             return Err(answer.malformed("the values do not fill the payload"));

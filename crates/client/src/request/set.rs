@@ -83,7 +83,7 @@ impl Set {
             return self.target.put(self.write, limits).await;
         }
         loop {
-            let found = self.target.get(self.target.level, limits).await?;
+            let found = self.target.get_any(limits).await?;
             let write = Write { context: Some(found.context().clone()), ..self.write.clone() };
             let written = self.put(write, limits).await?;
             if !found.may_have_more() || written.siblings() <= 1 {

@@ -192,6 +192,8 @@ impl Shared {
         payload: &Bytes,
     ) -> Result<(Reply, Bytes), Act> {
         let empty = Bytes::new();
+        let refused =
+            Reply::Failed(Invalid::Message { detail: "unknown variant".to_owned() }.into());
         match request {
             Request::Cluster => {
                 let topology = self.topology.lock().clone();
@@ -213,8 +215,6 @@ impl Shared {
                 return Ok((Reply::Revocations(none), empty));
             }
             Request::Features => {
-                let unknown = Invalid::Message { detail: "unknown variant".to_owned() };
-                let refused = Reply::Failed(unknown.into());
                 return Ok((self.features.lock().map_or(refused, Reply::Features), empty));
             }
             Request::Topology
@@ -229,11 +229,11 @@ impl Shared {
             | Request::Passwords
             | Request::Catalog { .. }
             | Request::Serial(_)
+            | Request::Redis(_)
+            | Request::Typed(_)
+            | Request::Databases
             | Request::CreateSerialKeyspace(..)
-            | Request::Records(_) => {
-                let unknown = Invalid::Message { detail: "unknown variant".to_owned() };
-                return Ok((Reply::Failed(unknown.into()), empty));
-            }
+            | Request::Records(_) => return Ok((refused, empty)),
             Request::Scan(_) => {
                 let page = Reply::Page { items: Vec::new(), cursor: None, examined: 0 };
                 return Ok((page, empty));
@@ -307,7 +307,9 @@ impl Shared {
         let seen = record.counters().chain(context.entries()).map(|(_, counter)| counter);
         let counter = seen.max().unwrap_or(0) + 1;
         let body = match put.body {
-            PutBody::Value | PutBody::ValueUntil(_) => CellBody::Value(value.clone()),
+            PutBody::Value | PutBody::ValueUntil(_) | PutBody::Typed(..) => {
+                CellBody::Value(value.clone())
+            }
             PutBody::Tombstone => CellBody::Tombstone,
         };
         let cell = Cell { timestamp: Timestamp(counter), expires_at: None, body };

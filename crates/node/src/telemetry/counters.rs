@@ -48,6 +48,8 @@ counters! {
     SerialAccepts = "serial_accepts", Count, "atoll.serial.accepts" "{round}";
     /// Times that this node waited for another proposer of a serial key.
     SerialContentions = "serial_contentions", Count, "atoll.serial.contentions" "{round}";
+    /// Reads of a Redis or memcached client that were shown only the newest of several concurrent values.
+    HiddenSiblings = "hidden_siblings", Count, "atoll.redis.hidden_siblings" "{read}";
     /// Replicas that missed a put.
     ReplicasMissed = "replicas_missed", Count, "atoll.coordinator.replicas_missed" "{replica}";
     /// Puts and gets that began again because the topology had changed.

@@ -23,7 +23,10 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{Epoch, KeyspaceId, Name, NodeIndex};
 use crate::keyspace::KeyspaceMap;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::topology::{Edit, InternalEdit, KeyspaceEdit, PasswordEdit, Refusal, Topology};
+use crate::token::Grouping;
+use crate::topology::{
+    DatabaseEdit, Edit, InternalEdit, KeyspaceEdit, PasswordEdit, Refusal, Topology,
+};
 
 pub use depart::{describe_loss, due_steps};
 pub use rejection::{Reason, Rejection};
@@ -85,6 +88,8 @@ pub enum Change {
     Password(PasswordEdit),
     /// Closes or publishes the keyspaces of a restore.
     Restore(RestoreStep),
+    /// Gives a keyspace a Redis database number, or takes it away.
+    Database(DatabaseEdit),
 }
 
 /// How nodes leave the cluster.
@@ -175,6 +180,7 @@ pub fn plan(
         Change::RemoveDc { dc, removal } => depart::remove_dc(dc, *removal, topology, keyspaces)?,
         Change::Revert { to } => revert(*to, topology)?,
         Change::Password(edit) => return change_passwords(edit, topology),
+        Change::Database(edit) => return change_databases(*edit, topology, keyspaces),
         Change::Restore(step) => restore::plan(step, topology, keyspaces)?,
         Change::AcknowledgeLoss => acknowledge_loss(topology, keyspaces),
         Change::Keyspace { .. } | Change::DropKeyspace { .. } => {
@@ -286,4 +292,43 @@ fn change_passwords(edit: &PasswordEdit, topology: &Topology) -> Result<Plan, Re
             .push(Action::new(Action::NO_SUCH_PASSWORD, format!("`{name}` has no password{id}")));
     }
     Ok(Plan { edits, actions, ..Plan::default() })
+}
+
+/// The edit is always proposed, as for passwords.
+fn change_databases(
+    edit: DatabaseEdit,
+    topology: &Topology,
+    keyspaces: &KeyspaceMap,
+) -> Result<Plan, Rejection> {
+    let action = match edit {
+        DatabaseEdit::Remove(number) => topology.database(number).map(|_| {
+            Action::new(
+                "database-removed",
+                format!("removed database {number}; its keyspace and data stay"),
+            )
+        }),
+        DatabaseEdit::Set(database) => {
+            if keyspaces.by_id(database.keyspace).is_none()
+                || !topology.is_in_use(database.keyspace)
+            {
+                return Err(Rejection::new(
+                    Reason::Overtaken,
+                    "the keyspace was dropped, or this node does not know it yet; repeat the command",
+                ));
+            }
+            if database.keyspace.grouping() != Ok(Grouping::WholeKey) {
+                return Err(Refusal::new(
+                    "a keyspace with groups cannot be a Redis database",
+                    "name another or a new keyspace",
+                )
+                .into());
+            }
+            (topology.database(database.number) != Some(database)).then(|| {
+                Action::new("database-set", format!("defined database {}", database.number))
+            })
+        }
+    };
+    let edits = vec![Edit::Internal(InternalEdit::Database(edit))];
+    edited(topology, &edits)?;
+    Ok(Plan { edits, actions: action.into_iter().collect(), ..Plan::default() })
 }

@@ -16,6 +16,7 @@
 //! - A replica with a frontier has seen every write of the partition up to it. If it loses records, it deletes its frontier.
 //! - Nothing is minted below the frontier's timestamp any more, and in an `lww` keyspace only what is older is purged: a new
 //!   write wins against a deletion that some replica has not purged yet.
+//! - The cells of a typed record are purged together, and its dead cells are accepted beside any other cell.
 //! - The time before which values have expired is the frontier's timestamp, the same for all owners: no clock of one node
 //!   decides.
 //!
@@ -33,7 +34,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::Incarnation;
 use crate::keyspace::Conflict;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::record::{Cell, CellBody, Record};
+use crate::record::{Cell, Record};
 use crate::time::WallTime;
 use crate::version::{Context, Dot, Timestamp};
 
@@ -119,6 +120,12 @@ impl PurgeFrontier {
                 && (!is_lww || cell.timestamp <= self.timestamp)
         };
         let due: Vec<Dot> = record.cells().filter(is_due).map(|(dot, _)| dot).collect();
+        if record.is_typed()
+            && due.len() < record.sibling_count()
+            && !seeded_bug(Mutant::DeletionPurgedAlone)
+        {
+            return Trimmed::Nothing;
+        }
         self.forget(record, &due)
     }
 
@@ -186,11 +193,19 @@ impl PurgeFrontier {
         if incoming.is_serial() {
             return self.strip_serial(incoming, own);
         }
-        let is_stale = |dot: Dot| self.covers(dot) && !own.cells().any(|(live, _)| live == dot);
-        let stale: Vec<Dot> =
-            incoming.cells().map(|(dot, _)| dot).filter(|dot| is_stale(*dot)).collect();
+        let is_superseded =
+            |dot: Dot| self.covers(dot) && !own.cells().any(|(live, _)| live == dot);
+        // This replica may have purged them before a concurrent write arrived.
+        let keeps_dead = incoming.is_typed()
+            && incoming.cells().any(|(dot, _)| !is_superseded(dot))
+            && !seeded_bug(Mutant::DeletionStrippedAlone);
+        let now = WallTime::from_micros(self.timestamp.0);
+        let is_stale = |&(dot, cell): &(Dot, &Cell)| {
+            is_superseded(dot) && (!keeps_dead || cell.is_visible(now))
+        };
+        let stale: Vec<Dot> = incoming.cells().filter(is_stale).map(|(dot, _)| dot).collect();
         incoming.remove(&stale);
-        debug_assert!(!incoming.cells().any(|(dot, _)| is_stale(dot)), "nothing stale is left");
+        debug_assert!(!incoming.cells().any(|cell| is_stale(&cell)), "nothing stale is left");
         stale
     }
 }
@@ -225,10 +240,8 @@ impl Dead {
             let expires_at = record.values(now).filter_map(|(_, cell)| cell.expires_at).min();
             return Self::No { expires_at };
         }
-        let since = |cell: &Cell| match (&cell.body, cell.expires_at) {
-            (CellBody::Value(_), Some(at)) => at,
-            _ => WallTime::from_micros(cell.timestamp.0),
-        };
+        let since =
+            |cell: &Cell| cell.expires_at.unwrap_or(WallTime::from_micros(cell.timestamp.0));
         Self::Since(record.cells().map(|(_, cell)| since(cell)).max().unwrap_or(now))
     }
 }

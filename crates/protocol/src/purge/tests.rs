@@ -4,6 +4,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::*;
+use crate::record::CellBody;
 
 const KEY: u64 = 7;
 

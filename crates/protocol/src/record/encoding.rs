@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! offset size                      all integers little-endian
-//!      0    1 version              1
+//!      0    1 version              1, or 2 if a cell is typed
 //!      1    1 conflict mode        0 siblings, 1 lww, 2 serial
 //!      2    2 entry count
 //!   then per entry, in order of incarnation:
@@ -13,7 +13,7 @@
 //!           8 counter
 //!           8 timestamp            microseconds
 //!           8 expires at           microseconds since the Unix epoch; 0 = never (always for a tombstone)
-//!           1 body                 0 value, 1 tombstone
+//!           1 body                 0 value, 1 tombstone, 2 typed (`typed.rs`)
 //!           4 value length         0 for a tombstone
 //!           … value
 //!   then, if serial:
@@ -31,7 +31,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
-use super::{Cell, CellBody, Entry, Record};
+use super::{Cell, CellBody, Entry, Record, TypedBody};
 use crate::ids::Incarnation;
 use crate::keyspace::Conflict;
 use crate::limits::VERSION_ENTRIES_MAX;
@@ -40,6 +40,9 @@ use crate::version::Timestamp;
 
 /// Version byte of the record encoding.
 const RECORD_VERSION: u8 = 1;
+
+/// That of a record with a typed cell.
+const TYPED_VERSION: u8 = 2;
 
 /// The conflict mode byte of a serial record.
 const SERIAL_MODE: u8 = 2;
@@ -89,7 +92,8 @@ impl Record {
             Conflict::Lww => 1,
         };
         let [low, high] = count_u16(self.entries.len()).to_le_bytes();
-        out(&[RECORD_VERSION, conflict, low, high]);
+        let version = if self.is_typed() { TYPED_VERSION } else { RECORD_VERSION };
+        out(&[version, conflict, low, high]);
         for (incarnation, entry) in self.entries.iter() {
             let mut head = [0; ENTRY_HEAD_BYTES];
             let mut rest = head.as_mut_slice();
@@ -123,7 +127,8 @@ impl Record {
     pub fn decode(mut bytes: Bytes) -> Result<Self, RecordError> {
         let length = bytes.len();
         need(&bytes, HEAD_BYTES)?;
-        if bytes.get_u8() != RECORD_VERSION {
+        let version = bytes.get_u8();
+        if !(RECORD_VERSION..=TYPED_VERSION).contains(&version) {
             return Err(wrong("unknown version"));
         }
         let mode = bytes.get_u8();
@@ -149,6 +154,9 @@ impl Record {
         }
         if !bytes.is_empty() {
             return Err(wrong("bytes after the end"));
+        }
+        if record.is_typed() != (version == TYPED_VERSION) {
+            return Err(wrong("the version does not match the cells"));
         }
         let lww_shape =
             record.sibling_count() <= 1 && record.entries.values().all(|e| e.floor == 0);
@@ -186,6 +194,7 @@ impl Cell {
         match &self.body {
             CellBody::Value(value) => value.len(),
             CellBody::Tombstone => 0,
+            CellBody::Typed(typed) => typed.encoded_len(),
         }
     }
 }
@@ -195,17 +204,24 @@ fn encode_cell(counter: u64, cell: &Cell, out: &mut impl FnMut(&[u8])) {
     let (kind, value) = match &cell.body {
         CellBody::Value(value) => (0, value.as_ref()),
         CellBody::Tombstone => (1, [].as_slice()),
+        CellBody::Typed(_) => (2, [].as_slice()),
     };
-    assert!(u32::try_from(value.len()).is_ok(), "values are bounded before they are stored");
+    assert!(
+        u32::try_from(cell.value_length()).is_ok(),
+        "values are bounded before they are stored"
+    );
     let mut head = [0; CELL_HEAD_BYTES];
     let mut rest = head.as_mut_slice();
     rest.put_u64_le(counter);
     rest.put_u64_le(cell.timestamp.0);
     rest.put_u64_le(cell.expires_at.map_or(0, WallTime::as_micros));
     rest.put_u8(kind);
-    rest.put_u32_le(u32::try_from(value.len()).unwrap_or(u32::MAX));
+    rest.put_u32_le(u32::try_from(cell.value_length()).unwrap_or(u32::MAX));
     out(&head);
     out(value);
+    if let CellBody::Typed(typed) = &cell.body {
+        typed.encode(out);
+    }
 }
 
 fn decode_entry(bytes: &mut Bytes) -> Result<(Incarnation, Entry), RecordError> {
@@ -239,6 +255,14 @@ fn decode_cell(bytes: &mut Bytes) -> Result<(u64, Cell), RecordError> {
             CellBody::Value(bytes.split_to(length))
         }
         1 if length == 0 && expires_micros == 0 => CellBody::Tombstone,
+        2 => {
+            need(bytes, length)?;
+            let typed = TypedBody::decode(bytes.split_to(length))
+                .map(|typed| CellBody::Typed(typed.into()));
+            typed
+                .filter(|body| !body.is_deletion() || expires_micros == 0)
+                .ok_or(wrong("malformed typed cell"))?
+        }
         _ => return Err(wrong("unknown cell body")),
     };
     let expires_at = (expires_micros != 0).then(|| WallTime::from_micros(expires_micros));

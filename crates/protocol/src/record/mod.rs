@@ -28,10 +28,13 @@ mod entry;
 mod paxos;
 mod pieces;
 mod put;
+mod typed;
 mod version;
 
 #[cfg(test)]
 mod tests;
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use smallvec::SmallVec;
@@ -48,6 +51,8 @@ use entry::Entry;
 pub use encoding::RecordError;
 pub use paxos::{ROUNDS_MAX, RoundId, Term};
 pub use pieces::{PIECE_BYTES_MAX, PIECE_BYTES_MIN};
+pub(crate) use typed::Lineage;
+pub use typed::{TAG_BYTES, TypedBody, ValueType};
 pub use version::RecordVersion;
 
 /// What one write left behind.
@@ -68,6 +73,8 @@ pub enum CellBody {
     Value(Bytes),
     /// The key was deleted here.
     Tombstone,
+    /// A value or deletion of a Redis database that needs more than its bytes.
+    Typed(Arc<TypedBody>),
 }
 
 /// The state of one key at one replica.
@@ -90,7 +97,7 @@ impl Record {
     /// If `dot` is already covered by this record or by `context`: it would be discarded on arrival, so minting it
     /// was a mistake. The replica checks both before it mints. If `cell` is a tombstone that expires.
     pub fn apply_put(&mut self, dot: Dot, mut cell: Cell, context: &Context) {
-        let is_tombstone = cell.body == CellBody::Tombstone;
+        let is_tombstone = cell.body.is_deletion();
         assert!(!is_tombstone || cell.expires_at.is_none(), "a tombstone never expires");
         // The bytes of the epoch mean "never".
         cell.expires_at = cell.expires_at.map(|at| at.max(WallTime::from_micros(1)));
@@ -98,6 +105,9 @@ impl Record {
         assert!(!context.covers(dot), "a context cannot cover a dot that is being minted");
         match self.conflict {
             Conflict::Siblings => {
+                if self.is_typed() && !seeded_bug(Mutant::NativeDeleteWithoutLineage) {
+                    cell.body = cell.body.or_lineage(&Lineage::after(context));
+                }
                 if !seeded_bug(Mutant::ContextPruned) {
                     self.entries.add(context.entries().map(|(incarnation, _)| incarnation));
                 }
@@ -123,7 +133,7 @@ impl Record {
     }
 
     /// Lets the values that a reader sees at `now` live until `until`, unless they live longer. When the first of them would have
-    /// expired; `None` if nothing has changed.
+    /// expired; `None` if nothing has changed. [`WallTime::MAX`] removes the expiry.
     pub fn extend(&mut self, now: WallTime, until: WallTime) -> Option<WallTime> {
         let mut first: Option<WallTime> = None;
         for (_, entry) in self.entries.iter_mut() {
@@ -134,7 +144,7 @@ impl Record {
                         .then_some(until)
                 });
                 if let Some(at) = expires_at.filter(|_| cell.is_visible(now)) {
-                    cell.expires_at = Some(until);
+                    cell.expires_at = Some(until).filter(|until| *until < WallTime::MAX);
                     first = Some(first.map_or(at, |first| first.min(at)));
                 }
             }
@@ -266,7 +276,10 @@ impl Record {
         let mut distinct: SmallVec<[(Dot, &Cell); 1]> = SmallVec::new();
         let order = |cell: &Cell| (cell.expires_at.is_none(), cell.expires_at, cell.timestamp);
         for (dot, cell) in self.values(now) {
-            match distinct.iter_mut().find(|(_, known)| known.body == cell.body) {
+            match distinct
+                .iter_mut()
+                .find(|(_, known)| known.body.typed_value() == cell.body.typed_value())
+            {
                 Some(known) if order(known.1) < order(cell) => *known = (dot, cell),
                 Some(_) => {}
                 None => distinct.push((dot, cell)),
@@ -279,10 +292,9 @@ impl Record {
 
     /// Bytes of the [values that a reader gets](Self::distinct_values) at `now`; `None` if it gets none.
     pub fn value_bytes(&self, now: WallTime) -> Option<u32> {
-        let lengths = self.distinct_values(now).into_iter().map(|(_, cell)| match &cell.body {
-            CellBody::Value(value) => u32::try_from(value.len()).unwrap_or(u32::MAX),
-            CellBody::Tombstone => 0,
-        });
+        let values =
+            self.distinct_values(now).into_iter().filter_map(|(_, cell)| cell.body.value());
+        let lengths = values.map(|value| u32::try_from(value.len()).unwrap_or(u32::MAX));
         lengths.reduce(u32::saturating_add)
     }
 
@@ -388,6 +400,6 @@ impl Cell {
     /// True if a reader at `now` sees a value here.
     pub fn is_visible(&self, now: WallTime) -> bool {
         let expired = self.expires_at.is_some_and(|at| at <= now);
-        matches!(self.body, CellBody::Value(_)) && !expired
+        !self.body.is_deletion() && !expired
     }
 }

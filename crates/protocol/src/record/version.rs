@@ -124,11 +124,14 @@ impl Cell {
 
     /// Digest of expiry and body.
     fn digest(&self) -> u64 {
-        let (value, kind): (&[u8], u64) = match &self.body {
-            CellBody::Value(value) => (value, 0),
-            CellBody::Tombstone => (&[], 1),
-        };
-        let expires = self.expires_at.map_or(0, WallTime::as_micros);
-        xxh3_64_with_seed(value, expires << 1 | kind)
+        let mut seed = self.expires_at.map_or(0, WallTime::as_micros) << 1;
+        match &self.body {
+            CellBody::Value(value) => xxh3_64_with_seed(value, seed),
+            CellBody::Tombstone => xxh3_64_with_seed(&[], seed | 1),
+            CellBody::Typed(typed) => {
+                typed.encode(&mut |part| seed = xxh3_64_with_seed(part, seed));
+                seed
+            }
+        }
     }
 }

@@ -11,7 +11,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::record::{Cell, CellBody};
+use crate::record::{Cell, CellBody, ValueType};
+use crate::redis::Rules;
 use crate::time::WallTime;
 use crate::version::Timestamp;
 
@@ -54,6 +55,10 @@ pub enum Action {
     Touch(Duration),
     /// Adds to a counter.
     Add(Addition),
+    /// Writes the value with this type. It expires at the given time, or else after the TTL.
+    PutTyped(ValueType, Option<WallTime>, Option<Duration>),
+    /// Runs the [operations](crate::redis::Operation) that are encoded in the value. Only between nodes.
+    Redis(Rules),
 }
 
 /// An addition to a value that is a 64-bit integer in decimal. A missing value counts as 0.
@@ -101,7 +106,7 @@ impl Change {
 
     /// Applies it to `cell`, which has not expired.
     pub(super) fn apply(self, value: &Bytes, cell: &mut Cell, now: WallTime) -> Outcome {
-        let current = (cell.body != CellBody::Tombstone).then_some(Version(cell.timestamp.0));
+        let current = (!cell.body.is_deletion()).then_some(Version(cell.timestamp.0));
         if !self.condition.holds(current) {
             return Outcome::ConditionFailed(current);
         }
@@ -114,6 +119,11 @@ impl Change {
         };
         match self.action {
             Action::Read => {}
+            Action::Redis(_) => unreachable!("a batch runs these on a decoded key"),
+            Action::PutTyped(value_type, until, ttl) => {
+                let plain = written(Bytes::new(), until.or(ttl.map(|ttl| now.after(ttl))));
+                *cell = Cell { body: CellBody::of_type(value_type, value.clone()), ..plain };
+            }
             Action::Put(ttl) => *cell = written(value.clone(), ttl.map(|ttl| now.after(ttl))),
             Action::PutUntil(at) => *cell = written(value.clone(), Some(at)),
             Action::Delete => *cell = tombstone(timestamp),
@@ -166,7 +176,10 @@ impl Action {
             Self::Add(addition) => {
                 Self::Add(Addition { ttl: addition.ttl.or(default), ..addition })
             }
-            Self::Read | Self::PutUntil(_) | Self::Delete | Self::Touch(_) => self,
+            Self::PutTyped(value_type, until, ttl) => {
+                Self::PutTyped(value_type, until, ttl.or(default))
+            }
+            Self::Read | Self::PutUntil(_) | Self::Redis(_) | Self::Delete | Self::Touch(_) => self,
         }
     }
 }
@@ -198,8 +211,9 @@ pub(super) fn tombstone(timestamp: Timestamp) -> Cell {
 
 /// Surrounding white space is allowed, because a shell adds a newline.
 fn integer(body: &CellBody) -> Option<i64> {
-    match body {
-        CellBody::Tombstone => Some(0),
-        CellBody::Value(value) => str::from_utf8(value.trim_ascii()).ok()?.parse().ok(),
+    match body.typed_value() {
+        None => Some(0),
+        Some((value_type, _)) if value_type.is_collection() => None,
+        Some((_, value)) => str::from_utf8(value.trim_ascii()).ok()?.parse().ok(),
     }
 }

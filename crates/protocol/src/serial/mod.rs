@@ -16,12 +16,14 @@
 
 pub mod lease;
 mod proposal;
+mod batch;
 mod acceptor;
 mod change;
 #[cfg(test)]
 mod tests;
 
 pub use acceptor::{Acceptor, Vote};
+pub use batch::{Computation, Run};
 pub use change::{Action, Addition, Change, Outcome, Precondition, Version, VersionError};
 pub use proposal::{Decision, Next, Proposal, Proposer};
 

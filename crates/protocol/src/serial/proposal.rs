@@ -10,13 +10,17 @@
 //! - No outcome is returned before a majority has accepted a cell, not even a failed condition.
 //! - The cells of one term form a chain: each is made from the one before.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
+use super::batch::{Batch, Computation, Run};
 use super::change::tombstone;
-use super::{Action, Change, Outcome, Vote};
+use super::{Change, Outcome, Vote};
 use crate::keyspace::Conflict;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::record::{Cell, ROUNDS_MAX, Record, RoundId, Term};
+use crate::redis::{NoScripts, Reply};
 use crate::time::WallTime;
 use crate::version::{Dot, Timestamp};
 
@@ -44,6 +48,8 @@ pub struct Decision {
     pub cell: Cell,
     /// The round that applied it.
     pub round: RoundId,
+    /// The replies of its Redis operations.
+    pub replies: Vec<Reply>,
 }
 
 /// What the driver does after an offer has been counted.
@@ -84,7 +90,9 @@ struct Attempt {
 /// The changes of one key that are decided together.
 #[derive(Debug)]
 pub struct Proposal {
-    changes: Vec<(Change, Bytes)>,
+    changes: Arc<Batch>,
+    wanted: Option<Box<Computation>>,
+    computed: Option<Box<Run>>,
     attempts: Vec<Attempt>,
     /// The join of the records that came with votes.
     learned: Record,
@@ -98,10 +106,11 @@ pub struct Proposal {
 impl Proposal {
     /// A proposal of `changes`, each with its value, in this order.
     pub fn new(changes: Vec<(Change, Bytes)>) -> Self {
-        assert!(!changes.is_empty(), "a proposal has a change");
         let (learned, never) = (Record::empty(Conflict::Lww), Timestamp::default());
         Self {
-            changes,
+            changes: Arc::new(Batch::new(changes)),
+            wanted: None,
+            computed: None,
             attempts: Vec::new(),
             learned,
             refused: never,
@@ -112,9 +121,7 @@ impl Proposal {
 
     /// Whether it adds no data, so that a full disk still takes it.
     pub fn needs_no_space(&self) -> bool {
-        self.changes
-            .iter()
-            .all(|(change, _)| matches!(change.action, Action::Delete | Action::Read))
+        self.changes.needs_no_space()
     }
 
     /// The record to join into the own one and to send to all replicas; `None` if [`advance`](Self::advance) is due instead.
@@ -147,6 +154,17 @@ impl Proposal {
         };
         self.stage = Stage::Preparing(term);
         Some(Record::promising(term))
+    }
+
+    /// What the driver must run before the next offer, if that is why there was none.
+    pub fn take_computation(&mut self) -> Option<Computation> {
+        self.wanted.take().map(|computation| *computation)
+    }
+
+    /// Takes the result of a computation. The next offer uses it if the key has not changed.
+    pub fn on_computed(&mut self, run: Run) {
+        assert_eq!(run.results.len(), self.changes.len(), "it is a run of these changes");
+        self.computed = Some(Box::new(run));
     }
 
     /// Takes a vote on the latest offer, and the replica's record if one came with it.
@@ -222,7 +240,7 @@ impl Proposal {
             self.attempts.iter().position(is_listed).filter(|_| !seeded_bug(Mutant::RetryIsNew))
         {
             if self.changes.len() > ROUNDS_MAX && seeded_bug(Mutant::LongRoundRunsAgain) {
-                self.run_changes(round, &mut cell, own.now);
+                cell = self.changes.run(cell, own.now, &NoScripts).cell;
             }
             self.stage = if seeded_bug(Mutant::ResendAlwaysCounts) {
                 Stage::Accepted(found)
@@ -235,11 +253,18 @@ impl Proposal {
             self.stage = Stage::Abandoned;
             return None;
         }
-        // Other replicas may have purged what had expired by the frontier's time.
-        let now = own.now.max(WallTime::from_micros(own.purged.0.saturating_add(1)));
-        let (attempt, index) = (self.run_changes(round, &mut cell, now), self.attempts.len());
-        let listed = attempt.round;
-        self.attempts.push(attempt);
+        let Run { base, mut cell, has_changed, results, .. } = self.run_changes(cell, own)?;
+        if !has_changed && seeded_bug(Mutant::ExpiryUndecided) {
+            cell = base;
+        }
+        let (listed, index) = (has_changed.then_some(round), self.attempts.len());
+        let decisions = results.into_iter().map(|(outcome, cell, replies)| Decision {
+            outcome,
+            cell,
+            round,
+            replies,
+        });
+        self.attempts.push(Attempt { round: listed, decisions: decisions.collect() });
         let is_early = listed.is_none() && seeded_bug(Mutant::FailedConditionAnswersEarly);
         self.stage = if is_early { Stage::Accepted(index) } else { Stage::Accepting(index) };
         let others = history.filter(|earlier| {
@@ -257,22 +282,21 @@ impl Proposal {
         !reaches_back && (known.rounds().len() == ROUNDS_MAX || first.term.time <= purged)
     }
 
-    fn run_changes(&self, round: RoundId, cell: &mut Cell, now: WallTime) -> Attempt {
-        let (stored, mut has_changed) = (cell.clone(), false);
-        let run = |(change, value): &(Change, Bytes)| {
-            if !cell.is_visible(now) {
-                *cell = tombstone(cell.timestamp);
-            }
-            let before = (cell.timestamp, cell.expires_at);
-            let outcome = change.apply(value, cell, now);
-            has_changed |= before != (cell.timestamp, cell.expires_at);
-            Decision { outcome, cell: cell.clone(), round }
-        };
-        let decisions = self.changes.iter().map(run).collect();
-        assert!(cell.timestamp >= stored.timestamp, "versions only grow");
-        if !has_changed && seeded_bug(Mutant::ExpiryUndecided) {
-            *cell = stored;
+    /// The run of the changes on `base`; `None` if the driver must compute it first.
+    fn run_changes(&mut self, base: Cell, own: Proposer<'_>) -> Option<Run> {
+        // Other replicas may have purged what had expired by the frontier's time.
+        let earliest = WallTime::from_micros(own.purged.0.saturating_add(1));
+        let now = own.now.max(earliest);
+        if !self.changes.is_heavy(&base) {
+            return Some(self.changes.run(base, now, &NoScripts));
         }
-        Attempt { round: has_changed.then_some(round), decisions }
+        let is_valid = |run: &Run| {
+            (run.base == base && run.now >= earliest) || seeded_bug(Mutant::StaleComputationOffered)
+        };
+        let computed = self.computed.take().map(|run| *run).filter(is_valid);
+        self.wanted = computed
+            .is_none()
+            .then(|| Box::new(Computation { batch: self.changes.clone(), base, now }));
+        computed
     }
 }

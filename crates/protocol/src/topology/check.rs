@@ -77,6 +77,7 @@ impl TopologyFile {
                 keyspaces: Arc::default(),
                 intents: Arc::default(),
                 passwords: Arc::default(),
+                databases: Arc::default(),
             };
             topology.dcs.sort_by(|a, b| a.name.cmp(&b.name));
             topology.nodes = nodes

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::digest::Canonical;
 use super::edit::Refusal;
-use super::{PasswordEdit, Topology};
+use super::{DatabaseEdit, PasswordEdit, Topology};
 use crate::codec;
 use crate::ids::{DcIndex, Epoch, KeyspaceId, Name, NodeIndex};
 
@@ -46,6 +46,8 @@ pub enum InternalEdit {
     MarkRevert,
     /// Creates or revokes passwords. Needs [`Feature::Passwords`](crate::wire::Feature::Passwords), too.
     Password(PasswordEdit),
+    /// Changes the Redis databases. Needs [`Feature::Redis`](crate::wire::Feature::Redis), too.
+    Database(DatabaseEdit),
 }
 
 /// Keys whose last replicas were declared lost.
@@ -132,6 +134,7 @@ impl Topology {
                 intents.losses.drain(..intents.losses.len().saturating_sub(LOSSES_MAX));
             }
             InternalEdit::Password(edit) => self.change_passwords(edit)?,
+            InternalEdit::Database(edit) => self.change_databases(*edit)?,
             InternalEdit::AcknowledgeLosses => intents.losses.clear(),
             InternalEdit::MarkRevert => {
                 assert!(self.epoch.0 > 0, "edits are made in the next epoch");

@@ -47,6 +47,7 @@ mod node_edits;
 mod numbers;
 mod owners;
 mod passwords;
+mod databases;
 pub(crate) mod problem;
 mod raw;
 mod scaling;
@@ -56,6 +57,7 @@ mod tests;
 mod values;
 mod voters;
 
+use databases::Databases;
 use factors::FactorChanges;
 use intents::Intents;
 use keyspaces::KeyspaceChanges;
@@ -65,6 +67,7 @@ use passwords::Passwords;
 use weight_history::Aims;
 
 pub use check::Addresses;
+pub use databases::{AcrossKeys, Database, DatabaseEdit, DatabaseModes, IfAbsent};
 pub use document::DocumentError;
 pub use edit::{Edit, Refusal};
 pub use factors::{Factors, NextFactors};
@@ -108,6 +111,7 @@ pub struct Topology {
     keyspaces: Arc<KeyspaceChanges>,
     intents: Arc<Intents>,
     passwords: Arc<Passwords>,
+    databases: Arc<Databases>,
 }
 
 /// A datacenter.
@@ -301,6 +305,7 @@ impl Topology {
         self.describe_keyspaces(&mut canonical);
         self.intents.describe(&mut canonical);
         self.passwords.describe(&mut canonical);
+        self.databases.describe(&mut canonical);
         if self.epoch > Epoch(1) {
             let Membership { parent, members, voters } = &*self.membership;
             canonical.number(*parent).number(voters.len() as u64);

@@ -107,6 +107,7 @@ impl RawTopology {
             keyspaces,
             intents: Arc::default(),
             passwords: Arc::default(),
+            databases: Arc::default(),
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariant: every `match` here is exhaustive, so a new request or command does not compile until it has a rule.
 
-use super::{HintsCommand, RepairCommand, Request};
+use super::{HintsCommand, RepairCommand, Request, TypedRead};
 use crate::change::Change;
 use crate::ids::Name;
 use crate::topology::{Edit, Right};
@@ -47,11 +47,18 @@ impl Request {
             |keyspace, right| Access { rule: Rule::Grant(keyspace, right), class: Class::Data };
         let unless_empty = |edits: &[Edit]| if edits.is_empty() { Rule::Anyone } else { TOPOLOGY };
         let rule = match self {
-            Self::Get(get) | Self::TracedGet(_, get) => return data(&get.keyspace, Right::Read),
-            Self::Scan(scan) => return data(&scan.keyspace, Right::Read),
-            Self::Records(records) => return data(&records.keyspace, Right::Read),
+            Self::Get(get) | Self::TracedGet(_, get) | Self::Typed(TypedRead::Get(get)) => {
+                return data(&get.keyspace, Right::Read);
+            }
+            Self::Scan(scan) | Self::Typed(TypedRead::Scan(scan)) => {
+                return data(&scan.keyspace, Right::Read);
+            }
+            Self::Records(records) | Self::Typed(TypedRead::Records(records)) => {
+                return data(&records.keyspace, Right::Read);
+            }
             Self::Put(put) | Self::TracedPut(_, put) => return data(&put.keyspace, Right::Write),
             Self::Serial(serial) => return data(&serial.keyspace, Right::Write),
+            Self::Redis(redis) => return data(&redis.keyspace, redis.right.min(Right::Write)),
             Self::Touch(get, _) => return data(&get.keyspace, Right::Write),
             Self::Cluster | Self::Features => {
                 return Access { rule: Rule::Anyone, class: Class::Discovery };
@@ -75,6 +82,7 @@ impl Request {
             | Self::Activity
             | Self::Listeners
             | Self::Scaling
+            | Self::Databases
             | Self::Keyspaces => Rule::Anyone,
             Self::Revocations { lists } if lists.is_empty() => Rule::Anyone,
             Self::Revocations { .. } => Rule::Admin("revoking certificates"),
@@ -105,6 +113,7 @@ fn rule_of(change: &Change) -> Rule<'_> {
             Rule::Grant(keyspace, Right::Administer)
         }
         Change::Password(_) => Rule::Admin("changing passwords"),
+        Change::Database(_) => Rule::Admin("changing Redis databases"),
         Change::Restore(_) => Rule::Admin("restoring a backup"),
         Change::Edits(_)
         | Change::Remove { .. }

@@ -7,15 +7,16 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ActivityReport, Catalog, ConditionsReport, Failure, FaultCommand, Features, HintsCommand,
-    HintsReport, Kind, ListenersReport, Message, NodeReport, RecordsReply, RecordsRequest,
-    RepairCommand, RepairReport, Revocations, ScalingStatus, ScanItem, ScanRequest, SerialReply,
-    SerialRequest, StorageReport, TombstonesReport,
+    ActivityReport, Catalog, ConditionsReport, DatabaseReport, Failure, FaultCommand, Features,
+    HintsCommand, HintsReport, Kind, ListenersReport, Message, NodeReport, RecordsReply,
+    RecordsRequest, RedisRequest, RepairCommand, RepairReport, Revocations, ScalingStatus,
+    ScanItem, ScanRequest, SerialReply, SerialRequest, StorageReport, TombstonesReport, TypedRead,
 };
 use crate::change::{Action, Change, Rejection};
 use crate::ids::Name;
 use crate::keyspace::{Conflict, Keyspace, KeyspaceMap};
 use crate::quorum::Level;
+use crate::record::ValueType;
 use crate::time::WallTime;
 use crate::token::Grouping;
 use crate::topology::{Edit, KeyspaceEdit, PasswordReport, Right, Topology};
@@ -127,6 +128,12 @@ pub enum Request {
     CreateSerialKeyspace(KeyspaceRequest, Grouping),
     /// A conditional write or an addition.
     Serial(SerialRequest),
+    /// Redis or memcached operations on one key.
+    Redis(RedisRequest),
+    /// A read of values with their types.
+    Typed(TypedRead),
+    /// The Redis databases that the client has a right to.
+    Databases,
 }
 
 /// Read a key.
@@ -184,6 +191,9 @@ pub enum PutBody {
     /// The frame's payload, which expires at this moment whatever `ttl` says. Only for nodes with
     /// [`Feature::Keyspaces`](super::Feature::Keyspaces).
     ValueUntil(WallTime),
+    /// The frame's payload with this type, and with this expiry if there is one. Only for nodes with
+    /// [`Feature::Redis`](super::Feature::Redis).
+    Typed(ValueType, Option<WallTime>),
 }
 
 /// Create a keyspace.
@@ -286,6 +296,10 @@ pub enum Reply {
     Records(RecordsReply),
     /// The answer to [`Request::Serial`].
     Serial(SerialReply),
+    /// The answer to [`Request::Redis`].
+    Redis,
+    /// The answer to [`Request::Databases`].
+    Databases(Vec<DatabaseReport>),
 }
 
 /// What an operator's command has done.

@@ -182,6 +182,11 @@ pub enum Invalid {
 }
 
 impl Failure {
+    /// The failure of a write at `level` that no replica has acknowledged, and that may still be applied.
+    pub fn nothing_acked(level: Level) -> Self {
+        Self::Unknown { level, dc: None, needed: 1, acked: 0 }
+    }
+
     /// True if the write may have been applied, now or later (promise P11).
     pub fn may_have_applied(&self) -> bool {
         matches!(self, Self::Unknown { .. } | Self::Internal { .. })

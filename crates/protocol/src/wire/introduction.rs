@@ -39,6 +39,8 @@ pub enum Feature {
     Passwords = 11,
     /// Serial keyspaces.
     Serial = 12,
+    /// Redis databases, their operations, and records with typed cells.
+    Redis = 13,
 }
 
 /// A set of [features](Feature).
@@ -77,7 +79,8 @@ impl Features {
         .with(Feature::Scatter)
         .with(Feature::Changes)
         .with(Feature::Passwords)
-        .with(Feature::Serial);
+        .with(Feature::Serial)
+        .with(Feature::Redis);
 
     /// These, and `feature`.
     #[must_use]
@@ -103,12 +106,12 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0b1_1111_1111_1111));
+        assert_eq!(Features::OWN, Features(0b11_1111_1111_1111));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");
         // A later version knows more.
-        assert_eq!(Features(0b11_1111_1111_1111).common(Features::OWN), Features::OWN);
-        assert_eq!(Features(0b10_0000_0000_0000).common(Features::OWN), Features::NONE);
+        assert_eq!(Features(0b111_1111_1111_1111).common(Features::OWN), Features::OWN);
+        assert_eq!(Features(0b100_0000_0000_0000).common(Features::OWN), Features::NONE);
     }
 }

@@ -13,6 +13,18 @@ pub const HTTP_LISTENER: &str = "http";
 /// The name of the HTTP gateway with TLS.
 pub const HTTPS_LISTENER: &str = "https";
 
+/// The name of the Redis gateway without TLS.
+pub const REDIS_LISTENER: &str = "redis";
+
+/// The name of the Redis gateway with TLS.
+pub const REDIS_TLS_LISTENER: &str = "rediss";
+
+/// The name of the memcached gateway without TLS.
+pub const MEMCACHED_LISTENER: &str = "memcached";
+
+/// The name of the memcached gateway with TLS.
+pub const MEMCACHED_TLS_LISTENER: &str = "memcached+tls";
+
 /// One socket of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListenerStatus {

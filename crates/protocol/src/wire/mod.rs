@@ -29,6 +29,7 @@ mod listeners;
 mod moves;
 mod peer;
 mod purge;
+mod redis;
 mod repair;
 mod revocations;
 mod scaling;
@@ -71,6 +72,7 @@ pub use handoff::{
 pub use introduction::{Feature, Features, Introduction};
 pub use listeners::{
     ADMIN_LISTENER, HTTP_LISTENER, HTTPS_LISTENER, ListenerStatus, ListenersReport,
+    MEMCACHED_LISTENER, MEMCACHED_TLS_LISTENER, REDIS_LISTENER, REDIS_TLS_LISTENER,
 };
 pub use moves::{KeyspaceProgress, MoveProgress, MoveReply, MoveRequest};
 pub use peer::{ApplyOutcome, Gossip, Known, PeerNotice, PeerReply, PeerRequest};
@@ -78,6 +80,7 @@ pub use purge::{
     Cut, OBSTACLES_MAX, PURGE_PARTITIONS_MAX, PurgeObstacle, PurgeReply, PurgeRequest,
     TombstonesReport, TombstonesStatus,
 };
+pub use redis::{DatabaseReport, RedisRequest, TypedRead};
 pub use repair::{
     HOLDINGS_BYTES_MAX, KnownFrontier, Purged, RECORDS_BYTES_MAX, RECORDS_MAX, ROOTS_MAX,
     RepairCommand, RepairReply, RepairReport, RepairRequest, RepairStatus,

@@ -144,6 +144,9 @@ pub enum PeerRequest {
         /// How often it has been forwarded.
         hops: u8,
     },
+    /// Cache the Lua script in the payload under this SHA-1, or with `None` empty the cache. Only for nodes with
+    /// [`Feature::Redis`](super::Feature::Redis).
+    Script(Option<[u8; 20]>),
 }
 
 /// What a node answers another.

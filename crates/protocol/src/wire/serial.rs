@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 use super::{Acknowledged, PutBody};
 use crate::ids::Name;
 use crate::quorum::Level;
+use crate::record::ValueType;
 use crate::serial::{Action, Change, Outcome};
+use crate::time::WallTime;
 use crate::trace::TraceContext;
 
 /// A change of a serial key. The payload is its value.
@@ -36,11 +38,20 @@ pub struct SerialReply {
 }
 
 impl PutBody {
+    /// A value of any type, in the oldest form that can carry it.
+    pub fn value(value_type: ValueType, expires_at: Option<WallTime>) -> Self {
+        match value_type {
+            ValueType::PLAIN => expires_at.map_or(Self::Value, Self::ValueUntil),
+            _ => Self::Typed(value_type, expires_at),
+        }
+    }
+
     /// The same write as an action on a serial key.
     pub fn action(self, ttl: Option<Duration>) -> Action {
         match self {
             Self::Value => Action::Put(ttl),
             Self::ValueUntil(at) => Action::PutUntil(at),
+            Self::Typed(value_type, until) => Action::PutTyped(value_type, until, ttl),
             Self::Tombstone => Action::Delete,
         }
     }

@@ -185,6 +185,7 @@ fn record_words(
     for (dot, cell) in record.cells() {
         let sighting = history.cells.get(&(id, dot));
         let content = match (&cell.body, sighting.and_then(|sighting| sighting.value)) {
+            (CellBody::Typed(_), _) => "a typed cell".to_owned(),
             (CellBody::Tombstone, _) => "a tombstone".to_owned(),
             (CellBody::Value(_), Some(value)) => value_words(value),
             (CellBody::Value(bytes), None) => format!("{} bytes", bytes.len()),

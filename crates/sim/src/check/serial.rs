@@ -79,7 +79,11 @@ impl State {
             Action::Add(add) => (add.min..=add.max)
                 .contains(&(count + add.amount))
                 .then(|| write(Some(count + add.amount), self.may_expire)),
-            Action::Read | Action::Touch(_) | Action::PutUntil(_) => None,
+            Action::Read
+            | Action::Touch(_)
+            | Action::PutUntil(_)
+            | Action::PutTyped(..)
+            | Action::Redis(_) => None,
         };
         match (operation.told, holds) {
             (Told::Read(found), _) => {

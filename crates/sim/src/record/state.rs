@@ -115,7 +115,7 @@ impl State {
             }
             let value = match &cell.body {
                 CellBody::Value(bytes) => name_of(bytes),
-                CellBody::Tombstone => None,
+                CellBody::Tombstone | CellBody::Typed(_) => None,
             };
             let sighting = Sighting { timestamp: cell.timestamp, digest, value, first: now };
             self.history.cells.entry((key, dot)).or_insert(sighting);
@@ -189,6 +189,7 @@ fn digest_of(cell: &Cell) -> u64 {
     let (kind, bytes): (u64, &[u8]) = match &cell.body {
         CellBody::Value(bytes) => (1, bytes),
         CellBody::Tombstone => (2, &[]),
+        CellBody::Typed(_) => (3, cell.body.value().map_or(&[], |data| data)),
     };
     // Without the expiry: a touch changes that.
     xxh3_64_with_seed(bytes, kind ^ cell.timestamp.0.rotate_left(8))

@@ -119,6 +119,7 @@ impl Changes {
         let needed = [
             (plan.edits.iter().any(Edit::changes_keyspace), Feature::Keyspaces),
             (plan.edits.iter().any(Edit::changes_passwords), Feature::Passwords),
+            (plan.edits.iter().any(Edit::changes_databases), Feature::Redis),
             (plan.edits.iter().any(Edit::scales), Feature::Scaling),
             (plan.edits.iter().any(Edit::moves_data), Feature::Moves),
             (true, Feature::Epochs),

@@ -3,6 +3,7 @@
 use atoll_protocol::get::{Extension, GetInput, GetMachine, GetPlan};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
+use atoll_protocol::serial::is_settled;
 use atoll_protocol::wire::Failure;
 
 use super::failure::get_failure;
@@ -23,7 +24,13 @@ impl Coordinator {
     ) {
         if get.is_linearizable() {
             self.count_get();
-            return self.get_serial(get, Box::new(answer));
+            return match self
+                .read_alone(&get)
+                .filter(|record| is_settled(record, self.inner.env.wall()))
+            {
+                Some(record) => answer(Ok(GetAnswer { record, answered: 1, touched_at: None })),
+                None => self.get_serial(get, Box::new(answer)),
+            };
         }
         if let Some(record) = self.read_alone(&get) {
             self.count_get();
@@ -72,14 +79,20 @@ impl Coordinator {
     /// cost.
     fn read_alone(&self, get: &Get) -> Option<Record> {
         let own = (self.inner.cluster.own(), self.inner.cluster.own_dc());
+        let replicas = &get.target.replicas;
         let is_enough = match get.level {
             Level::One => true,
             Level::LocalOne => get.local == own.1,
+            Level::Quorum | Level::LocalQuorum => {
+                replicas.nodes[..] == [own]
+                    && replicas.next.is_none()
+                    && get.local == own.1
+                    && self.admits_own(&get.target)
+            }
             _ => false,
         };
         // A get with a trace takes the way that records one.
         let is_plain = get.at_least.is_none() && get.ttl.is_none() && get.arrival.trace.is_none();
-        let replicas = &get.target.replicas;
         let is_replica = replicas.is_settled(own.0);
         if !is_enough || !is_plain || !is_replica {
             return None;

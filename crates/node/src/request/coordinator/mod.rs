@@ -20,7 +20,9 @@
 //!   which an outbox has no room is refused; the replica does not count as down (`admission.rs`).
 
 mod lag;
+mod redis;
 mod serial;
+mod scripts;
 mod candidates;
 mod get;
 mod put;
@@ -74,8 +76,10 @@ use timers::TimerQueue;
 pub use budget::{GETS_PER_READ, IN_ADVANCE};
 pub(crate) use failure::overloaded;
 pub use operations::Operations;
+pub use redis::{RedisCall, RedisScan};
 pub use request::{Get, GetAnswer, Put};
 pub use scan::{Found, Scan, ScanPage, ScanPurpose};
+pub use scripts::{ScriptId, Scripts};
 pub use serial::{Decided, SerialChange};
 pub use slots::{OPERATIONS_MAX, OperationSlot};
 pub use target::Target;
@@ -102,6 +106,7 @@ struct Inner {
     operations: Operations,
     counters: Counters,
     serial: serial::SerialKeys,
+    scripts: Scripts,
     hedges: HedgeBudget,
     slow_replicas: SlowReplicas,
     tasks: Tasks,
@@ -119,6 +124,7 @@ impl Coordinator {
         let timers = Arc::new(TimerQueue::default());
         tasks.spawn_until_stopped("operation-timers", timers.clone().run(env.clone()));
         let inner = Inner {
+            scripts: Scripts::new(env.clone()),
             env,
             cluster,
             peers,
@@ -134,6 +140,11 @@ impl Coordinator {
             tracer,
         };
         Self { inner: Arc::new(inner) }
+    }
+
+    /// The Lua engine and the cached scripts.
+    pub fn scripts(&self) -> &Scripts {
+        &self.inner.scripts
     }
 
     /// The operations under way.

@@ -70,7 +70,7 @@ impl PutOperation {
         context: Context,
         body: &CellBody,
     ) -> Self {
-        let is_deletion = *body == CellBody::Tombstone;
+        let is_deletion = body.is_deletion();
         Self { id, target, params, context, is_deletion, minted: OnceLock::new(), proposal: None }
     }
 
@@ -371,7 +371,7 @@ impl RunningPut {
 
     /// The failure of a put whose deadline passed while it waited for the own replica.
     fn nothing_acked(&self) -> Failure {
-        Failure::Unknown { level: self.operation.params.level, dc: None, needed: 1, acked: 0 }
+        Failure::nothing_acked(self.operation.params.level)
     }
 }
 

@@ -1,9 +1,11 @@
 //! Checks of keys, sizes and contexts, before anything is done.
 
 use atoll_protocol::keyspace::Keyspace;
-use atoll_protocol::limits::KEY_BYTES_MAX;
+use atoll_protocol::limits::{KEY_BYTES_MAX, RECORD_BYTES_MAX_CEILING};
+use atoll_protocol::record::{PIECE_BYTES_MIN, ValueType};
+use atoll_protocol::redis::{self, Kind, Requirement};
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::Invalid;
+use atoll_protocol::wire::{Invalid, PutBody};
 use bytes::Bytes;
 
 use crate::request::coordinator::Target;
@@ -30,6 +32,50 @@ pub(super) fn check_size(keyspace: &Keyspace, key: &[u8], value: &[u8]) -> Resul
     let got = saturating_u32(key.len() + value.len());
     let limit = keyspace.record_bytes_max;
     if got > limit { Err(Invalid::TooLarge { limit, got }) } else { Ok(()) }
+}
+
+/// Checks the value of a put.
+///
+/// # Errors
+/// As [`check_typed`].
+pub(super) fn check_value(target: &Target, body: PutBody, value: &Bytes) -> Result<(), Invalid> {
+    match body {
+        // The limit may have been lowered since the key was written.
+        PutBody::Tombstone => Ok(()),
+        PutBody::Typed(value_type, _) => check_typed(target, value_type, value),
+        PutBody::Value | PutBody::ValueUntil(_) => check_size(&target.keyspace, &target.key, value),
+    }
+}
+
+/// Checks the size and form of a typed value, and that its keyspace can hold it.
+///
+/// # Errors
+/// [`Invalid::TooLarge`], [`Invalid::Keyspace`], [`Invalid::Message`].
+pub(super) fn check_typed(
+    target: &Target,
+    value_type: ValueType,
+    value: &Bytes,
+) -> Result<(), Invalid> {
+    let (keyspace, name) = (&target.keyspace, value_type.name());
+    let has_largest_limit = keyspace.record_bytes_max as usize == RECORD_BYTES_MAX_CEILING;
+    match (Kind::of(keyspace), Requirement::of_type(value_type)) {
+        // Merged siblings can exceed the limit, and their backup must still be restorable.
+        (Kind::Available, Requirement::Fields)
+            if has_largest_limit && value.len() < PIECE_BYTES_MIN => {}
+        (Kind::Serial, _) | (_, Requirement::Any) | (Kind::Available, Requirement::Fields) => {
+            check_size(keyspace, &target.key, value)?
+        }
+        _ => {
+            let detail = format!(
+                "keyspace `{}` cannot hold a {name}; use a serial one: atoll redis create NUMBER KEYSPACE",
+                keyspace.name
+            );
+            return Err(Invalid::Keyspace { detail });
+        }
+    }
+    redis::is_valid(value_type, value)
+        .then_some(())
+        .ok_or_else(|| Invalid::Message { detail: format!("the value is not an encoded {name}") })
 }
 
 /// Reads the context that came with a put; without one the put is blind.

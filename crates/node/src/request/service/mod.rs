@@ -24,6 +24,7 @@ mod peer;
 mod admin;
 mod put;
 mod reply;
+mod values;
 mod keyspace_sync;
 mod reports;
 mod grants;
@@ -53,6 +54,7 @@ use reply::ReplyContext;
 use reports::Reports;
 
 pub use availability::{Availability, NodeOverview, Overview};
+pub use client::{OpenDatabase, RedisService};
 pub use parts::{ProcessFacts, ServiceParts};
 pub use reports::metric_definitions;
 
@@ -85,6 +87,11 @@ impl Service {
         let clients = Arc::new(ClientService::new(parts.clone(), admin, puts.clone(), replies));
         let peers = Arc::new(PeerService::new(parts.clone(), reports.clone(), keyspaces, puts));
         Self { parts, reports, clients, peers }
+    }
+
+    /// The entry for the Redis and memcached gateways.
+    pub fn redis(&self) -> RedisService {
+        RedisService(self.clients.clone())
     }
 
     /// Its traffic by protocol.

@@ -13,17 +13,18 @@ use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::limits::Limit;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::record::{CellBody, PIECE_BYTES_MAX, Record};
+use atoll_protocol::record::PIECE_BYTES_MAX;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::{self, Acknowledged, CellMeta, Envelope, Failure, Reply};
-use bytes::{Bytes, BytesMut};
-use smallvec::SmallVec;
+use atoll_protocol::wire::{self, Acknowledged, Envelope, Failure, Reply};
+use bytes::Bytes;
 
 use super::ServiceParts;
 use super::keyspace_sync::KeyspaceSync;
+use super::values::{ValueForm, visible_cells};
 use crate::cluster::net::{RequestPermit, SendFailure};
 use crate::request::coordinator::{Answer, GetAnswer, overloaded};
+use crate::store::replica::StoredKey;
 use crate::telemetry::request_latency::RequestKind;
 
 /// Time beyond its deadline that a question to all nodes may take to put together what they said. Clients keep a twentieth
@@ -62,24 +63,40 @@ impl ReplyTo {
         self.send(&Reply::Failed(failure), Bytes::new());
     }
 
-    /// Sends what a get of a key with this token has found.
-    pub(super) fn found(self, answer: &GetAnswer, token: u64) {
+    /// Sends what a get of `key` has found.
+    pub(super) fn found(self, answer: &GetAnswer, key: &StoredKey, form: ValueForm) {
         let GetAnswer { record, touched_at, .. } = answer;
         if record.encoded_len() > PIECE_BYTES_MAX {
             // A client that merges these siblings and puts the result gets to see the others.
             let answer = GetAnswer { record: record.piece(None), ..*answer };
-            return self.found(&answer, token);
+            return self.found(&answer, key, form);
         }
         // Few records need a look at the clock.
         let expires = record.cells().any(|(_, cell)| cell.expires_at.is_some());
         let now = if expires { self.context.parts.deps.env.wall() } else { WallTime::default() };
-        self.found_at(answer, &record.context(token), now.max(touched_at.unwrap_or(now)));
+        self.found_at(
+            answer,
+            &record.context(key.binding()),
+            now.max(touched_at.unwrap_or(now)),
+            key,
+            form,
+        );
     }
 
     /// Sends the values that have not expired at `now`.
-    pub(super) fn found_at(self, answer: &GetAnswer, context: &Context, now: WallTime) {
+    pub(super) fn found_at(
+        self,
+        answer: &GetAnswer,
+        context: &Context,
+        now: WallTime,
+        key: &StoredKey,
+        form: ValueForm,
+    ) {
         let GetAnswer { record, answered, .. } = answer;
-        let (cells, payload) = visible_cells(record, now);
+        let (cells, payload) = match visible_cells(key, record, now, form) {
+            Ok(visible) => visible,
+            Err(failure) => return self.fail(failure),
+        };
         let context = context.encode();
         self.send(&Reply::Get { context, cells, answered: *answered }, payload);
     }
@@ -144,6 +161,7 @@ impl ReplyTo {
         let epoch = self.context.parts.deps.peers.epoch();
         let envelope = Envelope { request: self.request, epoch, budget: None };
         let failed = |failure| wire::to_frame(&Reply::Failed(failure), Bytes::new(), envelope);
+        let kept = if *reply == Reply::Redis { payload.clone() } else { Bytes::new() };
         let frame = wire::to_frame(reply, payload, envelope)
             .or_else(|error| failed(Failure::Internal { detail: error.to_string() }));
         let Ok(frame) = frame else { return };
@@ -154,8 +172,7 @@ impl ReplyTo {
                 Reply::Get { .. } | Reply::Page { .. } | Reply::Records(_) | Reply::Cluster(_) => {
                     failed(overloaded(Limit::OutboxFrames))
                 }
-                // Only what was read has a payload.
-                _ => wire::to_frame(reply, Bytes::new(), envelope),
+                _ => wire::to_frame(reply, kept, envelope),
             };
             return again.map_or((), |frame| self.send_late(permit, frame));
         }
@@ -184,32 +201,4 @@ impl Drop for ReplyTo {
             self.answer(&Reply::Failed(Failure::Internal { detail }), Bytes::new());
         }
     }
-}
-
-/// The visible values of a record: their description, and their bytes one after the other.
-pub(super) fn visible_cells(record: &Record, now: WallTime) -> (Vec<CellMeta>, Bytes) {
-    let mut cells = Vec::with_capacity(1);
-    let mut values = SmallVec::<[&Bytes; 1]>::new();
-    for (dot, cell) in record.distinct_values(now) {
-        let CellBody::Value(value) = &cell.body else {
-            continue;
-        };
-        cells.push(CellMeta {
-            length: u32::try_from(value.len()).unwrap_or(u32::MAX),
-            dot,
-            timestamp: cell.timestamp,
-            expires_at: cell.expires_at,
-        });
-        values.push(value);
-    }
-    let payload = match values.as_slice() {
-        // The common case: one value is passed on without a copy.
-        [value] => Bytes::clone(value),
-        values => {
-            let mut all = BytesMut::with_capacity(values.iter().map(|value| value.len()).sum());
-            values.iter().for_each(|value| all.extend_from_slice(value));
-            all.freeze()
-        }
-    };
-    (cells, payload)
 }

@@ -78,11 +78,15 @@ impl ConfigFile {
         }
         let gateway = gateway.check(base, &mut problems);
         let admin = node.as_ref().ok().and_then(|node| node.admin);
-        if admin.zip(gateway.http).is_some_and(|(admin, http)| overlap(admin, http)) {
-            problems.push(
-                "  gateway.http: this is the port of listen.admin; the gateway needs its own"
-                    .to_owned(),
-            );
+        let mut taken = Vec::from_iter(admin.map(|address| ("listen.admin".to_owned(), address)));
+        for (protocol, address) in gateway.listeners() {
+            let key = format!("gateway.{}", protocol.name());
+            if let Some((other, _)) = taken.iter().find(|(_, other)| overlap(*other, address)) {
+                problems.push(format!(
+                    "  {key}: this is the port of {other}; the gateway needs its own"
+                ));
+            }
+            taken.push((key, address));
         }
         match node {
             Ok(node) if problems.is_empty() => Ok(Self { node, gateway }),

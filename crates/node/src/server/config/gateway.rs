@@ -3,6 +3,7 @@
 //! ```toml
 //! [gateway]
 //! http = "0.0.0.0:7480"
+//! redis = "0.0.0.0:6379"
 //! certificate = "certs/gateway.crt"
 //! key = "certs/gateway.key"
 //! ```
@@ -11,6 +12,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use atoll_protocol::ids::Name;
 use atoll_protocol::units::{expand_home, parse_positive_span};
 use serde::{Deserialize, Serialize};
 
@@ -28,14 +30,39 @@ const IDLE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(75);
 pub struct GatewayConfig {
     /// The address of the HTTP gateway.
     pub http: Option<SocketAddr>,
+    /// The address of the Redis gateway.
+    pub redis: Option<SocketAddr>,
+    /// The client name of Redis connections without credentials; `None` refuses them.
+    pub redis_client: Option<Name>,
+    /// The address of the memcached gateway.
+    pub memcached: Option<SocketAddr>,
+    /// The client name of memcached connections without credentials; `None` refuses them.
+    pub memcached_client: Option<Name>,
+    /// The database that the memcached gateway serves.
+    pub memcached_database: u16,
+    /// The gateways that use no TLS even with a certificate.
+    pub plaintext: Vec<GatewayProtocol>,
+    lua: Option<bool>,
     /// The server certificate; `None` for plain TCP.
     pub tls: Option<GatewayTls>,
     /// Whether plain TCP is allowed on other addresses than loopback.
     pub allow_plaintext: bool,
-    /// The most open connections.
+    /// The most open connections of each gateway.
     pub connections_max: usize,
-    /// How long a connection may stay without a request.
+    /// How long an HTTP connection may stay without a request.
     pub idle_timeout: Duration,
+}
+
+/// What a gateway speaks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum GatewayProtocol {
+    /// The HTTP API.
+    Http,
+    /// RESP2 and RESP3.
+    Redis,
+    /// The text, meta and binary protocols of memcached.
+    Memcached,
 }
 
 /// The files of the gateways' server certificate.
@@ -52,6 +79,14 @@ pub struct GatewayTls {
 #[serde(deny_unknown_fields)]
 pub(super) struct RawGateway {
     http: Option<String>,
+    redis: Option<String>,
+    redis_client: Option<Name>,
+    memcached: Option<String>,
+    memcached_client: Option<Name>,
+    memcached_database: Option<u16>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    plaintext: Vec<GatewayProtocol>,
+    lua: Option<bool>,
     certificate: Option<PathBuf>,
     key: Option<PathBuf>,
     #[serde(default)]
@@ -60,11 +95,46 @@ pub(super) struct RawGateway {
     idle_timeout: Option<String>,
 }
 
+impl GatewayProtocol {
+    /// The setting with its address, and its label in metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Http => "http",
+            Self::Redis => "redis",
+            Self::Memcached => "memcached",
+        }
+    }
+}
+
 impl GatewayConfig {
+    /// The gateways that are on, with their addresses.
+    pub fn listeners(&self) -> impl Iterator<Item = (GatewayProtocol, SocketAddr)> + use<> {
+        let all = [
+            (GatewayProtocol::Http, self.http),
+            (GatewayProtocol::Redis, self.redis),
+            (GatewayProtocol::Memcached, self.memcached),
+        ];
+        all.into_iter().filter_map(|(protocol, address)| Some((protocol, address?)))
+    }
+
+    /// Whether this node runs Lua scripts, for its own gateway or for those of other nodes.
+    pub fn runs_lua(&self) -> bool {
+        self.lua.unwrap_or(true)
+    }
+
     /// The section with all defaults; `None` if no gateway is on.
     pub(super) fn to_raw(&self) -> Option<RawGateway> {
-        Some(RawGateway {
-            http: Some(self.http?.to_string()),
+        let [http, redis, memcached] =
+            [self.http, self.redis, self.memcached].map(|address| Some(address?.to_string()));
+        (self.listeners().next().is_some() || self.lua.is_some()).then(|| RawGateway {
+            http,
+            redis,
+            memcached,
+            redis_client: self.redis_client.clone(),
+            memcached_client: self.memcached_client.clone(),
+            memcached_database: self.memcached.map(|_| self.memcached_database),
+            plaintext: self.plaintext.clone(),
+            lua: self.lua.or(self.redis.map(|_| true)),
             certificate: self.tls.as_ref().map(|tls| tls.certificate.clone()),
             key: self.tls.as_ref().map(|tls| tls.key.clone()),
             allow_plaintext: self.allow_plaintext,
@@ -77,23 +147,22 @@ impl GatewayConfig {
 impl RawGateway {
     /// Checks every value. Paths are relative to `base`.
     pub(super) fn check(&self, base: &Path, problems: &mut Vec<String>) -> GatewayConfig {
-        let http = self.http.as_ref().and_then(|text| take_address("gateway.http", text, problems));
+        let [http, redis, memcached] = [
+            ("gateway.http", &self.http),
+            ("gateway.redis", &self.redis),
+            ("gateway.memcached", &self.memcached),
+        ]
+        .map(|(key, text)| take_address(key, text.as_ref()?, problems));
         let mut report = |key, problem: &str| problems.push(format!("  gateway.{key}: {problem}"));
-        let is_exposed = http.is_some_and(|address| !address.ip().to_canonical().is_loopback());
         match (&self.certificate, &self.key) {
             (Some(_), None) => report("key", "missing; gateway.certificate needs its private key"),
             (None, Some(_)) => report("certificate", "missing; gateway.key needs its certificate"),
-            (None, None) if is_exposed && !self.allow_plaintext => report(
-                "http",
-                "passwords and data would cross the network unencrypted; set gateway.certificate and gateway.key (`atoll cert \
-                 gateway` issues them), listen on 127.0.0.1, or set gateway.allow_plaintext = true behind a TLS proxy",
-            ),
             _ => {}
         }
         if self.connections_max == Some(0) {
             report(
                 "connections_max",
-                "0 would refuse every connection; remove gateway.http to turn the gateway off",
+                "0 would refuse every connection; remove a gateway's address to turn it off",
             );
         }
         let idle_timeout = self.idle_timeout.as_deref().and_then(|text| {
@@ -103,13 +172,35 @@ impl RawGateway {
         });
         let resolve = |path: &PathBuf| base.join(expand_home(path, std::env::home_dir));
         let files = self.certificate.as_ref().map(resolve).zip(self.key.as_ref().map(resolve));
-        GatewayConfig {
+        let config = GatewayConfig {
             http,
+            redis,
+            memcached,
+            redis_client: self.redis_client.clone(),
+            memcached_client: self.memcached_client.clone(),
+            memcached_database: self.memcached_database.unwrap_or(0),
+            plaintext: self.plaintext.clone(),
+            lua: self.lua,
             tls: files.map(|(certificate, key)| GatewayTls { certificate, key }),
             allow_plaintext: self.allow_plaintext,
             connections_max: self.connections_max.unwrap_or(CONNECTIONS_DEFAULT),
             idle_timeout: idle_timeout.unwrap_or(IDLE_TIMEOUT_DEFAULT),
+        };
+        let needs_consent =
+            self.certificate.is_none() && self.key.is_none() && !self.allow_plaintext;
+        for (protocol, address) in config.listeners() {
+            if needs_consent
+                && !address.ip().to_canonical().is_loopback()
+                && !self.plaintext.contains(&protocol)
+            {
+                report(
+                    protocol.name(),
+                    "passwords and data would cross the network unencrypted; set gateway.certificate and gateway.key (`atoll cert \
+                 gateway` issues them), listen on 127.0.0.1, or set gateway.allow_plaintext = true behind a TLS proxy",
+                );
+            }
         }
+        config
     }
 }
 
@@ -127,6 +218,8 @@ mod tests {
             ("http = ':1'\nallow_plaintext = true", None),
             ("http = ':1'\ncertificate = 'c'\nkey = 'k'", None),
             ("http = ':1'\ncertificate = 'c'", Some("gateway.key")),
+            ("redis = ':1'", Some("gateway.redis")),
+            ("redis = ':1'\nmemcached = ':2'\nplaintext = ['redis']", Some("gateway.memcached")),
             ("idle_timeout = '0s'", Some("gateway.idle_timeout")),
         ] {
             let mut problems = Vec::new();

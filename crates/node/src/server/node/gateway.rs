@@ -1,9 +1,10 @@
-//! What a gateway may use of its node: authentication, in-process links, and telemetry. Data is reachable only through a link.
+//! What a gateway may use of its node: authentication, in-process links, and telemetry. Every way to data checks grants.
 
 use std::sync::Arc;
 
 use atoll_protocol::directory::ServingState;
-use atoll_protocol::ids::Name;
+use atoll_protocol::ids::{Epoch, Name};
+use atoll_protocol::redis::ScriptEngine;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::PasswordHash;
 use atoll_protocol::wire::ListenerStatus;
@@ -12,7 +13,7 @@ use atoll_quic::PeerVerifier;
 use super::{LocalConnector, Node};
 use crate::control::pki::reload::Certificates;
 use crate::deps::Deps;
-use crate::request::service::Service;
+use crate::request::service::{RedisService, Service};
 use crate::runtime::env::Env;
 use crate::telemetry::conditions::ConditionKind;
 use crate::telemetry::protocols::GatewayMeter;
@@ -30,6 +31,11 @@ pub struct GatewayHost {
 }
 
 impl Node {
+    /// Gives it the engine for Lua scripts. Every node needs one, because scripts run at the replicas of their keys.
+    pub fn install_script_engine(&self, engine: Arc<dyn ScriptEngine>) {
+        self.coordinator.scripts().install(engine);
+    }
+
     /// The handle for this node's gateways.
     pub fn gateway_host(&self) -> GatewayHost {
         GatewayHost {
@@ -50,6 +56,16 @@ impl GatewayHost {
     /// Opens links for authenticated callers.
     pub fn connector(&self) -> &LocalConnector {
         &self.connector
+    }
+
+    /// The entry for Redis and memcached requests.
+    pub fn redis(&self) -> RedisService {
+        self.service.redis()
+    }
+
+    /// Resolves with the epoch of the topology once it is later than `known`.
+    pub async fn later_epoch(&self, known: Epoch) -> Epoch {
+        self.deps.cluster.later_epoch(known).await
     }
 
     /// The name of the cluster.

@@ -10,7 +10,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use atoll_protocol::merkle::{LEAVES, Leaf};
-use atoll_protocol::record::{CellBody, Record};
+use atoll_protocol::record::Record;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::token::{Partition, Partitions, Token};
 
@@ -71,9 +71,9 @@ pub(super) fn dead_from(record: &Record) -> Option<WallTime> {
     if record.is_serial() && record.accepted().is_none() {
         return Some(WallTime::from_micros(0));
     }
-    let from = record.cells().filter_map(|(_, cell)| match cell.body {
-        CellBody::Tombstone => Some(WallTime::from_micros(0)),
-        CellBody::Value(_) => cell.expires_at,
+    let from = record.cells().filter_map(|(_, cell)| match cell.body.value() {
+        None => Some(WallTime::from_micros(0)),
+        Some(_) => cell.expires_at,
     });
     from.min()
 }

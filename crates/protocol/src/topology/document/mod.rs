@@ -4,14 +4,14 @@
 //! offset size
 //!      0    1 version          1, or 2 if owners were written down, or replication factors or shares changed, or 3 if datacenters
 //!                              scale by themselves, or 4 if keyspaces were changed, or 5 if there are intents or more than
-//!                              1 024 node numbers, or 6 if there are passwords
+//!                              1 024 node numbers, or 6 if there are passwords, or 7 if there are Redis databases
 //!      1    8 xxh3_64 of the rest
 //!      9    4 length of the next part; not in version 1
 //!      …    … the topology, as the control-plane codec writes it; from version 2 on with the changed factors
 //!                              and the earlier shares of nodes (`weight_history.rs`), from version 3 on with what was agreed about
 //!                              scaling (`scale/agreed.rs`) behind them, and in version 4 with what was changed about
 //!                              keyspaces (`keyspaces.rs`), and in version 5 with the intents (`intents.rs`) after that;
-//!                              version 6 adds the passwords (`passwords`)
+//!                              version 6 adds the passwords (`passwords`), and version 7 the databases (`databases.rs`)
 //!      …    … the owners (`owners/encoding.rs`); not in version 1
 //! ```
 //!
@@ -29,6 +29,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::databases::Databases;
 use super::factors::FactorChanges;
 use super::intents::Intents;
 use super::keyspaces::KeyspaceChanges;
@@ -55,6 +56,9 @@ const VERSION_WITH_INTENTS: u8 = 5;
 /// The first byte of a document that also has the hashes of passwords.
 const VERSION_WITH_PASSWORDS: u8 = 6;
 
+/// The first byte of a document that also has Redis databases.
+const VERSION_WITH_DATABASES: u8 = 7;
+
 /// What stands before everything else.
 const HEADER_BYTES: usize = 9;
 
@@ -63,7 +67,7 @@ const HEADER_BYTES: usize = 9;
 pub enum DocumentError {
     /// A later release has written it.
     #[error(
-        "version {0} of a topology document is unknown; this release reads {VERSION} to {VERSION_WITH_PASSWORDS}"
+        "version {0} of a topology document is unknown; this release reads {VERSION} to {VERSION_WITH_DATABASES}"
     )]
     Version(u8),
     /// They have changed since they were written.
@@ -95,19 +99,24 @@ impl Topology {
         let mut rest = BytesMut::new();
         let scales = *self.scaling != Scaling::default();
         let changes = self.has_changed_keyspaces();
-        let intends =
-            !self.intents.is_empty() || self.nodes.len() > NODES_MAX || self.has_passwords();
+        let intends = !self.intents.is_empty()
+            || self.nodes.len() > NODES_MAX
+            || self.has_passwords()
+            || !self.databases.is_empty();
         let version =
             if intends || changes || scales || self.has_moved() || *self.aims != Aims::default() {
                 let with_owners = (nodes, &*self.factors, &*self.aims);
                 let (encoded, version) = if intends {
                     let all = (((with_owners, &*self.scaling), &*self.keyspaces), &*self.intents);
-                    match self.has_passwords() {
-                        true => (
-                            codec::encode_payload(&(all, &*self.passwords))?,
-                            VERSION_WITH_PASSWORDS,
-                        ),
-                        false => (codec::encode_payload(&all)?, VERSION_WITH_INTENTS),
+                    if !self.databases.is_empty() {
+                        (
+                            codec::encode_payload(&((all, &*self.passwords), &*self.databases))?,
+                            VERSION_WITH_DATABASES,
+                        )
+                    } else if self.has_passwords() {
+                        (codec::encode_payload(&(all, &*self.passwords))?, VERSION_WITH_PASSWORDS)
+                    } else {
+                        (codec::encode_payload(&all)?, VERSION_WITH_INTENTS)
                     }
                 } else if changes {
                     let all = ((with_owners, &*self.scaling), &*self.keyspaces);
@@ -155,6 +164,7 @@ impl Topology {
             keyspaces: Arc::default(),
             intents: Arc::default(),
             passwords: Arc::default(),
+            databases: Arc::default(),
             ..self.clone()
         };
         for (index, dc) in
@@ -199,7 +209,7 @@ impl Topology {
     /// [`DocumentError`].
     pub fn from_document(document: &[u8]) -> Result<Self, DocumentError> {
         let (&version, rest) = document.split_first().ok_or(DocumentError::Damaged)?;
-        if !(VERSION..=VERSION_WITH_PASSWORDS).contains(&version) {
+        if !(VERSION..=VERSION_WITH_DATABASES).contains(&version) {
             return Err(DocumentError::Version(version));
         }
         let (sum, rest) = rest.split_first_chunk().ok_or(DocumentError::Damaged)?;
@@ -211,12 +221,9 @@ impl Topology {
             topology.with(membership)
         } else {
             let (encoded, owners) = split(rest).ok_or(DocumentError::Damaged)?;
-            let ((decoded, intents), passwords): (WithIntents, Passwords) = match version {
-                VERSION_WITH_PASSWORDS => codec::decode_payload(encoded)?,
-                VERSION_WITH_INTENTS => (codec::decode_payload(encoded)?, Passwords::default()),
-                _ => {
-                    ((decode_released(version, encoded)?, Intents::default()), Passwords::default())
-                }
+            let (((decoded, intents), passwords), databases) = match version {
+                VERSION_WITH_DATABASES => codec::decode_payload(encoded)?,
+                _ => (decode_without_databases(version, encoded)?, Databases::default()),
             };
             let ((decoded, keyspaces), intents) = (decoded, Arc::new(intents));
             let (decoded, scaling) = decoded;
@@ -233,6 +240,7 @@ impl Topology {
                 keyspaces,
                 intents,
                 passwords: Arc::new(passwords),
+                databases: Arc::new(databases),
                 ..topology.with(membership)
             }
         };
@@ -248,6 +256,18 @@ type WithOwners = (Document, FactorChanges, Aims);
 
 /// The same in version 5.
 type WithIntents = (((WithOwners, Scaling), KeyspaceChanges), Intents);
+
+/// The first part of a document of version 2 to 6.
+fn decode_without_databases(
+    version: u8,
+    encoded: &[u8],
+) -> Result<(WithIntents, Passwords), CodecError> {
+    Ok(match version {
+        VERSION_WITH_PASSWORDS => codec::decode_payload(encoded)?,
+        VERSION_WITH_INTENTS => (codec::decode_payload(encoded)?, Passwords::default()),
+        _ => ((decode_released(version, encoded)?, Intents::default()), Passwords::default()),
+    })
+}
 
 /// The first part of a document of version 2, 3 or 4.
 fn decode_released(

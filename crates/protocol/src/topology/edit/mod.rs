@@ -237,6 +237,7 @@ impl Topology {
             && self.keyspaces == other.keyspaces
             && self.intents == other.intents
             && self.passwords == other.passwords
+            && self.databases == other.databases
     }
 
     fn make(&mut self, edit: &Edit, counting: Counting) -> Result<(), Refusal> {

@@ -152,6 +152,7 @@ fn was_decided((epoch, digest): (Epoch, u64), topology: &Topology) -> Option<boo
 /// Whether the voters are asked even if `edits` change nothing here. This node may have missed the grant or password that is to be revoked.
 fn always_needs_vote(edits: &[Edit]) -> bool {
     (edits.iter().any(Edit::changes_keyspace) && !seeded_bug(Mutant::StaleNodeSkipsChange))
+        || edits.iter().any(Edit::changes_databases)
         || (edits.iter().any(Edit::changes_passwords) && !seeded_bug(Mutant::StaleNodeSkipsRevoke))
 }
 

@@ -6,6 +6,8 @@
 //! read.rs: a get whose result is not settled
 //! ```
 //!
+//! Writes of available Redis databases use the same routes and queues, and end in `available.rs`.
+//!
 //! Invariants
 //! - Safety does not depend on which replica proposes. Routing only avoids prepares and contention.
 //! - A change goes to a second proposer only after the first has answered that it had no effect.
@@ -13,10 +15,12 @@
 mod read;
 mod route;
 mod propose;
+mod available;
 mod queue;
 
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
+use atoll_protocol::redis::Reply;
 use atoll_protocol::serial::Change;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::SerialReply;
@@ -52,6 +56,8 @@ pub struct Decided {
     pub reply: SerialReply,
     /// The key after the change, if the change returns it.
     pub record: Option<Record>,
+    /// The replies of its Redis operations.
+    pub replies: Vec<Reply>,
 }
 
 /// An admitted change.

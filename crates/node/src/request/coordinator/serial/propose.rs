@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::record::Record;
-use atoll_protocol::serial::{Action, Decision, Next, Proposal};
+use atoll_protocol::redis::NoScripts;
+use atoll_protocol::serial::{Action, Computation, Decision, Next, Proposal, Run};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Acknowledged, Failure, Invalid, QuorumKind, SerialReply};
@@ -48,6 +49,9 @@ impl Coordinator {
                 answered: 0,
             }));
         }
+        if batch.first().is_some_and(|first| !first.request.target.keyspace.id.is_serial()) {
+            return Box::pin(self.merge_and_write(batch)).await;
+        }
         let Some((proposal, target, params)) = self.plan(&batch, now) else { return };
         let proposal = Arc::new(Mutex::new(proposal));
         let decided = self.run_proposal(&proposal, &target, params).await;
@@ -64,9 +68,7 @@ impl Coordinator {
                     answer(Err(match &failure {
                         _ if request.change.action == Action::Read => not_applied(failure.clone()),
                         Failure::Unknown { .. } => failure.clone(),
-                        _ => {
-                            Failure::Unknown { level: params.level, dc: None, needed: 1, acked: 0 }
-                        }
+                        _ => Failure::nothing_acked(params.level),
                     }));
                 }
             }
@@ -107,6 +109,12 @@ impl Coordinator {
                 .begin_offer(proposal, target, params)?
                 .await
                 .unwrap_or_else(|_| Err(self.stopping()));
+            let computation = proposal.lock().take_computation();
+            if let Some(computation) = computation {
+                let run = Box::pin(self.compute(computation, params.deadline)).await;
+                proposal.lock().on_computed(run);
+                continue;
+            }
             if counted.is_ok() {
                 proposal.lock().on_majority();
             }
@@ -143,13 +151,8 @@ impl Coordinator {
         }
     }
 
-    /// Begins the next offer. The receiver gets the result of the count.
-    fn begin_offer(
-        &self,
-        proposal: &Arc<Mutex<Proposal>>,
-        first: &Target,
-        params: PutParams,
-    ) -> Result<oneshot::Receiver<Result<Acknowledged, Failure>>, Failure> {
+    /// `first` in the latest topology, if this node still replicates it.
+    pub(super) fn retarget(&self, first: &Target) -> Result<Target, Failure> {
         let view = self.inner.cluster.view();
         if view.topology.is_dropped_since(first.keyspace.id, first.planned()) {
             return Err(Invalid::UnknownKeyspace { name: first.keyspace.name.clone() }.into());
@@ -163,6 +166,25 @@ impl Coordinator {
         if !target.replicas.is_complete(self.inner.cluster.own()) {
             return Err(self.not_serving("the key has moved to other nodes"));
         }
+        Ok(target)
+    }
+
+    /// Runs scripts and changes of large collections, which would hold up a stripe.
+    async fn compute(&self, computation: Computation, deadline: MonoTime) -> Run {
+        match computation.has_script() {
+            true => self.scripts().with_engine(deadline, |engine| computation.run(engine)).await,
+            false => self.inner.env.blocking(|| computation.run(&NoScripts)).await,
+        }
+    }
+
+    /// Begins the next offer. The receiver gets the result of the count.
+    fn begin_offer(
+        &self,
+        proposal: &Arc<Mutex<Proposal>>,
+        first: &Target,
+        params: PutParams,
+    ) -> Result<oneshot::Receiver<Result<Acknowledged, Failure>>, Failure> {
+        let target = self.retarget(first)?;
         self.has_room(&target, params.level, params.local)?;
         let (slot, machine) = (self.enter()?, self.admit_put(&target, &params)?);
         let (sender, counted) = oneshot::channel();
@@ -181,13 +203,13 @@ impl Coordinator {
 
 fn answer(
     Pending { request, answer, .. }: Pending,
-    Decision { outcome, cell, round }: Decision,
+    Decision { outcome, cell, round, replies }: Decision,
     acked: u16,
 ) {
     let context = Context::serial(request.target.stored.binding(), cell.timestamp);
     let acknowledged = Acknowledged { context: context.encode(), siblings: 1, acked, held: 0 };
     let record = request.change.action.returns_cell().then(|| Record::proposing(round, cell, []));
-    answer(Ok(Decided { reply: SerialReply { outcome, acknowledged }, record }));
+    answer(Ok(Decided { reply: SerialReply { outcome, acknowledged }, record, replies }));
 }
 
 /// `failure` for a change that is known to have had no effect.

@@ -46,7 +46,7 @@ impl Coordinator {
     fn read_at_proposer(&self, get: Get, answer: Answer<GetAnswer>) {
         let Get { target, level, ttl, deadline, arrival, .. } = get;
         let change = Change::always(ttl.map_or(Action::Read, Action::Touch));
-        let found = |Decided { reply, record }| {
+        let found = |Decided { reply, record, .. }| {
             let record = record.ok_or_else(|| Failure::Internal {
                 detail: "the proposer returned no record".to_owned(),
             })?;

@@ -1,6 +1,7 @@
 //! Chooses the proposer of a change: the first live replica of the key in this datacenter, so that it keeps its term. For a key
 //! that several datacenters contend for, it is the first live replica of all.
 
+use atoll_protocol::codec;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::limits::Limit;
@@ -21,7 +22,9 @@ const HOPS_MAX: u8 = 2;
 impl Coordinator {
     /// Begins a change of a serial key, here or at another replica. Returns at once.
     pub fn change(&self, mut request: SerialChange, answer: Answer<Decided>) {
-        request.level = write_level(request.level);
+        if request.target.keyspace.id.is_serial() {
+            request.level = write_level(request.level);
+        }
         request.change.action = request.change.action.or_ttl(request.target.keyspace.ttl);
         let pending = match self.enter() {
             Ok(slot) => Pending { request, answer, _slot: slot },
@@ -116,9 +119,18 @@ impl Coordinator {
             .call_planned((node, target.planned()), &request, value.clone(), deadline)
             .await
         {
-            Ok((PeerReply::Decided(reply), record)) => {
-                Some(Ok(Decided { reply, record: Record::decode(record).ok() }))
+            Ok((PeerReply::Decided(reply), payload))
+                if matches!(change.action, Action::Redis(_)) =>
+            {
+                let replies =
+                    codec::decode_payload(&payload).map_err(|_| Failure::nothing_acked(level));
+                Some(replies.map(|replies| Decided { reply, record: None, replies }))
             }
+            Ok((PeerReply::Decided(reply), record)) => Some(Ok(Decided {
+                reply,
+                record: Record::decode(record).ok(),
+                replies: Vec::new(),
+            })),
             Ok((PeerReply::Failed(Failure::Invalid(Invalid::UnknownKeyspace { .. })), _))
             | Err(CallError::NotSent) => None,
             Ok((PeerReply::Failed(failure), _)) => Some(Err(failure)),
@@ -127,7 +139,7 @@ impl Coordinator {
             {
                 None
             }
-            Ok(_) | Err(_) => Some(Err(Failure::Unknown { level, dc: None, needed: 1, acked: 0 })),
+            Ok(_) | Err(_) => Some(Err(Failure::nothing_acked(level))),
         }
     }
 }

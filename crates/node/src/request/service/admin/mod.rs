@@ -14,7 +14,8 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::wire::{
-    ClusterView, Failure, FaultCommand, Features, Invalid, KeyspaceRequest, Reply, Request,
+    ClusterView, DatabaseReport, Failure, FaultCommand, Features, Invalid, KeyspaceRequest, Reply,
+    Request,
 };
 use bytes::Bytes;
 
@@ -67,13 +68,11 @@ impl AdminService {
             | Request::Revocations { .. }
             | Request::Scaling
             | Request::Storage) => self.report(request, deadline, reply_to),
-            Request::Passwords => {
-                let passwords = self.parts.deps.cluster.view().topology.passwords();
-                reply_to.send(&Reply::Passwords(passwords), Bytes::new());
-            }
+            Request::Passwords => self.send_passwords(reply_to),
             Request::Catalog { keyspace, level } => {
                 self.send_catalog(keyspace, level, deadline, reply_to)
             }
+            Request::Databases => self.send_databases(reply_to),
             Request::Keyspaces => self.send_keyspace_reports(reply_to),
             Request::ChangeKeyspace { keyspace, edit } => {
                 let change = Change::Keyspace { keyspace, edits: vec![edit], factors: Vec::new() };
@@ -101,8 +100,31 @@ impl AdminService {
             | Request::TracedPut(..)
             | Request::Records(_)
             | Request::Serial(_)
+            | Request::Redis(_)
+            | Request::Typed(_)
             | Request::Scan(_) => unreachable!("the client service executes data requests"),
         }
+    }
+
+    fn send_passwords(&self, reply_to: ReplyTo) {
+        let passwords = self.parts.deps.cluster.view().topology.passwords();
+        reply_to.send(&Reply::Passwords(passwords), Bytes::new());
+    }
+
+    fn send_databases(&self, reply_to: ReplyTo) {
+        let view = self.parts.deps.cluster.view();
+        let reports = view
+            .topology
+            .databases()
+            .filter_map(|database| {
+                right_to(&view.topology, database.keyspace, reply_to.client())?;
+                Some(DatabaseReport {
+                    database,
+                    keyspace: view.in_use.by_id(database.keyspace)?.as_ref().clone(),
+                })
+            })
+            .collect();
+        reply_to.send(&Reply::Databases(reports), Bytes::new());
     }
 
     /// Sends the cluster. Once data has moved, or nodes or datacenters have come, the shorter form does not tell who has a key: then

@@ -1,5 +1,6 @@
 //! The entry for every client request: limits, authorization and draining, and then gets, puts and scans.
 
+mod redis;
 mod records;
 mod scan;
 mod removed;
@@ -11,12 +12,13 @@ use std::time::Duration;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::limits::Limit;
-use atoll_protocol::serial::write_level;
+use atoll_protocol::quorum::Level;
+use atoll_protocol::serial::{Action, write_level};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{
     self, Class, Failure, Feature, GetRequest, Invalid, PutBody, PutRequest, Reply, Request,
-    SerialRequest,
+    SerialRequest, TypedRead,
 };
 use bytes::Bytes;
 
@@ -28,12 +30,15 @@ use super::grants::check_grants;
 use super::params::RequestParams;
 use super::put::{Origin, PutRouter};
 use super::reply::{ReplyContext, ReplyTo};
+use super::values::ValueForm;
 use crate::cluster::net::ClientLink;
 use crate::request::coordinator::{Get, Target, overloaded};
 use crate::telemetry::request_latency::RequestKind;
 
 use records::BusyUntil;
 use stopping::Stopping;
+
+pub use redis::{OpenDatabase, RedisService};
 
 /// Serves clients.
 pub(super) struct ClientService {
@@ -116,6 +121,9 @@ impl ClientService {
             Request::Put(put) => RequestKind::Put(put.level),
             Request::Serial(serial) => RequestKind::Put(write_level(serial.level)),
             Request::Get(get) | Request::Touch(get, _) => RequestKind::Get(get.level),
+            Request::Redis(redis) => {
+                redis::kind_of(redis.right, redis.level.unwrap_or(Level::Quorum))
+            }
             _ => return None,
         };
         self.parts.record_latency(asked, at, Some(&refused));
@@ -137,12 +145,22 @@ impl ClientService {
             return reply_to.fail(failure);
         }
         match request {
-            Request::Get(get) => self.get(get, None, params, reply_to),
+            Request::Get(get) => self.get(get, None, ValueForm::Bytes, params, reply_to),
             Request::Touch(get, ttl) => self.touch(get, ttl, params, reply_to),
             Request::Put(put) => self.put_for(put, payload, params, reply_to),
             Request::Serial(serial) => self.change(serial, payload, params, reply_to),
-            Request::Scan(scan) => self.scan(scan, params, reply_to),
-            Request::Records(records) => self.records(records, params, reply_to),
+            Request::Scan(scan) => self.scan(scan, ValueForm::Bytes, params, reply_to),
+            Request::Records(records) => self.records(records, ValueForm::Plain, params, reply_to),
+            Request::Typed(TypedRead::Get(get)) => {
+                self.get(get, None, ValueForm::Tagged, params, reply_to)
+            }
+            Request::Typed(TypedRead::Scan(scan)) => {
+                self.scan(scan, ValueForm::Tagged, params, reply_to)
+            }
+            Request::Typed(TypedRead::Records(records)) => {
+                self.records(records, ValueForm::Tagged, params, reply_to)
+            }
+            Request::Redis(redis) => self.redis_from_frame(redis, &payload, params, reply_to),
             request => self.admin.execute(request, params.deadline, reply_to),
         }
     }
@@ -158,7 +176,7 @@ impl ClientService {
         if let Err(failure) = self.parts.check_versions(Feature::Keyspaces) {
             return reply_to.fail(failure);
         }
-        self.get(get, Some(ttl), params, reply_to);
+        self.get(get, Some(ttl), ValueForm::Bytes, params, reply_to);
     }
 
     /// Checks a get, then has the coordinator run it. With `ttl` the values that it finds live so long at least.
@@ -166,6 +184,7 @@ impl ClientService {
         self: &Arc<Self>,
         get: GetRequest,
         ttl: Option<Duration>,
+        form: ValueForm,
         params: RequestParams,
         reply_to: ReplyTo,
     ) {
@@ -181,7 +200,7 @@ impl ClientService {
             Ok(checked) => checked,
             Err(invalid) => return reply_to.fail(invalid.into()),
         };
-        let token = target.stored.binding();
+        let key = target.stored.clone();
         let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
         let get = Get { target, level: get.level, local, at_least, ttl, deadline, arrival };
         let (asked, service) = (RequestKind::Get(get.level), self.clone());
@@ -198,11 +217,13 @@ impl ClientService {
                     };
                     reply_to.found_at(
                         &found,
-                        &Context::serial(token, found.record.timestamp_max()),
+                        &Context::serial(key.binding(), found.record.timestamp_max()),
                         now,
+                        &key,
+                        form,
                     );
                 }
-                Ok(found) => reply_to.found(&found, token),
+                Ok(found) => reply_to.found(&found, &key, form),
                 Err(failure) => reply_to.fail(failure),
             }
         });
@@ -216,6 +237,11 @@ impl ClientService {
         params: RequestParams,
         reply_to: ReplyTo,
     ) {
+        if let Action::PutTyped(..) = request.change.action
+            && let Err(failure) = self.parts.check_versions(Feature::Redis)
+        {
+            return reply_to.fail(failure);
+        }
         self.busy.extend(params.arrival.at);
         let (asked, parts) = (RequestKind::Put(write_level(request.level)), self.parts.clone());
         self.puts.change(
@@ -235,9 +261,12 @@ impl ClientService {
 
     /// Begins the put of a client.
     fn put_for(&self, put: PutRequest, value: Bytes, params: RequestParams, reply_to: ReplyTo) {
-        if matches!(put.body, PutBody::ValueUntil(_))
-            && let Err(failure) = self.parts.check_versions(Feature::Keyspaces)
-        {
+        let feature = match put.body {
+            PutBody::Value | PutBody::Tombstone => None,
+            PutBody::ValueUntil(_) => Some(Feature::Keyspaces),
+            PutBody::Typed(..) => Some(Feature::Redis),
+        };
+        if let Some(Err(failure)) = feature.map(|feature| self.parts.check_versions(feature)) {
             return reply_to.fail(failure);
         }
         self.busy.extend(params.arrival.at);

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
-use atoll_protocol::record::CellBody;
 use atoll_protocol::scan::{KeyFilter, Segment};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::{
@@ -19,6 +18,7 @@ use crate::request::coordinator::{Found, Scan, ScanPurpose};
 use crate::request::service::check::check_key;
 use crate::request::service::params::RequestParams;
 use crate::request::service::reply::ReplyTo;
+use crate::request::service::values::{ValueForm, values};
 use crate::store::replica::StoredKey;
 
 /// A node counts as busy for at least this long after a get or put, and at most twice as long.
@@ -45,12 +45,13 @@ impl ClientService {
     pub(super) fn records(
         self: &Arc<Self>,
         request: RecordsRequest,
+        form: ValueForm,
         params: RequestParams,
         reply_to: ReplyTo,
     ) {
         let service = self.clone();
         self.parts.deps.tasks.spawn("scan", async move {
-            match service.read_records(request, params).await {
+            match service.read_records(request, form, params).await {
                 Ok((reply, values)) => reply_to.send(&Reply::Records(reply), values),
                 Err(failure) => reply_to.fail(failure),
             }
@@ -60,6 +61,7 @@ impl ClientService {
     async fn read_records(
         &self,
         request: RecordsRequest,
+        form: ValueForm,
         params: RequestParams,
     ) -> Result<(RecordsReply, Bytes), Failure> {
         let (scan, beginning) = self.begin_scan(as_scan(&request), params)?;
@@ -87,8 +89,10 @@ impl ClientService {
             .map(|found| found.value_bytes as usize)
             .sum();
         let mut values = BytesMut::with_capacity(bytes.min(PAYLOAD_BYTES_MAX));
-        let items =
-            found.iter().map(|found| item(found, std::mem::take(&mut skip), &mut values)).collect();
+        let items = found
+            .iter()
+            .map(|found| item(found, std::mem::take(&mut skip), form, &mut values))
+            .collect::<Result<_, _>>()?;
         let cursor = next.map(|next| beginning.at(next.into()).encode());
         let is_busy = self.busy.covers(self.parts.deps.env.mono());
         Ok((RecordsReply { items, cursor, is_busy }, values.freeze()))
@@ -116,24 +120,28 @@ fn as_scan(request: &RecordsRequest) -> ScanRequest {
 }
 
 /// Describes a record, and appends its values after the first `skip` to `payload`.
-fn item(found: &Found, skip: usize, payload: &mut BytesMut) -> RecordItem {
+fn item(
+    found: &Found,
+    skip: usize,
+    form: ValueForm,
+    payload: &mut BytesMut,
+) -> Result<RecordItem, Failure> {
     let mut item = RecordItem {
         key: found.stored.user_key(),
         digest: found.digest,
         values: Vec::new(),
         is_truncated: false,
     };
-    let Some(record) = &found.record else { return item };
-    let mut cells = record.distinct_values(WallTime::default());
-    cells.sort_unstable_by_key(|(dot, cell)| (cell.timestamp, *dot));
-    for (_, cell) in cells.into_iter().skip(skip) {
-        let CellBody::Value(value) = &cell.body else { continue };
+    let Some(record) = &found.record else { return Ok(item) };
+    let mut cells = values(&found.stored, record, WallTime::default(), form)?;
+    cells.sort_unstable_by_key(|(cell, _)| (cell.timestamp, cell.dot));
+    for (cell, value) in cells.iter().skip(skip) {
         item.is_truncated = payload.len() + value.len() > PAYLOAD_BYTES_MAX;
         if item.is_truncated {
             break;
         }
-        item.values.push((u32::try_from(value.len()).unwrap_or(u32::MAX), cell.expires_at));
+        item.values.push((cell.length, cell.expires_at));
         payload.extend_from_slice(value);
     }
-    item
+    Ok(item)
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use atoll_protocol::record::PIECE_BYTES_MAX;
+use atoll_protocol::record::{PIECE_BYTES_MAX, TAG_BYTES};
 use atoll_protocol::scan::Cursor;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Token;
@@ -12,7 +12,8 @@ use bytes::{Bytes, BytesMut};
 use super::ClientService;
 use crate::request::coordinator::{Found, Scan, ScanPage, ScanPurpose};
 use crate::request::service::params::RequestParams;
-use crate::request::service::reply::{ReplyTo, visible_cells};
+use crate::request::service::reply::ReplyTo;
+use crate::request::service::values::{ValueForm, visible_cells};
 use crate::store::replica::StoredKey;
 
 /// Items of a page unless the client says otherwise.
@@ -26,12 +27,13 @@ impl ClientService {
     pub(super) fn scan(
         self: &Arc<Self>,
         request: ScanRequest,
+        form: ValueForm,
         params: RequestParams,
         reply_to: ReplyTo,
     ) {
         let service = self.clone();
         self.parts.deps.tasks.spawn("scan", async move {
-            match service.page(request, params).await {
+            match service.page(request, form, params).await {
                 Ok((reply, values)) => reply_to.send(&reply, values),
                 Err(failure) => reply_to.fail(failure),
             }
@@ -41,6 +43,7 @@ impl ClientService {
     async fn page(
         &self,
         request: ScanRequest,
+        form: ValueForm,
         params: RequestParams,
     ) -> Result<(Reply, Bytes), Failure> {
         let (scan, beginning) = self.begin_scan(request, params)?;
@@ -52,8 +55,11 @@ impl ClientService {
         let with_values = page.items.iter().filter(|found| found.record.is_some());
         let bytes: usize = with_values.map(|found| found.value_bytes as usize).sum();
         let mut values = BytesMut::with_capacity(bytes.min(PIECE_BYTES_MAX));
-        let items =
-            page.items.into_iter().filter_map(|found| item(found, now, &mut values)).collect();
+        let items = page
+            .items
+            .into_iter()
+            .filter_map(|found| item(found, now, form, &mut values).transpose())
+            .collect::<Result<_, _>>()?;
         let cursor = page.next.map(|next| beginning.at(next.into()).encode());
         Ok((Reply::Page { items, cursor, examined: page.examined }, values.freeze()))
     }
@@ -121,18 +127,31 @@ impl ClientService {
 }
 
 /// What a client is told of a key; its values are appended to `values`. `None` if they have expired since it was read.
-fn item(found: Found, now: WallTime, values: &mut BytesMut) -> Option<ScanItem> {
+fn item(
+    found: Found,
+    now: WallTime,
+    form: ValueForm,
+    values: &mut BytesMut,
+) -> Result<Option<ScanItem>, Failure> {
     let Found { stored, record, value_bytes, .. } = found;
     let key = stored.user_key();
     let Some(mut record) = record else {
-        return Some(ScanItem { key, context: Bytes::new(), cells: Vec::new(), value_bytes });
+        return Ok(Some(ScanItem { key, context: Bytes::new(), cells: Vec::new(), value_bytes }));
     };
-    let value_bytes = record.value_bytes(now)?;
+    let mut whole_bytes = None;
     if record.encoded_len() > PIECE_BYTES_MAX {
         // As a get does.
-        record = record.piece(None);
+        (whole_bytes, record) = (record.value_bytes(now), record.piece(None));
     }
-    let (cells, bytes) = visible_cells(&record, now);
+    let (cells, bytes) = visible_cells(&stored, &record, now, form)?;
     values.extend_from_slice(&bytes);
-    Some(ScanItem { key, context: record.context(stored.binding()).encode(), cells, value_bytes })
+    let tags = if form == ValueForm::Tagged { cells.len() * TAG_BYTES } else { 0 };
+    let value_bytes = whole_bytes
+        .or_else(|| u32::try_from(bytes.len() - tags).ok().filter(|_| !cells.is_empty()));
+    Ok(value_bytes.map(|value_bytes| ScanItem {
+        key,
+        context: record.context(stored.binding()).encode(),
+        cells,
+        value_bytes,
+    }))
 }

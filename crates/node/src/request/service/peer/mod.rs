@@ -32,6 +32,7 @@ use super::reports::Reports;
 use crate::cluster::net::{PeerLink, Peers};
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::request::coordinator::ScriptId;
 use crate::request::coordinator::{Answer, overloaded};
 use crate::store::replica::{ReadSource, ReplicaError};
 use crate::telemetry::SpanKind;
@@ -253,6 +254,7 @@ impl PeerService {
             PeerRequest::Scale(scale) => PeerReply::Scale(self.parts.scaling.answer(scale).await),
             PeerRequest::Listeners => PeerReply::Listeners(self.reports.own_listeners()),
             PeerRequest::Probe => PeerReply::Noted,
+            PeerRequest::Script(id) => self.cache_script(id, &payload),
             PeerRequest::Reach(node) => PeerReply::Reached(self.parts.changes.reaches(node).await),
             PeerRequest::Features => PeerReply::Features(self.parts.directory.known_features()),
             PeerRequest::Activity => PeerReply::Activity(self.reports.own_activity()),
@@ -264,6 +266,11 @@ impl PeerService {
             }
         };
         (reply, Bytes::new())
+    }
+
+    fn cache_script(&self, id: Option<ScriptId>, source: &[u8]) -> PeerReply {
+        self.parts.coordinator.scripts().update_cache(id, source);
+        PeerReply::Noted
     }
 
     async fn answer_on_hints(

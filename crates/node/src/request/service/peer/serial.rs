@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use atoll_protocol::ids::Epoch;
+use atoll_protocol::redis::encode_replies;
 use atoll_protocol::serial::Vote;
 use atoll_protocol::wire::{Failure, PeerNotice, PeerReply, SerialRequest};
 use bytes::Bytes;
@@ -66,7 +67,7 @@ impl PeerService {
         self.parts.wait_for_peers(params.deadline).await;
         self.catch_up_with(from, planned, params.deadline).await;
         let (sender, decided) = oneshot::channel();
-        let unknown = Failure::Unknown { level: request.level, dc: None, needed: 1, acked: 0 };
+        let unknown = Failure::nothing_acked(request.level);
         self.puts.change(
             request,
             value,
@@ -75,7 +76,10 @@ impl PeerService {
             Box::new(|result| drop(sender.send(result))),
         );
         match decided.await.unwrap_or(Err(unknown)) {
-            Ok(Decided { reply, record }) => (
+            Ok(Decided { reply, replies, .. }) if !replies.is_empty() => {
+                (PeerReply::Decided(reply), encode_replies(replies))
+            }
+            Ok(Decided { reply, record, .. }) => (
                 PeerReply::Decided(reply),
                 record.map(|record| record.encode()).unwrap_or_default(),
             ),

@@ -74,7 +74,7 @@ impl PutRouter {
                 Err(CallError::NotSent) => continue,
                 Err(CallError::Lost) if seeded_bug(Mutant::ForwardRetried) => continue,
                 Ok(_) | Err(CallError::Lost | CallError::Deadline | CallError::Malformed) => {
-                    Err(Failure::Unknown { level, dc: None, needed: 1, acked: 0 })
+                    Err(Failure::nothing_acked(level))
                 }
             };
             if let Some(span) = span {

@@ -12,7 +12,7 @@ use atoll_protocol::wire::{Acknowledged, Failure, PutBody, PutRequest, QuorumKin
 use bytes::Bytes;
 
 use super::ServiceParts;
-use super::check::{check_context, check_key, check_session, check_size};
+use super::check::{check_context, check_key, check_session, check_value};
 use super::params::RequestParams;
 use crate::request::coordinator::{Answer, Put, Target};
 use crate::store::replica::Expiry;
@@ -47,10 +47,7 @@ impl PutRouter {
         let target = check_key(&put.key)
             .and_then(|()| Target::locate(&self.parts.deps.cluster, &put.keyspace, put.key.clone()))
             .and_then(|target| {
-                // The limit may have been lowered since the key was written.
-                if put.body != PutBody::Tombstone {
-                    check_size(&target.keyspace, &target.key, &value)?;
-                }
+                check_value(&target, put.body, &value)?;
                 let context = check_context(&target, put.context.as_ref())?;
                 let at_least = check_session(&target, put.at_least.as_ref())?;
                 Ok((target, context, at_least))
@@ -120,6 +117,9 @@ fn cell_of(put: &PutRequest, value: Bytes, target: &Target) -> (CellBody, Option
     match put.body {
         PutBody::Value => (CellBody::Value(value), after),
         PutBody::ValueUntil(at) => (CellBody::Value(value), Some(Expiry::At(at))),
+        PutBody::Typed(value_type, until) => {
+            (CellBody::of_type(value_type, value), until.map(Expiry::At).or(after))
+        }
         PutBody::Tombstone => (CellBody::Tombstone, None),
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::PutRouter;
 use crate::request::coordinator::{Answer, Decided, SerialChange, Target};
-use crate::request::service::check::{check_key, check_size};
+use crate::request::service::check::{check_key, check_size, check_typed};
 use crate::request::service::params::RequestParams;
 
 /// What a peer says of a change that it has forwarded.
@@ -33,6 +33,11 @@ impl PutRouter {
             if forwarded.is_some_and(|by| by.keyspace != target.keyspace.id) {
                 return Err(Invalid::UnknownKeyspace { name });
             }
+            if let Action::Redis(_) = change.action {
+                // The node that made it has taken its rules from the topology.
+                let detail = || "Redis operations need a Redis request".to_owned();
+                return forwarded.map(|_| target).ok_or_else(|| Invalid::Message { detail: detail() });
+            }
             if !target.keyspace.id.is_serial() {
                 let detail = format!(
                     "conditions, counters and leases need a serial keyspace, and `{name}` has the conflict mode {}; create one with \
@@ -43,6 +48,9 @@ impl PutRouter {
             }
             if matches!(change.action, Action::Put(_) | Action::PutUntil(_)) {
                 check_size(&target.keyspace, &target.key, &value)?;
+            }
+            if let Action::PutTyped(value_type, ..) = change.action {
+                check_typed(&target, value_type, &value)?;
             }
             Ok(target)
         });

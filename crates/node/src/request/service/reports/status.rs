@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::put::Liveness;
-use atoll_protocol::record::{CellBody, Record};
+use atoll_protocol::record::Record;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{
     Explanation, Failure, NodeReport, NodeState, NodeStatus, PathStatus, PeerReply, PeerRequest,
@@ -229,10 +229,7 @@ fn replica_state(record: Option<&Record>) -> ReplicaState {
     let versions = record.cells().map(|(dot, cell)| VersionSummary {
         dot,
         timestamp: cell.timestamp,
-        length: match &cell.body {
-            CellBody::Value(value) => Some(u32::try_from(value.len()).unwrap_or(u32::MAX)),
-            CellBody::Tombstone => None,
-        },
+        length: cell.body.value().map(|value| u32::try_from(value.len()).unwrap_or(u32::MAX)),
     });
     ReplicaState::Present { versions: versions.collect(), digest: record.digest() }
 }

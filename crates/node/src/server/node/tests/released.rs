@@ -105,6 +105,7 @@ fn values(record: &Record) -> Vec<String> {
         .cells()
         .filter_map(|(_, cell)| match &cell.body {
             CellBody::Value(value) => Some(String::from_utf8(value.to_vec()).unwrap()),
+            CellBody::Typed(_) => panic!("no release has written one"),
             CellBody::Tombstone => None,
         })
         .collect();

@@ -44,7 +44,7 @@ impl Stripe {
             // The delete of a serial key may need a promise first.
             return if record.is_serial() { Purpose::Tombstone } else { Purpose::Store };
         };
-        if newest.body == CellBody::Tombstone {
+        if newest.body.is_deletion() {
             return Purpose::Tombstone;
         }
         // A purge round ends only when this replica has every write from before its cut.
@@ -58,8 +58,5 @@ impl Stripe {
 
 /// The purpose of a put with `body`.
 pub(super) fn purpose_of_put(body: &CellBody) -> Purpose {
-    match body {
-        CellBody::Tombstone => Purpose::Tombstone,
-        CellBody::Value(_) => Purpose::Store,
-    }
+    if body.is_deletion() { Purpose::Tombstone } else { Purpose::Store }
 }

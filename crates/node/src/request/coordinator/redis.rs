@@ -1,0 +1,173 @@
+//! Requests of Redis databases. Reads are gets; writes are changes, which wait in the queue of their key (`serial`).
+
+use atoll_protocol::codec;
+use atoll_protocol::quorum::Level;
+use atoll_protocol::record::Record;
+use atoll_protocol::redis::{Key, Merged, NoScripts, Operation, Reply, Rules, ScanOptions};
+use atoll_protocol::serial::{Action, Change};
+use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::token::Token;
+use atoll_protocol::wire::{Failure, Invalid};
+use bytes::Bytes;
+
+use super::{Answer, Coordinator, Found, Get, Scan, SerialChange, Target};
+use crate::store::replica::StoredKey;
+use crate::telemetry::Arrival;
+use crate::telemetry::counters::Counter;
+
+/// Low bits of a token that a `SCAN` cursor omits, so that it fits the 53 bits of a JavaScript number.
+const CURSOR_SHIFT: u32 = 11;
+
+/// Operations on one key.
+pub struct RedisCall {
+    /// The key.
+    pub target: Target,
+    /// The rules of its database.
+    pub rules: Rules,
+    /// What to do.
+    pub operations: Vec<Operation>,
+    /// How many replicas must answer.
+    pub level: Level,
+    /// When the client stops waiting.
+    pub deadline: MonoTime,
+    /// When it came.
+    pub arrival: Arrival,
+}
+
+/// A page of `SCAN`.
+#[derive(Debug, Default)]
+pub struct RedisScan {
+    /// The keys that match.
+    pub keys: Vec<Bytes>,
+    /// Where it continues; 0 at the end.
+    pub cursor: u64,
+}
+
+impl Coordinator {
+    /// Runs operations on the result of a get. Nothing that they write is stored.
+    pub fn redis_read(
+        &self,
+        call: RedisCall,
+        answer: impl FnOnce(Result<Vec<Reply>, Failure>) + Send + 'static,
+    ) {
+        let RedisCall { target, rules, operations, level, deadline, arrival } = call;
+        let get = Get {
+            target,
+            level,
+            local: self.inner.cluster.own_dc(),
+            at_least: None,
+            ttl: None,
+            deadline,
+            arrival,
+        };
+        let (this, is_decided) = (self.clone(), get.is_linearizable());
+        self.get(get, move |found| {
+            answer(found.map(|found| {
+                let now = this.inner.env.wall();
+                // This node's clock must not hide a value that was decided to be live.
+                let merged =
+                    Merged::new(&found.record, if is_decided { WallTime::default() } else { now });
+                if merged.hides_a_value(now) {
+                    this.inner.counters.increment(Counter::HiddenSiblings);
+                }
+                Key::new(&merged.cell, rules, now).run(&operations, rules, &NoScripts)
+            }));
+        });
+    }
+
+    /// Runs operations at the first live replica of their key.
+    pub fn redis_write(&self, call: RedisCall, answer: Answer<Vec<Reply>>) {
+        if call.target.key.is_empty() {
+            return self.run_without_key(call, answer);
+        }
+        let RedisCall { target, rules, operations, level, deadline, arrival } = call;
+        let value = match codec::encode_payload(&operations) {
+            Ok(value) => value,
+            Err(error) => {
+                return answer(Err(Invalid::Message { detail: error.to_string() }.into()));
+            }
+        };
+        let change = SerialChange {
+            target,
+            level,
+            change: Change::always(Action::Redis(rules)),
+            value,
+            hops: 0,
+            deadline,
+            arrival,
+        };
+        self.change(change, Box::new(|decided| answer(decided.map(|decided| decided.replies))));
+    }
+
+    /// The page of `scan` at the cursor of `options`. It ends only between two cursors, so no key is returned twice.
+    ///
+    /// # Errors
+    /// Those of [`scan`](Self::scan).
+    pub async fn redis_scan(
+        &self,
+        mut scan: Scan,
+        options: &ScanOptions,
+    ) -> Result<RedisScan, Failure> {
+        let Some(first) = options.cursor.checked_mul(1 << CURSOR_SHIFT) else {
+            return Ok(RedisScan::default());
+        };
+        scan.range = StoredKey::range((Token(first), Token(u64::MAX)));
+        let (began, mut items) = (self.inner.env.mono(), Vec::new());
+        let pause_at = began.after(scan.deadline.since(began) / 16);
+        let end = loop {
+            let (page, now) = (self.scan(scan.clone()).await?, self.inner.env.wall());
+            let is_wanted = |record: &Record| {
+                let shown = Merged::new(record, now)
+                    .cell
+                    .body
+                    .typed_value()
+                    .map(|(value_type, _)| value_type.name());
+                shown.is_some_and(|name| {
+                    options
+                        .type_name
+                        .as_ref()
+                        .is_none_or(|wanted| wanted.eq_ignore_ascii_case(name.as_bytes()))
+                })
+            };
+            let wanted =
+                page.items.iter().filter(|found| found.record.as_ref().is_none_or(is_wanted));
+            // A copy frees the page.
+            items.extend(wanted.map(|Found { stored, .. }| {
+                (stored.token(), Bytes::copy_from_slice(&stored.user_key()))
+            }));
+            let Some(next) = page.next else { break None };
+            let cursor = StoredKey::head(&next).map_or(0, |token| token.0 >> CURSOR_SHIFT);
+            if cursor > options.cursor
+                && (items.len() >= scan.items_max || self.inner.env.mono() >= pause_at)
+            {
+                break Some(cursor);
+            }
+            scan.range.start = next;
+        };
+        items.retain(|(token, key)| {
+            end.is_none_or(|end| token.0 >> CURSOR_SHIFT < end) && options.matches(key)
+        });
+        Ok(RedisScan {
+            keys: items.into_iter().map(|(_, key)| key).collect(),
+            cursor: end.unwrap_or(0),
+        })
+    }
+
+    fn run_without_key(&self, call: RedisCall, answer: Answer<Vec<Reply>>) {
+        let (this, slot) = match self.enter() {
+            Ok(slot) => (self.clone(), slot),
+            Err(failure) => return answer(Err(failure)),
+        };
+        let RedisCall { target, rules, operations, deadline, .. } = call;
+        let now = self.inner.env.wall();
+        let mut key =
+            Key::new(&Merged::new(&Record::empty(target.keyspace.conflict), now).cell, rules, now);
+        self.inner.tasks.spawn_until_stopped("script", async move {
+            answer(Ok(this
+                .scripts()
+                .with_engine(deadline, move |engine| key.run(&operations, rules, engine))
+                .await));
+            drop(slot);
+        });
+    }
+}

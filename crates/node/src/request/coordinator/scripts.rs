@@ -1,0 +1,135 @@
+//! Lua scripts at one node: the engine that the program installs, its threads, and the cache for `EVALSHA`.
+//!
+//! The cache is volatile, as in Redis: clients load a script again after `NOSCRIPT`.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use atoll_protocol::redis::{Reply, Script, ScriptEngine};
+use atoll_protocol::time::MonoTime;
+use bytes::Bytes;
+use parking_lot::RwLock;
+use tokio::sync::{Semaphore, SetOnce};
+
+use crate::runtime::env::Env;
+
+/// Scripts that run at once, each on its own thread and within the engine's memory limit.
+const RUNNING_MAX: usize = 16;
+
+/// The size of the cache: thousands of usual scripts.
+const CACHE_BYTES_MAX: usize = 16 << 20;
+
+/// What a cached script takes beside its text.
+const ENTRY_BYTES: usize = 128;
+
+/// The SHA-1 of a script.
+pub type ScriptId = [u8; 20];
+
+/// The scripts of one node.
+pub struct Scripts {
+    env: Env,
+    engine: SetOnce<Arc<dyn ScriptEngine>>,
+    threads: Arc<Semaphore>,
+    cache: RwLock<Cache>,
+}
+
+#[derive(Default)]
+struct Cache {
+    sources: BTreeMap<ScriptId, Bytes>,
+    oldest_first: VecDeque<ScriptId>,
+    bytes: usize,
+}
+
+/// Starts no script after the deadline, so that a round of many endless ones ends.
+struct Timed {
+    /// `None` if no thread was free in time.
+    engine: Option<Arc<dyn ScriptEngine>>,
+    env: Env,
+    deadline: MonoTime,
+}
+
+impl Scripts {
+    pub(super) fn new(env: Env) -> Self {
+        Self {
+            env,
+            engine: SetOnce::new(),
+            threads: Arc::new(Semaphore::new(RUNNING_MAX)),
+            cache: RwLock::default(),
+        }
+    }
+
+    /// Sets the engine; scripts wait until then. Later calls are ignored.
+    pub fn install(&self, engine: Arc<dyn ScriptEngine>) {
+        drop(self.engine.set(engine));
+    }
+
+    /// Runs `job` with the engine on a thread that may block. Scripts start only in the first half of the time until `deadline`, which
+    /// leaves the rest for replication.
+    pub async fn with_engine<T: Send + 'static>(
+        &self,
+        deadline: MonoTime,
+        job: impl FnOnce(&dyn ScriptEngine) -> T + Send + 'static,
+    ) -> T {
+        let now = self.env.mono();
+        let deadline = now.after(deadline.since(now) / 2);
+        let ready = async {
+            (self.engine.wait().await.clone(), self.threads.clone().acquire_owned().await)
+        };
+        let (engine, permit) = self.env.until(deadline, ready).await.unzip();
+        let engine = Timed { engine, env: self.env.clone(), deadline };
+        self.env
+            .blocking(move || {
+                let _permit = permit;
+                job(&engine)
+            })
+            .await
+    }
+
+    /// The text of a cached script.
+    pub fn cached(&self, id: &ScriptId) -> Option<Bytes> {
+        self.cache.read().sources.get(id).cloned()
+    }
+
+    /// Caches a script, in place of the oldest ones if there is no space. Without an `id`, empties the cache.
+    pub fn update_cache(&self, id: Option<ScriptId>, source: &[u8]) {
+        let cache = &mut *self.cache.write();
+        let Some(id) = id else { return *cache = Cache::default() };
+        if cache.sources.contains_key(&id) {
+            return;
+        }
+        cache.bytes += ENTRY_BYTES + source.len();
+        while cache.bytes > CACHE_BYTES_MAX
+            && let Some(oldest) = cache.oldest_first.pop_front()
+        {
+            cache.bytes -= cache.sources.remove(&oldest).map_or(0, |text| ENTRY_BYTES + text.len());
+        }
+        cache.sources.insert(id, Bytes::copy_from_slice(source));
+        cache.oldest_first.push_back(id);
+    }
+}
+
+impl Timed {
+    fn engine(&self) -> Result<&dyn ScriptEngine, Reply> {
+        let engine = self.engine.as_deref().filter(|_| self.env.mono() < self.deadline);
+        engine.ok_or_else(|| {
+            Reply::Error(
+                "BUSY the script did not run, because earlier scripts took too long; retry"
+                    .to_owned(),
+            )
+        })
+    }
+}
+
+impl ScriptEngine for Timed {
+    fn run(
+        &self,
+        script: &Script,
+        call: &mut dyn FnMut(&[Bytes]) -> Reply,
+    ) -> Result<Reply, Reply> {
+        self.engine()?.run(script, call)
+    }
+
+    fn compile(&self, source: &[u8]) -> Result<(), Reply> {
+        self.engine()?.compile(source)
+    }
+}

@@ -1,0 +1,299 @@
+//! Requests of Redis databases, from a frame or directly from a gateway.
+//!
+//! Invariant: both ways check the rule of `Request::access`, and take the modes of a database from the topology.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_protocol::codec;
+use atoll_protocol::directory::ServingState;
+use atoll_protocol::identity::Identity;
+use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::quorum::Level;
+use atoll_protocol::redis::{Kind, Operation, Reply, Rules, ScanOptions, Step, encode_replies};
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::{Database, Right};
+use atoll_protocol::wire::{
+    self, Failure, Invalid, Pace, PeerRequest, RedisRequest, Request, ScanRequest, Wanted,
+};
+use bytes::Bytes;
+use futures_util::future::join_all;
+use tokio::sync::oneshot;
+
+use super::ClientService;
+use crate::cluster::state::View;
+use crate::request::coordinator::{RedisCall, RedisScan, ScriptId, Scripts, Target};
+use crate::request::service::check::check_key;
+use crate::request::service::grants::{check_grants, right_to};
+use crate::request::service::params::RequestParams;
+use crate::request::service::reply::ReplyTo;
+use crate::telemetry::Arrival;
+use crate::telemetry::request_latency::RequestKind;
+
+/// The least number of keys on a full page of `SCAN`, whatever `COUNT` says: each page costs round trips.
+const SCAN_ITEMS_MIN: u32 = 1_000;
+
+/// How long `SCRIPT LOAD` waits for other nodes: several round trips between regions.
+const SHARE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Serves gateways without frames. They authenticate their callers, and bound their own requests in flight. Cheap to clone.
+#[derive(Clone)]
+pub struct RedisService(pub(in crate::request::service) Arc<ClientService>);
+
+/// A database as one client may use it.
+#[derive(Clone, Debug)]
+pub struct OpenDatabase {
+    /// Its number and modes.
+    pub database: Database,
+    /// Its keyspace.
+    pub keyspace: Arc<Keyspace>,
+    /// The client's grant.
+    pub right: Right,
+}
+
+impl RedisService {
+    /// The database with this number, if `client` has any right to it.
+    pub fn open(&self, client: &Identity, number: u16) -> Option<OpenDatabase> {
+        let view = self.0.parts.deps.cluster.view();
+        let database = view.topology.database(number)?;
+        let right = right_to(&view.topology, database.keyspace, client)?;
+        Some(OpenDatabase {
+            database,
+            keyspace: view.in_use.by_id(database.keyspace)?.clone(),
+            right,
+        })
+    }
+
+    /// All databases that `client` has any right to.
+    pub fn databases(&self, client: &Identity) -> Vec<OpenDatabase> {
+        self.0
+            .parts
+            .deps
+            .cluster
+            .view()
+            .topology
+            .databases()
+            .filter_map(|database| self.open(client, database.number))
+            .collect()
+    }
+
+    /// Runs `operations`, and returns a reply for each.
+    ///
+    /// # Errors
+    /// As for the same request in a frame.
+    pub async fn execute(
+        &self,
+        client: &Identity,
+        request: RedisRequest,
+        operations: Vec<Operation>,
+        deadline: MonoTime,
+    ) -> Result<Vec<Reply>, Failure> {
+        let params = self.admit(client, &Request::Redis(request.clone()), deadline).await?;
+        let (sender, replies) = oneshot::channel();
+        self.0.redis(request, operations, params, move |result| drop(sender.send(result)));
+        replies.await.unwrap_or_else(|_| {
+            Err(Failure::Internal { detail: "the node stopped during the request".to_owned() })
+        })
+    }
+
+    /// A page of `SCAN`, at the level of reads or of writes.
+    ///
+    /// # Errors
+    /// Those of any scan.
+    pub async fn scan(
+        &self,
+        client: &Identity,
+        open: &OpenDatabase,
+        options: &ScanOptions,
+        right: Right,
+        deadline: MonoTime,
+    ) -> Result<RedisScan, Failure> {
+        // Only the merge of siblings tells whether a key exists.
+        let needs_values =
+            options.type_name.is_some() || Kind::of(&open.keyspace) == Kind::Available;
+        let request = ScanRequest {
+            keyspace: open.keyspace.name.clone(),
+            keys: Default::default(),
+            segment: Default::default(),
+            level: self.0.default_level(
+                &self.0.parts.deps.cluster.view(),
+                &open.keyspace,
+                open.database,
+                right,
+            ),
+            cursor: None,
+            items_max: u32::try_from(options.count).unwrap_or(u32::MAX).max(SCAN_ITEMS_MIN),
+            wanted: if needs_values { Wanted::Values } else { Wanted::Keys },
+            pace: Pace::Prompt,
+        };
+        let params = self.admit(client, &Request::Scan(request.clone()), deadline).await?;
+        let (scan, _) = self.0.begin_scan(request, params)?;
+        self.0.parts.coordinator.redis_scan(scan, options).await
+    }
+
+    /// The node's Lua engine and script cache.
+    pub fn scripts(&self) -> &Scripts {
+        self.0.parts.coordinator.scripts()
+    }
+
+    /// [Updates the script cache](Scripts::update_cache) of every live node, because a client's next connection may lead to any.
+    pub async fn share_script(&self, id: Option<ScriptId>, source: Bytes) {
+        self.scripts().update_cache(id, &source);
+        let deps = &self.0.parts.deps;
+        let (request, deadline) = (PeerRequest::Script(id), deps.env.mono().after(SHARE_TIMEOUT));
+        let others = deps
+            .cluster
+            .view()
+            .topology
+            .node_indices()
+            .filter(|node| *node != deps.cluster.own() && deps.lives(*node));
+        join_all(others.map(|node| deps.peers.call(node, &request, source.clone(), deadline)))
+            .await;
+    }
+
+    async fn admit(
+        &self,
+        client: &Identity,
+        request: &Request,
+        deadline: MonoTime,
+    ) -> Result<RequestParams, Failure> {
+        let (service, deps) = (&self.0, &self.0.parts.deps);
+        if service.is_draining() {
+            return Err(service.parts.not_serving("it is stopping"));
+        }
+        let at = deps.env.mono();
+        if let Some(refused) = service.beyond_cap(request, at) {
+            return Err(refused);
+        }
+        if deps.replica.standing() == ServingState::Undecided {
+            Box::pin(service.parts.wait_for_peers(deadline)).await;
+        }
+        let view = deps.cluster.view();
+        service.check_membership(&view, request)?;
+        check_grants(&view, client, request)?;
+        Ok(RequestParams {
+            local: deps.cluster.own_dc(),
+            deadline,
+            arrival: Arrival { at, trace: None },
+        })
+    }
+}
+
+impl ClientService {
+    pub(super) fn redis_from_frame(
+        &self,
+        request: RedisRequest,
+        payload: &[u8],
+        params: RequestParams,
+        reply_to: ReplyTo,
+    ) {
+        match codec::decode_payload(payload) {
+            Ok(operations) => self.redis(request, operations, params, move |result| match result {
+                Ok(replies) => reply_to.send(&wire::Reply::Redis, encode_replies(replies)),
+                Err(failure) => reply_to.fail(failure),
+            }),
+            Err(error) => reply_to.fail(Invalid::Message { detail: error.to_string() }.into()),
+        }
+    }
+
+    fn redis(
+        &self,
+        request: RedisRequest,
+        operations: Vec<Operation>,
+        params: RequestParams,
+        answer: impl FnOnce(Result<Vec<Reply>, Failure>) + Send + 'static,
+    ) {
+        let right = request.right;
+        let call = match self.check_redis(request, operations, params) {
+            Ok(call) => call,
+            Err(invalid) => return answer(Err(invalid.into())),
+        };
+        self.busy.extend(params.arrival.at);
+        let (asked, parts) = (kind_of(right, call.level), self.parts.clone());
+        let answer = move |result: Result<_, _>| {
+            parts.record_latency(asked, params.arrival.at, result.as_ref().err());
+            answer(result);
+        };
+        match right {
+            Right::Read => self.parts.coordinator.redis_read(call, answer),
+            Right::Write | Right::Administer => {
+                self.parts.coordinator.redis_write(call, Box::new(answer))
+            }
+        }
+    }
+
+    fn check_redis(
+        &self,
+        request: RedisRequest,
+        operations: Vec<Operation>,
+        params: RequestParams,
+    ) -> Result<RedisCall, Invalid> {
+        let RedisRequest { keyspace: name, database: number, key, right, level } = request;
+        if !(1..=Operation::PER_REQUEST_MAX).contains(&operations.len())
+            || operations.iter().any(|operation| operation.right() > right)
+        {
+            let detail = format!(
+                "a request has 1 to {} operations, and names the right that they need",
+                Operation::PER_REQUEST_MAX
+            );
+            return Err(Invalid::Message { detail });
+        }
+        let needs_key = |step: &Step| !matches!(step, Step::Script(script) if script.key.is_none());
+        if right == Right::Read
+            || !key.is_empty()
+            || operations.iter().flat_map(Operation::steps).any(needs_key)
+        {
+            check_key(&key)?;
+        }
+        let target = Target::locate(&self.parts.deps.cluster, &name, key)?;
+        let database = target
+            .view
+            .topology
+            .database(number)
+            .filter(|database| database.keyspace == target.keyspace.id);
+        let database = database.ok_or_else(|| Invalid::Keyspace {
+            detail: format!("keyspace `{name}` is not database {number}; see `atoll redis list`"),
+        })?;
+        Ok(RedisCall {
+            rules: Rules::new(&target.keyspace, database.modes.if_absent, &target.key),
+            level: level.unwrap_or_else(|| {
+                self.default_level(&target.view, &target.keyspace, database, right)
+            }),
+            deadline: params.deadline.min(params.arrival.at.after(self.parts.purge.get_max())),
+            arrival: params.arrival,
+            target,
+            operations,
+        })
+    }
+
+    /// In a datacenter without replicas, a local level becomes its global form.
+    fn default_level(
+        &self,
+        view: &View,
+        keyspace: &Keyspace,
+        database: Database,
+        right: Right,
+    ) -> Level {
+        let level = database
+            .modes
+            .read_level
+            .filter(|_| right == Right::Read)
+            .unwrap_or(Kind::of(keyspace).level());
+        let is_remote = || {
+            !keyspace
+                .pairs(&view.topology)
+                .into_iter()
+                .any(|(dc, factor)| dc == self.parts.deps.cluster.own_dc() && factor > 0)
+        };
+        match level {
+            Level::LocalOne if is_remote() => Level::One,
+            Level::LocalQuorum if is_remote() => Level::Quorum,
+            level => level,
+        }
+    }
+}
+
+/// How a request is counted in the latency metrics.
+pub(super) fn kind_of(right: Right, level: Level) -> RequestKind {
+    if right == Right::Read { RequestKind::Get(level) } else { RequestKind::Put(level) }
+}

@@ -1,0 +1,224 @@
+//! Cells with a type, flags or a lineage. A record that has one is encoded in version 2.
+//!
+//! ```text
+//! offset size
+//!      0    1 type      0 string, 1 hash, 2 set, 3 list, 4 sorted set, 255 deleted
+//!      1    4 flags     of a string; otherwise 0
+//!      5    4 length of the data
+//!      9    … data      a string's own bytes, or the elements of a collection (`redis/value.rs`)
+//!      …    … lineage   in the control-plane codec; may be empty
+//! ```
+
+use std::sync::Arc;
+
+use bytes::{Buf, Bytes};
+use serde::{Deserialize, Serialize};
+
+use super::{CellBody, Record};
+use crate::codec;
+use crate::version::{Context, Dot, Timestamp};
+
+/// Bytes of a type and its flags.
+pub const TAG_BYTES: usize = 1 + 4;
+
+/// The tag of a deletion.
+const DELETED: [u8; TAG_BYTES] = [u8::MAX, 0, 0, 0, 0];
+
+/// What the bytes of a value mean.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum ValueType {
+    /// Opaque bytes, with the flags of a memcached client.
+    String(u32),
+    /// A Redis hash.
+    Hash,
+    /// A Redis set.
+    Set,
+    /// A Redis list.
+    List,
+    /// A Redis sorted set.
+    SortedSet,
+}
+
+/// The content of a [`CellBody::Typed`].
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TypedBody {
+    /// `None` for a deletion.
+    value_type: Option<ValueType>,
+    data: Bytes,
+    lineage: Bytes,
+}
+
+/// What the merge of siblings needs to know about one of them.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Lineage {
+    /// The context that the cell was made from, sorted.
+    pub(crate) seen: Vec<Dot>,
+    /// The earlier writes that its fields come from.
+    pub(crate) writes: Vec<(Timestamp, Dot)>,
+    /// An index into `writes` for each field. A missing index, or one past the end, means this cell.
+    pub(crate) origins: Vec<u32>,
+    /// Older concurrent values of fields, each with its index.
+    pub(crate) hidden: Vec<(Bytes, Bytes, u32)>,
+}
+
+impl Default for ValueType {
+    fn default() -> Self {
+        Self::PLAIN
+    }
+}
+
+impl ValueType {
+    /// The type of every value that a native put writes.
+    pub const PLAIN: Self = Self::String(0);
+
+    /// All types but strings, in the order of their numbers.
+    pub const COLLECTIONS: [Self; 4] = [Self::Hash, Self::Set, Self::List, Self::SortedSet];
+
+    /// The name that Redis's `TYPE` returns.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::String(_) => "string",
+            Self::Hash => "hash",
+            Self::Set => "set",
+            Self::List => "list",
+            Self::SortedSet => "zset",
+        }
+    }
+
+    /// Whether it is anything but a string.
+    pub fn is_collection(self) -> bool {
+        !matches!(self, Self::String(_))
+    }
+
+    /// A *tagged value*: this type, and then `data`. Typed reads and puts carry values in this form.
+    pub fn tagged(self, data: &[u8]) -> Bytes {
+        [&self.tag(), data].concat().into()
+    }
+
+    /// The type and data of a tagged value.
+    pub fn untag(tagged: &Bytes) -> Option<(Self, Bytes)> {
+        Some((Self::from_tag(*tagged.first_chunk()?)?, tagged.slice(TAG_BYTES..)))
+    }
+
+    fn tag(self) -> [u8; TAG_BYTES] {
+        let (number, flags) = match self {
+            Self::String(flags) => (0, flags),
+            Self::Hash => (1, 0),
+            Self::Set => (2, 0),
+            Self::List => (3, 0),
+            Self::SortedSet => (4, 0),
+        };
+        let [a, b, c, d] = flags.to_le_bytes();
+        [number, a, b, c, d]
+    }
+
+    fn from_tag(tag: [u8; TAG_BYTES]) -> Option<Self> {
+        match tag {
+            [0, flags @ ..] => Some(Self::String(u32::from_le_bytes(flags))),
+            _ => Self::COLLECTIONS.into_iter().find(|candidate| candidate.tag() == tag),
+        }
+    }
+}
+
+impl CellBody {
+    /// A value of any type.
+    pub fn of_type(value_type: ValueType, data: Bytes) -> Self {
+        match value_type {
+            ValueType::PLAIN => Self::Value(data),
+            _ => Self::Typed(Arc::new(TypedBody {
+                value_type: Some(value_type),
+                data,
+                lineage: Bytes::new(),
+            })),
+        }
+    }
+
+    /// The type and bytes of its value; `None` for a deletion.
+    pub fn typed_value(&self) -> Option<(ValueType, &Bytes)> {
+        match self {
+            Self::Value(value) => Some((ValueType::PLAIN, value)),
+            Self::Tombstone => None,
+            Self::Typed(typed) => Some((typed.value_type?, &typed.data)),
+        }
+    }
+
+    /// The bytes of its value; `None` for a deletion.
+    pub fn value(&self) -> Option<&Bytes> {
+        self.typed_value().map(|(_, data)| data)
+    }
+
+    /// Whether it has no value.
+    pub fn is_deletion(&self) -> bool {
+        self.typed_value().is_none()
+    }
+
+    /// Without a stored lineage, a cell has seen nothing and has written all of its fields.
+    pub(crate) fn lineage(&self) -> Lineage {
+        match self {
+            Self::Typed(typed) => codec::decode_payload(&typed.lineage).unwrap_or_default(),
+            Self::Value(_) | Self::Tombstone => Lineage::default(),
+        }
+    }
+
+    /// The same body with `lineage`, unless it has one.
+    pub(crate) fn or_lineage(self, lineage: &Lineage) -> Self {
+        if matches!(&self, Self::Typed(typed) if !typed.lineage.is_empty()) {
+            return self;
+        }
+        debug_assert!(lineage.seen.is_sorted(), "contexts are sorted");
+        let (value_type, data) = self.typed_value().unzip();
+        let lineage = codec::encode_payload(lineage).unwrap_or_default();
+        Self::Typed(Arc::new(TypedBody {
+            value_type,
+            data: data.cloned().unwrap_or_default(),
+            lineage,
+        }))
+    }
+}
+
+impl Lineage {
+    /// That of a cell which is made from `context`, and inherits no field.
+    pub(crate) fn after(context: &Context) -> Self {
+        let seen = context.entries().map(|(incarnation, counter)| Dot { incarnation, counter });
+        Self { seen: seen.collect(), ..Self::default() }
+    }
+
+    pub(crate) fn has_seen(&self, dot: Dot) -> bool {
+        let next = self.seen.get(self.seen.partition_point(|seen| *seen < dot));
+        next.is_some_and(|seen| seen.incarnation == dot.incarnation)
+    }
+}
+
+impl TypedBody {
+    pub(super) fn encoded_len(&self) -> usize {
+        TAG_BYTES + 4 + self.data.len() + self.lineage.len()
+    }
+
+    pub(super) fn encode(&self, out: &mut impl FnMut(&[u8])) {
+        assert!(self.value_type.is_some() || self.data.is_empty(), "a deletion has no data");
+        out(&self.value_type.map_or(DELETED, ValueType::tag));
+        out(&u32::try_from(self.data.len()).unwrap_or(u32::MAX).to_le_bytes());
+        out(&self.data);
+        out(&self.lineage);
+    }
+
+    pub(super) fn decode(mut bytes: Bytes) -> Option<Self> {
+        let tag = *bytes.first_chunk()?;
+        bytes.advance(TAG_BYTES);
+        let length = bytes.try_get_u32_le().ok()? as usize;
+        let value_type =
+            if (tag, length) == (DELETED, 0) { None } else { Some(ValueType::from_tag(tag)?) };
+        (length <= bytes.len()).then(|| Self {
+            value_type,
+            data: bytes.split_to(length),
+            lineage: bytes,
+        })
+    }
+}
+
+impl Record {
+    /// Whether it has a typed cell. Then its deleted and expired siblings still decide what the others show.
+    pub fn is_typed(&self) -> bool {
+        self.cells().any(|(_, cell)| matches!(cell.body, CellBody::Typed(_)))
+    }
+}

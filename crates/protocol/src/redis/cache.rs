@@ -1,0 +1,177 @@
+//! The commands of memcached, for all three of its protocols. A CAS number is the version of the key.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::reply::Outcome;
+use super::value::Value;
+use super::{ItemStatus, Key, Requirement, number};
+
+/// The greatest expiration time that counts from now: 30 days in seconds. Greater ones are Unix times.
+const RELATIVE_MAX: i64 = 30 * 24 * 60 * 60;
+
+/// One command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CacheCommand {
+    /// What it does.
+    pub action: CacheAction,
+    /// The version that the key must have.
+    pub cas: Option<u64>,
+    /// A new expiration time; 0 means none.
+    pub exptime: Option<i64>,
+}
+
+/// What a command does.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CacheAction {
+    /// Returns the value.
+    Get,
+    /// Writes a value with its flags.
+    Store(StoreMode, Bytes, u32),
+    /// Deletes the value.
+    Delete,
+    /// Changes an unsigned counter. It wraps at the top, and stops at zero.
+    Count {
+        /// What is added.
+        delta: i128,
+        /// The value and expiration time to create a missing counter with.
+        initial: Option<(u64, i64)>,
+    },
+}
+
+/// How a value is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StoreMode {
+    /// Always.
+    Set,
+    /// If the key has none.
+    Add,
+    /// If it has one.
+    Replace,
+    /// After the one that it has.
+    Append,
+    /// Before it.
+    Prepend,
+}
+
+impl From<CacheAction> for CacheCommand {
+    fn from(action: CacheAction) -> Self {
+        Self { action, cas: None, exptime: None }
+    }
+}
+
+impl CacheCommand {
+    /// What it needs, and its name in the text protocol.
+    pub fn requirement(&self) -> (Requirement, &'static str) {
+        match self.action {
+            _ if self.cas.is_some() => (Requirement::Serial, "cas"),
+            CacheAction::Get if self.exptime.is_some() => (Requirement::Any, "touch"),
+            CacheAction::Get => (Requirement::Any, "get"),
+            CacheAction::Delete => (Requirement::Any, "delete"),
+            CacheAction::Store(StoreMode::Set, ..) => (Requirement::Any, "set"),
+            CacheAction::Store(StoreMode::Add, ..) => (Requirement::Existence, "add"),
+            CacheAction::Store(StoreMode::Replace, ..) => (Requirement::Existence, "replace"),
+            CacheAction::Store(StoreMode::Append, ..) => (Requirement::Serial, "append"),
+            CacheAction::Store(StoreMode::Prepend, ..) => (Requirement::Serial, "prepend"),
+            CacheAction::Count { delta: ..0, .. } => (Requirement::Serial, "decr"),
+            CacheAction::Count { .. } => (Requirement::Serial, "incr"),
+        }
+    }
+
+    pub(super) fn run(&self, key: &mut Key) -> Outcome {
+        if matches!(
+            self.action,
+            CacheAction::Get
+                | CacheAction::Count { .. }
+                | CacheAction::Store(StoreMode::Append | StoreMode::Prepend, ..)
+        ) {
+            key.string()?;
+        }
+        let before = key.stamp();
+        match self.apply(key) {
+            Ok(value) => {
+                let found = key.item(ItemStatus::Done, value.clone());
+                if let (CacheAction::Get | CacheAction::Count { .. }, Some(exptime), true) =
+                    (&self.action, self.exptime, key.exists())
+                {
+                    key.touch(expiry(key, exptime));
+                    // A past time deletes the key, but its flags are still returned.
+                    if key.exists() {
+                        return Ok(key.item(ItemStatus::Done, value));
+                    }
+                }
+                Ok(found)
+            }
+            Err(status) => {
+                assert_eq!(key.stamp(), before, "a failed command writes nothing");
+                // As in memcached: a client must not go on reading the value that it meant to replace.
+                if let (ItemStatus::TooLarge, CacheAction::Store(StoreMode::Set, ..), None) =
+                    (status, &self.action, self.cas)
+                {
+                    key.delete();
+                }
+                Ok(key.item(status, Bytes::new()))
+            }
+        }
+    }
+
+    /// Returns the value for the reply.
+    fn apply(&self, key: &mut Key) -> Result<Bytes, ItemStatus> {
+        let is_add = matches!(self.action, CacheAction::Store(StoreMode::Add, ..));
+        if key.exists() && !is_add && self.cas.is_some_and(|cas| cas != key.version()) {
+            return Err(ItemStatus::Exists);
+        }
+        let old = key.string().ok().flatten().cloned();
+        match self.action {
+            CacheAction::Get => old.ok_or(ItemStatus::NotFound),
+            CacheAction::Delete => key.delete().then(Bytes::new).ok_or(ItemStatus::NotFound),
+            CacheAction::Store(mode, ref value, flags) => {
+                let written = match (mode, old) {
+                    (StoreMode::Append, Some(old)) => key.replace_bytes([&*old, value].concat()),
+                    (StoreMode::Prepend, Some(old)) => key.replace_bytes([value, &*old].concat()),
+                    (StoreMode::Append | StoreMode::Prepend, None) => {
+                        return Err(ItemStatus::NotStored);
+                    }
+                    (StoreMode::Set | StoreMode::Replace, _)
+                        if self.cas.is_some() && !key.exists() =>
+                    {
+                        return Err(ItemStatus::NotFound);
+                    }
+                    (StoreMode::Add | StoreMode::Replace, _) if key.exists() == is_add => {
+                        return Err(ItemStatus::NotStored);
+                    }
+                    _ => key.set(
+                        Value::String(value.clone(), flags),
+                        expiry(key, self.exptime.unwrap_or(0)),
+                    ),
+                };
+                written.map(|()| Bytes::new()).map_err(|_| ItemStatus::TooLarge)
+            }
+            CacheAction::Count { delta, initial } => count(key, old, delta, initial),
+        }
+    }
+}
+
+fn count(
+    key: &mut Key,
+    old: Option<Bytes>,
+    delta: i128,
+    initial: Option<(u64, i64)>,
+) -> Result<Bytes, ItemStatus> {
+    assert_eq!(old.is_some(), key.exists(), "the type was checked");
+    let written = if let Some(old) = old {
+        let old: u64 = number::parse(old.trim_ascii()).ok_or(ItemStatus::NotNumeric)?;
+        let sum = Bytes::from((delta.saturating_add(old.into()).max(0) % (1 << 64)).to_string());
+        key.replace_bytes(sum.clone()).map(|()| sum)
+    } else {
+        let (first, exptime) = initial.ok_or(ItemStatus::NotFound)?;
+        let first = Bytes::from(first.to_string());
+        key.set(Value::String(first.clone(), 0), expiry(key, exptime)).map(|()| first)
+    };
+    written.map_err(|_| ItemStatus::TooLarge)
+}
+
+fn expiry(key: &Key, exptime: i64) -> Option<i64> {
+    let base = if exptime <= RELATIVE_MAX { key.now_millis() } else { 0 };
+    (exptime != 0).then(|| exptime.saturating_mul(1_000).saturating_add(base))
+}

@@ -1,0 +1,40 @@
+//! The data model of Redis and memcached: each command is a function from the state of one key to a new state and a reply.
+//!
+//! ```text
+//! serial database      cell ───────────────▶ Key ─ operations ─▶ replies, next cell    (`serial::Proposal`)
+//! available database   siblings ─ Merged ──▶ Key ─ operations ─▶ replies, put or touch
+//! ```
+//!
+//! Invariants
+//! - An operation has no effect outside its [`Key`], so a proposer can run it again.
+//! - An operation keeps the promise of Redis 7.0, or is refused before it changes anything.
+
+mod merge;
+mod operation;
+mod script;
+mod table;
+pub mod cache;
+mod sorted_sets;
+mod lists;
+mod sets;
+mod hashes;
+mod strings;
+mod keys;
+mod scan;
+mod key;
+mod rules;
+mod value;
+pub mod number;
+mod reply;
+#[cfg(test)]
+mod tests;
+
+pub use key::{Key, Stamp};
+pub use merge::{Merged, Update, portable};
+pub use operation::{Operation, Step};
+pub use reply::{Item, ItemStatus, Reply, encode_replies};
+pub use rules::{Kind, Requirement, Rules};
+pub use scan::{ScanOptions, glob_matches};
+pub use script::{NoScripts, Script, ScriptEngine};
+pub use table::{COMMANDS, Command, KeyPositions, accepts_count};
+pub use value::{elements_of, encode_collection, is_valid};

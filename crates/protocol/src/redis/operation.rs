@@ -1,0 +1,229 @@
+//! Operations: the atomic units that a gateway sends for one key.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::cache::{CacheAction, CacheCommand};
+use super::key::millis;
+use super::reply::Outcome;
+use super::value::Value;
+use super::{Command, ItemStatus, Key, Reply, Requirement, Rules, Script, ScriptEngine, Stamp};
+use crate::limits::RECORD_BYTES_MAX_CEILING;
+use crate::record::ValueType;
+use crate::time::WallTime;
+use crate::topology::Right;
+
+/// The size of all replies in one round. Most of it is shared with the value.
+const REPLY_BYTES_MAX: usize = 128 * RECORD_BYTES_MAX_CEILING;
+
+/// Replies below this size are never dropped: the error would be as long.
+const SMALL_REPLY_BYTES: usize = 128;
+
+/// Steps that take effect together, with one reply.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Operation {
+    /// One step.
+    Single(Step),
+    /// The steps of an `EXEC`, which run only if the key still has the stamp.
+    Transaction(Option<Stamp>, Vec<Step>),
+}
+
+/// One function of a key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Step {
+    /// A Redis command with its name and key.
+    Command(Vec<Bytes>),
+    /// A script.
+    Script(Box<Script>),
+    /// A memcached command.
+    Cache(Box<CacheCommand>),
+    /// Returns an item for its [`Stamp`]. It is decided like a write, which gives a missing key a version.
+    Watch,
+    /// Returns an item with the tagged value.
+    Dump,
+    /// Writes a tagged value with its expiry.
+    Restore(Bytes, Option<WallTime>),
+}
+
+impl Requirement {
+    /// What a keyspace needs to hold values of this type.
+    pub fn of_type(value_type: ValueType) -> Self {
+        match value_type {
+            ValueType::String(_) => Self::Any,
+            ValueType::Hash | ValueType::Set => Self::Fields,
+            ValueType::List | ValueType::SortedSet => Self::Serial,
+        }
+    }
+}
+
+impl Operation {
+    /// The most operations in one request.
+    pub const PER_REQUEST_MAX: usize = 1_024;
+
+    /// Its steps.
+    pub fn steps(&self) -> &[Step] {
+        match self {
+            Self::Single(step) => std::slice::from_ref(step),
+            Self::Transaction(_, steps) => steps,
+        }
+    }
+
+    /// The grant that it needs. With [`Right::Read`] it runs on the result of a get.
+    pub fn right(&self) -> Right {
+        match self {
+            Self::Transaction(Some(_), _) => Right::Write,
+            _ => self.steps().iter().map(Step::right).max().unwrap_or(Right::Read),
+        }
+    }
+
+    /// Whether it runs a script.
+    pub fn has_script(&self) -> bool {
+        self.steps().iter().any(|step| matches!(step, Step::Script(_)))
+    }
+
+    /// Whether it adds no data, so that a full disk still takes it.
+    pub fn needs_no_space(&self) -> bool {
+        self.steps().iter().all(|step| match step {
+            Step::Cache(cache) if cache.action == CacheAction::Delete => true,
+            _ => {
+                step.right() == Right::Read
+                    || step
+                        .command()
+                        .is_some_and(|command| matches!(command.name, "del" | "unlink" | "getdel"))
+            }
+        })
+    }
+
+    /// An upper bound for its encoded size.
+    pub fn size(&self) -> usize {
+        size_of::<Self>() + self.steps().iter().map(Step::size).sum::<usize>()
+    }
+}
+
+impl Step {
+    /// Checks that a database can run it.
+    ///
+    /// # Errors
+    /// The reason, and the way out.
+    pub fn check(&self, rules: &Rules) -> Result<(), Reply> {
+        let (requirement, name) = match self {
+            Self::Command(words) => return Command::checked(words, rules).map(drop),
+            Self::Script(_) => (Requirement::Serial, "eval"),
+            Self::Cache(cache) => cache.requirement(),
+            Self::Watch => (Requirement::Serial, "watch"),
+            Self::Dump => return Ok(()),
+            Self::Restore(tagged, _) => {
+                let (value_type, _) = ValueType::untag(tagged).ok_or_else(malformed)?;
+                (Requirement::of_type(value_type), value_type.name())
+            }
+        };
+        rules.require(requirement, name)
+    }
+
+    /// The grant that it needs.
+    pub fn right(&self) -> Right {
+        match self {
+            Self::Command(_) => self.command().map_or(Right::Read, |command| command.right),
+            Self::Cache(cache) if cache.action == CacheAction::Get && cache.exptime.is_none() => {
+                Right::Read
+            }
+            Self::Dump => Right::Read,
+            Self::Cache(_) | Self::Script(_) | Self::Watch | Self::Restore(..) => Right::Write,
+        }
+    }
+
+    /// An upper bound for its encoded size.
+    pub fn size(&self) -> usize {
+        let sum =
+            |words: &[Bytes]| words.iter().map(|word| size_of::<u64>() + word.len()).sum::<usize>();
+        size_of::<CacheCommand>()
+            + match self {
+                Self::Command(words) => sum(words),
+                Self::Script(script) => {
+                    script.source.len() + sum(script.key.as_slice()) + sum(&script.args)
+                }
+                Self::Cache(cache) => match &cache.action {
+                    CacheAction::Store(_, value, _) => value.len(),
+                    _ => 0,
+                },
+                Self::Restore(tagged, _) => tagged.len(),
+                Self::Watch | Self::Dump => 0,
+            }
+    }
+
+    fn command(&self) -> Option<&'static Command> {
+        let Self::Command(words) = self else { return None };
+        Command::named(words.first()?)
+    }
+
+    fn run(&self, key: &mut Key, engine: &dyn ScriptEngine) -> Outcome {
+        match self {
+            Self::Command(words) => Command::run(key, words),
+            Self::Script(script) => script.run(key, engine),
+            Self::Cache(cache) => cache.run(key),
+            Self::Watch => Ok(key.item(ItemStatus::Done, Bytes::new())),
+            Self::Dump => Ok(match key.value() {
+                Some(value) => {
+                    key.item(ItemStatus::Done, value.value_type().tagged(&value.encode()))
+                }
+                None => key.item(ItemStatus::NotFound, Bytes::new()),
+            }),
+            Self::Restore(tagged, expires_at) => {
+                let value = ValueType::untag(tagged)
+                    .and_then(|(value_type, data)| Value::decode(value_type, &data));
+                key.replace(value.ok_or_else(malformed)?)?;
+                key.touch(expires_at.map(millis));
+                Ok(Reply::OK)
+            }
+        }
+    }
+}
+
+impl Key {
+    /// Runs `operations` in order under `rules`, and returns a reply for each.
+    pub fn run(
+        &mut self,
+        operations: &[Operation],
+        rules: Rules,
+        engine: &dyn ScriptEngine,
+    ) -> Vec<Reply> {
+        let version = self.version();
+        self.rules = rules;
+        let replies = operations
+            .iter()
+            .map(|operation| self.run_one(operation, engine).unwrap_or_else(|error| error))
+            .collect();
+        assert!(self.version() >= version, "versions only grow");
+        replies
+    }
+
+    fn run_one(&mut self, operation: &Operation, engine: &dyn ScriptEngine) -> Outcome {
+        operation.steps().iter().try_for_each(|step| step.check(&self.rules))?;
+        if let Operation::Transaction(Some(stamp), _) = operation {
+            Step::Watch.check(&self.rules)?;
+            if *stamp != self.stamp() {
+                return Ok(Reply::NullArray);
+            }
+        }
+        let mut run = |step: &Step| {
+            let reply = step.run(self, engine).unwrap_or_else(|error| error);
+            let size = reply.size();
+            if size > SMALL_REPLY_BYTES && self.replied + size > REPLY_BYTES_MAX {
+                return Reply::too_large();
+            }
+            self.replied += size;
+            reply
+        };
+        let reply = match operation {
+            Operation::Single(step) => run(step),
+            Operation::Transaction(_, steps) => Reply::Array(steps.iter().map(run).collect()),
+        };
+        self.apply_default_ttl();
+        debug_assert!(!self.value().is_some_and(Value::is_empty), "an empty collection is deleted");
+        Ok(reply)
+    }
+}
+
+fn malformed() -> Reply {
+    Reply::error("the value is malformed")
+}

@@ -1,0 +1,103 @@
+//! What a database allows, and how it refuses the rest.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::Reply;
+use crate::keyspace::{Conflict, Keyspace};
+use crate::quorum::Level;
+use crate::topology::IfAbsent;
+
+/// How a database treats concurrent writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Kind {
+    /// A majority of all replicas orders them.
+    Serial,
+    /// Each datacenter accepts them, and they are merged.
+    Available,
+    /// Each datacenter accepts them, and the last one wins.
+    Lww,
+}
+
+/// What a command needs to keep its promise.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Requirement {
+    /// Nothing.
+    Any,
+    /// Concurrent writes of different fields all survive.
+    Fields,
+    /// A check whether the key or field exists.
+    Existence,
+    /// One order of all writes.
+    Serial,
+}
+
+/// The settings that the operations on one key run under.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rules {
+    /// The kind of the database.
+    pub kind: Kind,
+    /// Whether one datacenter may check existence alone.
+    pub if_absent: IfAbsent,
+    /// The size limit of the value.
+    pub bytes_max: usize,
+    /// The TTL of a new value that has none.
+    pub default_ttl: Option<Duration>,
+}
+
+impl Kind {
+    /// That of a database in `keyspace`.
+    pub fn of(keyspace: &Keyspace) -> Self {
+        match keyspace.conflict {
+            _ if keyspace.id.is_serial() => Self::Serial,
+            Conflict::Siblings => Self::Available,
+            Conflict::Lww => Self::Lww,
+        }
+    }
+
+    /// Its name in the manual.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Serial => "serial",
+            Self::Available => "available",
+            Self::Lww => "lww",
+        }
+    }
+
+    /// The default level of reads and writes.
+    pub fn level(self) -> Level {
+        if self == Self::Serial { Level::Quorum } else { Level::LocalQuorum }
+    }
+}
+
+impl Rules {
+    /// Those of `key` in `keyspace`.
+    pub fn new(keyspace: &Keyspace, if_absent: IfAbsent, key: &[u8]) -> Self {
+        let bytes_max = (keyspace.record_bytes_max as usize).saturating_sub(key.len());
+        Self { kind: Kind::of(keyspace), if_absent, bytes_max, default_ttl: keyspace.ttl }
+    }
+
+    /// Checks that the database can run `command`.
+    ///
+    /// # Errors
+    /// The reason, and the way out.
+    pub fn require(&self, requirement: Requirement, command: &str) -> Result<(), Reply> {
+        let (reason, alternative) = match requirement {
+            _ if self.kind == Kind::Serial => return Ok(()),
+            Requirement::Fields if self.kind == Kind::Lww => {
+                ("concurrent fields would be lost", ", or one with --available")
+            }
+            Requirement::Existence if self.if_absent == IfAbsent::Refuse => (
+                "callers in two regions could both pass its condition",
+                ", or accept that by repeating the command for this one with --if-absent local",
+            ),
+            Requirement::Serial => ("as given, it would not be atomic across regions", ""),
+            Requirement::Any | Requirement::Fields | Requirement::Existence => return Ok(()),
+        };
+        Err(Reply::error(format_args!(
+            "'{command}' is refused in an {} database: {reason}; use a serial database (atoll redis create NUMBER KEYSPACE){alternative}",
+            self.kind.name()
+        )))
+    }
+}

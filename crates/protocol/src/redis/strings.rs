@@ -1,0 +1,164 @@
+//! Commands for strings and counters.
+
+use bytes::Bytes;
+
+use super::keys::{Unit, invalid_expiry, persist, split};
+use super::reply::Outcome;
+use super::value::Value;
+use super::{Key, Reply, Requirement, number};
+
+/// The options of `SET` and `GETEX`.
+#[derive(Default)]
+struct Options<'a> {
+    /// `XX` or `NX`.
+    must_exist: Option<bool>,
+    returns_old: bool,
+    ttl: Option<Ttl>,
+    amount: &'a [u8],
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ttl {
+    Set(Unit),
+    Keep,
+    Persist,
+}
+
+impl<'a> Options<'a> {
+    fn parse(args: &'a [Bytes]) -> Option<Self> {
+        let (mut options, mut args) = (Self::default(), args.iter());
+        while let Some(name) = args.next() {
+            match &*name.to_ascii_lowercase() {
+                b"nx" if options.must_exist != Some(true) => options.must_exist = Some(false),
+                b"xx" if options.must_exist != Some(false) => options.must_exist = Some(true),
+                b"get" => options.returns_old = true,
+                name => {
+                    let ttl = Ttl::named(name)
+                        .filter(|ttl| options.ttl.is_none_or(|earlier| earlier == *ttl))?;
+                    if let Ttl::Set(_) = options.ttl.insert(ttl) {
+                        options.amount = args.next()?;
+                    }
+                }
+            }
+        }
+        Some(options)
+    }
+
+    fn expiry(&self, key: &Key, command: &str) -> Outcome<Option<i64>> {
+        let Some(Ttl::Set(unit)) = self.ttl else { return Ok(None) };
+        match number::integer(self.amount)? {
+            ..=0 => Err(invalid_expiry(command)),
+            amount => unit.expiry(key, amount, command).map(Some),
+        }
+    }
+
+    fn set(&self, key: &mut Key, value: &Bytes, command: &str) -> Outcome {
+        assert!(self.ttl != Some(Ttl::Persist), "only GETEX has that option");
+        let expiry = self.expiry(key, command)?;
+        let old = self.returns_old.then(|| get(key, &[])).transpose()?;
+        if self.must_exist == Some(!key.exists()) {
+            return Ok(old.unwrap_or(Reply::Null));
+        }
+        let value = Value::String(value.clone(), 0);
+        if self.ttl == Some(Ttl::Keep) { key.replace(value) } else { key.set(value, expiry) }?;
+        Ok(old.unwrap_or(Reply::OK))
+    }
+}
+
+impl Ttl {
+    fn named(name: &[u8]) -> Option<Self> {
+        Some(match name {
+            b"ex" => Self::Set(Unit::Seconds),
+            b"px" => Self::Set(Unit::Millis),
+            b"exat" => Self::Set(Unit::AtSeconds),
+            b"pxat" => Self::Set(Unit::AtMillis),
+            b"keepttl" => Self::Keep,
+            b"persist" => Self::Persist,
+            _ => return None,
+        })
+    }
+}
+
+/// What these options of `SET` need.
+pub(super) fn requirement_of_set(options: &[Bytes]) -> Requirement {
+    match Options::parse(options) {
+        Some(Options { returns_old: true, .. }) => Requirement::Serial,
+        Some(Options { must_exist: Some(_), .. }) => Requirement::Existence,
+        _ => Requirement::Any,
+    }
+}
+
+pub(super) fn get(key: &mut Key, _: &[Bytes]) -> Outcome {
+    key.string().map(Reply::optional)
+}
+
+pub(super) fn mget(key: &mut Key, args: &[Bytes]) -> Outcome {
+    Ok(Reply::Array(vec![get(key, args).unwrap_or(Reply::Null)]))
+}
+
+pub(super) fn set(key: &mut Key, args: &[Bytes]) -> Outcome {
+    let ([value], options) = split(args)?;
+    let options = Options::parse(options).filter(|options| options.ttl != Some(Ttl::Persist));
+    options.ok_or_else(Reply::syntax_error)?.set(key, value, "set")
+}
+
+pub(super) fn setex(key: &mut Key, args: &[Bytes], unit: Unit, command: &str) -> Outcome {
+    let ([amount, value], _) = split(args)?;
+    Options { ttl: Some(Ttl::Set(unit)), amount, ..Options::default() }.set(key, value, command)
+}
+
+pub(super) fn setnx(key: &mut Key, args: &[Bytes]) -> Outcome {
+    if key.exists() { Ok(Reply::Integer(0)) } else { set(key, args).map(|_| Reply::Integer(1)) }
+}
+
+pub(super) fn getset(key: &mut Key, args: &[Bytes]) -> Outcome {
+    let old = get(key, &[])?;
+    set(key, args).map(|_| old)
+}
+
+pub(super) fn getdel(key: &mut Key, args: &[Bytes]) -> Outcome {
+    let old = get(key, args)?;
+    key.delete();
+    Ok(old)
+}
+
+pub(super) fn getex(key: &mut Key, args: &[Bytes]) -> Outcome {
+    let is_valid =
+        |of: &Options<'_>| of.must_exist.is_none() && !of.returns_old && of.ttl != Some(Ttl::Keep);
+    let options = Options::parse(args).filter(is_valid).ok_or_else(Reply::syntax_error)?;
+    let Some(value) = key.string()?.cloned() else { return Ok(Reply::Null) };
+    if let Some(at) = options.expiry(key, "getex")? {
+        key.expire(Some(at));
+    } else if options.ttl == Some(Ttl::Persist) {
+        persist(key, &[])?;
+    }
+    Ok(Reply::Bulk(value))
+}
+
+pub(super) fn strlen(key: &mut Key, _: &[Bytes]) -> Outcome {
+    Ok(Reply::count(key.string()?.map_or(0, Bytes::len)))
+}
+
+pub(super) fn append(key: &mut Key, args: &[Bytes]) -> Outcome {
+    let ([suffix], _) = split(args)?;
+    key.replace_bytes([key.string()?.map_or(&[][..], |old| old), suffix].concat())?;
+    strlen(key, &[])
+}
+
+/// Adds the argument, or 1 without one, times `sign`.
+pub(super) fn add(key: &mut Key, args: &[Bytes], sign: i64) -> Outcome {
+    assert_eq!(sign.abs(), 1, "it is only a sign");
+    let amount = args.first().map_or(Ok(1), |amount| number::integer(amount))?;
+    let amount =
+        amount.checked_mul(sign).ok_or_else(|| Reply::error("decrement would overflow"))?;
+    let sum =
+        number::add_integers(key.string()?.map_or(Ok(0), |old| number::integer(old))?, amount)?;
+    key.replace_bytes(sum.to_string())?;
+    Ok(Reply::Integer(sum))
+}
+
+pub(super) fn incrbyfloat(key: &mut Key, args: &[Bytes]) -> Outcome {
+    let ([amount], _) = split(args)?;
+    key.replace_bytes(number::add_floats(key.string()?.map_or(b"0", |old| old), amount)?)?;
+    get(key, &[])
+}

@@ -1,0 +1,145 @@
+//! Redis databases: the numbers under which the Redis and memcached gateways serve keyspaces.
+//!
+//! Invariants
+//! - A keyspace has at most one number.
+//! - None exists until all nodes have [`Feature::Redis`](crate::wire::Feature::Redis).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::digest::Canonical;
+use super::{Edit, InternalEdit, Refusal, Topology};
+use crate::codec;
+use crate::ids::KeyspaceId;
+use crate::quorum::Level;
+
+/// Whether `MSET`, `RENAME` and `MULTI` may name several keys.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AcrossKeys {
+    /// No.
+    #[default]
+    Refuse,
+    /// Yes; they are atomic for each key, but not as a whole.
+    Each,
+}
+
+/// Whether `SET NX` and its relatives work in a database that is not serial.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum IfAbsent {
+    /// No.
+    #[default]
+    Refuse,
+    /// Yes; only the caller's datacenter is checked, so two callers can both win.
+    Local,
+}
+
+/// The promises of Redis that an operator has weakened. The default weakens none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DatabaseModes {
+    /// Writes of several keys.
+    pub across_keys: AcrossKeys,
+    /// Conditions on existence.
+    pub if_absent: IfAbsent,
+    /// The level of reads, if it is not that of writes.
+    pub read_level: Option<Level>,
+}
+
+/// A keyspace with a number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Database {
+    /// What clients give to `SELECT`.
+    pub number: u16,
+    /// The keyspace.
+    pub keyspace: KeyspaceId,
+    /// Its modes.
+    pub modes: DatabaseModes,
+}
+
+/// A change of the databases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DatabaseEdit {
+    /// Gives a keyspace a free number, or changes the modes of its number.
+    Set(Database),
+    /// Frees a number. The keyspace and its data stay.
+    Remove(u16),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Databases(BTreeMap<u16, Database>);
+
+impl AcrossKeys {
+    /// Its name on the command line.
+    pub fn name(self) -> &'static str {
+        if self == Self::Each { "each" } else { "refuse" }
+    }
+}
+
+impl IfAbsent {
+    /// Its name on the command line.
+    pub fn name(self) -> &'static str {
+        if self == Self::Local { "local" } else { "refuse" }
+    }
+}
+
+impl Edit {
+    /// Whether it needs [`Feature::Redis`](crate::wire::Feature::Redis).
+    pub fn changes_databases(&self) -> bool {
+        matches!(self, Self::Internal(InternalEdit::Database(_)))
+    }
+}
+
+impl Databases {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Adds them to a digest. A topology without any keeps the digest that earlier releases compute.
+    pub(super) fn describe(&self, canonical: &mut Canonical) {
+        if !self.is_empty() {
+            canonical.bytes(&codec::encode_payload(self).unwrap_or_default());
+        }
+    }
+}
+
+impl Topology {
+    /// The databases, by number. A dropped keyspace is left out, and gets its number back if that is still free when it is restored.
+    pub fn databases(&self) -> impl Iterator<Item = Database> {
+        self.databases.0.values().copied().filter(|database| self.is_in_use(database.keyspace))
+    }
+
+    /// The database with this number.
+    pub fn database(&self, number: u16) -> Option<Database> {
+        self.databases.0.get(&number).copied().filter(|database| self.is_in_use(database.keyspace))
+    }
+
+    pub(super) fn change_databases(&mut self, edit: DatabaseEdit) -> Result<(), Refusal> {
+        match edit {
+            DatabaseEdit::Remove(number) => {
+                Arc::make_mut(&mut self.databases).0.remove(&number);
+            }
+            DatabaseEdit::Set(new) => {
+                let clashes =
+                    |old: &Database| (old.number == new.number) != (old.keyspace == new.keyspace);
+                if let Some(Database { number, .. }) = self.databases().find(clashes) {
+                    let holder = if number == new.number { "another" } else { "this" };
+                    return Err(Refusal::new(
+                        format!("{holder} keyspace is already database {number}"),
+                        format!(
+                            "free that number first, which keeps the data: atoll redis remove {number}"
+                        ),
+                    ));
+                }
+                Arc::make_mut(&mut self.databases).0.insert(new.number, new);
+                debug_assert!(
+                    self.databases().filter(|of| of.keyspace == new.keyspace).count() <= 1,
+                    "one number for a keyspace"
+                );
+            }
+        }
+        Ok(())
+    }
+}
