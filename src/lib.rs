@@ -12,6 +12,7 @@ pub mod cli;
 pub mod demo;
 pub mod dev;
 mod operator;
+mod databases;
 mod join;
 
 pub use atoll_gateway::local;

@@ -50,7 +50,7 @@ fn record(data: &[u8]) -> Option<(Vec<u8>, Vec<ExpiringValue>)> {
             _ => (None, part),
         };
         let expires_at = micros.map(|micros| UNIX_EPOCH + Duration::from_micros(micros));
-        ExpiringValue { value: value.to_vec().into(), expires_at }
+        ExpiringValue { value_type: Default::default(), value: value.to_vec().into(), expires_at }
     };
     let mut parts = data.split(|byte| *byte == 0xFE);
     let key = parts.next().filter(|key| !key.is_empty())?;

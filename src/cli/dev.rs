@@ -51,8 +51,12 @@ pub(super) struct DevArgs {
 /// What to do to nodes of the cluster that runs.
 #[derive(Debug, Subcommand)]
 enum DevCommand {
-    /// Print the profile, HTTP URLs and password as shell exports: eval "$(atoll dev env)"
-    Env,
+    /// Print the profile, the password and the URLs for HTTP, Redis and memcached as shell exports: eval "$(atoll dev env)"
+    Env {
+        /// Print the URLs of this datacenter
+        #[arg(long, value_name = "NAME")]
+        dc: Option<Name>,
+    },
     /// Kill nodes with SIGKILL and keep them down
     Kill(TargetArgs),
     /// Stop the whole cluster, like Ctrl-C, or stop nodes gracefully and keep them down
@@ -118,10 +122,7 @@ pub(super) async fn dev(args: DevArgs, console: &mut Console) -> Result<(), Erro
     let (verb, target) = match command {
         DevCommand::Add(AddArgs { node }) => return add(&options.dir, node, console).await,
         DevCommand::Remove(NodeArgs { node }) => return remove(&options.dir, node, console).await,
-        DevCommand::Env => {
-            let environment = Box::pin(dev::Environment::of(&options.dir)).await;
-            return console.data(environment.map_err(Error::Dev)?.exports());
-        }
+        DevCommand::Env { dc } => return Box::pin(env(&options.dir, dc, console)).await,
         DevCommand::Provide => return provide(&options.dir, console).await,
         DevCommand::Stop(StopArgs { target: None }) => {
             stop_all(&options.dir).await.map_err(Error::Dev)?;
@@ -138,6 +139,19 @@ pub(super) async fn dev(args: DevArgs, console: &mut Console) -> Result<(), Erro
     let states = steer(&options.dir, verb, &target).await.map_err(Error::Dev)?;
     let (out, _) = console.writers();
     print_states(&states, out).map_err(Error::Output)
+}
+
+/// Prints the variables for applications. Those for HTTP work even while no database can be created.
+async fn env(dir: &Path, dc: Option<Name>, console: &mut Console) -> Result<(), Error> {
+    let environment = Box::pin(dev::Environment::of(dir, dc.as_ref())).await.map_err(Error::Dev)?;
+    let databases = environment.database_exports().await;
+    environment.close().await;
+    console.data(environment.exports())?;
+    match databases {
+Ok(exports) => console.data(exports)?,
+Err(error) => console.talk(format!("warning: no Redis or memcached URLs, because their databases cannot be created: {error}")),
+}
+    Ok(())
 }
 
 /// Adds a node to the cluster in `dir`.

@@ -41,6 +41,7 @@ mod meter;
 mod node;
 mod output;
 mod password;
+mod redis;
 mod hints;
 mod repair;
 mod tombstones;
@@ -140,6 +141,7 @@ fn execute(command: Command, console: &mut Console) -> Result<(), Error> {
             Command::Explain(args) => explain::explain(args, console).await,
             Command::Keyspace(args) => keyspace::keyspace(args, console).await,
             Command::Password(args) => password::password(args, console).await,
+            Command::Redis(args) => Box::pin(redis::redis(args, console)).await,
             Command::Hints(args) => hints::hints(args, console).await,
             Command::Repair(args) => repair::repair(args, console).await,
             Command::Tombstones(args) => tombstones::tombstones(args, console).await,

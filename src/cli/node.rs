@@ -11,15 +11,17 @@
 //! - A process that started this one can end it by closing its stdin, even by dying (`atoll dev` does).
 
 use std::io;
-use std::net::Ipv4Addr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_gateway::{BoundGateway, GatewayError};
+use atoll_gateway::BoundGateway;
+use atoll_lua::LuaEngine;
 use atoll_node::cluster::net::FaultPolicy;
-use atoll_node::runtime::env::{RealEnv, spare_processors, stop_at_panics};
+use atoll_node::runtime::env::{Env, RealEnv, spare_processors, stop_at_panics};
 use atoll_node::server::config::{Config, ConfigFile, GatewayConfig, ScaleConfig, check_log_level};
 use atoll_node::server::node::{self, NodeOptions, Wan};
+use atoll_protocol::redis::{NoScripts, ScriptEngine};
 use atoll_quic::Stamp;
 use clap::{ArgAction, Args};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -74,24 +76,6 @@ impl NodeArgs {
         self.workers.map_or_else(|| spare_processors(1), usize::from)
     }
 
-    /// Binds the configured gateway. Without one, a node of `atoll dev` serves HTTP on loopback: on the number of its QUIC port, which
-    /// survives restarts, or on any port if that is taken.
-    fn bind_gateway(
-        &self,
-        mut gateway: GatewayConfig,
-        config: &Config,
-    ) -> Result<Option<BoundGateway>, GatewayError> {
-        if self.dev_dir.is_none() || gateway.http.is_some() {
-            return BoundGateway::bind(&gateway);
-        }
-        let mut bind = |port| {
-            gateway.http = Some((Ipv4Addr::LOCALHOST, port).into());
-            BoundGateway::bind(&gateway)
-        };
-        let is_admin_port = config.admin.is_some_and(|admin| admin.port() == config.listen.port());
-        bind(if is_admin_port { 0 } else { config.listen.port() }).or_else(|_| bind(0))
-    }
-
     /// Has a node of `atoll dev` scale with its supervisor.
     fn adjust(&self, scale: &mut ScaleConfig) {
         scale.requests_per_second_max = self.requests_max.or(scale.requests_per_second_max);
@@ -114,7 +98,7 @@ pub(super) async fn node(args: NodeArgs) -> Result<(), Error> {
     let filter = log::start_node(level, args.log_format, env.clone())?;
     stop_at_panics();
     let mut hangups = signal(SignalKind::hangup()).map_err(Error::io("listen for signals"))?;
-    let ConfigFile { node: mut config, gateway, .. } =
+    let ConfigFile { node: mut config, mut gateway, .. } =
         ConfigFile::load(&args.config).map_err(Error::Config)?;
     args.adjust(&mut config.scale);
     let mut level = LogLevel::begin(&args, filter, &config);
@@ -128,8 +112,13 @@ pub(super) async fn node(args: NodeArgs) -> Result<(), Error> {
             return Ok(());
         }
     }
-    let gateway = args.bind_gateway(gateway, &config).map_err(Error::Gateway)?;
+    if args.dev_dir.is_some() {
+        crate::dev::add_gateways(&mut gateway, &config);
+    }
+    let engine = script_engine(&gateway, env.clone());
+    let gateway = BoundGateway::bind(&gateway).map_err(Error::Gateway)?;
     let node = node::start(env, &config, options).await?;
+    node.install_script_engine(engine);
     let gateway = gateway
         .map(|bound| bound.serve(node.gateway_host()))
         .transpose()
@@ -160,6 +149,14 @@ pub(super) async fn node(args: NodeArgs) -> Result<(), Error> {
             let source = io::Error::from(io::ErrorKind::Interrupted);
             Err(Error::Io { action: "stop cleanly".to_owned(), source })
         }
+    }
+}
+
+fn script_engine(gateway: &GatewayConfig, env: Env) -> Arc<dyn ScriptEngine> {
+    if gateway.runs_lua() {
+        Arc::new(LuaEngine::new(move || env.mono()))
+    } else {
+        Arc::new(NoScripts)
     }
 }
 

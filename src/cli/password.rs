@@ -13,7 +13,7 @@ use super::context::connect;
 use super::exit::Error;
 use super::output::{Align, Columns, Console, ReportFormat, wall_moment};
 
-/// Create, list and revoke passwords for the HTTP API
+/// Create, list and revoke passwords for HTTP, Redis and memcached clients
 #[derive(Debug, Args)]
 pub(super) struct PasswordArgs {
     #[command(subcommand)]

@@ -43,7 +43,7 @@ pub(super) fn banner(
         ));
     }
     text.push_str(
-        "\nOver HTTP (`atoll dev env` prints the URL and password as shell variables):\n",
+        "\nOver HTTP (`atoll dev env` prints the password, and URLs for HTTP, Redis and memcached):\n",
     );
     match environment {
         Ok(environment) => {

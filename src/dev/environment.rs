@@ -1,16 +1,22 @@
-//! What applications need to reach a development cluster: its profile, its HTTP gateways and a password.
+//! What applications need to reach a development cluster: its profile, its gateways and a password.
 //!
 //! The password is an ordinary one of the name `client`, so it has the grants of the profile's certificate. It is kept in the folder,
 //! and replaced after a revocation or a reset.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use atoll_client::admin::{ListenersReport, Password, RejectionReason};
+use atoll_client::admin::{ListenerStatus, ListenersReport, Password, RejectionReason};
 use atoll_client::{Client, Error, Role};
 use atoll_protocol::ids::Name;
+use atoll_protocol::redis::Kind;
+use atoll_protocol::wire::{
+    MEMCACHED_LISTENER, MEMCACHED_TLS_LISTENER, REDIS_LISTENER, REDIS_TLS_LISTENER,
+};
 
+use super::gateways::ensure_database;
 use super::layout::{CLIENT, Layout, write_atomically};
 use super::prepare::remembered_topology;
 use super::{DevError, access};
@@ -26,27 +32,42 @@ pub(crate) struct Environment {
     /// The gateways of the running nodes, starting in the profile's datacenter; never empty.
     urls: Vec<String>,
     password: Password,
+    /// The sockets of the node that has the first URL.
+    listeners: Vec<ListenerStatus>,
+    client: Client,
 }
 
 impl Environment {
-    /// Asks the cluster that runs in `dir`.
-    pub(crate) async fn of(dir: &Path) -> Result<Self, DevError> {
+    /// Asks the cluster that runs in `dir`, for the gateways of `dc` or of all datacenters.
+    pub(crate) async fn of(dir: &Path, dc: Option<&Name>) -> Result<Self, DevError> {
         let layout = Layout::at(dir);
         let is_running =
             File::open(layout.lock()).is_ok_and(|lock| lock.try_lock_shared().is_err());
         let topology = remembered_topology(&layout)?.filter(|_| is_running);
         let topology = topology.ok_or_else(|| DevError::NotRunning { dir: dir.to_path_buf() })?;
-        let home = topology.dcs().first().map(|dc| &dc.name);
+        let home = dc
+            .filter(|dc| topology.dc_by_name(dc).is_some())
+            .or(topology.dcs().first().map(|dc| &dc.name));
         let client =
             access::connect(&access::profile(&layout, &topology, home), Role::Admin).await?;
         let password = ensure_password(&client, &layout).await?;
-        let urls = gateways(&client).await?;
-        client.close().await;
+        let mut reports = gateways(&client).await?;
+        let running = BTreeSet::from_iter(reports.iter().map(|report| report.dc.to_string()));
+        if let Some(dc) = dc.filter(|dc| !running.contains(dc.as_str())) {
+            let detail = format!(
+                "no node runs in datacenter `{dc}`; use one of {}",
+                Vec::from_iter(running).join(", ")
+            );
+            return Err(DevError::Control { dir: dir.to_path_buf(), detail });
+        }
+        reports.retain(|report| dc.is_none_or(|dc| report.dc == *dc));
+        let urls = Vec::from_iter(reports.iter().filter_map(http_url));
+        let listeners = reports.into_iter().find_map(|report| report.told.ok()).unwrap_or_default();
         if urls.is_empty() {
             let detail = "no node has an HTTP gateway; restart `atoll dev`".to_owned();
             return Err(DevError::Control { dir: dir.to_path_buf(), detail });
         }
-        Ok(Self { profile: layout.profile(), urls, password })
+        Ok(Self { profile: layout.profile(), urls, password, listeners, client })
     }
 
     /// Lines for a POSIX shell.
@@ -57,7 +78,37 @@ impl Environment {
             ("ATOLL_HTTP_ALL", &self.urls.join(",")),
             ("ATOLL_PASSWORD", self.password.as_str()),
         ];
-        variables.map(|(name, value)| format!("export {name}={}", quoted(value))).join("\n")
+        variables.map(|(name, value)| export(name, value)).join("\n")
+    }
+
+    /// The same for Redis and memcached. The databases are created on first use, so a cluster that needs none has only its own keyspaces.
+    pub(crate) async fn database_exports(&self) -> Result<String, Error> {
+        let listener = |names: [&str; 2]| {
+            self.listeners.iter().find(|listener| names.contains(&listener.name.as_str()))
+        };
+        let mut lines = Vec::new();
+        if let Some(ListenerStatus { name: scheme, address }) =
+            listener([REDIS_LISTENER, REDIS_TLS_LISTENER])
+        {
+            for (variable, kind) in
+                [("ATOLL_REDIS", Kind::Serial), ("ATOLL_REDIS_AVAILABLE", Kind::Available)]
+            {
+                let number = ensure_database(&self.client, kind).await?;
+                lines.push(export(
+                    variable,
+                    &format!("{scheme}://{CLIENT}:{}@{address}/{number}", self.password.as_str()),
+                ));
+            }
+        }
+        let memcached = listener([MEMCACHED_LISTENER, MEMCACHED_TLS_LISTENER]);
+        lines.extend(
+            memcached.map(|of| export("ATOLL_MEMCACHED", &format!("{}://{}", of.name, of.address))),
+        );
+        Ok(lines.join("\n"))
+    }
+
+    pub(crate) async fn close(&self) {
+        self.client.clone().close().await;
     }
 
     /// Commands that write and read a key.
@@ -102,23 +153,29 @@ async fn ensure_password(client: &Client, layout: &Layout) -> Result<Password, D
     }
 }
 
-async fn gateways(client: &Client) -> Result<Vec<String>, Error> {
-    let url = |report: &ListenersReport| report.told.iter().flatten().find_map(|of| of.http_url());
+async fn gateways(client: &Client) -> Result<Vec<ListenersReport>, Error> {
     let mut attempts = 1..ATTEMPTS;
     loop {
         let mut reports = client.listeners().await?;
         reports.retain(|report| report.told.is_ok());
         reports.sort_by_key(|report| report.dc != *client.dc());
-        let urls: Vec<String> = reports.iter().filter_map(url).collect();
-        if urls.len() == reports.len() || attempts.next().is_none() {
-            return Ok(urls);
+        if reports.iter().all(|report| http_url(report).is_some()) || attempts.next().is_none() {
+            return Ok(reports);
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
+fn http_url(report: &ListenersReport) -> Option<String> {
+    report.told.iter().flatten().find_map(ListenerStatus::http_url)
+}
+
+fn export(name: &str, value: &str) -> String {
+    format!("export {name}={}", quoted(value))
+}
+
 fn quoted(text: &str) -> String {
-    match text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-./:,".contains(&byte)) {
+    match text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-./:,@".contains(&byte)) {
         true => text.to_owned(),
         false => format!("'{}'", text.replace('\'', r"'\''")),
     }

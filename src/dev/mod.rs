@@ -29,6 +29,7 @@ mod banner;
 mod cluster;
 mod control;
 mod environment;
+mod gateways;
 mod error;
 mod faults;
 mod grow;
@@ -62,4 +63,5 @@ pub use stop::stop_all;
 pub use supervisor::Event;
 
 pub(crate) use environment::Environment;
+pub(crate) use gateways::add_gateways;
 pub(crate) use run::own_binary;

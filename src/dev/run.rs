@@ -85,11 +85,14 @@ async fn live(
     }
     cluster.publish().await?;
     let environment = tokio::select! {
-        environment = Box::pin(Environment::of(cluster.layout().root())) => environment,
+        environment = Box::pin(Environment::of(cluster.layout().root(), None)) => environment,
         _ = interrupts.next() => return Ok(()),
     };
     // What happened until now is in the banner.
     while events.try_recv().is_ok() {}
+    if let Ok(environment) = &environment {
+        environment.close().await;
+    }
     write!(out, "{}", banner(cluster, &environment, options.wan, options.faults))?;
     out.flush()?;
     loop {

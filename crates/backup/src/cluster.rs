@@ -1,17 +1,20 @@
 //! Requests to the cluster, with retries: a restart or a move must not end hours of work.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use atoll_protocol::change::Reason;
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::quorum::Level;
+use atoll_protocol::record::ValueType;
 use atoll_protocol::scan::{Cursor, Segment};
 use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::topology::Database;
 use atoll_protocol::wire::{
-    Catalog, FETCH_KEYS_MAX, Failure, Invalid, Pace, RecordDetail, RecordSelection, RecordsRequest,
-    Reply, Request,
+    Catalog, FETCH_KEYS_MAX, Failure, Feature, Invalid, Pace, RecordDetail, RecordSelection,
+    RecordsRequest, Reply, Request, TypedRead,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -71,12 +74,15 @@ pub struct Cluster {
     pub(crate) level: Level,
     retry_for: Duration,
     next_notice: Mutex<MonoTime>,
+    /// A node has reported a typed value, so all nodes know typed reads.
+    has_types: AtomicBool,
 }
 
 /// One value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Value {
     pub(crate) bytes: Bytes,
+    pub(crate) value_type: ValueType,
     pub(crate) expires_at: Option<WallTime>,
 }
 
@@ -137,7 +143,14 @@ impl Cluster {
                 "use QUORUM, or LOCAL_QUORUM",
             ));
         }
-        Ok(Self { transport, host, level, retry_for, next_notice: Mutex::new(MonoTime::ZERO) })
+        Ok(Self {
+            transport,
+            host,
+            level,
+            retry_for,
+            next_notice: Mutex::new(MonoTime::ZERO),
+            has_types: AtomicBool::new(false),
+        })
     }
 
     /// The definitions of one keyspace, or of all.
@@ -146,6 +159,40 @@ impl Cluster {
             (Reply::Catalog(catalog), _) => Ok(catalog),
             _ => Err(Error::bad_reply()),
         }
+    }
+
+    /// The Redis databases. A cluster with an older node has none.
+    pub(crate) async fn databases(&self) -> Result<Vec<Database>, Error> {
+        if !matches!(self.send(Request::Features, Bytes::new()).await?, (Reply::Features(features), _) if features.has(Feature::Redis))
+        {
+            return Ok(Vec::new());
+        }
+        match self.send(Request::Databases, Bytes::new()).await? {
+            (Reply::Databases(reports), _) => {
+                Ok(reports.iter().map(|report| report.database).collect())
+            }
+            _ => Err(Error::bad_reply()),
+        }
+    }
+
+    /// Sends a read, and also returns whether its values are tagged.
+    pub(crate) async fn read<R: Clone>(
+        &self,
+        read: R,
+        plain: fn(R) -> Request,
+        typed: fn(R) -> TypedRead,
+    ) -> Result<(Reply, Bytes, bool), SendError> {
+        if !self.has_types.load(Ordering::Relaxed) {
+            match self.send(plain(read.clone()), Bytes::new()).await {
+                Err(SendError::Failed(failure)) if failure.is_typed_value() => {
+                    self.has_types.store(true, Ordering::Relaxed)
+                }
+                result => return result.map(|(reply, payload)| (reply, payload, false)),
+            }
+        }
+        self.send(Request::Typed(typed(read)), Bytes::new())
+            .await
+            .map(|(reply, payload)| (reply, payload, true))
     }
 
     /// Sends a request that is safe to repeat.
@@ -278,9 +325,11 @@ impl<'a> Reader<'a> {
             selection,
         };
         let began = cluster.host.mono();
-        let (reply, mut payload) = match cluster.send(Request::Records(request), Bytes::new()).await
+        let (reply, mut payload, is_tagged) = match cluster
+            .read(request, Request::Records, TypedRead::Records)
+            .await
         {
-            Ok((Reply::Records(reply), payload)) => (reply, payload),
+            Ok((Reply::Records(reply), payload, is_tagged)) => (reply, payload, is_tagged),
             Ok(_) => return Err(Error::bad_reply()),
             Err(SendError::Failed(Failure::Invalid(Invalid::UnknownKeyspace { name }))) => {
                 return Err(Error::invalid(
@@ -299,8 +348,11 @@ impl<'a> Reader<'a> {
         let mut records = Vec::with_capacity(reply.items.len());
         for item in reply.items {
             let value = |(length, expires_at): (u32, _)| {
-                (length as usize <= payload.len())
-                    .then(|| Value { bytes: payload.split_to(length as usize), expires_at })
+                let bytes = (length as usize <= payload.len())
+                    .then(|| payload.split_to(length as usize))?;
+                let (value_type, bytes) =
+                    if is_tagged { ValueType::untag(&bytes)? } else { (ValueType::PLAIN, bytes) };
+                Some(Value { bytes, value_type, expires_at })
             };
             let values = item
                 .values

@@ -208,7 +208,11 @@ impl Repository {
 
     /// Writes an object, and returns its size in the store.
     pub(crate) async fn write(&self, name: &str, content: &[u8]) -> Result<u64, Error> {
-        let object = envelope::seal(self.key.as_ref(), name, content)?;
+        self.write_version(envelope::VERSION, name, content).await
+    }
+
+    async fn write_version(&self, version: u8, name: &str, content: &[u8]) -> Result<u64, Error> {
+        let object = envelope::seal(version, self.key.as_ref(), name, content)?;
         let bytes = object.len() as u64;
         self.call("write", name, self.store.put(name, object)).await.map(|()| bytes)
     }
@@ -225,9 +229,16 @@ impl Repository {
         name: &str,
         manifest: &Manifest,
     ) -> Result<(), Error> {
-        self.write(name, &serde_json::to_vec(manifest).expect("the keys of its maps are names"))
-            .await
-            .map(drop)
+        let has_databases = manifest.keyspaces.iter().any(|keyspace| keyspace.database.is_some());
+        let version =
+            if has_databases { envelope::VERSION_WITH_DATABASES } else { envelope::VERSION };
+        self.write_version(
+            version,
+            name,
+            &serde_json::to_vec(manifest).expect("the keys of its maps are names"),
+        )
+        .await
+        .map(drop)
     }
 
     pub(crate) async fn delete(&self, name: &str) -> Result<(), Error> {

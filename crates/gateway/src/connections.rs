@@ -109,6 +109,11 @@ impl Activity {
 }
 
 impl Slot {
+    /// The number of the connection.
+    pub(crate) fn id(&self) -> u64 {
+        self.id
+    }
+
     /// Records an authenticated request.
     pub(crate) fn authenticated(&self) {
         self.touch();

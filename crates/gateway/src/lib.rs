@@ -2,13 +2,13 @@
 //!
 //! ```text
 //! TCP ─▶ server ─▶ tls ─▶ http ─▶ login ─▶ SDK ─▶ local link ─▶ node
-//!          └ connections     └ memory
+//!                   └───▶ pipeline ─▶ redis | memcached ─▶ lanes ─▶ node
 //! ```
 //!
 //! A gateway authenticates the caller and translates requests. The node authorizes them, exactly as for a QUIC client.
 //!
 //! Invariants
-//! - Every request is authenticated on its own, so a revocation also applies to open connections.
+//! - A revocation also applies to open connections.
 //! - Connections, buffered bytes and waiting times are bounded.
 //!
 //! Modules are in layer order: a module uses only modules listed below itself.
@@ -16,7 +16,12 @@
 #![forbid(unsafe_code)]
 
 mod server;
+#[doc(hidden)]
+pub mod fuzzing;
 mod http;
+mod redis;
+mod memcached;
+mod pipeline;
 mod login;
 mod throttle;
 mod tls;
@@ -24,4 +29,5 @@ mod connections;
 mod memory;
 pub mod local;
 
+pub use redis::command_table;
 pub use server::{BoundGateway, Gateway, GatewayError, check};

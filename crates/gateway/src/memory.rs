@@ -36,6 +36,11 @@ impl Budget {
         Arc::new(Self { limit, used: AtomicUsize::new(0) })
     }
 
+    /// Whether more than half is in use.
+    pub(crate) fn is_scarce(&self) -> bool {
+        self.used.load(Ordering::Relaxed) > self.limit / 2
+    }
+
     pub(crate) fn reserve(self: &Arc<Self>, bytes: usize) -> Result<Reservation, Exhausted> {
         let mut reservation = Reservation { budget: self.clone(), bytes: 0 };
         reservation.grow(bytes)?;
@@ -44,6 +49,19 @@ impl Budget {
 }
 
 impl Reservation {
+    /// Grows or shrinks it to `bytes`.
+    pub(crate) fn resize(&mut self, bytes: usize) -> Result<(), Exhausted> {
+        match self.bytes.checked_sub(bytes) {
+            None => return self.grow(bytes - self.bytes),
+            Some(0) => {}
+            Some(freed) => {
+                self.budget.used.fetch_sub(freed, Ordering::Relaxed);
+                self.bytes = bytes;
+            }
+        }
+        Ok(())
+    }
+
     pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), Exhausted> {
         let Budget { limit, used } = &*self.budget;
         let limit = if self.bytes + bytes > SMALL_BYTES { limit - limit / 4 } else { *limit };

@@ -1,20 +1,28 @@
 //! The life cycle of a gateway: bind before the node starts, accept once it runs, and drain before it stops.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_node::runtime::env::BoxFuture;
 use atoll_node::runtime::tasks::Tasks;
-use atoll_node::server::config::GatewayConfig;
+use atoll_node::server::config::{GatewayConfig, GatewayProtocol};
 use atoll_node::server::node::GatewayHost;
+use atoll_node::telemetry::protocols::GatewayMeter;
 use atoll_protocol::time::WallTime;
-use atoll_protocol::wire::{HTTP_LISTENER, HTTPS_LISTENER, ListenerStatus};
+use atoll_protocol::wire::{
+    HTTP_LISTENER, HTTPS_LISTENER, ListenerStatus, MEMCACHED_LISTENER, MEMCACHED_TLS_LISTENER,
+    REDIS_LISTENER, REDIS_TLS_LISTENER,
+};
 use rustix::process::{Resource, getrlimit};
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-use crate::connections::Connections;
-use crate::http::{ALPN, HttpServer};
+use crate::connections::{Connections, Slot};
+use crate::http::HttpServer;
+use crate::memcached::Memcached;
+use crate::pipeline::{self, Backend};
+use crate::redis::Redis;
 use crate::tls::{ServerCertificate, Tls};
 
 /// Connections that the kernel queues; Linux allows no more by default.
@@ -23,12 +31,17 @@ const BACKLOG: u32 = 4_096;
 /// Pause after a failed accept, which usually means that no file descriptor is free.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 
+/// Serves one connection.
+type Serve = Box<dyn Fn(TcpStream, IpAddr, Slot) -> BoxFuture<'static, ()> + Send>;
+
 /// Why a gateway cannot start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum GatewayError {
     /// Its address cannot be used.
-    #[error("cannot listen on {address}: {source}; free the port, or change gateway.http")]
+    #[error(
+        "cannot listen on {address}: {source}; free the port, or change it in gateway.http, gateway.redis or gateway.memcached"
+    )]
     Listen {
         /// The configured address.
         address: SocketAddr,
@@ -43,8 +56,7 @@ pub enum GatewayError {
 /// A gateway that has its port and certificate, but still refuses connections.
 pub struct BoundGateway {
     config: GatewayConfig,
-    socket: TcpSocket,
-    address: SocketAddr,
+    sockets: Vec<(GatewayProtocol, SocketAddr, TcpSocket)>,
     certificate: Option<ServerCertificate>,
 }
 
@@ -63,23 +75,31 @@ pub fn check(config: &GatewayConfig, now: WallTime) -> Result<(), GatewayError> 
 }
 
 impl BoundGateway {
-    /// Binds the HTTP gateway; `None` if it is off. An expired certificate is loaded and reported, because the node is a replica, too.
+    /// Binds the gateways; `None` if all are off. An expired certificate is loaded and reported, because the node is a replica, too.
     ///
     /// # Errors
     /// [`GatewayError`].
     pub fn bind(config: &GatewayConfig) -> Result<Option<Self>, GatewayError> {
-        let Some(address) = config.http else { return Ok(None) };
+        let sockets = config.listeners().map(|(protocol, address)| {
+            let bind = || {
+                let socket =
+                    if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+                socket.set_reuseaddr(true)?;
+                socket.bind(address)?;
+                Ok((protocol, socket.local_addr()?, socket))
+            };
+            bind().map_err(|source| GatewayError::Listen { address, source })
+        });
+        let sockets: Vec<_> = sockets.collect::<Result<_, _>>()?;
+        if sockets.is_empty() {
+            return Ok(None);
+        }
         let certificate = config.tls.as_ref().map(ServerCertificate::load).transpose();
-        let certificate = certificate.map_err(GatewayError::Certificate)?;
-        let bind = || {
-            let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-            socket.set_reuseaddr(true)?;
-            socket.bind(address)?;
-            Ok((socket.local_addr()?, socket))
-        };
-        let (address, socket) =
-            bind().map_err(|source| GatewayError::Listen { address, source })?;
-        Ok(Some(Self { config: config.clone(), socket, address, certificate }))
+        Ok(Some(Self {
+            config: config.clone(),
+            sockets,
+            certificate: certificate.map_err(GatewayError::Certificate)?,
+        }))
     }
 
     /// Starts to serve the node behind `host`.
@@ -87,27 +107,44 @@ impl BoundGateway {
     /// # Errors
     /// [`GatewayError::Listen`] if another process has taken the port in the meantime.
     pub fn serve(self, host: GatewayHost) -> Result<Gateway, GatewayError> {
-        let Self { config, socket, address, certificate } = self;
-        let listener =
-            socket.listen(BACKLOG).map_err(|source| GatewayError::Listen { address, source })?;
+        let Self { config, sockets, certificate } = self;
         let tasks = Tasks::new(host.env().clone());
         let tls = certificate.map(|certificate| {
-            let tls = Arc::new(Tls::new(host.clone(), &certificate, ALPN));
+            let tls = Arc::new(Tls::new(host.clone(), &certificate));
             tasks.spawn_until_stopped("gateway-certificate", tls.clone().watch(certificate));
             tls
         });
-        let scheme = if tls.is_some() { HTTPS_LISTENER } else { HTTP_LISTENER };
-        let status = ListenerStatus { name: scheme.to_owned(), address: address.to_string() };
-        let meter = host.register(HTTP_LISTENER, status);
-        let limit = connection_limit(config.connections_max);
-        let connections =
-            Connections::new(host.env().clone(), meter.clone(), limit, config.idle_timeout);
-        let server = Arc::new(HttpServer::new(host, meter, tls, tasks.clone()));
-        tasks.spawn_until_stopped(
-            "http-accept",
-            accept(listener, connections, server, tasks.clone()),
-        );
-        tracing::info!(url = %format_args!("{scheme}://{address}"), "HTTP gateway open");
+        let limit = connection_limit(config.connections_max, sockets.len());
+        // HTTP opens last: `atoll dev env` takes it as the sign that all are open.
+        for (protocol, address, socket) in sockets.into_iter().rev() {
+            let listener = socket
+                .listen(BACKLOG)
+                .map_err(|source| GatewayError::Listen { address, source })?;
+            let tls = tls.clone().filter(|_| !config.plaintext.contains(&protocol));
+            let (title, plain, secure) = match protocol {
+                GatewayProtocol::Http => ("HTTP", HTTP_LISTENER, HTTPS_LISTENER),
+                GatewayProtocol::Redis => ("Redis", REDIS_LISTENER, REDIS_TLS_LISTENER),
+                GatewayProtocol::Memcached => {
+                    ("memcached", MEMCACHED_LISTENER, MEMCACHED_TLS_LISTENER)
+                }
+            };
+            let scheme = if tls.is_some() { secure } else { plain };
+            let meter = host.register(
+                protocol.name(),
+                ListenerStatus { name: scheme.to_owned(), address: address.to_string() },
+            );
+            // The pools of Redis and memcached clients expect idle connections to stay open.
+            let idle_timeout =
+                if protocol == GatewayProtocol::Http { config.idle_timeout } else { Duration::MAX };
+            let connections =
+                Connections::new(host.env().clone(), meter.clone(), limit, idle_timeout);
+            let serve = server_for(protocol, &config, host.clone(), meter, tls, tasks.clone());
+            tasks.spawn_until_stopped(
+                "gateway-accept",
+                accept(listener, connections, serve, tasks.clone()),
+            );
+            tracing::info!(url = %format_args!("{scheme}://{address}"), "{title} gateway open");
+        }
         Ok(Gateway { tasks })
     }
 }
@@ -119,11 +156,44 @@ impl Gateway {
     }
 }
 
-/// `wanted`, but at most half of the file descriptors: the storage engine must never run out.
-fn connection_limit(wanted: usize) -> usize {
+fn server_for(
+    protocol: GatewayProtocol,
+    config: &GatewayConfig,
+    host: GatewayHost,
+    meter: Arc<GatewayMeter>,
+    tls: Option<Arc<Tls>>,
+    tasks: Tasks,
+) -> Serve {
+    let config = Arc::new(config.clone());
+    match protocol {
+        GatewayProtocol::Http => {
+            let server = Arc::new(HttpServer::new(host, meter, tls, tasks));
+            Box::new(move |tcp, remote, slot| Box::pin(server.clone().serve(tcp, remote, slot)))
+        }
+        GatewayProtocol::Redis => {
+            let backend =
+                Arc::new(Backend::new(host, meter, tls, tasks, config.redis_client.clone()));
+            Box::new(move |tcp, remote, slot| {
+                let redis = Redis::new(slot.id(), config.clone());
+                Box::pin(pipeline::serve(backend.clone(), redis, tcp, remote, slot))
+            })
+        }
+        GatewayProtocol::Memcached => {
+            let backend =
+                Arc::new(Backend::new(host, meter, tls, tasks, config.memcached_client.clone()));
+            Box::new(move |tcp, remote, slot| {
+                let memcached = Memcached::new(config.memcached_database);
+                Box::pin(pipeline::serve(backend.clone(), memcached, tcp, remote, slot))
+            })
+        }
+    }
+}
+
+/// `wanted`, but all listeners together get at most half of the file descriptors: the storage engine must never run out.
+fn connection_limit(wanted: usize, listeners: usize) -> usize {
     let half =
         getrlimit(Resource::Nofile).current.and_then(|files| usize::try_from(files / 2).ok());
-    let limit = half.unwrap_or(usize::MAX).min(wanted);
+    let limit = half.map_or(usize::MAX, |half| half / listeners).min(wanted);
     if limit < wanted {
         tracing::warn!(
             wanted,
@@ -134,17 +204,12 @@ fn connection_limit(wanted: usize) -> usize {
     limit
 }
 
-async fn accept(
-    listener: TcpListener,
-    connections: Arc<Connections>,
-    server: Arc<HttpServer>,
-    tasks: Tasks,
-) {
+async fn accept(listener: TcpListener, connections: Arc<Connections>, serve: Serve, tasks: Tasks) {
     loop {
         match listener.accept().await {
             Ok((stream, remote)) => {
                 if let Some(slot) = connections.admit() {
-                    tasks.spawn("http-connection", server.clone().serve(stream, remote.ip(), slot));
+                    tasks.spawn("gateway-connection", serve(stream, remote.ip(), slot));
                 }
                 // Lets this connection authenticate, and an evicted one close, before the next one is accepted.
                 tokio::task::yield_now().await;

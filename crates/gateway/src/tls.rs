@@ -22,10 +22,16 @@ use rustls::server::NoClientAuth;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 
 /// Time between two checks of the files, as for the node's own certificate.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// TCP or TLS, as one type, so that each protocol is compiled once.
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// A loaded server certificate.
 #[derive(Clone)]
@@ -38,10 +44,9 @@ pub(crate) struct ServerCertificate {
     not_after: WallTime,
 }
 
-/// The current TLS configuration of a listener.
+/// The current TLS configuration of all listeners.
 pub(crate) struct Tls {
     host: GatewayHost,
-    protocols: &'static [&'static [u8]],
     config: RwLock<Arc<ServerConfig>>,
 }
 
@@ -89,18 +94,16 @@ impl ServerCertificate {
 }
 
 impl Tls {
-    /// TLS that offers `protocols` by ALPN.
-    pub(crate) fn new(
-        host: GatewayHost,
-        certificate: &ServerCertificate,
-        protocols: &'static [&'static [u8]],
-    ) -> Self {
-        let config = RwLock::new(configure(certificate, host.peer_verifier(), protocols));
-        Self { host, protocols, config }
+    pub(crate) fn new(host: GatewayHost, certificate: &ServerCertificate) -> Self {
+        let config = RwLock::new(configure(certificate, host.peer_verifier()));
+        Self { host, config }
     }
 
-    pub(crate) fn acceptor(&self) -> TlsAcceptor {
-        self.config.read().clone().into()
+    /// An acceptor that offers `protocols` by ALPN.
+    pub(crate) fn acceptor(&self, protocols: &[&[u8]]) -> TlsAcceptor {
+        let mut config = ServerConfig::clone(&self.config.read());
+        config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
+        Arc::new(config).into()
     }
 
     /// Follows changes of the certificate files, and of the roots that the node trusts. Never returns.
@@ -124,7 +127,7 @@ impl Tls {
             let current = self.host.peer_verifier();
             if verifier.as_ref().zip(current.as_ref()).is_none_or(|(a, b)| !Arc::ptr_eq(a, b)) {
                 verifier = current;
-                *self.config.write() = configure(&certificate, verifier.clone(), self.protocols);
+                *self.config.write() = configure(&certificate, verifier.clone());
             }
             // A single failure may have fallen between the writes of the two files.
             self.host
@@ -139,21 +142,16 @@ fn stamp_of(files: &GatewayTls) -> Stamp {
     Stamp::from_iter([files.certificate.as_path(), &files.key])
 }
 
-fn configure(
-    certificate: &ServerCertificate,
-    verifier: Option<PeerVerifier>,
-    protocols: &[&[u8]],
-) -> Arc<ServerConfig> {
+fn configure(certificate: &ServerCertificate, verifier: Option<PeerVerifier>) -> Arc<ServerConfig> {
     let verifier: PeerVerifier = match verifier {
         Some(verifier) => Arc::new(Optional(verifier)),
         None => Arc::new(NoClientAuth),
     };
-    let mut config = ServerConfig::builder_with_provider(crypto_provider())
+    let config = ServerConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .expect("the provider has TLS 1.3 suites")
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(certificate.key.clone())));
-    config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
     Arc::new(config)
 }
 

@@ -35,7 +35,7 @@ mod error;
 mod tests;
 
 pub use error::Error;
-pub use export::{AtomicFile, ExportFormat, Exporter};
+pub use export::{AtomicFile, ExportFormat, Exporter, readable};
 pub use input::{Input, Lasting};
 pub use ledger::{Counts, Skip};
 pub use options::{Charset, Extra, FieldEncoding, Format, Header, Limits, Options, ValueField};

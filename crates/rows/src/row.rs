@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+use atoll_protocol::record::ValueType;
 use bytes::{Bytes, BytesMut};
 
 /// Size of an arena chunk: several hundred typical rows share one allocation.
@@ -25,6 +26,8 @@ pub struct Row {
 pub struct More {
     /// When the first value expires.
     pub expires_at: Option<SystemTime>,
+    /// Its type.
+    pub value_type: ValueType,
     /// Values that were written concurrently with the first.
     pub siblings: Vec<ExpiringValue>,
 }
@@ -34,6 +37,8 @@ pub struct More {
 pub struct ExpiringValue {
     /// The value.
     pub value: Bytes,
+    /// Its type.
+    pub value_type: ValueType,
     /// When it expires.
     pub expires_at: Option<SystemTime>,
 }
@@ -51,9 +56,15 @@ impl Row {
         first: ExpiringValue,
         siblings: Vec<ExpiringValue>,
     ) -> Self {
-        let ExpiringValue { value, expires_at } = first;
-        let has_more = expires_at.is_some() || !siblings.is_empty();
-        Self { line, key, value, more: has_more.then(|| Box::new(More { expires_at, siblings })) }
+        let ExpiringValue { value, value_type, expires_at } = first;
+        let has_more =
+            expires_at.is_some() || !siblings.is_empty() || value_type != ValueType::PLAIN;
+        Self {
+            line,
+            key,
+            value,
+            more: has_more.then(|| Box::new(More { expires_at, value_type, siblings })),
+        }
     }
 
     /// The values after the first.
@@ -61,11 +72,16 @@ impl Row {
         self.more.as_ref().map_or(&[], |more| &more.siblings)
     }
 
+    /// The first value.
+    pub fn first(&self) -> ExpiringValue {
+        let (value_type, expires_at) =
+            self.more.as_ref().map(|more| (more.value_type, more.expires_at)).unwrap_or_default();
+        ExpiringValue { value: self.value.clone(), value_type, expires_at }
+    }
+
     /// All values.
     pub fn values(&self) -> impl Iterator<Item = ExpiringValue> {
-        let expires_at = self.more.as_ref().and_then(|more| more.expires_at);
-        let first = ExpiringValue { value: self.value.clone(), expires_at };
-        std::iter::once(first).chain(self.siblings().iter().cloned())
+        std::iter::once(self.first()).chain(self.siblings().iter().cloned())
     }
 
     /// Total bytes of the key and all values.

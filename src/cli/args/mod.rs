@@ -10,7 +10,7 @@ use clap::{ColorChoice, Parser, Subcommand};
 
 use super::{
     backup, cert, config, data, demo, dev, explain, fault, hints, keyspace, load, manual, node,
-    password, repair, ring, scale, sim, status, storage, tombstones, topology,
+    password, redis, repair, ring, scale, sim, status, storage, tombstones, topology,
 };
 
 /// Exit codes, for the end of the help.
@@ -66,8 +66,10 @@ pub(super) enum Command {
     Explain(explain::ExplainArgs),
     /// Create, show, alter and drop keyspaces, and manage access to them
     Keyspace(keyspace::KeyspaceArgs),
-    /// Create, list and revoke passwords for the HTTP API
+    /// Create, list and revoke passwords for HTTP, Redis and memcached clients
     Password(password::PasswordArgs),
+    /// Create, list and import databases for Redis and memcached clients
+    Redis(redis::RedisArgs),
     /// List, replay and drop hints (writes that a node missed while unreachable). Hints are replayed automatically
     Hints(hints::HintsArgs),
     /// Show, start and pause anti-entropy repair, which compares replicas. It runs automatically

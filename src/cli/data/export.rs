@@ -66,7 +66,15 @@ pub(in crate::cli) async fn export(args: ExportArgs, console: &mut Console) -> R
     let name = which.keyspace.keyspace.clone();
     let prefix = which.prefix.clone().filter(|_| after.is_none());
     let client = connect_for(&how, &name).await?;
-    let scan = which.into_scan(&client.keyspace(name.as_str()));
+    let scan = which.into_scan(&client.keyspace(name.as_str())).with_types();
+    let is_database = client
+        .databases()
+        .await
+        .map_err(Error::read)?
+        .iter()
+        .any(|report| report.keyspace.name == name);
+    // Redis clients see the newest sibling, so a load must write it last.
+    let exporter = if is_database { exporter.keeping_order() } else { exporter };
     let mut export = Export { scan, exporter, cursor: after };
     let result = match file.as_deref().filter(|path| path.as_os_str() != "-") {
         Some(path) => export.write_file(path).await,
@@ -152,7 +160,8 @@ impl Export {
 
 /// All values of a key.
 fn values(item: &Item) -> Result<Vec<ExpiringValue>, Error> {
-    let values = item.versions().values();
+    let mut values = item.versions().values().to_vec();
+    values.sort_by_key(|value| (value.written_at(), value.dot()));
     if values.iter().map(|value| value.bytes().len() as u64).sum::<u64>() < item.value_bytes() {
         let what = format!("the siblings of `{}` are too long for one answer", brief(item.key()));
         return Err(Error::usage(
@@ -160,8 +169,11 @@ fn values(item: &Item) -> Result<Vec<ExpiringValue>, Error> {
             "merge them with `atoll get` and `atoll put --context`, and export again",
         ));
     }
-    let convert =
-        |of: &Value| ExpiringValue { value: of.bytes().clone(), expires_at: of.expires_at() };
+    let convert = |of: &Value| ExpiringValue {
+        value: of.bytes().clone(),
+        value_type: of.value_type(),
+        expires_at: of.expires_at(),
+    };
     Ok(values.iter().map(convert).collect())
 }
 

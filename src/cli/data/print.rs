@@ -8,6 +8,7 @@
 use atoll_client::{Context, Deleted, Value, Version, Versions, Written};
 use atoll_protocol::ids::Name;
 use atoll_protocol::limits::{SIBLINGS_MAX, SIBLINGS_WARN};
+use atoll_rows::readable;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
@@ -82,6 +83,8 @@ pub(super) struct ItemJson<'a> {
 /// One value of a get as JSON.
 #[derive(Serialize)]
 struct ValueJson {
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    collection: Option<&'static str>,
     #[serde(flatten)]
     value: ValueText,
     bytes: usize,
@@ -285,7 +288,13 @@ pub(super) fn items_table<'a>(
         for value in versions.values() {
             let expires = value.expires_at().map_or_else(|| NOTHING.to_owned(), moment);
             let bytes = value.bytes().len().to_string();
-            table.row([brief(key), brief(value.bytes()), bytes, expires]);
+            let label = collection_name(value).map(|name| format!("{name} ")).unwrap_or_default();
+            table.row([
+                brief(key),
+                label + &brief(&readable(value.value_type(), value.bytes())),
+                bytes,
+                expires,
+            ]);
         }
     }
     table.render(0)
@@ -337,13 +346,18 @@ fn key_text(key: &[u8]) -> KeyText {
     }
 }
 
+fn collection_name(value: &Value) -> Option<&'static str> {
+    value.value_type().is_collection().then(|| value.value_type().name())
+}
+
 fn value_json(value: &Value) -> ValueJson {
-    let text = match std::str::from_utf8(value.bytes()) {
+    let text = match std::str::from_utf8(&readable(value.value_type(), value.bytes())) {
         Ok(text) => ValueText::Value(text.to_owned()),
         Err(_) => ValueText::ValueBase64(STANDARD.encode(value.bytes())),
     };
     ValueJson {
         value: text,
+        collection: collection_name(value),
         bytes: value.bytes().len(),
         written_at: moment(value.written_at()),
         expires_at: value.expires_at().map(moment),

@@ -108,7 +108,7 @@ pub(in crate::cli) async fn scan(args: ScanArgs, console: &mut Console) -> Resul
     let client = connect_for(&how, &which.keyspace.keyspace).await?;
     let name = which.keyspace.keyspace.clone();
     let prefix = which.prefix.clone().unwrap_or_default().to_string_lossy().into_owned();
-    let mut scan = which.into_scan(&client.keyspace(name.as_str()));
+    let mut scan = which.into_scan(&client.keyspace(name.as_str())).with_types();
     if shown != Shown::Values {
         scan = scan.keys_only();
     }

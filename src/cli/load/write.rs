@@ -189,7 +189,7 @@ impl Loader<'_> {
 
     /// Writes one row after `context`, or after what a get sees.
     async fn write(&self, placed: Placed, context: Option<Context>) -> Ended {
-        let (key, value) = (&placed.row.key, &placed.row.value);
+        let key = &placed.row.key;
         let (mut context, mut attempt, mut outcome) = (context, 1, Outcome::Known);
         let mut may_have_more = false;
         let result = loop {
@@ -200,16 +200,24 @@ impl Loader<'_> {
                         Some(level) => get.level(level),
                         None => get,
                     };
-                    get.await.map(|found| {
+                    let found = match get.clone().await {
+                        Err(error) if error.is_typed_value() => get.with_types().await,
+                        found => found,
+                    };
+                    found.map(|found| {
                         context = Some(found.context().clone());
                         may_have_more = found.may_have_more();
                         None
                     })
                 }
                 Some(context) => {
-                    let expires_at = placed.row.more.as_ref().and_then(|more| more.expires_at);
-                    let put = self.keyspace.put(key, value.clone()).after(context);
-                    self.put(put, expires_at).await.map(Some)
+                    let first = placed.row.first();
+                    let put = self
+                        .keyspace
+                        .put(key, first.value)
+                        .value_type(first.value_type)
+                        .after(context);
+                    self.put(put, first.expires_at).await.map(Some)
                 }
             };
             match tried {
@@ -257,7 +265,10 @@ impl Loader<'_> {
             outcome = Outcome::Unknown;
             let mut attempt = 1;
             written = loop {
-                let put = self.keyspace.put(&row.key, sibling.value.clone());
+                let put = self
+                    .keyspace
+                    .put(&row.key, sibling.value.clone())
+                    .value_type(sibling.value_type);
                 match self.put(put, sibling.expires_at).await {
                     Ok(written) => break written,
                     Err(error) => {

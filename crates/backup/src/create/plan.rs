@@ -35,6 +35,7 @@ pub(super) async fn describe(
         catalogs.push(cluster.catalog(Some(keyspace.clone())).await?);
     }
     let (mut keyspaces, mut warnings) = (Vec::new(), Vec::new());
+    let databases = cluster.databases().await?;
     for catalog in catalogs {
         for KeyspaceReport { definition, grants, .. } in catalog.keyspaces {
             let name = &definition.name;
@@ -54,7 +55,9 @@ pub(super) async fn describe(
             if catalog.hides_grants {
                 warnings.push(format!("this certificate may not see the grants of keyspace `{name}`; after a restore it is closed to all clients"));
             }
-            keyspaces.push(KeyspaceBackup { definition, grants, segments: Vec::new() });
+            let database =
+                databases.iter().copied().find(|database| database.keyspace == definition.id);
+            keyspaces.push(KeyspaceBackup { definition, grants, database, segments: Vec::new() });
         }
     }
     if keyspaces.is_empty() {

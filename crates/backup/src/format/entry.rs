@@ -1,17 +1,21 @@
 //! The content of data objects: entries ordered by token and then by key. Numbers are little-endian.
 //!
 //! ```text
-//! every entry      u16 key length, key, u8 state (0 removed, 1 deleted, 2 live)
+//! every entry      u16 key length, key, u8 state (0 removed, 1 deleted, 2 live, 3 live with tagged values)
 //! in a key list    u64 record digest, u64 size of key and values
 //! with values      u32 count; for each: u64 expiry time in microseconds (all bits set: none), u32 length, bytes
 //! ```
 
+use atoll_protocol::record::ValueType;
 use atoll_protocol::time::WallTime;
 use bytes::{Buf, BufMut, Bytes};
 
 use crate::cluster::{Record, Value, Values, size_of};
 
 const NO_EXPIRY: u64 = u64::MAX;
+
+/// The state of a live key whose values begin with their type and flags.
+const TAGGED: u8 = 3;
 
 /// The two copies of a run's entries. An incremental backup reads only the first, and a restore only the second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,13 +60,16 @@ impl Entry {
     pub(crate) fn encode(&self, part: Part, out: &mut Vec<u8>) {
         out.put_uint_le(self.key.len() as u64, 2);
         out.put_slice(&self.key);
-        out.put_u8(self.state as u8);
+        let is_tagged = part == Part::Values
+            && self.values.iter().any(|value| value.value_type != ValueType::PLAIN);
+        out.put_u8(if is_tagged { TAGGED } else { self.state as u8 });
         if part == Part::Keys {
             out.put_u64_le(self.digest);
             return out.put_u64_le(self.size);
         }
         out.put_uint_le(self.values.len() as u64, 4);
-        for Value { bytes, expires_at } in &self.values {
+        for Value { bytes, value_type, expires_at } in &self.values {
+            let bytes = if is_tagged { &value_type.tagged(bytes) } else { bytes };
             out.put_u64_le(expires_at.map_or(NO_EXPIRY, WallTime::as_micros));
             out.put_uint_le(bytes.len() as u64, 4);
             out.put_slice(bytes);
@@ -72,8 +79,9 @@ impl Entry {
     /// Takes the first entry off `input`; `None` if it is malformed.
     pub(crate) fn decode(part: Part, input: &mut Bytes) -> Option<Self> {
         let key = take(input, 2)?;
-        let state = *[State::Removed, State::Deleted, State::Live]
-            .get(usize::from(input.try_get_u8().ok()?))?;
+        let number = input.try_get_u8().ok()?;
+        let state =
+            *[State::Removed, State::Deleted, State::Live, State::Live].get(usize::from(number))?;
         let mut values = Values::new();
         if part == Part::Keys {
             let (digest, size) = (input.try_get_u64_le().ok()?, input.try_get_u64_le().ok()?);
@@ -83,7 +91,13 @@ impl Entry {
             let expires_at = Some(input.try_get_u64_le().ok()?)
                 .filter(|at| *at != NO_EXPIRY)
                 .map(WallTime::from_micros);
-            values.push(Value { bytes: take(input, 4)?, expires_at });
+            let bytes = take(input, 4)?;
+            let (value_type, bytes) = if number == TAGGED {
+                ValueType::untag(&bytes)?
+            } else {
+                (ValueType::PLAIN, bytes)
+            };
+            values.push(Value { bytes, value_type, expires_at });
         }
         Some(Self { size: size_of(&key, &values), key, state, digest: 0, values })
     }

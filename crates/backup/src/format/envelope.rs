@@ -3,7 +3,7 @@
 //! ```text
 //! size field
 //!    7 magic      "ATOLLBK"
-//!    1 version    1
+//!    1 version    1; 2 for the manifest of a backup with Redis databases
 //!    1 cipher     0: none, 1: AES-256-GCM
 //!    8 key ID     only with a cipher
 //!   32 salt       only with a cipher
@@ -22,7 +22,11 @@ use super::key::{KEY_BYTES, Key, random};
 use crate::error::{Error, ErrorKind};
 
 const MAGIC: &[u8] = b"ATOLLBK";
-const VERSION: u8 = 1;
+pub(crate) const VERSION: u8 = 1;
+
+/// Earlier releases would restore such a backup without its database numbers.
+pub(crate) const VERSION_WITH_DATABASES: u8 = 2;
+
 const PLAIN: u8 = 0;
 const ENCRYPTED: u8 = 1;
 
@@ -36,7 +40,12 @@ const CONTENT_BYTES_MAX: usize = 1 << 30;
 const OVERHEAD_BYTES: usize = 96;
 
 /// The bytes of the object `name` with this content.
-pub(crate) fn seal(key: Option<&Key>, name: &str, content: &[u8]) -> Result<Bytes, Error> {
+pub(crate) fn seal(
+    version: u8,
+    key: Option<&Key>,
+    name: &str,
+    content: &[u8],
+) -> Result<Bytes, Error> {
     let failed = |reason: &dyn std::fmt::Display| {
         Error::invalid(
             format!("cannot encode object {name}: {reason}"),
@@ -49,7 +58,7 @@ pub(crate) fn seal(key: Option<&Key>, name: &str, content: &[u8]) -> Result<Byte
     let mut body = zstd::bulk::compress(content, LEVEL).map_err(|error| failed(&error))?;
     let mut object = Vec::with_capacity(body.len() + OVERHEAD_BYTES);
     object.extend(MAGIC);
-    object.extend([VERSION, key.map_or(PLAIN, |_| ENCRYPTED)]);
+    object.extend([version, key.map_or(PLAIN, |_| ENCRYPTED)]);
     if let Some(key) = key {
         let salt = random();
         object.extend(key.id().to_be_bytes());
@@ -73,13 +82,15 @@ pub(crate) fn open(key: Option<&Key>, name: &str, object: &[u8]) -> Result<Bytes
         Err(Error::new(ErrorKind::Denied, format!("object {name} {cause}"), fix))
     };
     let content = match (version, cipher, key) {
-        (VERSION, PLAIN, None) => decompress(body),
-        (VERSION, ENCRYPTED, Some(key)) => decompress(&decrypt(key, name, body)?),
-        (VERSION, ENCRYPTED, None) => {
+        (VERSION | VERSION_WITH_DATABASES, PLAIN, None) => decompress(body),
+        (VERSION | VERSION_WITH_DATABASES, ENCRYPTED, Some(key)) => {
+            decompress(&decrypt(key, name, body)?)
+        }
+        (VERSION | VERSION_WITH_DATABASES, ENCRYPTED, None) => {
             return denied("is encrypted", "give the repository's key with --key-file");
         }
         // Anyone with write access to the store could have made it.
-        (VERSION, PLAIN, Some(_)) => {
+        (VERSION | VERSION_WITH_DATABASES, PLAIN, Some(_)) => {
             return denied(
                 "is not encrypted, but a key was given",
                 "if the repository was created without encryption, use --no-encryption",
@@ -151,7 +162,7 @@ mod tests {
     #[test]
     fn every_flipped_byte_and_every_truncation_is_damage() {
         for key in [None, Key::parse(&Key::generate())] {
-            let object = seal(key.as_ref(), "a", b"content").unwrap();
+            let object = seal(VERSION, key.as_ref(), "a", b"content").unwrap();
             assert_eq!(open(key.as_ref(), "a", &object).unwrap(), "content");
             assert_eq!(object.windows(7).any(|bytes| bytes == b"content"), key.is_none());
             for at in 0..object.len() {
@@ -171,7 +182,7 @@ mod tests {
     #[test]
     fn a_correct_checksum_does_not_make_a_forgery_readable() {
         let [key, other] = [(); 2].map(|()| Key::parse(&Key::generate()));
-        let object = seal(key.as_ref(), "a", b"content").unwrap();
+        let object = seal(VERSION, key.as_ref(), "a", b"content").unwrap();
         let refusal = |key: &Option<Key>, name, object: &[u8]| {
             let rest = &object[..object.len() - 16];
             open(key.as_ref(), name, &[rest, &checksum(name, rest)].concat()).unwrap_err().cause
@@ -179,7 +190,10 @@ mod tests {
         assert!(refusal(&key, "b", &object).contains("authentication"));
         assert!(refusal(&other, "a", &object).contains("wrong key"));
         assert!(refusal(&None, "a", &object).contains("is encrypted"));
-        assert!(refusal(&key, "a", &seal(None, "a", b"forged").unwrap()).contains("not encrypted"));
-        assert!(refusal(&key, "a", &[MAGIC, &[2], &object[8..]].concat()).contains("format 2"));
+        assert!(
+            refusal(&key, "a", &seal(VERSION, None, "a", b"forged").unwrap())
+                .contains("not encrypted")
+        );
+        assert!(refusal(&key, "a", &[MAGIC, &[3], &object[8..]].concat()).contains("format 3"));
     }
 }

@@ -6,7 +6,7 @@ use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::scan::Segment;
 use atoll_protocol::time::WallTime;
-use atoll_protocol::topology::{Right, StoredPassword};
+use atoll_protocol::topology::{Database, Right, StoredPassword};
 use serde::{Deserialize, Serialize};
 
 use super::entry::{Entry, State};
@@ -43,6 +43,9 @@ pub struct KeyspaceBackup {
     pub definition: Keyspace,
     /// `None` if it is open to all clients.
     pub grants: Option<BTreeMap<Name, Right>>,
+    /// Its Redis database number and modes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub database: Option<Database>,
     /// They cover all tokens, in order.
     pub(crate) segments: Vec<SegmentBackup>,
 }

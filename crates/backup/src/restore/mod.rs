@@ -175,6 +175,7 @@ impl Job<'_> {
         for target in targets {
             report.keyspaces.push(self.fill(target).await?);
             report.warnings.extend(target.changed_factors());
+            report.warnings.extend(self.number(target).await?);
         }
         if report.keyspaces.iter().all(|counts| counts.keys == 0) {
             report.warnings.push("no key was restored; check --prefix, and the number of keys in `atoll backup list`".to_owned());

@@ -2,19 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use atoll_protocol::change::{RestoreMarker, RestoreStep, RestoredKeyspace};
+use atoll_protocol::change::{Change, RestoreMarker, RestoreStep, RestoredKeyspace};
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::{Conflict, DEFAULT_KEYSPACE_ID, DEFAULT_KEYSPACE_NAME, Keyspace};
 use atoll_protocol::limits::NAME_BYTES_MAX;
 use atoll_protocol::scan::Segment;
 use atoll_protocol::token::Grouping;
-use atoll_protocol::topology::Right;
-use atoll_protocol::wire::{Catalog, KeyspaceReport, KeyspaceRequest, RecordDetail, Request};
+use atoll_protocol::topology::{Database, DatabaseEdit, Right};
+use atoll_protocol::wire::{
+    Catalog, Failure, KeyspaceReport, KeyspaceRequest, RecordDetail, Request,
+};
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Job;
-use crate::cluster::Reader;
+use crate::cluster::{Reader, SendError};
 use crate::error::{Error, ErrorKind};
 use crate::format::KeyspaceBackup;
 
@@ -30,6 +32,28 @@ pub(super) struct Target<'a> {
 }
 
 impl Job<'_> {
+    /// Gives `target` its Redis database number, which serves no client before it is published. Returns why not, if it had one.
+    pub(super) async fn number(&self, target: &Target<'_>) -> Result<Option<String>, Error> {
+        let Some(database) = target.backup.database else { return Ok(None) };
+        let (name, number) = (&target.name, database.number);
+        let change = Change::Database(DatabaseEdit::Set(Database {
+            keyspace: target.keyspace.id,
+            ..database
+        }));
+        let reason = match *name == target.backup.definition.name {
+            false => "it is restored under another name".to_owned(),
+            true => match self.cluster.send(Request::Change(change), Bytes::new()).await {
+                Err(SendError::Failed(Failure::Invalid(refusal))) => refusal.to_string(),
+                result => return Ok(result.map(|_| None)?),
+            },
+        };
+        Ok(Some(format!(
+            "keyspace `{name}` did not get Redis database number {number} ({reason}); to serve it: atoll redis create NUMBER {name} --across-keys {} --if-absent {}",
+            database.modes.across_keys.name(),
+            database.modes.if_absent.name()
+        )))
+    }
+
     /// Checks that the final name is free, or is that of an empty `default`.
     pub(super) async fn check_unused(
         &self,

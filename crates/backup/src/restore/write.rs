@@ -11,6 +11,7 @@ use atoll_protocol::record::PIECE_BYTES_MAX;
 use atoll_protocol::scan::Segment;
 use atoll_protocol::wire::{
     Failure, GetRequest, Invalid, PutBody, PutRequest, QuorumKind, RecordDetail, Reply, Request,
+    TypedRead,
 };
 use bytes::Bytes;
 use futures_util::stream::{self, FuturesUnordered, StreamExt, TryStreamExt};
@@ -131,8 +132,8 @@ impl Job<'_> {
             level: self.cluster.level,
             at_least: None,
         };
-        let (Reply::Get { context, .. }, _) =
-            self.cluster.send(Request::Get(get), Bytes::new()).await?
+        let (Reply::Get { context, .. }, ..) =
+            self.cluster.read(get, Request::Get, TypedRead::Get).await?
         else {
             return Err(Error::bad_reply());
         };
@@ -152,7 +153,7 @@ impl Job<'_> {
                 key: entry.key.clone(),
                 level: self.cluster.level,
                 context: context.take(),
-                body: value.expires_at.map_or(PutBody::Value, PutBody::ValueUntil),
+                body: PutBody::value(value.value_type, value.expires_at),
                 ttl: None,
                 quorum: QuorumKind::Strict,
                 at_least: None,

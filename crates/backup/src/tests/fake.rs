@@ -135,6 +135,9 @@ impl Transport for Fake {
             Request::Catalog { .. } => {
                 return Box::pin(async { Ok((Reply::Catalog(self.catalog()), Bytes::new())) });
             }
+            Request::Features => {
+                return Box::pin(async { Ok((Reply::Features(Default::default()), Bytes::new())) });
+            }
             Request::Records(request) => {
                 return Box::pin(async { Ok(self.records(request.selection)) });
             }

@@ -15,7 +15,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tower_service::Service;
@@ -24,10 +24,10 @@ use super::corked::Corked;
 use super::router::{Peer, router};
 use crate::connections::Slot;
 use crate::login::Caller;
-use crate::tls::Tls;
+use crate::tls::{Stream, Tls};
 
 /// The protocols to offer in a TLS handshake, the preferred one first.
-pub(crate) const ALPN: &[&[u8]] = &[b"h2", b"http/1.1"];
+const ALPN: &[&[u8]] = &[b"h2", b"http/1.1"];
 
 /// The request line and all headers: a percent-encoded key of 3 KiB, a session of 8 KiB, a context, and those of proxies.
 const HEADER_BYTES_MAX: u16 = 32 << 10;
@@ -56,11 +56,6 @@ enum Version {
     Http1,
     Http2,
 }
-
-/// TCP or TLS, as one type, so that hyper is compiled once.
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 impl HttpServer {
     pub(crate) fn new(
@@ -115,7 +110,8 @@ impl HttpServer {
         if first.iter().all(u8::is_ascii_uppercase) {
             return tcp.write_all(USE_TLS).await;
         }
-        let mut stream = self.unless_closing(slot, Box::pin(tls.acceptor().accept(tcp))).await?;
+        let mut stream =
+            self.unless_closing(slot, Box::pin(tls.acceptor(ALPN).accept(tcp))).await?;
         let (_, session) = stream.get_ref();
         let version =
             if session.alpn_protocol() == Some(b"h2") { Version::Http2 } else { Version::Http1 };

@@ -20,4 +20,4 @@ mod reply;
 mod problem;
 mod json;
 
-pub(crate) use connection::{ALPN, HttpServer};
+pub(crate) use connection::HttpServer;

@@ -6,10 +6,12 @@ use crate::row::ExpiringValue;
 
 mod file;
 mod row;
+mod typed;
 
 pub use file::AtomicFile;
 use row::ExportedRow;
 pub(crate) use row::{REST, Rest};
+pub use typed::readable;
 
 /// An output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +28,7 @@ pub enum ExportFormat {
 #[derive(Debug)]
 pub struct Exporter {
     format: ExportFormat,
+    sorts_siblings: bool,
     rows: u64,
     formulas: u64,
 }
@@ -33,7 +36,13 @@ pub struct Exporter {
 impl Exporter {
     /// An exporter that has written nothing.
     pub fn new(format: ExportFormat) -> Self {
-        Self { format, rows: 0, formulas: 0 }
+        Self { format, sorts_siblings: true, rows: 0, formulas: 0 }
+    }
+
+    /// Writes siblings in the given order instead of sorting them.
+    #[must_use]
+    pub fn keeping_order(self) -> Self {
+        Self { sorts_siblings: false, ..self }
     }
 
     /// What a file starts with.
@@ -49,9 +58,12 @@ impl Exporter {
         &mut self,
         out: &mut dyn Write,
         key: &[u8],
-        values: Vec<ExpiringValue>,
+        mut values: Vec<ExpiringValue>,
     ) -> io::Result<()> {
-        let Some(mut row) = ExportedRow::of(key, values) else { return Ok(()) };
+        if self.sorts_siblings {
+            values.sort();
+        }
+        let Some(mut row) = ExportedRow::of(key, &values) else { return Ok(()) };
         self.rows += 1;
         if self.format == ExportFormat::Jsonl {
             serde_json::to_writer(&mut *out, &row)?;

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
+use super::typed::{self, flags_of, readable};
 use crate::row::{ExpiringValue, Row};
 
 /// The name of the member or column.
@@ -30,6 +31,12 @@ pub(crate) struct Rest {
     /// The value, if it is no text.
     #[serde(skip_serializing_if = "Option::is_none")]
     value_base64: Option<String>,
+    /// The kind of collection, if the value is one.
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    type_name: Option<String>,
+    /// The memcached flags of a string.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    flags: Option<u32>,
     /// When the value expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<String>,
@@ -45,6 +52,8 @@ pub(crate) struct Rest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct Sibling {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    flags: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -82,19 +91,28 @@ impl ExportedRow {
     }
 
     /// The row of a key; `None` if it has no value.
-    pub(crate) fn of(key: &[u8], mut values: Vec<ExpiringValue>) -> Option<Self> {
-        values.sort();
+    pub(crate) fn of(key: &[u8], values: &[ExpiringValue]) -> Option<Self> {
         let (first, others) = values.split_first()?;
         let (key, key_base64) = text(key);
-        let (value, value_base64) = text(&first.value);
+        let (value, value_base64) = text(&readable(first.value_type, &first.value));
         let sibling = |value: &ExpiringValue| {
-            let expires_at = value.expires_at.map(timestamp);
+            let (flags, expires_at) = (flags_of(value.value_type), value.expires_at.map(timestamp));
             let (value, value_base64) = text(&value.value);
-            Sibling { value, value_base64, expires_at }
+            Sibling { flags, value, value_base64, expires_at }
         };
         let siblings = others.iter().map(sibling).collect();
         let expires_at = first.expires_at.map(timestamp);
-        let rest = Rest { key_base64, value_base64, expires_at, siblings, escaped: Vec::new() };
+        let type_name =
+            first.value_type.is_collection().then(|| first.value_type.name().to_owned());
+        let rest = Rest {
+            key_base64,
+            value_base64,
+            type_name,
+            flags: flags_of(first.value_type),
+            expires_at,
+            siblings,
+            escaped: Vec::new(),
+        };
         let rest = Some(rest).filter(|rest| *rest != Rest::default());
         Some(Self { key: key.unwrap_or_default(), value: value.unwrap_or_default(), rest })
     }
@@ -120,7 +138,8 @@ impl Rest {
     /// # Errors
     /// What is wrong with it.
     pub(crate) fn restore(self, row: Row) -> Result<Row, String> {
-        let Self { key_base64, value_base64, expires_at, siblings, escaped } = self;
+        let Self { key_base64, value_base64, type_name, flags, expires_at, siblings, escaped } =
+            self;
         // A spreadsheet may have removed the apostrophe already.
         let unescape = |cell, text: Bytes| {
             text.slice(usize::from(escaped.contains(&cell) && text.starts_with(b"'"))..)
@@ -128,13 +147,15 @@ impl Rest {
         let (key, value) = (unescape(Cell::Key, row.key), unescape(Cell::Value, row.value));
         let key = key_base64.map_or(Ok(key), |text| bytes(&text))?;
         let value = value_base64.map_or(Ok(value), |text| bytes(&text))?;
-        let first = ExpiringValue { value, expires_at: moment(expires_at)? };
+        let (value_type, value) = typed::parse(type_name.as_deref(), flags, value)?;
+        let first = ExpiringValue { value, value_type, expires_at: moment(expires_at)? };
         let sibling = |of: Sibling| {
             let value = match of.value_base64 {
                 Some(text) => bytes(&text)?,
                 None => of.value.unwrap_or_default().into(),
             };
-            Ok(ExpiringValue { value, expires_at: moment(of.expires_at)? })
+            let (value_type, value) = typed::parse(None, of.flags, value)?;
+            Ok(ExpiringValue { value, value_type, expires_at: moment(of.expires_at)? })
         };
         Ok(Row::new(
             row.line,

@@ -225,7 +225,12 @@ fn report(key: &[u8], entry: &Entry, ledger: &mut Ledger<'_>) -> Result<(), Stop
                 .expires_at
                 .map(|at| UNIX_EPOCH + Duration::from_millis(at.try_into().unwrap_or(0)));
             let expiring = |row: Row| {
-                Row::new(line, row.key, ExpiringValue { value: row.value, expires_at }, Vec::new())
+                Row::new(
+                    line,
+                    row.key,
+                    ExpiringValue { value_type: Default::default(), value: row.value, expires_at },
+                    Vec::new(),
+                )
             };
             let row = ledger.row(line, key, value).map(expiring);
             ledger.record(line, row, || {

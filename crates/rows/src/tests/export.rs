@@ -19,6 +19,7 @@ type Record = (Bytes, Vec<ExpiringValue>);
 
 fn value(bytes: impl Into<Bytes>, micros: Option<u64>) -> ExpiringValue {
     ExpiringValue {
+        value_type: Default::default(),
         value: bytes.into(),
         expires_at: micros.map(|it| UNIX_EPOCH + Duration::from_micros(it)),
     }

@@ -1,0 +1,92 @@
+//! What all connections of one listener share.
+
+use std::sync::Arc;
+
+use atoll_node::request::service::RedisService;
+use atoll_node::runtime::tasks::Tasks;
+use atoll_node::server::node::GatewayHost;
+use atoll_node::telemetry::protocols::GatewayMeter;
+use atoll_protocol::ids::Name;
+use atoll_protocol::redis::Reply;
+use atoll_protocol::wire::Failure;
+use bytes::Bytes;
+
+use crate::login::Logins;
+use crate::memory::Budget;
+use crate::tls::Tls;
+
+/// The memory for commands and replies, or an eighth of the node's limit.
+const BUFFER_BYTES: usize = 256 << 20;
+
+/// The memory of an operation in flight beside its arguments, including a short reply.
+pub(super) const OPERATION_BYTES: usize = 512;
+
+pub(crate) struct Backend {
+    pub(crate) host: GatewayHost,
+    pub(crate) service: RedisService,
+    pub(crate) logins: Logins,
+    /// The client name of connections without credentials.
+    pub(super) anonymous: Option<Name>,
+    pub(super) meter: Arc<GatewayMeter>,
+    pub(super) tls: Option<Arc<Tls>>,
+    pub(super) tasks: Tasks,
+    pub(super) budget: Arc<Budget>,
+}
+
+impl Backend {
+    pub(crate) fn new(
+        host: GatewayHost,
+        meter: Arc<GatewayMeter>,
+        tls: Option<Arc<Tls>>,
+        tasks: Tasks,
+        anonymous: Option<Name>,
+    ) -> Self {
+        let share = host.env().memory().limit.and_then(|limit| usize::try_from(limit / 8).ok());
+        let budget = Budget::new(share.unwrap_or(usize::MAX).min(BUFFER_BYTES));
+        Self {
+            service: host.redis(),
+            logins: Logins::new(host.clone()),
+            host,
+            anonymous,
+            meter,
+            tls,
+            tasks,
+            budget,
+        }
+    }
+
+    /// Counts `reply` against the budget until it is dropped, or replaces it with an error.
+    pub(crate) fn charge(&self, reply: &mut Reply) {
+        let size = reply.size();
+        if size <= OPERATION_BYTES {
+            return;
+        }
+        match (self.budget.reserve(size), first_bytes(reply)) {
+            (Ok(reservation), Some(bytes)) => *bytes = reservation.attach(std::mem::take(bytes)),
+            (Ok(_), None) => {}
+            (Err(_), _) => *reply = Reply::too_large(),
+        }
+    }
+}
+
+/// The error for a failed request. Clients retry after `TRYAGAIN`, so it is used only if nothing was written.
+pub(crate) fn failure_reply(failure: &Failure) -> Reply {
+    let code = match failure {
+        Failure::Denied { .. } => "NOPERM",
+        _ if failure.may_have_applied() => "UNKNOWN",
+        _ if failure.is_retryable() => "TRYAGAIN",
+        _ => "ERR",
+    };
+    Reply::Error(format!("{code} {failure}"))
+}
+
+fn first_bytes(reply: &mut Reply) -> Option<&mut Bytes> {
+    match reply {
+        Reply::Status(bytes) | Reply::Bulk(bytes) | Reply::Double(bytes) => Some(bytes),
+        Reply::Item(item) => Some(&mut item.value),
+        Reply::Array(items) | Reply::Set(items) | Reply::Map(items) | Reply::Pairs(items) => {
+            items.iter_mut().find_map(first_bytes)
+        }
+        Reply::Error(_) | Reply::Integer(_) | Reply::Null | Reply::NullArray => None,
+    }
+}

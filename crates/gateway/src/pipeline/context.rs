@@ -1,0 +1,138 @@
+//! Who is at the other end of a connection, and the databases that this client may use.
+
+use std::sync::Arc;
+
+use atoll_client::admin::{Password, PasswordHash};
+use atoll_node::request::service::OpenDatabase;
+use atoll_protocol::identity::{Identity, Role};
+use atoll_protocol::quorum::Level;
+use atoll_protocol::redis::Reply;
+
+use super::lanes::Lanes;
+use super::{Backend, Database};
+use crate::login::{Caller, LoginError};
+
+pub(crate) struct Context {
+    pub(crate) backend: Arc<Backend>,
+    pub(crate) lanes: Lanes,
+    caller: Caller,
+    password: Option<PasswordHash>,
+    identity: Option<Arc<Identity>>,
+    level: Option<Level>,
+    /// The last one that was used, until the credentials are checked again.
+    database: Option<Arc<Database>>,
+}
+
+impl Context {
+    pub(super) fn new(backend: Arc<Backend>, caller: Caller) -> Self {
+        let mut context = Self {
+            backend,
+            lanes: Lanes::new(),
+            caller,
+            password: None,
+            identity: None,
+            level: None,
+            database: None,
+        };
+        context.reset();
+        context
+    }
+
+    pub(crate) fn is_authenticated(&self) -> bool {
+        self.identity.is_some()
+    }
+
+    /// Returns to the state of a new connection.
+    pub(crate) fn reset(&mut self) {
+        self.level = None;
+        self.assume(self.role_without_password(), None);
+    }
+
+    /// Logs in. `name` must be that of the password, `default` or empty.
+    pub(crate) fn log_in(&mut self, name: &[u8], password: &[u8]) -> Result<(), Reply> {
+        let is_named = |role: &Role| {
+            matches!(name, b"" | b"default")
+                || matches!(role, Role::Client { name: own } if own.as_str().as_bytes() == name)
+        };
+        let error = match self.backend.logins.authenticate(
+            &self.caller,
+            Some(password),
+            self.backend.host.env().mono(),
+        ) {
+            Ok(role) if is_named(&role) => {
+                self.assume(Some(role), Some(Password::hash_of(password)));
+                return Ok(());
+            }
+            Err(LoginError::NotReady) => {
+                "LOADING this node does not have the cluster's passwords yet"
+            }
+            _ => "WRONGPASS invalid username-password pair or user is disabled.",
+        };
+        Err(Reply::Error(error.to_owned()))
+    }
+
+    /// Whether the credentials that it has logged in with are no longer valid.
+    pub(super) fn is_revoked(&mut self) -> bool {
+        self.database = None;
+        match &self.password {
+            Some(hash) => self.backend.host.password_owner(hash).is_none(),
+            None => self.is_authenticated() && self.role_without_password().is_none(),
+        }
+    }
+
+    pub(crate) fn level(&self) -> Option<Level> {
+        self.level
+    }
+
+    pub(crate) fn set_level(&mut self, level: Option<Level>) {
+        (self.level, self.database) = (level, None);
+    }
+
+    pub(crate) fn database(&mut self, number: u16) -> Result<Arc<Database>, Reply> {
+        if self.database.as_ref().is_none_or(|last| last.open.database.number != number) {
+            let found = self.identity.as_ref().and_then(|identity| {
+                Some(self.handle(identity, self.backend.service.open(identity, number)?))
+            });
+            self.database = found.map(Arc::new);
+        }
+        self.database.clone().ok_or_else(|| {
+            Reply::error(format_args!(
+                "DB index is out of range: database {number} does not exist, or this client has no grant for it; see `atoll redis list` and `atoll redis create {number} KEYSPACE`"
+            ))
+        })
+    }
+
+    pub(crate) fn databases(&self) -> Vec<Database> {
+        let Some(identity) = &self.identity else { return Vec::new() };
+        self.backend
+            .service
+            .databases(identity)
+            .into_iter()
+            .map(|open| self.handle(identity, open))
+            .collect()
+    }
+
+    fn handle(&self, identity: &Arc<Identity>, open: OpenDatabase) -> Database {
+        Database {
+            backend: self.backend.clone(),
+            identity: identity.clone(),
+            open,
+            level: self.level,
+        }
+    }
+
+    fn assume(&mut self, role: Option<Role>, password: Option<PasswordHash>) {
+        self.identity =
+            role.map(|role| Arc::new(Identity { cluster: self.backend.host.cluster(), role }));
+        (self.password, self.database) = (password, None);
+    }
+
+    fn role_without_password(&self) -> Option<Role> {
+        match self.backend.logins.authenticate(&self.caller, None, self.backend.host.env().mono()) {
+            Err(LoginError::NoCredentials) => {
+                self.backend.anonymous.clone().map(|name| Role::Client { name })
+            }
+            role => role.ok(),
+        }
+    }
+}

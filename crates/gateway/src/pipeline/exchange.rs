@@ -1,0 +1,311 @@
+//! Moves the bytes of one connection: reads, begins commands, and writes their replies in order.
+//!
+//! No command begins while output waits. Input is still read then, because many clients send a whole pipeline before they read.
+//!
+//! Invariant: all buffers count against the listener's budget, and an idle connection has none.
+
+use std::collections::VecDeque;
+use std::mem::MaybeUninit;
+use std::pin::Pin;
+use std::task::{self, Poll};
+
+use atoll_protocol::redis::Reply;
+use atoll_protocol::time::MonoTime;
+use bytes::{Buf, BytesMut};
+use futures_util::FutureExt;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::{Context, Pending, Protocol, Response, Then};
+use crate::connections::{Executing, Slot};
+use crate::memory::Reservation;
+use crate::tls::Stream;
+
+/// Bytes of one read.
+const READ_BYTES: usize = 16 << 10;
+
+/// Unsent bytes at which no further reply is encoded.
+const OUTPUT_BYTES: usize = 64 << 10;
+
+/// Input that is read ahead for a client that does not read: a pipeline of a million short commands.
+const INPUT_BYTES_MAX: usize = 32 << 20;
+
+/// Commands without a reply at which no further one begins.
+const RESPONSES_MAX: usize = 1_024;
+
+/// The same for their memory: eight of the largest values.
+const RESPONSE_BYTES_MAX: usize = 8 << 20;
+
+/// Turns after which other connections run.
+const TURNS_MAX: usize = 8;
+
+/// Places for responses that an idle connection keeps.
+const IDLE_RESPONSES: usize = 4;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Input {
+    /// It may hold a whole command.
+    Unparsed,
+    Incomplete,
+    /// No further command begins.
+    Closed,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Output {
+    Flushed,
+    Blocked,
+    /// The client is gone. Its commands still run, because some ask for no reply.
+    Broken,
+}
+
+pub(super) struct Exchange<'a, P: Protocol> {
+    stream: &'a mut dyn Stream,
+    slot: &'a Slot,
+    executing: Option<Executing<'a>>,
+    protocol: P,
+    context: Context,
+    input: BytesMut,
+    input_state: Input,
+    output: BytesMut,
+    output_state: Output,
+    /// Each with its start and its memory.
+    responses: VecDeque<(Response<P::Format>, MonoTime, usize)>,
+    response_bytes: usize,
+    memory: Reservation,
+    /// The bytes read and written so far.
+    transferred: usize,
+}
+
+impl<'a, P: Protocol> Exchange<'a, P> {
+    pub(super) fn new(
+        stream: &'a mut dyn Stream,
+        slot: &'a Slot,
+        protocol: P,
+        context: Context,
+    ) -> Option<Self> {
+        if context.is_authenticated() {
+            slot.authenticated();
+        }
+        let (memory, (input, output, responses)) =
+            (context.backend.budget.reserve(0).ok()?, Default::default());
+        let (input_state, output_state) = (Input::Incomplete, Output::Flushed);
+        Some(Self {
+            stream,
+            slot,
+            executing: None,
+            protocol,
+            context,
+            input,
+            input_state,
+            output,
+            output_state,
+            responses,
+            response_bytes: 0,
+            memory,
+            transferred: 0,
+        })
+    }
+
+    /// Begins no further command.
+    pub(super) fn close(&mut self) {
+        (self.input, self.input_state) = (BytesMut::new(), Input::Closed);
+    }
+
+    pub(super) fn close_if_revoked(&mut self) {
+        if self.context.is_revoked() {
+            self.close();
+        }
+    }
+
+    /// The bytes transferred so far, if it holds memory that only the client can free.
+    pub(super) fn stalled_at(&self) -> Option<usize> {
+        let has_half_a_command =
+            self.responses.is_empty() && self.input.len() + self.protocol.held_bytes() > 0;
+        (self.output_state == Output::Blocked || has_half_a_command).then_some(self.transferred)
+    }
+
+    /// Resolves when the connection is closed and everything is answered.
+    pub(super) fn poll(&mut self, cx: &mut task::Context<'_>) -> Poll<()> {
+        for _ in 0..TURNS_MAX {
+            let mut has_advanced = self.read(cx);
+            while self.begin() {
+                has_advanced = true;
+                if matches!(
+                    self.responses.front(),
+                    Some((Response { reply: Pending::Ready(_), .. }, ..))
+                ) {
+                    self.encode(cx);
+                }
+            }
+            if self.output.len() < OUTPUT_BYTES {
+                self.context.lanes.launch();
+            }
+            has_advanced |=
+                self.context.lanes.poll(cx) | self.encode(cx) | self.write(cx) | self.account();
+            if self.input_state == Input::Closed
+                && self.responses.is_empty()
+                && self.output_state != Output::Blocked
+            {
+                return Poll::Ready(());
+            }
+            if !has_advanced {
+                return Poll::Pending;
+            }
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    }
+
+    fn read(&mut self, cx: &mut task::Context<'_>) -> bool {
+        let reads_ahead = self.input_state == Input::Unparsed
+            && self.output_state == Output::Blocked
+            && self.context.is_authenticated();
+        if !(self.input_state == Input::Incomplete
+            || (reads_ahead && self.input.len() < INPUT_BYTES_MAX))
+        {
+            return false;
+        }
+        // Arguments are slices of the input, so it must not be larger than what has come.
+        let mut space = [MaybeUninit::uninit(); READ_BYTES];
+        let mut buffer = ReadBuf::uninit(&mut space);
+        if Pin::new(&mut self.stream).poll_read(cx, &mut buffer).is_pending() {
+            return false;
+        }
+        match buffer.filled() {
+            [] if reads_ahead => return false,
+            [] => self.close(),
+            bytes => {
+                self.input.extend_from_slice(bytes);
+                (self.input_state, self.transferred) =
+                    (Input::Unparsed, self.transferred + bytes.len());
+                self.close_if_revoked();
+            }
+        }
+        true
+    }
+
+    /// Begins the next command, or finds that there is none.
+    fn begin(&mut self) -> bool {
+        let is_full = self.output.len() >= OUTPUT_BYTES
+            || self.responses.len() >= RESPONSES_MAX
+            || self.response_bytes >= RESPONSE_BYTES_MAX;
+        if self.input_state != Input::Unparsed
+            || is_full
+            || self.responses.back().is_some_and(|(last, ..)| last.then == Then::Wait)
+        {
+            return false;
+        }
+        let (began, before) =
+            (self.context.backend.host.env().mono(), self.input.len() + self.protocol.held_bytes());
+        let response = self.protocol.next(&mut self.input, &mut self.context);
+        if response.is_none() || self.input.is_empty() {
+            self.input_state = Input::Incomplete;
+        }
+        if let Some(response) = response {
+            let consumed = before.saturating_sub(self.input.len() + self.protocol.held_bytes());
+            let bytes = consumed.max(std::mem::take(&mut self.context.lanes.submitted_bytes));
+            self.push(response, began, bytes);
+        }
+        true
+    }
+
+    fn push(&mut self, response: Response<P::Format>, began: MonoTime, bytes: usize) {
+        if response.then == Then::Close {
+            self.close();
+        }
+        if self.executing.is_none() && self.context.is_authenticated() {
+            self.slot.authenticated();
+            self.executing = Some(self.slot.execute());
+        }
+        self.response_bytes += bytes;
+        self.responses.push_back((response, began, bytes));
+    }
+
+    fn encode(&mut self, cx: &mut task::Context<'_>) -> bool {
+        let (backend, before) = (&self.context.backend, self.responses.len());
+        while self.output.len() < OUTPUT_BYTES
+            && let Some((response, began, bytes)) = self.responses.front_mut()
+            && let Poll::Ready(reply) = response.reply.poll_unpin(cx)
+        {
+            self.output.reserve(reply.size());
+            P::encode(&response.format, &reply, &mut self.output);
+            backend.meter.record(
+                response.name,
+                result_of(&reply),
+                backend.host.env().mono().since(*began),
+            );
+            self.response_bytes -= *bytes;
+            self.responses.pop_front();
+        }
+        self.responses.len() < before
+    }
+
+    fn write(&mut self, cx: &mut task::Context<'_>) -> bool {
+        let before = (self.output.len(), self.output_state);
+        if before == (0, Output::Flushed) {
+            return false;
+        }
+        self.output_state = match self.send(cx) {
+            Poll::Pending => Output::Blocked,
+            Poll::Ready(state) => {
+                self.output = BytesMut::new();
+                state
+            }
+        };
+        self.transferred += before.0 - self.output.len();
+        before != (self.output.len(), self.output_state)
+    }
+
+    fn send(&mut self, cx: &mut task::Context<'_>) -> Poll<Output> {
+        while self.output_state != Output::Broken {
+            let stream = Pin::new(&mut self.stream);
+            if self.output.is_empty() {
+                return stream
+                    .poll_flush(cx)
+                    .map(|flushed| flushed.map_or(Output::Broken, |()| Output::Flushed));
+            }
+            let Ok(count @ 1..) = task::ready!(stream.poll_write(cx, &self.output)) else { break };
+            self.output.advance(count);
+        }
+        Poll::Ready(Output::Broken)
+    }
+
+    /// Updates the reservation. Returns whether the connection has to close for lack of memory.
+    fn account(&mut self) -> bool {
+        if self.input.is_empty() {
+            self.input = BytesMut::new();
+        }
+        if self.responses.is_empty() {
+            self.executing = None;
+            self.responses.shrink_to(IDLE_RESPONSES);
+        }
+        let bytes = self.input.capacity()
+            + self.protocol.held_bytes()
+            + self.response_bytes
+            + self.output.capacity();
+        if self.memory.resize(bytes).is_ok() || self.input_state == Input::Closed {
+            return false;
+        }
+        let reply = Pending::Ready(Reply::Error("OOM the gateway's buffers are full, so later commands did not run; reconnect and retry".to_owned()));
+        let response = Response {
+            name: "other",
+            format: self.protocol.error_format(),
+            reply,
+            then: Then::Close,
+        };
+        self.push(response, self.context.backend.host.env().mono(), 0);
+        true
+    }
+}
+
+/// The label of `reply` in metrics.
+fn result_of(reply: &Reply) -> &'static str {
+    let Reply::Error(text) = reply else { return "ok" };
+    match text.split(' ').next() {
+        Some("UNKNOWN") => "unknown",
+        Some("TRYAGAIN" | "LOADING") => "unavailable",
+        Some("OOM" | "BUSY") => "overloaded",
+        Some("NOAUTH" | "WRONGPASS" | "NOPERM") => "denied",
+        _ => "invalid",
+    }
+}

@@ -1,0 +1,67 @@
+//! What the Redis and memcached gateways share: connections with pipelined commands.
+//!
+//! ```text
+//! socket ─▶ Protocol::next ─operations─▶ lanes ─▶ backend ─▶ node
+//!    ▲            └─ responses, in order ◀─┘
+//!    └─ Protocol::encode ◀─┘
+//! ```
+//!
+//! Invariants
+//! - Replies keep the order of their commands, and so do the operations of one connection on one key. Other keys run concurrently.
+//! - A command that has begun is answered before its connection closes, unless the client does not read.
+
+mod connection;
+mod exchange;
+mod context;
+mod lanes;
+mod database;
+mod backend;
+
+use atoll_protocol::redis::Reply;
+use bytes::BytesMut;
+
+pub(crate) use backend::{Backend, failure_reply};
+pub(crate) use connection::serve;
+pub(crate) use context::Context;
+pub(crate) use database::Database;
+pub(crate) use lanes::Pending;
+
+/// The state of one connection in one protocol.
+pub(crate) trait Protocol: Send {
+    /// How a reply is encoded.
+    type Format: Send;
+
+    /// Takes the next command off `input` and begins it; `None` if it is incomplete.
+    fn next(
+        &mut self,
+        input: &mut BytesMut,
+        context: &mut Context,
+    ) -> Option<Response<Self::Format>>;
+
+    /// The memory of commands that have not begun.
+    fn held_bytes(&self) -> usize;
+
+    /// The format of an error that answers no command.
+    fn error_format(&self) -> Self::Format;
+
+    fn encode(format: &Self::Format, reply: &Reply, output: &mut BytesMut);
+}
+
+/// A command that has begun.
+pub(crate) struct Response<F> {
+    /// Its label in metrics.
+    pub(crate) name: &'static str,
+    pub(crate) format: F,
+    /// It is polled only after all earlier replies.
+    pub(crate) reply: Pending,
+    pub(crate) then: Then,
+}
+
+/// When the next command begins.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Then {
+    Continue,
+    /// After the reply.
+    Wait,
+    Close,
+}

@@ -1,0 +1,142 @@
+//! What a command comes to, and how one with several keys is split and its replies are combined.
+
+use std::sync::Arc;
+
+use atoll_protocol::redis::{Command, KeyPositions, Operation, Reply, Step};
+use atoll_protocol::topology::{AcrossKeys, Right};
+use bytes::Bytes;
+
+use crate::pipeline::{Context, Database, Pending, Then};
+
+pub(super) enum Plan {
+    Reply(Reply),
+    /// A step for each key.
+    Keys(Arc<Database>, Vec<(Bytes, Step)>),
+    Other(Pending, Then),
+}
+
+/// The error is a refusal, which also aborts an open transaction.
+pub(super) type Planned = Result<Plan, Reply>;
+
+impl Plan {
+    pub(super) fn closing(reply: Reply) -> Self {
+        Self::Other(Pending::Ready(reply), Then::Close)
+    }
+
+    /// Work that begins after all earlier commands of the connection, and ends before the later ones begin.
+    pub(super) fn barrier(
+        work: impl Future<Output = Result<Reply, Reply>> + Send + 'static,
+    ) -> Planned {
+        Ok(Self::Other(Pending::lazy(work), Then::Wait))
+    }
+
+    pub(super) fn of_command(
+        command: &Command,
+        words: Vec<Bytes>,
+        database: Arc<Database>,
+    ) -> Planned {
+        let keyed =
+            |words: Vec<Bytes>| (words.get(1).cloned().unwrap_or_default(), Step::Command(words));
+        let KeyPositions::Every(step) = command.keys() else {
+            return Self::keys(database, vec![keyed(words)]);
+        };
+        let (name, args) = words.split_at(1);
+        if args.len() % step != 0 {
+            return Ok(Self::Reply(Reply::wrong_arity(command.name)));
+        }
+        if command.name == "mset" && args.len() > step {
+            require_across_keys(&database, "MSET")?;
+            if args
+                .as_chunks()
+                .0
+                .iter()
+                .any(|[key, value]| value.len() > database.rules(key).bytes_max)
+            {
+                return Err(Reply::error(
+                    "a key with its value is too large (record_bytes_max, at most 1 MiB); nothing was written",
+                ));
+            }
+        }
+        Self::keys(database, args.chunks(step).map(|group| keyed([name, group].concat())).collect())
+    }
+
+    pub(super) fn keys(database: Arc<Database>, steps: Vec<(Bytes, Step)>) -> Planned {
+        steps.iter().try_for_each(|(key, step)| database.check(key, step))?;
+        Ok(Self::Keys(database, steps))
+    }
+
+    pub(super) fn begin(self, context: &mut Context) -> (Pending, Then) {
+        let (database, steps) = match self {
+            Self::Reply(reply) => return (Pending::Ready(reply), Then::Continue),
+            Self::Other(reply, then) => return (reply, then),
+            Self::Keys(database, steps) => (database, steps),
+        };
+        let mut submit =
+            |(key, step)| context.lanes.submit(&database, key, Operation::Single(step));
+        let reply = match <[_; 1]>::try_from(steps) {
+            Ok([only]) => submit(only),
+            Err(steps) => {
+                let right = steps.first().map_or(Right::Read, |(_, step)| step.right());
+                Pending::all(steps.into_iter().map(submit).collect(), move |parts| {
+                    combine(parts, right)
+                })
+            }
+        };
+        (reply, Then::Continue)
+    }
+}
+
+/// The reply of a command from those of its keys: counts are added, and arrays joined.
+pub(super) fn combine(parts: Vec<Reply>, right: Right) -> Result<Reply, Reply> {
+    check_parts(&parts, right)?;
+    let combined = parts.into_iter().reduce(|left, right| match (left, right) {
+        (Reply::Integer(left), Reply::Integer(right)) => Reply::Integer(left + right),
+        (Reply::Array(mut left), Reply::Array(right)) => {
+            left.extend(right);
+            Reply::Array(left)
+        }
+        (left, _) => left,
+    });
+    Ok(combined.unwrap_or(Reply::Null))
+}
+
+/// Fails if any part has. A client must not retry a write of which another part may have been applied.
+pub(super) fn check_parts(parts: &[Reply], right: Right) -> Result<(), Reply> {
+    let is_unapplied =
+        |part: &Reply| matches!(part, Reply::Error(text) if text.starts_with("TRYAGAIN"));
+    match parts.iter().find(|part| matches!(part, Reply::Error(_))) {
+        Some(Reply::Error(cause))
+            if right > Right::Read && parts.len() > 1 && !parts.iter().all(is_unapplied) =>
+        {
+            Err(Reply::Error(format!("UNKNOWN some of the keys may have been written: {cause}")))
+        }
+        error => error.cloned().map_or(Ok(()), Err),
+    }
+}
+
+pub(super) fn require_across_keys(database: &Database, command: &str) -> Result<(), Reply> {
+    if database.open.database.modes.across_keys == AcrossKeys::Each {
+        return Ok(());
+    }
+    Err(Reply::error(format_args!(
+        "{command} over several keys cannot be atomic, because keys are on different nodes; to run it key by key: atoll redis create {} {} --across-keys each",
+        database.open.database.number, database.open.keyspace.name
+    )))
+}
+
+/// The first argument in lower case, and the others.
+pub(super) fn subcommand(args: &[Bytes]) -> (Vec<u8>, &[Bytes]) {
+    args.split_first().map(|(name, rest)| (name.to_ascii_lowercase(), rest)).unwrap_or_default()
+}
+
+pub(super) fn unknown_subcommand(name: &[u8], supported: &str) -> Reply {
+    Reply::error(format_args!(
+        "unknown subcommand '{:.128}', or wrong number of arguments for it. Atoll supports {supported}.",
+        String::from_utf8_lossy(name)
+    ))
+}
+
+/// A map with these members.
+pub(super) fn map<'a>(members: impl IntoIterator<Item = (&'a str, Reply)>) -> Reply {
+    Reply::Map(members.into_iter().flat_map(|(name, value)| [Reply::text(name), value]).collect())
+}

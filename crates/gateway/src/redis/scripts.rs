@@ -1,0 +1,128 @@
+//! `EVAL` and the script cache. The text of a script travels with each call.
+
+use std::sync::Arc;
+
+use atoll_lua::{SOURCE_BYTES_MAX, hex, sha1};
+use atoll_node::request::coordinator::ScriptId;
+use atoll_protocol::redis::{NoScripts, Reply, Requirement, Script, Step, number};
+use atoll_protocol::topology::Right;
+use bytes::Bytes;
+
+use super::Redis;
+use super::keyspace::check_flush_mode;
+use super::plan::{Plan, Planned, subcommand, unknown_subcommand};
+use crate::pipeline::{Context, Database};
+
+/// How a command names its script.
+#[derive(Clone, Copy)]
+pub(super) enum Named {
+    Text,
+    Sha,
+}
+
+pub(super) fn eval(
+    redis: &Redis,
+    context: &mut Context,
+    args: &[Bytes],
+    named: Named,
+    right: Right,
+) -> Planned {
+    let database = for_scripts(redis, context, "eval")?;
+    let ([name, count], rest) = args.split_first_chunk().ok_or_else(Reply::syntax_error)?;
+    let (keys, args) = match split_keys(count, rest) {
+        Ok(([_, _, ..], _)) => {
+            return Err(Reply::error(
+                "a script can use only one key, because keys are on different nodes; keep what changes together in one hash",
+            ));
+        }
+        Ok(split) => split,
+        Err(error) => return Ok(Plan::Reply(error)),
+    };
+    let source = match named {
+        Named::Sha => cached(context, name),
+        Named::Text => {
+            if name.len() <= SOURCE_BYTES_MAX {
+                context.backend.service.scripts().update_cache(Some(sha1(name)), name);
+            }
+            Some(name.clone())
+        }
+    };
+    let Some(source) = source else {
+        return Ok(Plan::Reply(Reply::Error(
+            "NOSCRIPT No matching script. Please use EVAL.".to_owned(),
+        )));
+    };
+    let script = Script { source, key: keys.first().cloned(), args: args.to_vec(), right };
+    Plan::keys(
+        database,
+        vec![(script.key.clone().unwrap_or_default(), Step::Script(Box::new(script)))],
+    )
+}
+
+pub(super) fn script(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
+    let ((name, values), service) = (subcommand(args), context.backend.service.clone());
+    match (&*name, values) {
+        (b"exists", [_, ..]) => Ok(Plan::Reply(Reply::Array(
+            values
+                .iter()
+                .map(|sha| Reply::Integer(cached(context, sha).is_some().into()))
+                .collect(),
+        ))),
+        (b"load", [source]) => {
+            let (database, source) = (for_scripts(redis, context, "script load")?, source.clone());
+            Plan::barrier(async move {
+                let source = service
+                    .scripts()
+                    .with_engine(database.deadline(), |engine| {
+                        engine.compile(&source).map(|()| source)
+                    })
+                    .await?;
+                let id = sha1(&source);
+                service.share_script(Some(id), source).await;
+                Ok(Reply::text(hex(&id)))
+            })
+        }
+        (b"flush", mode) => {
+            check_flush_mode(mode)?;
+            context.database(redis.database)?.require(Right::Write)?;
+            Plan::barrier(async move {
+                service.share_script(None, Bytes::new()).await;
+                Ok(Reply::OK)
+            })
+        }
+        _ => Err(unknown_subcommand(&name, "SCRIPT LOAD, EXISTS and FLUSH")),
+    }
+}
+
+/// There are no functions, so there is nothing to flush.
+pub(super) fn function(_: &mut Redis, _: &mut Context, args: &[Bytes]) -> Planned {
+    match subcommand(args) {
+        (name, mode) if name == b"flush" => check_flush_mode(mode).map(|()| Plan::Reply(Reply::OK)),
+        _ => Err(Reply::error("functions are not supported; use EVAL")),
+    }
+}
+
+fn for_scripts(
+    redis: &Redis,
+    context: &mut Context,
+    command: &str,
+) -> Result<Arc<Database>, Reply> {
+    let database = context.database(redis.database)?;
+    database.require(Right::Write)?;
+    database.rules(&[]).require(Requirement::Serial, command)?;
+    if redis.config.runs_lua() { Ok(database) } else { Err(NoScripts::refusal()) }
+}
+
+fn split_keys<'a>(count: &[u8], rest: &'a [Bytes]) -> Result<(&'a [Bytes], &'a [Bytes]), Reply> {
+    let count = usize::try_from(number::integer(count)?)
+        .map_err(|_| Reply::error("Number of keys can't be negative"))?;
+    rest.split_at_checked(count)
+        .ok_or_else(|| Reply::error("Number of keys can't be greater than number of args"))
+}
+
+fn cached(context: &Context, sha: &[u8]) -> Option<Bytes> {
+    let (pairs, []) = sha.as_chunks::<2>() else { return None };
+    let bytes: Option<Vec<u8>> =
+        pairs.iter().map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok()).collect();
+    context.backend.service.scripts().cached(&ScriptId::try_from(bytes?).ok()?)
+}

@@ -1,0 +1,153 @@
+//! `atoll redis create`, and what it tells the operator to expect.
+
+use std::time::Duration;
+
+use atoll_client::admin::{AcrossKeys, DatabaseModes, DatabaseReport, IfAbsent, Topology};
+use atoll_client::{Client, KeyspaceDefinition, Level, Name};
+use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
+use atoll_protocol::redis::Kind;
+use atoll_protocol::units::parse_positive_span;
+use clap::Args;
+
+use super::{table, to_json};
+use crate::cli::common::ReachArgs;
+use crate::cli::exit::Error;
+use crate::cli::keyspace::parse_replicas;
+use crate::cli::output::{Console, ReportFormat};
+use crate::databases::{self, NewKeyspace};
+
+#[derive(Debug, Args)]
+pub(super) struct CreateArgs {
+    /// Database number, as in SELECT or redis://HOST/NUMBER
+    number: u16,
+    /// Keyspace name; it is created if it does not exist
+    keyspace: Name,
+    /// Answer from the client's own region and merge concurrent writes, without counters, locks or scripts [default: serial]
+    #[arg(long)]
+    available: bool,
+    /// Replication factor per datacenter, such as eu=3,us=0; unlisted datacenters use the topology's default
+    #[arg(long, value_name = "DC=N,…", value_delimiter = ',', value_parser = parse_replicas)]
+    rf: Vec<(Name, u8)>,
+    /// Default TTL for keys written without one, such as 30d
+    #[arg(long, value_name = "DURATION", value_parser = parse_positive_span)]
+    ttl: Option<Duration>,
+    /// With each, MSET, RENAME and MULTI over several keys run key by key, and are not atomic [default: refuse, or unchanged]
+    #[arg(long, value_name = "MODE", value_parser = ["refuse", "each"])]
+    across_keys: Option<String>,
+    /// With local, an available database checks SET NX in one region, so two callers can both win [default: refuse, or unchanged]
+    #[arg(long, value_name = "MODE", value_parser = ["refuse", "local"])]
+    if_absent: Option<String>,
+    /// Consistency level of reads; LOCAL_ONE is fast, but may return old values [default: that of writes, or unchanged]
+    #[arg(long, value_name = "LEVEL")]
+    read_level: Option<Level>,
+    #[command(flatten)]
+    pub(super) reach: ReachArgs,
+}
+
+pub(super) async fn create(
+    client: &Client,
+    existing: &[DatabaseReport],
+    args: CreateArgs,
+    console: &mut Console,
+) -> Result<(), Error> {
+    let (number, name) = (args.number, args.keyspace.clone());
+    let current = existing.iter().find(|report| report.database.number == number);
+    // The node refuses this too, but only after the keyspace was created.
+    if let Some(other) = current.filter(|report| report.keyspace.name != name) {
+        let fix = format!("choose another number, or free this one: atoll redis remove {number}");
+        return Err(Error::usage(
+            format!("database {number} is already keyspace `{}`", other.keyspace.name),
+            fix,
+        ));
+    }
+    if let Some(keyspace) = databases::find(client, &name).await.map_err(Error::read)? {
+        args.check_existing(&keyspace)?;
+    }
+    let modes = args.modes(current.map(|report| report.database.modes).unwrap_or_default());
+    let new = NewKeyspace {
+        name,
+        kind: if args.available { Kind::Available } else { Kind::Serial },
+        factors: args.rf,
+        ttl: args.ttl,
+    };
+    let report = databases::define(client, number, new, modes).await.map_err(Error::change)?;
+    if current.is_none() {
+        notes(&report.keyspace, &client.topology().await.map_err(Error::read)?)
+            .for_each(|note| console.talk(note));
+    }
+    match args.reach.output.output {
+        ReportFormat::Json => console.json(&to_json(&report)),
+        ReportFormat::Table => console.data(table(&[report])),
+    }
+}
+
+impl CreateArgs {
+    fn modes(&self, current: DatabaseModes) -> DatabaseModes {
+        let across_keys = [AcrossKeys::Refuse, AcrossKeys::Each]
+            .into_iter()
+            .find(|mode| self.across_keys.as_deref() == Some(mode.name()));
+        let if_absent = [IfAbsent::Refuse, IfAbsent::Local]
+            .into_iter()
+            .find(|mode| self.if_absent.as_deref() == Some(mode.name()));
+        DatabaseModes {
+            across_keys: across_keys.unwrap_or(current.across_keys),
+            if_absent: if_absent.unwrap_or(current.if_absent),
+            read_level: self.read_level.or(current.read_level),
+        }
+    }
+
+    fn check_existing(&self, keyspace: &KeyspaceDefinition) -> Result<(), Error> {
+        let name = &keyspace.name;
+        if self.available && Kind::of(keyspace) == Kind::Serial {
+            return Err(Error::usage(
+                format!("keyspace `{name}` is serial, and that is permanent"),
+                "omit --available, or name a new keyspace",
+            ));
+        }
+        let has_factors = self
+            .rf
+            .iter()
+            .all(|(dc, factor)| keyspace.replication_factor.get(dc).unwrap_or(&0) == factor);
+        if !has_factors || self.ttl.is_some_and(|ttl| keyspace.ttl != Some(ttl)) {
+            let fix = format!("omit them here, and change them with `atoll keyspace alter {name}`");
+            return Err(Error::usage(
+                format!("keyspace `{name}` exists with another --rf or --ttl"),
+                fix,
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn notes(
+    keyspace: &KeyspaceDefinition,
+    topology: &Topology,
+) -> impl Iterator<Item = String> + use<> {
+    let name = &keyspace.name;
+    let kind = match Kind::of(keyspace) {
+        Kind::Serial => (topology.dcs().len() > 1).then(|| {
+            format!("a read takes one round trip to a majority of the replicas{}, and a write one or two; for sessions and caches, use a database with --available", round_trips(keyspace, topology))
+        }),
+        Kind::Available => Some("it is available: each region answers by itself; counters, locks, lists and scripts are refused".to_owned()),
+        Kind::Lww => Some("it is an lww keyspace: only strings work, and the last write wins".to_owned()),
+    };
+    let ttl = keyspace.ttl.is_none().then(|| format!("nothing is evicted; for a cache, set a default TTL: atoll keyspace alter {name} --ttl 7d"));
+    let limit = keyspace.record_bytes_max;
+    let size = ((limit as usize) < RECORD_BYTES_MAX_CEILING).then(|| format!("a key with its value has at most {limit} bytes; to raise that: atoll keyspace alter {name} --record-bytes-max 1MiB"));
+    [kind, ttl, size].into_iter().flatten()
+}
+
+/// The distance of the majority from each datacenter, as far as the topology has round-trip times.
+fn round_trips(keyspace: &KeyspaceDefinition, topology: &Topology) -> String {
+    let far = Vec::from_iter(topology.dc_indices().zip(topology.dcs()).filter_map(|(from, dc)| {
+        let replicas = keyspace
+            .pairs(topology)
+            .into_iter()
+            .flat_map(|(to, factor)| std::iter::repeat_n(topology.rtt(from, to), factor.into()));
+        let mut distances = Vec::from_iter(replicas);
+        distances.sort_unstable();
+        let millis = distances.get(distances.len() / 2)?.as_millis();
+        (millis > 0).then(|| format!("{millis} ms from {}", dc.name))
+    }));
+    if far.is_empty() { String::new() } else { format!(" ({})", far.join(", ")) }
+}

@@ -1,0 +1,126 @@
+//! `atoll redis create|list|remove|import|commands`.
+
+mod create;
+mod import;
+mod source;
+
+use atoll_client::admin::{Change, DatabaseEdit, DatabaseReport};
+use atoll_client::{Client, Role};
+use atoll_protocol::redis::Kind;
+use clap::{Args, Subcommand};
+use serde_json::json;
+
+use super::common::ReachArgs;
+use super::context::{connect, connect_as_admin_if_possible};
+use super::exit::Error;
+use super::output::{Align, Columns, Console, ReportFormat};
+
+/// Manage the databases of Redis and memcached clients
+#[derive(Debug, Args)]
+pub(super) struct RedisArgs {
+    #[command(subcommand)]
+    command: RedisCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum RedisCommand {
+    /// Give a new or existing keyspace a database number; repeat it to change the modes
+    Create(create::CreateArgs),
+    /// List the databases with their kinds and modes
+    List(ReachArgs),
+    /// Remove a database number; the keyspace and its data stay
+    Remove {
+        /// Database number
+        number: u16,
+        #[command(flatten)]
+        reach: ReachArgs,
+    },
+    /// Copy a database from a running Redis server, with types and TTLs
+    Import(import::ImportArgs),
+    /// Print the supported Redis commands as a Markdown table
+    Commands,
+}
+
+/// `atoll redis …`.
+pub(super) async fn redis(args: RedisArgs, console: &mut Console) -> Result<(), Error> {
+    use RedisCommand::{Commands, Create, Import, List, Remove};
+    let client = match &args.command {
+        Commands => return console.data(atoll_gateway::command_table().trim_end()),
+        Create(create::CreateArgs { reach, .. }) | Remove { reach, .. } => {
+            connect(&reach.connect, Role::Admin).await?
+        }
+        Import(import::ImportArgs { reach, .. }) | List(reach) => {
+            connect_as_admin_if_possible(&reach.connect).await?
+        }
+    };
+    let databases = client.databases().await.map_err(Error::read)?;
+    let result = match args.command {
+        Commands => Ok(()),
+        Create(args) => create::create(&client, &databases, args, console).await,
+        Import(args) => import::import(&client, &databases, args, console).await,
+        Remove { number, reach } => remove(&client, number, reach.output.output, console).await,
+        List(reach) => match reach.output.output {
+            ReportFormat::Json => console.json(&Vec::from_iter(databases.iter().map(to_json))),
+            ReportFormat::Table => console.data(table(&databases)),
+        },
+    };
+    client.close().await;
+    result
+}
+
+async fn remove(
+    client: &Client,
+    number: u16,
+    format: ReportFormat,
+    console: &mut Console,
+) -> Result<(), Error> {
+    let actions = client
+        .change(Change::Database(DatabaseEdit::Remove(number)))
+        .await
+        .map_err(Error::change)?
+        .0
+        .actions;
+    match (actions.first(), format) {
+        (None, _) => Err(Error::usage(
+            format!("there is no database {number}"),
+            "`atoll redis list` shows the numbers",
+        )),
+        (_, ReportFormat::Json) => console.json(&json!({"actions": actions})),
+        (Some(action), ReportFormat::Table) => console.data(&action.detail),
+    }
+}
+
+fn cells(DatabaseReport { database, keyspace }: &DatabaseReport) -> [String; 6] {
+    let (kind, modes) = (Kind::of(keyspace), database.modes);
+    let level = modes.read_level.unwrap_or(kind.level()).to_string();
+    [
+        &database.number.to_string(),
+        keyspace.name.as_str(),
+        kind.name(),
+        modes.across_keys.name(),
+        modes.if_absent.name(),
+        &level,
+    ]
+    .map(str::to_owned)
+}
+
+fn to_json(report: &DatabaseReport) -> serde_json::Value {
+    let [_, keyspace, kind, across_keys, if_absent, read_level] = cells(report);
+    json!({
+        "number": report.database.number, "keyspace": keyspace, "kind": kind,
+        "across_keys": across_keys, "if_absent": if_absent, "read_level": read_level,
+    })
+}
+
+fn table(reports: &[DatabaseReport]) -> String {
+    let mut table = Columns::new(&[
+        ("NUMBER", Align::Right),
+        ("KEYSPACE", Align::Left),
+        ("KIND", Align::Left),
+        ("ACROSS KEYS", Align::Left),
+        ("IF ABSENT", Align::Left),
+        ("READ LEVEL", Align::Left),
+    ]);
+    reports.iter().for_each(|report| table.row(cells(report)));
+    table.render(0)
+}

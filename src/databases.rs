@@ -1,0 +1,60 @@
+//! Creates Redis databases, for `atoll redis create` and `atoll dev env`: first the keyspace, and then its number.
+//!
+//! Invariant: after a failure in between, repeating the command finishes it.
+
+use std::time::Duration;
+
+use atoll_client::admin::{
+    Change, Database, DatabaseEdit, DatabaseModes, DatabaseReport, Grouping, KeyspaceRequest,
+};
+use atoll_client::{Client, Conflict, Error, Invalid, KeyspaceDefinition, Name};
+use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
+use atoll_protocol::redis::Kind;
+
+/// The keyspace of a database, if it has to be created.
+pub(crate) struct NewKeyspace {
+    pub(crate) name: Name,
+    pub(crate) kind: Kind,
+    pub(crate) factors: Vec<(Name, u8)>,
+    pub(crate) ttl: Option<Duration>,
+}
+
+pub(crate) async fn find(
+    client: &Client,
+    name: &Name,
+) -> Result<Option<KeyspaceDefinition>, Error> {
+    let in_use = client
+        .keyspace_reports()
+        .await?
+        .into_iter()
+        .filter(|report| report.dropped_until.is_none());
+    Ok(in_use.map(|report| report.definition).find(|keyspace| keyspace.name == *name))
+}
+
+pub(crate) async fn define(
+    client: &Client,
+    number: u16,
+    new: NewKeyspace,
+    modes: DatabaseModes,
+) -> Result<DatabaseReport, Error> {
+    let NewKeyspace { name, kind, factors, ttl } = new;
+    if find(client, &name).await?.is_none() {
+        let record_bytes_max = u32::try_from(RECORD_BYTES_MAX_CEILING).ok();
+        let request = KeyspaceRequest {
+            name: name.clone(),
+            replication_factor: factors,
+            conflict: Conflict::Siblings,
+            ttl,
+            record_bytes_max,
+        };
+        match kind {
+            Kind::Serial => client.create_serial_keyspace(request, Grouping::WholeKey).await?,
+            Kind::Available | Kind::Lww => client.create_keyspace(request).await?,
+        };
+    }
+    let keyspace =
+        find(client, &name).await?.ok_or(Error::Invalid(Invalid::UnknownKeyspace { name }))?;
+    let database = Database { number, keyspace: keyspace.id, modes };
+    client.change(Change::Database(DatabaseEdit::Set(database))).await?;
+    Ok(DatabaseReport { database, keyspace })
+}
