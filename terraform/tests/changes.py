@@ -26,6 +26,8 @@ SETTINGS = {
     "monitoring_cidrs": '["10.22.0.0/16"]',
     "collector": '{ cidrs = ["0.0.0.0/0"], port = 443 }',
     "load_balancer": "{ port = 8443 }",
+    "redis": "true",
+    "memcached": '{ cidrs = ["10.23.0.0/16"], client = "cache", plaintext = true }',
     "settings": '{ repair = { cycle = "2h" } }',
     "environment": '{ OTEL_SERVICE_NAME = "kv" }',
     "secret_files": '["other"]',
@@ -68,7 +70,8 @@ def main(root: Path, package: Path) -> None:
 
     def planned(names: list[str]) -> list[str]:
         text = original
-        for name in names:
+        needed = ["load_balancer"] if names in (["redis"], ["memcached"]) else []
+        for name in names + needed:
             text = with_argument(text, name, settings[name])
         file.write_text(text)
         return changes(root, ", ".join(names) or "user data")

@@ -1,9 +1,9 @@
-# An internal Network Load Balancer for the HTTP gateways. It forwards TCP: TLS ends at the nodes, so client certificates work.
+# An internal Network Load Balancer for the gateways. It forwards TCP: TLS ends at the nodes, so client certificates work.
 
 locals {
   has_balancer = var.load_balancer != null
   # The ports of a node that the load balancer connects to.
-  balanced_ports = local.has_balancer ? { gateway = local.gateway_port, health = local.admin_port } : {}
+  balanced_ports = local.has_balancer ? merge({ gateway = local.gateway_port, health = local.admin_port }, local.protocol_ports) : {}
 }
 
 resource "aws_lb" "gateway" {

@@ -3,6 +3,7 @@
 #   network.tf       private subnets and endpoints
 #   firewall.tf      the nodes' security group
 #   balancer.tf      the load balancer for the gateways
+#   protocols.tf     its Redis and memcached ports
 #   nodes.tf         for each node an address, a disk and the instance that has both
 #   settings.tf      the node configuration
 #   identity.tf      for each node an empty secret, and a role that reads it

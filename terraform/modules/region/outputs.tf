@@ -50,6 +50,9 @@ output "security_group_id" {
 }
 
 output "load_balancer" {
-  description = "The gateways' URL, and the name and zone for a DNS alias; null without `load_balancer`."
-  value       = one([for lb in aws_lb.gateway : { url = "https://${lb.dns_name}:${var.load_balancer.port}", dns_name = lb.dns_name, zone_id = lb.zone_id }])
+  description = "The gateways' URLs, and the name and zone for a DNS alias; null without `load_balancer`."
+  value = one([for lb in aws_lb.gateway : merge(
+    { url = "https://${lb.dns_name}:${var.load_balancer.port}", dns_name = lb.dns_name, zone_id = lb.zone_id },
+    { for name, port in local.protocol_ports : "${name}_url" => format(local.url_formats[name], lb.dns_name, port) },
+  )])
 }

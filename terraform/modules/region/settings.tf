@@ -8,11 +8,11 @@ locals {
     # Compaction reads about as much as it writes, so a quarter leaves half of the throughput to requests.
     { storage = { compaction_bytes_per_second_max = "${floor(var.disk.throughput / 4)}MiB" } },
     local.is_elastic ? { scale = { command = ["/usr/local/lib/atoll/servers", local.region, tostring(var.plan.port)] } } : {},
-    local.has_balancer ? { gateway = {
+    local.has_balancer ? { gateway = merge(local.protocol_settings, {
       http        = "0.0.0.0:7480"
       certificate = "certs/${local.gateway_name}.crt"
       key         = "certs/${local.gateway_name}.key"
-    } } : {},
+    }) } : {},
   )
   settings = { for section in keys(merge(local.default_settings, var.settings)) :
     section => merge(try(local.default_settings[section], {}), try(var.settings[section], {}))

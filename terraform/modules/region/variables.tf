@@ -188,6 +188,40 @@ variable "load_balancer" {
   }
 }
 
+variable "redis" {
+  description = "Enables the Redis gateways on port 6379 of the load balancer, with TLS."
+  type        = bool
+  default     = false
+  nullable    = false
+}
+
+variable "memcached" {
+  description = "Enables the memcached gateways on port 11211 of the load balancer; null for none. `cidrs` admits only these networks, `client` is the name of connections without credentials, and `plaintext` turns TLS off."
+  type = object({
+    database  = optional(number, 0)
+    cidrs     = optional(set(string), [])
+    client    = optional(string)
+    plaintext = optional(bool, false)
+  })
+  default = null
+  validation {
+    condition     = var.memcached == null ? true : length(var.memcached.cidrs) > 0 || (var.memcached.client == null && !var.memcached.plaintext)
+    error_message = "`memcached.client` and `memcached.plaintext` need `memcached.cidrs`: list the networks that may connect without a client certificate."
+  }
+  validation {
+    condition     = var.memcached == null ? true : alltrue([for cidr in var.memcached.cidrs : try(cidrnetmask(cidr) != "0.0.0.0" && cidrsubnet(cidr, 0, 0) == cidr, false)])
+    error_message = "`memcached.cidrs` must list IPv4 networks without host bits, such as `10.9.0.0/16`, and not `0.0.0.0/0`."
+  }
+  validation {
+    condition     = var.memcached == null ? true : var.memcached.database >= 0 && var.memcached.database <= 65535 && var.memcached.database % 1 == 0
+    error_message = "`memcached.database` must be a database number, as in `atoll redis list`."
+  }
+  validation {
+    condition     = try(var.memcached.client, null) == null || can(regex("^[A-Za-z0-9][A-Za-z0-9._-]{0,47}$", var.memcached.client))
+    error_message = "`memcached.client` must be a client name of up to 48 letters, digits, `.`, `_` and `-`."
+  }
+}
+
 variable "settings" {
   description = "Node settings by section and key, as in docs/configuration.md. They are visible in the user data: use `secret_files` for secrets."
   type        = any
@@ -202,6 +236,10 @@ variable "settings" {
   validation {
     condition     = !anytrue([for section in ["node", "listen", "tls"] : can(var.settings[section])])
     error_message = "Remove `node`, `listen` and `tls` from `settings`: the module derives them from the plan. `monitoring_cidrs` opens the admin port."
+  }
+  validation {
+    condition     = !anytrue([for key in ["redis", "redis_client", "memcached", "memcached_client", "memcached_database", "plaintext"] : can(var.settings.gateway[key])])
+    error_message = "Remove `redis*`, `memcached*` and `plaintext` from `settings.gateway`: use the variables `redis` and `memcached`, which also set the firewall."
   }
 }
 

@@ -269,6 +269,111 @@ run "load_balancer" {
     condition     = contains(output.nodes.eu-a-1.shared.gateway.hosts, "kv.example.com")
     error_message = "the certificate would lack a name"
   }
+  assert {
+    condition     = !can(regex("redis|memcached", local.settings_toml)) && length(aws_lb_listener.protocol) == 0 && length(output.load_balancer) == 3
+    error_message = "Redis or memcached is on by default"
+  }
+}
+
+run "redis_and_memcached_with_credentials" {
+  variables {
+    load_balancer = {}
+    elastic_max   = 1
+    client_cidrs  = ["10.9.0.0/16"]
+    redis         = true
+    memcached     = {}
+  }
+  assert {
+    condition = alltrue([for text in ["redis = \"0.0.0.0:6379\"", "memcached = \"0.0.0.0:11211\""] :
+      strcontains(local.user_data["eu-a-1"], text) && strcontains(local.elastic_user_data["a"], text)
+    ]) && !can(regex("plaintext|_client", local.settings_toml))
+    error_message = "a gateway is off, or needs no TLS or credentials"
+  }
+  assert {
+    condition     = [for group in aws_lb_target_group.protocol : "${group.port} ${one(group.health_check).path}"] == ["11211 /readyz", "6379 /readyz"]
+    error_message = "a port is not forwarded, or not checked by /readyz"
+  }
+  assert {
+    condition     = length(aws_lb_target_group_attachment.protocol) == 2 && length(aws_autoscaling_attachment.protocol) == 2
+    error_message = "fixed or autoscaled nodes are not targets"
+  }
+  assert {
+    condition     = [for rule in aws_vpc_security_group_ingress_rule.from_balancer : rule.to_port] == [7480, 7401, 11211, 6379] && length(aws_vpc_security_group_ingress_rule.protocol) == 4
+    error_message = "clients cannot reach the load balancer, or it cannot reach the nodes"
+  }
+  assert {
+    condition     = output.load_balancer.redis_url == "rediss://NAME:PASSWORD@${aws_lb.gateway[0].dns_name}:6379/0"
+    error_message = "the Redis URL is wrong"
+  }
+}
+
+run "memcached_for_named_networks" {
+  command = plan
+  variables {
+    load_balancer = {}
+    client_cidrs  = ["10.9.0.0/16"]
+    memcached     = { cidrs = ["10.9.1.0/24"], client = "cache", plaintext = true, database = 2 }
+  }
+  assert {
+    condition     = strcontains(local.settings_toml, "memcached_client = \"cache\"\nmemcached_database = 2\nplaintext = [\"memcached\"]") && !strcontains(local.settings_toml, "redis")
+    error_message = "a setting is missing, or Redis is on"
+  }
+  assert {
+    condition     = keys(aws_vpc_security_group_ingress_rule.memcached) == ["10.9.1.0/24"] && length(aws_vpc_security_group_ingress_rule.protocol) == 0
+    error_message = "other networks can reach memcached"
+  }
+}
+
+run "memcached_without_credentials_needs_networks" {
+  command = plan
+  variables {
+    memcached = { client = "cache" }
+    settings  = { gateway = { memcached_client = "cache" } }
+  }
+  expect_failures = [var.memcached, var.settings]
+}
+
+run "memcached_without_tls_needs_networks" {
+  command = plan
+  variables {
+    memcached = { plaintext = true }
+  }
+  expect_failures = [var.memcached]
+}
+
+run "memcached_for_every_network" {
+  command = plan
+  variables {
+    memcached = { client = "cache", cidrs = ["0.0.0.0/0"] }
+  }
+  expect_failures = [var.memcached]
+}
+
+run "memcached_without_a_certificate" {
+  command = plan
+  variables {
+    load_balancer = {}
+    memcached     = {}
+    settings      = { gateway = { certificate = null, key = null, allow_plaintext = true } }
+  }
+  expect_failures = [aws_lb_target_group.protocol]
+}
+
+run "redis_needs_the_load_balancer" {
+  command = plan
+  variables {
+    redis = true
+  }
+  expect_failures = [aws_lb_target_group.protocol]
+}
+
+run "redis_port_is_taken" {
+  command = plan
+  variables {
+    redis         = true
+    load_balancer = { port = 6379 }
+  }
+  expect_failures = [aws_lb_target_group.protocol]
 }
 
 run "invalid_networks_and_settings" {
