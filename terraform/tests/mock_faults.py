@@ -1,6 +1,7 @@
 """Throttling, refused calls and zone outages in the mock's EC2 and Auto Scaling APIs."""
 
 import itertools
+import sys
 import threading
 
 import mock_groups
@@ -17,6 +18,7 @@ refused_actions = set()
 throttled_once = set()
 disrupted_zones = set()
 calls = []
+replies = {}
 counter = itertools.count(1)
 lock = threading.RLock()  # moto's backends are not thread-safe
 
@@ -44,6 +46,22 @@ def fault(response, action, throttling_code):
     return None
 
 
+def answer_once(response, action, answer):
+    """Repeats the reply if an SDK retries a call that succeeded, as it does after losing a reply.
+
+    The provider fails if the retry finds its own rule. Separate calls have different IDs, so
+    real duplicates are still refused.
+    """
+    invocation = response.headers.get("amz-sdk-invocation-id")
+    if invocation in replies:
+        print(f"repeating the reply to {action}", file=sys.stderr, flush=True)
+        return replies[invocation]
+    reply = answer(response)
+    if invocation and reply[0] == 200:
+        replies[invocation] = reply
+    return reply
+
+
 def inject(api, service, error_type, throttling_code):
     answer = api.call_action
 
@@ -54,7 +72,7 @@ def inject(api, service, error_type, throttling_code):
             mock_groups.settle(autoscaling_backends[response.current_account][response.region])
             if error := fault(response, action, throttling_code):
                 return response.serialized(ActionResult(error_type(*error)))
-            return answer(response)
+            return answer_once(response, action, answer)
 
     api.call_action = call_action
 
