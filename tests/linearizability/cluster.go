@@ -50,16 +50,20 @@ func (c *cluster) start(ctx context.Context, mutant string) error {
 	if err := c.run(ctx, "status --check", "keyspace create "+keyspace+" --conflict serial", "dev env"); err != nil {
 		return err
 	}
-	exports, err := c.command(ctx, "dev env").Output()
-	for _, line := range strings.Split(strings.ReplaceAll(string(exports), "'", ""), "\n") {
-		switch name, value, _ := strings.Cut(line, "="); name {
-		case "export ATOLL_HTTP_ALL":
-			c.urls = strings.Split(value, ",")
-		case "export ATOLL_PASSWORD":
-			c.password = value
-		}
-	}
+	exports, err := c.exports(ctx, "dev env")
+	c.urls, c.password = strings.Split(exports["ATOLL_HTTP_ALL"], ","), exports["ATOLL_PASSWORD"]
 	return err
+}
+
+// exports returns the variables that a command prints for a shell.
+func (c *cluster) exports(ctx context.Context, command string) (map[string]string, error) {
+	output, err := c.command(ctx, command).Output()
+	variables := map[string]string{}
+	for _, line := range strings.Split(strings.ReplaceAll(string(output), "'", ""), "\n") {
+		name, value, _ := strings.Cut(strings.TrimPrefix(line, "export "), "=")
+		variables[name] = value
+	}
+	return variables, err
 }
 
 func (c *cluster) stop() {

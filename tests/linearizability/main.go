@@ -18,10 +18,11 @@ import (
 )
 
 var (
-	atoll   = flag.String("atoll", "atoll", "absolute path of the program")
-	seconds = flag.Int("seconds", 120, "minimum duration of the faults")
-	seed    = flag.Int64("seed", 1, "seed of requests and faults")
-	mutant  = flag.String("mutant", "", "seeded bug whose history must be rejected; needs a debug build")
+	atoll    = flag.String("atoll", "atoll", "absolute path of the program")
+	seconds  = flag.Int("seconds", 120, "minimum duration of the faults")
+	seed     = flag.Int64("seed", 1, "seed of requests and faults")
+	viaRedis = flag.Bool("redis", false, "send GET, SET, SET NX, DEL and INCR with go-redis instead of HTTP requests")
+	mutant   = flag.String("mutant", "", "seeded bug whose history must be rejected; needs a debug build")
 )
 
 func main() {
@@ -71,6 +72,14 @@ func record(ctx context.Context, c *cluster) (*workload, error) {
 		return nil, err
 	}
 	w, random := newWorkload(c), rand.New(rand.NewSource(*seed))
+	if *viaRedis {
+		gateways, err := connectRedis(ctx, c)
+		defer gateways.close()
+		if err != nil {
+			return nil, err
+		}
+		w.redis = gateways
+	}
 	loadCtx, endLoad := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	for id := range clients {

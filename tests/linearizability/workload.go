@@ -25,11 +25,13 @@ const (
 	unknownMax = 4
 )
 
-// workload sends requests to the HTTP gateways and records their history.
+// workload sends requests to the gateways and records their history.
 type workload struct {
 	cluster *cluster
 	began   time.Time
 	http    http.Client
+	// If set, used instead of HTTP.
+	redis redisGateways
 
 	mutex      sync.Mutex
 	generation [slots]int
@@ -67,6 +69,10 @@ func (w *workload) runClient(ctx context.Context, id int, random *rand.Rand) {
 		default:
 			r = request{put, draw > 5, seen[key].value, fmt.Sprintf("%d.%d", id, number)}
 		}
+		if w.redis != nil {
+			// The only condition is that of SET NX.
+			r.conditional, r.expected = r.conditional && r.verb == put, ""
+		}
 		// A client keeps its gateway, so that a paused node does not stall all of them.
 		if reply, etag := w.record(id, key, r, seen[key].etag); reply.outcome == applied {
 			seen[key] = sighting{r.value + reply.value, etag}
@@ -101,7 +107,7 @@ func (w *workload) readAll(ctx context.Context) error {
 
 func (w *workload) record(client int, key string, r request, etag string) (response, string) {
 	operation := porcupine.Operation{ClientId: client, Input: r, Call: int64(time.Since(w.began))}
-	reply, etag := w.send(w.cluster.urls[client%len(w.cluster.urls)], key, r, etag)
+	reply, etag := w.send(client, key, r, etag)
 	operation.Output, operation.Return = reply, int64(time.Since(w.began))
 	w.mutex.Lock()
 	defer w.mutex.Unlock()
@@ -116,7 +122,11 @@ func (w *workload) record(client int, key string, r request, etag string) (respo
 	return reply, etag
 }
 
-func (w *workload) send(url, key string, r request, etag string) (response, string) {
+func (w *workload) send(client int, key string, r request, etag string) (response, string) {
+	if w.redis != nil {
+		return w.redis.send(client, key, r), ""
+	}
+	url := w.cluster.urls[client%len(w.cluster.urls)]
 	method, path := strings.ToUpper(string(r.verb)), "keys"
 	if r.verb == add {
 		method, path = http.MethodPost, "add"

@@ -1,0 +1,61 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"syscall"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/logging"
+)
+
+// redisGateways has a client of the serial database in each datacenter.
+type redisGateways []*redis.Client
+
+// connectRedis must be followed by close, also after an error.
+func connectRedis(ctx context.Context, c *cluster) (gateways redisGateways, err error) {
+	logging.Disable()
+	for _, dc := range datacenters {
+		exports, err := c.exports(ctx, "dev env --dc "+dc)
+		if err != nil {
+			return gateways, err
+		}
+		options, err := redis.ParseURL(exports["ATOLL_REDIS"])
+		if err != nil {
+			return gateways, err
+		}
+		// A retry after a lost reply would apply an INCR twice.
+		options.MaxRetries, options.ReadTimeout = -1, 5*time.Second
+		gateways = append(gateways, redis.NewClient(options))
+	}
+	return gateways, nil
+}
+
+func (g redisGateways) close() {
+	for _, client := range g {
+		_ = client.Close()
+	}
+}
+
+func (g redisGateways) send(client int, key string, r request) response {
+	words := map[verb][]any{get: {"GET", key}, put: {"SET", key, r.value}, remove: {"DEL", key}, add: {"INCR", key}}[r.verb]
+	if r.conditional {
+		words = append(words, "NX")
+	}
+	reply, err := g[client%len(g)].Do(context.Background(), words...).Result()
+	switch {
+	case err == nil && (r.verb == get || r.verb == add):
+		return response{applied, fmt.Sprint(reply)}
+	case errors.Is(err, redis.Nil) && r.conditional:
+		return response{failed, ""}
+	case err == nil || errors.Is(err, redis.Nil):
+		return response{applied, ""}
+	// TRYAGAIN promises that nothing was written.
+	case r.verb == get || redis.HasErrorPrefix(err, "TRYAGAIN") || errors.Is(err, syscall.ECONNREFUSED):
+		return response{refused, ""}
+	default:
+		return response{unknown, ""}
+	}
+}
