@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::merkle::Leaf;
 use atoll_protocol::purge::{Dead, PurgeFrontier, Trimmed};
 use atoll_protocol::record::Record;
@@ -21,6 +22,14 @@ use crate::store::replica::{ReplicaError, StoredKey};
 
 /// Bytes of records read at once.
 const PAGE_BYTES: usize = 256 * 1_024;
+
+/// The records of which something may be forgotten.
+#[derive(Default)]
+pub(super) struct Purgeable {
+    pub(super) keys: Vec<Bytes>,
+    /// Whether one of them has typed siblings.
+    pub(super) has_typed: bool,
+}
 
 impl Purge {
     /// Counts the dead of `tree`, if it is time to.
@@ -87,15 +96,16 @@ impl Purge {
         family: &Family,
         (tree, run): (MerkleTreeId, RangeInclusive<Leaf>),
         frontier: &PurgeFrontier,
-    ) -> Result<Vec<Bytes>, ReplicaError> {
-        let mut keys = Vec::new();
+    ) -> Result<Purgeable, ReplicaError> {
+        let mut found = Purgeable::default();
         self.walk(family, tree, run, |key, record| {
             if frontier.trim(&mut record.clone(), None) != Trimmed::Nothing {
-                keys.push(key);
+                found.keys.push(key);
+                found.has_typed |= record.is_typed() && record.conflict() == Conflict::Siblings;
             }
         })
         .await?;
-        Ok(keys)
+        Ok(found)
     }
 
     /// Reads every record of a run of leaves.

@@ -44,7 +44,20 @@ struct Round<'a> {
     cuts: BTreeMap<NodeIndex, (Vec<Partition>, Cut)>,
 }
 
-impl Round<'_> {
+impl<'a> Round<'a> {
+    fn new(view: &'a View, family: &'a Family, partitions: &[Partition]) -> Self {
+        let owners = partitions.iter().map(|partition| {
+            (*partition, owners_of(view, family, *partition).into_iter().collect())
+        });
+        Self {
+            view,
+            family,
+            left: partitions.to_vec(),
+            owners: owners.collect(),
+            cuts: BTreeMap::new(),
+        }
+    }
+
     /// The owners of what is left, with what they own of it.
     fn by_owner(&self) -> BTreeMap<NodeIndex, Vec<Partition>> {
         let mut owned = BTreeMap::<_, Vec<_>>::new();
@@ -60,16 +73,7 @@ impl Round<'_> {
 impl Purge {
     /// Has the owners of `partitions` agree on frontiers; what is in the way is noted.
     pub(super) async fn agree(&self, view: &View, family: &Family, partitions: &[Partition]) {
-        let owners = partitions.iter().map(|partition| {
-            (*partition, owners_of(view, family, *partition).into_iter().collect())
-        });
-        let mut round = Round {
-            view,
-            family,
-            left: partitions.to_vec(),
-            owners: owners.collect(),
-            cuts: BTreeMap::new(),
-        };
+        let mut round = Round::new(view, family, partitions);
         self.wait_for_none(&mut round);
         self.cut_all(&mut round).await;
         self.look_for_hints(&mut round).await;
@@ -89,6 +93,20 @@ impl Purge {
             let tree = MerkleTreeId { sets: family.group, partition };
             self.inner.ledger.lock().set_agreed(tree, Some(Agreed { frontier, since }));
         }
+    }
+
+    /// Fetches all that the owners of `partition` have minted by now. Returns whether it could; what is in the way is noted.
+    pub(super) async fn fetch_writes(
+        &self,
+        view: &View,
+        family: &Family,
+        partition: Partition,
+    ) -> bool {
+        let mut round = Round::new(view, family, &[partition]);
+        self.wait_for_none(&mut round);
+        self.cut_all(&mut round).await;
+        self.repair_all(&mut round).await;
+        !round.left.is_empty()
     }
 
     /// Takes the partitions of which `node` is in the way out of the round.

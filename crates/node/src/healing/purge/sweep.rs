@@ -1,4 +1,7 @@
 //! Tombstone sweep: the leader asks every owner to delete the dead records that the agreed purge frontier covers.
+//!
+//! A write of a Redis hash or set copies the fields that it has read. One that read before a deletion can be minted after the round,
+//! until `purge_after` has passed. The leader fetches such writes before it sweeps typed records, so that their deletions stay.
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::purge::PurgeFrontier;
@@ -35,9 +38,18 @@ impl Purge {
         }
         let leaves = self.inner.ledger.lock().dead_leaves(&tree);
         let owners = owners_of(view, family, tree.partition);
+        let mut has_fetched = false;
         for run in runs_of(&leaves) {
-            let keys = match self.purgeable(family, (tree, run), &frontier).await {
-                Ok(keys) => keys,
+            let mut found = self.purgeable(family, (tree, run.clone()), &frontier).await;
+            if !has_fetched && found.as_ref().is_ok_and(|found| found.has_typed) {
+                if !self.fetch_writes(view, family, tree.partition).await {
+                    return;
+                }
+                has_fetched = true;
+                found = self.purgeable(family, (tree, run), &frontier).await;
+            }
+            let keys = match found {
+                Ok(found) => found.keys,
                 Err(error) => {
                     let own = self.deps().cluster.own();
                     return self.note_obstacle(view, tree, own, error.to_string());
