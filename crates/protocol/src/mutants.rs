@@ -405,6 +405,11 @@ atoll_seeded_bug::mutants! {
     DeletionStrippedAlone = "deletion-stripped-alone", "redis Atoll design", "P2", Tests("atoll_protocol", "redis::"),
         "a deleted session returns at one replica";
 
+    /// An expired hash is merged with one that was created later (`protocol::redis`).
+    /// Circumstance: a write while only some replicas have purged the key.
+    ExpiredHashRevived = "expired-hash-revived", "Atoll 2026-12", "P2", Tests("atoll_protocol", "redis::"),
+        "an expired session returns";
+
     /// A longer TTL writes the value again (`protocol::redis`).
     /// Circumstance: a concurrent deletion.
     LongerTtlRewrites = "longer-ttl-rewrites", "redis Atoll design", "P2", Tests("atoll_protocol", "redis::"),

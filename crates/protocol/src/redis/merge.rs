@@ -3,7 +3,7 @@
 //! - The newest sibling decides the type. Of strings, it is the value.
 //! - Hashes and sets are observed-remove maps. A field names the write that set it, and counts unless a sibling has seen that write
 //!   and lacks the field. Of concurrent values the newest is shown, and the others are kept.
-//! - A collection expires with the last of its siblings.
+//! - A collection expires with the last of its siblings. A sibling that had expired before the others began adds no fields.
 //!
 //! Invariant: the result depends only on the set of cells, so it converges as records do.
 //!
@@ -29,6 +29,14 @@ type Origin = (Timestamp, Dot);
 
 /// Values by field and origin, so that the newest of a field is last.
 type Fields = BTreeMap<(Bytes, Origin), Bytes>;
+
+/// One decoded cell.
+struct Sibling {
+    fields: Fields,
+    lineage: Lineage,
+    /// Its expiry.
+    end: Timestamp,
+}
 
 /// A record as a Redis client sees it.
 #[derive(Debug)]
@@ -208,20 +216,37 @@ fn merge(record: &Record, value_type: ValueType) -> Option<Cell> {
 }
 
 fn surviving(record: &Record, value_type: ValueType) -> Fields {
-    let siblings = Vec::from_iter(record.cells().map(|(dot, cell)| {
+    let mut siblings = Vec::from_iter(record.cells().map(|(dot, cell)| {
         let lineage = cell.body.lineage();
-        (fields_of(dot, cell, &lineage, value_type), lineage)
+        let end = Timestamp(cell.expires_at.unwrap_or(WallTime::MAX).as_micros());
+        Sibling { fields: fields_of(dot, cell, &lineage, value_type), lineage, end }
     }));
+    siblings.sort_by_key(|sibling| Reverse(sibling.end));
     let is_removed = |entry @ (_, (_, dot)): &(Bytes, Origin)| {
-        siblings
-            .iter()
-            .any(|(fields, lineage)| lineage.has_seen(*dot) && !fields.contains_key(entry))
-            && !seeded_bug(Mutant::HashesUnited)
+        siblings.iter().any(|Sibling { fields, lineage, .. }| {
+            lineage.has_seen(*dot) && !fields.contains_key(entry)
+        }) && !seeded_bug(Mutant::HashesUnited)
     };
-    let all = siblings.iter().flat_map(|(fields, _)| fields);
+    let all = overlapping(&siblings).flat_map(|sibling| &sibling.fields);
     all.filter(|(entry, _)| !is_removed(entry))
         .map(|(entry, value)| (entry.clone(), value.clone()))
         .collect()
+}
+
+/// Of `siblings`, which have the latest expiry first, those up to the first gap between their lives. A life begins with its oldest field.
+///
+/// A replica that has purged an expired cell writes without having seen it, while others may still hold it. That write is later than
+/// the purge frontier, so there is a gap.
+fn overlapping(siblings: &[Sibling]) -> impl Iterator<Item = &Sibling> {
+    let mut earliest: Option<Timestamp> = None;
+    siblings.iter().filter(|sibling| !sibling.fields.is_empty()).take_while(move |sibling| {
+        let overlaps = earliest.is_none_or(|earliest| earliest < sibling.end);
+        let begin = sibling.fields.keys().map(|&(_, (timestamp, _))| timestamp).min();
+        // A beginning after the end comes from a wrong clock, and proves no gap.
+        let begin = begin.filter(|begin| *begin < sibling.end).unwrap_or_default();
+        earliest = Some(earliest.map_or(begin, |earliest| earliest.min(begin)));
+        overlaps || seeded_bug(Mutant::ExpiredHashRevived)
+    })
 }
 
 /// The fields of `cell`; none if it has another type.
