@@ -16,6 +16,9 @@ use crate::record::{Cell, CellBody};
 use crate::time::WallTime;
 use crate::version::Timestamp;
 
+/// How the error at the size limit begins.
+pub(super) const TOO_LARGE: &str = "ERR the value would be too large";
+
 /// One key at one moment.
 #[derive(Clone, Debug)]
 pub struct Key {
@@ -233,8 +236,8 @@ impl Key {
 
     fn check_size(&self, size: usize) -> Outcome<()> {
         match self.rules.bytes_max {
-            limit if size > limit => Err(Reply::error(format_args!(
-                "the value would be too large: {size} bytes, and the limit beside this key is {limit} (record_bytes_max, at most 1 MiB); split it over several keys"
+            limit if size > limit => Err(Reply::Error(format!(
+                "{TOO_LARGE}: {size} bytes, and the limit beside this key is {limit} (record_bytes_max, at most 1 MiB); split it over several keys"
             ))),
             _ => Ok(()),
         }

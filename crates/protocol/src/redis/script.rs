@@ -5,6 +5,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::key::TOO_LARGE;
 use super::reply::Outcome;
 use super::{Command, Key, KeyPositions, Reply, accepts_count};
 use crate::topology::Right;
@@ -109,6 +110,9 @@ impl Script {
                 "the script uses an undeclared key, and had no effect; keys are on different nodes, so a script can use only one, KEYS[1]",
             ));
         }
-        Ok(Command::run(key, words).unwrap_or_else(|error| error))
+        match Command::run(key, words) {
+            Err(Reply::Error(text)) if text.starts_with(TOO_LARGE) => Err(Reply::Error(text)),
+            Ok(reply) | Err(reply) => Ok(reply),
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::put::{Liveness, PutMachine, PutPlan, Replica as ReplicaSlot};
+use atoll_protocol::record::CellBody;
 use atoll_protocol::wire::{Acknowledged, Failure, QuorumKind};
 
 use super::failure::put_failure;
@@ -31,7 +32,7 @@ impl Coordinator {
                 return answer(Err(failure));
             }
         };
-        if put.at_least.is_none() && self.is_ahead(&put) {
+        if put.at_least.is_none() && (self.is_ahead(&put) || may_replace_collection(&put)) {
             put.at_least = Some(put.context.clone());
         }
         if put.at_least.is_none() {
@@ -99,4 +100,13 @@ impl Coordinator {
         let slots = fallbacks.map(|(node, dc)| self.slot(node, dc));
         slots.filter(|slot| slot.liveness == Liveness::Alive).collect()
     }
+}
+
+/// Whether a native client writes over a key of an available Redis database. The new cell keeps its context only if this replica has
+/// the typed cell that it replaces.
+fn may_replace_collection(Put { target, body, context, .. }: &Put) -> bool {
+    target.keyspace.conflict == Conflict::Siblings
+        && !matches!(body, CellBody::Typed(_))
+        && context.entries().next().is_some()
+        && target.view.topology.databases().any(|database| database.keyspace == target.keyspace.id)
 }

@@ -65,6 +65,8 @@ impl Coordinator {
             .complete()
             .filter(|(node, _)| *node == own || peers.liveness(*node) == Liveness::Alive);
         let mut live: PerReplica<_> = live.collect();
+        // Another datacenter would meet a local level with its own replicas.
+        live.retain(|(_, dc)| !request.level.is_local() || *dc == cluster.own_dc());
         live.sort_by_key(|&(node, dc)| {
             // The sender has passed over the replicas before this one.
             let is_chosen = node == own && request.hops > 0 && !is_contended;
