@@ -85,13 +85,26 @@ impl Collector {
     /// Adds the headers in a file, one per line. The error never quotes a line, which holds a secret.
     pub(crate) fn read_headers(&mut self, path: &Path) -> Result<(), String> {
         let text = atoll_quic::read_config_file(path).map_err(|error| error.to_string())?;
-        for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim))
-        {
-            if !line.is_empty() && !line.starts_with('#') && self.add_header(line).is_none() {
-                return Err(format!(
-                    "line {number} is not a header; write for example `Authorization=Bearer TOKEN`"
-                ));
-            }
+        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        let lines = (1..).zip(text.split(['\n', '\r']).map(str::trim));
+        for (number, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
+            let problem = match line.split_once(['=', ':']).map(|(_, value)| value.trim()) {
+                _ if !line.is_ascii() => {
+                    "has a character that is not ASCII, such as a no-break space"
+                }
+                Some("") => "has no value",
+                Some(value) if value.starts_with(['"', '\'']) => {
+                    "has quotes, which would be sent with the value"
+                }
+                Some(value) if value.contains(" #") => {
+                    "has a comment, which would be sent with the value"
+                }
+                _ if self.add_header(line).is_some() => continue,
+                _ => "is not a header",
+            };
+            return Err(format!(
+                "line {number} {problem}; write for example `Authorization=Bearer TOKEN`"
+            ));
         }
         self.headers_file = Some(path.to_owned());
         Ok(())

@@ -41,6 +41,13 @@ fn headers_are_decoded_and_never_shown() {
     let error = collector.read_headers(file.path()).unwrap_err();
     assert_eq!(collector.headers["b"], "5%20,x=");
     assert!(error.starts_with("line 4") && !format!("{error} {collector:?}").contains("secret"));
+    for (line, cause) in
+        [("a=", "no value"), ("a='b'", "quotes"), ("a=b # c", "comment"), ("a=b\u{a0}c", "ASCII")]
+    {
+        std::fs::write(&file, format!("x=y\r{line}")).unwrap();
+        let error = collector.read_headers(file.path()).unwrap_err();
+        assert!(error.starts_with("line 2") && error.contains(cause), "{error}");
+    }
 }
 
 #[test]
