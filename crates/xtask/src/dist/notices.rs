@@ -39,7 +39,8 @@ pub(super) struct Crate {
 /// The notice files for programs built for `target`, with paths relative to the documentation folder.
 pub(super) fn collect(root: &Path, target: &str) -> io::Result<Vec<Entry>> {
     let entry = |name: &str, bytes| Entry { path: name.to_owned(), mode: FILE, bytes };
-    let text = render(root, &linked_crates(root, target)?)?;
+    let (crates, lua_header) = linked_crates(root, target)?;
+    let text = render(root, &crates)? + &lua_notice(&lua_header)?;
     let mut entries = vec![entry("THIRD-PARTY-NOTICES", text.into_bytes())];
     let toolchain = stdout_of(Command::new("rustc").args(["--print", "sysroot"]))?;
     match contents::read(Path::new(toolchain.trim()), "share/doc/rust/COPYRIGHT-library.html") {
@@ -84,7 +85,20 @@ pub(super) fn render(root: &Path, crates: &[Crate]) -> io::Result<String> {
     Ok(parts.concat())
 }
 
-fn linked_crates(root: &Path, target: &str) -> io::Result<Vec<Crate>> {
+/// The interpreter is compiled by a build script, and its licence is the last comment of its header.
+fn lua_notice(header: &Path) -> io::Result<String> {
+    let text = fs::read_to_string(header).map_err(named("read", header))?;
+    let notice = text
+        .rsplit_once("/*")
+        .and_then(|(_, comment)| comment.split_once("*/"))
+        .filter(|(notice, _)| notice.contains("Copyright"));
+    notice
+        .map(|(notice, _)| format!("\nLua 5.1: lua.h\n\n{notice}\n"))
+        .ok_or_else(|| failed(format!("{} does not end with its licence", header.display())))
+}
+
+/// The crates, and the header of the Lua interpreter.
+fn linked_crates(root: &Path, target: &str) -> io::Result<(Vec<Crate>, PathBuf)> {
     let mut tree = cargo(root);
     tree.args([
         "tree",
@@ -109,9 +123,21 @@ fn linked_crates(root: &Path, target: &str) -> io::Result<Vec<Crate>> {
     };
     let packages = metadata.get("packages").and_then(Value::as_array).into_iter().flatten();
     let mut crates: Vec<Crate> = packages.filter_map(third_party).collect();
+    let folder_of = |prefix: &str| {
+        crates
+            .iter()
+            .find(|each| each.id.starts_with(prefix))
+            .map(|each| each.folder.clone())
+            .ok_or_else(|| failed(format!("no crate is named {prefix}")))
+    };
+    let (mlua, lua_header) = (folder_of("mlua ")?, folder_of("lua-src ")?.join("lua-5.1.5/lua.h"));
+    // It is published from mlua's repository, without the licence file of that.
+    if let Some(bindings) = crates.iter_mut().find(|each| each.id.starts_with("mlua-sys ")) {
+        bindings.folder = mlua;
+    }
     crates.retain(|each| linked.contains(each.id.as_str()));
     crates.sort_by(|a, b| a.id.cmp(&b.id));
-    Ok(crates)
+    Ok((crates, lua_header))
 }
 
 fn licence_files(folder: &Path) -> io::Result<BTreeSet<PathBuf>> {

@@ -149,7 +149,8 @@ fn notices_cover_linked_crates_and_their_c_libraries() {
     let target = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
     let text =
         String::from_utf8(notices::collect(&root(), &target).unwrap().remove(0).bytes).unwrap();
-    for present in ["\nrustls v", "\nfoca v", "Mozilla Public License", ": zstd/LICENSE"] {
+    for present in ["\nrustls v", "\nfoca v", "Mozilla Public License", ": zstd/LICENSE", "PUC-Rio"]
+    {
         assert!(text.contains(present), "{present}");
     }
     for absent in ["\nproptest v", "\nserde_derive v", "\natolldb v", "\nwindows-sys v"] {
