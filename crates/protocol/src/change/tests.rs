@@ -3,7 +3,10 @@
 use super::*;
 use crate::ids::{DEFAULT_KEYSPACE_ID, DcIndex, DirectoryId};
 use crate::keyspace::Keyspace;
-use crate::topology::{Addresses, DirectoryVersion, TopologyFile};
+use crate::time::WallTime;
+use crate::topology::{
+    Addresses, Database, DatabaseModes, DirectoryVersion, IfAbsent, TopologyFile,
+};
 
 /// A topology and its keyspaces, changed as a node does it.
 struct Cluster {
@@ -316,4 +319,64 @@ fn only_the_restore_that_closed_a_keyspace_publishes_it_and_only_under_a_free_na
     assert_eq!(cluster.topology.name_of(id), Some(&name("mail")));
     assert_eq!(cluster.topology.grants_of(id), Some(&[].into()), "closed without any grant");
     assert_eq!(cluster.topology.record_bytes_max_of(id, 0), 7);
+}
+
+fn database(number: u16, keyspace: KeyspaceId, if_absent: IfAbsent) -> Change {
+    let modes = DatabaseModes { if_absent, ..DatabaseModes::default() };
+    Change::Database(DatabaseEdit::Set(Database { number, keyspace, modes }))
+}
+
+/// Keyspace `single` is database 3.
+fn with_database() -> Cluster {
+    let mut cluster = Cluster::of(&[("eu", 1, 1)]).with_single_replica_in("eu");
+    assert_eq!(
+        cluster.make(&database(3, KeyspaceId(2), IfAbsent::Local)).unwrap(),
+        ["database-set"]
+    );
+    cluster
+}
+
+#[test]
+fn databases_and_keyspaces_pair_one_to_one() {
+    let mut cluster = with_database();
+    for (number, keyspace) in [(4, KeyspaceId(2)), (3, DEFAULT_KEYSPACE_ID), (4, KeyspaceId(9))] {
+        assert!(cluster.make(&database(number, keyspace, IfAbsent::Local)).is_err());
+    }
+    for (change, mode) in [
+        (database(3, KeyspaceId(2), IfAbsent::Refuse), Some(IfAbsent::Refuse)),
+        (Change::Database(DatabaseEdit::Remove(3)), None),
+    ] {
+        cluster.make(&change).unwrap();
+        cluster.assert_repeating_changes_nothing(&change);
+        assert_eq!(cluster.topology.database(3).map(|database| database.modes.if_absent), mode);
+    }
+    assert!(cluster.topology.to_document().unwrap()[0] < 7, "earlier releases read it again");
+}
+
+#[test]
+fn a_restored_keyspace_gets_its_number_back_if_it_is_free() {
+    let edit = |edit| [Edit::Keyspace { keyspace: KeyspaceId(2), edit }];
+    for holder in [KeyspaceId(2), DEFAULT_KEYSPACE_ID] {
+        let mut cluster = with_database();
+        cluster.decide(&edit(KeyspaceEdit::Drop(WallTime::MAX)));
+        assert_eq!(cluster.topology.database(3), None);
+        assert_eq!(
+            cluster.make(&database(3, holder, IfAbsent::Local)).is_ok(),
+            holder == DEFAULT_KEYSPACE_ID
+        );
+        cluster.decide(&edit(KeyspaceEdit::Name(name("single"))));
+        assert_eq!(cluster.topology.database(3).unwrap().keyspace, holder);
+    }
+}
+
+// format: topology document v7
+#[test]
+fn golden_bytes_of_a_document_with_databases() {
+    let topology = with_database().topology;
+    let document = topology.to_document().unwrap();
+    let hex: String = document.iter().map(|byte| format!("{byte:02x}")).collect();
+    assert_eq!(hex, include_str!("databases.hex").trim());
+    for released in [topology.to_client_document(), topology.to_operator_document()] {
+        assert!(released.unwrap()[0] <= 2, "released clients read it");
+    }
 }

@@ -594,7 +594,8 @@ fn what_encode_never_writes_is_refused() {
         bytes
     };
     let bad = [
-        (vec![2, 0, 0, 0], "unknown version"),
+        (vec![3, 0, 0, 0], "unknown version"),
+        (vec![2, 0, 0, 0], "the version does not match the cells"),
         (vec![1, 2, 0, 0], "truncated serial state"),
         (vec![1, 3, 0, 0], "unknown conflict mode"),
         (vec![1, 0, 255, 255], "too many incarnations"),

@@ -1,5 +1,6 @@
 //! Three replicas of one key, with each message delivered by hand.
 
+mod computations;
 mod lease;
 mod records;
 mod rounds;

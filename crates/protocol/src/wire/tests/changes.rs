@@ -21,6 +21,7 @@ pub(super) fn changes() -> Vec<Change> {
         Change::RemoveDc { dc: name("eu"), removal: Removal::LostWithData },
         Change::Revert { to: Some(Epoch(3)) },
         Change::AcknowledgeLoss,
+        super::redis::CHANGE,
         Change::Keyspace {
             keyspace: name("k"),
             edits: vec![KeyspaceEdit::Open],

@@ -9,6 +9,7 @@ mod keyspaces;
 mod listeners;
 mod moves;
 mod purge;
+mod redis;
 mod scaling;
 mod scan;
 mod serial;
@@ -128,6 +129,7 @@ fn requests() -> Vec<Request> {
     all.extend(changes::requests());
     all.extend(backup::requests());
     all.extend(serial::requests());
+    all.extend(redis::requests());
     all
 }
 
@@ -377,6 +379,7 @@ fn replies() -> Vec<Reply> {
     all.extend(changes::replies());
     all.extend(backup::replies());
     all.push(Reply::Serial(serial::reply()));
+    all.extend(redis::replies());
     all
 }
 
@@ -507,6 +510,7 @@ fn peer_requests() -> Vec<PeerRequest> {
         .chain(scan::peer_requests())
         .chain([keyspaces::peer_request(), PeerRequest::FetchTopology])
         .chain([PeerRequest::Reach(NodeIndex(1)), PeerRequest::Features, serial::peer_request()])
+        .chain([redis::PEER_REQUEST])
         .collect()
 }
 

@@ -1,0 +1,144 @@
+//! Refusals, the size limit, the default TTL, and scripts that are stopped.
+
+use std::time::Duration;
+
+use super::cache::{CacheAction, CacheCommand, StoreMode};
+use super::*;
+use crate::topology::Right;
+
+const SERIAL: Rules = Rules { kind: Kind::Serial, ..AVAILABLE };
+
+/// Runs commands that are separated by semicolons, and ignores their errors. `spin` reaches a limit.
+struct Lines;
+
+impl ScriptEngine for Lines {
+    fn run(
+        &self,
+        script: &Script,
+        call: &mut dyn FnMut(&[Bytes]) -> Reply,
+    ) -> Result<Reply, Reply> {
+        str::from_utf8(&script.source).unwrap().split(';').try_fold(Reply::Null, |_, line| {
+            match line.trim() {
+                "spin" => Err(Reply::error("too many instructions")),
+                line => Ok(call(&words(line))),
+            }
+        })
+    }
+
+    fn compile(&self, _: &[u8]) -> Result<(), Reply> {
+        Ok(())
+    }
+}
+
+fn script(source: &'static str, right: Right) -> Operation {
+    let script = Script { source: source.into(), key: Some("k".into()), args: Vec::new(), right };
+    Operation::Single(Step::Script(Box::new(script)))
+}
+
+fn transaction(lines: &str) -> Operation {
+    Operation::Transaction(None, lines.split(';').map(words).map(Step::Command).collect())
+}
+
+/// Runs `operations` on a missing key at time 0. Returns the error of the last one, or an empty text, and the cell.
+fn run(rules: Rules, operations: &[Operation]) -> (String, Cell) {
+    let mut key = Key::new(&Replicas::new().shown(0), rules, at(0));
+    match key.run(operations, rules, &Lines).pop() {
+        Some(Reply::Error(error)) => (error, key.to_cell()),
+        _ => (String::new(), key.to_cell()),
+    }
+}
+
+#[test]
+fn a_database_refuses_what_it_cannot_promise() {
+    let store = |mode, cas| {
+        let action = CacheAction::Store(mode, "v".into(), 0);
+        Operation::Single(Step::Cache(Box::new(CacheCommand { action, cas, exptime: None })))
+    };
+    // Columns: available and lww, each without and with `--if-absent local`.
+    let table = [
+        ("++++", command("set k nx ex 9")),
+        ("++++", command("expire k 9")),
+        ("++++", store(StoreMode::Set, None)),
+        ("++--", command("hset k f v")),
+        ("++--", command("sadd k m")),
+        ("-+-+", command("set k v NX")),
+        ("-+-+", command("set k v ex 9 xx")),
+        ("-+-+", store(StoreMode::Add, None)),
+        ("-+--", command("hsetnx k f v")),
+        ("----", command("set k v nx get")),
+        ("----", command("expire k 9 gt")),
+        ("----", command("hincrby k f 1")),
+        ("----", command("lpush k v")),
+        ("----", command("zadd k 1 m")),
+        ("----", transaction("set k 1; incr k")),
+        ("----", script("set k v", Right::Write)),
+        ("----", store(StoreMode::Set, Some(1))),
+        ("----", store(StoreMode::Append, None)),
+        ("----", Operation::Single(Step::Watch)),
+    ];
+    let modes = |kind| {
+        [IfAbsent::Refuse, IfAbsent::Local].map(|if_absent| Rules { kind, if_absent, ..SERIAL })
+    };
+    for (expected, operation) in table {
+        let operations = [operation];
+        assert_eq!(run(SERIAL, &operations).0, "");
+        for (sign, rules) in expected.chars().zip([Kind::Available, Kind::Lww].map(modes).concat())
+        {
+            let (error, cell) = run(rules, &operations);
+            assert_eq!(error.is_empty(), sign == '+', "{operations:?} under {rules:?}");
+            assert!(
+                error.is_empty()
+                    || (error.contains("atoll redis create") && cell.body.is_deletion()),
+                "{error}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_value_grows_exactly_to_the_limit() {
+    for (full, more, same_size) in [
+        ("set k 0123456789", "append k x", "set k 9876543210"),
+        ("hset k f v", "hset k f vv", "hset k f w"),
+        ("sadd k a b", "sadd k c", "sadd k a"),
+        ("rpush k a b", "lpush k c", "ltrim k 0 1"),
+        ("zadd k 1 m", "zadd k 10 m", "zadd k 2 m"),
+    ] {
+        let rules = Rules { bytes_max: 10, ..SERIAL };
+        let (error, cell) = run(rules, &[full, more].map(command));
+        assert!(error.contains("too large"), "{more}: {error}");
+        assert_eq!(run(rules, &[command(full)]), (String::new(), cell));
+        assert_eq!(run(rules, &[full, same_size].map(command)).0, "");
+    }
+}
+
+#[test]
+fn the_default_ttl_is_for_new_values_without_an_expiry() {
+    let rules = Rules { default_ttl: Some(Duration::from_millis(70)), ..SERIAL };
+    for (operations, expiry) in [
+        (vec![command("set k v")], Some(70)),
+        (vec![command("hset k f v")], Some(70)),
+        (vec![command("set k v px 90")], Some(90)),
+        (vec![command("set k v px 90"), command("set k w")], Some(70)),
+        (vec![transaction("incr k; pexpire k 90 nx")], Some(90)),
+        (vec![command("incr k"), command("persist k"), command("incr k")], None),
+    ] {
+        assert_eq!(run(rules, &operations).1.expires_at, expiry.map(at), "{operations:?}");
+    }
+}
+
+#[test]
+fn a_script_is_undone_only_if_atoll_stops_it() {
+    for (source, right, reason, value) in [
+        ("incr k; spin", Right::Write, "instructions", "string 1"),
+        ("incr k; get other; incr k", Right::Write, "undeclared", "string 1"),
+        ("incr k; del k other", Right::Write, "undeclared", "string 1"),
+        ("incr k; publish k v; incr k", Right::Write, "Unknown", "string 1"),
+        ("incr k", Right::Read, "read-only", "string 1"),
+        ("incr k; hlen k", Right::Write, "WRONGTYPE", "string 2"),
+    ] {
+        let (error, cell) = run(SERIAL, &[command("set k 1"), script(source, right)]);
+        assert!(error.contains(reason), "{source}: {error}");
+        assert_eq!(describe(&cell), value, "{source}");
+    }
+}
