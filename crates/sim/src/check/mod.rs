@@ -36,6 +36,7 @@ mod phantom_values;
 mod reply_claims;
 pub mod keyspaces;
 pub mod backups;
+pub mod fields;
 pub mod serial;
 mod session;
 mod superseded;

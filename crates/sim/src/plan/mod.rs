@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 pub use check::{PlanError, Problem};
 pub use draw::{
     ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, HINTS_ALONE, LOST_DC, LOST_MACHINES,
-    LOST_NODE, MOVES, PURGES, REGROUPING, SCANS, SERIAL, THREE_REGIONS, TOUCHES,
+    LOST_NODE, MOVES, PURGES, REDIS, REGROUPING, SCANS, SERIAL, THREE_REGIONS, TOUCHES,
 };
 pub use file::{FailureFile, FileError};
 
@@ -214,6 +214,8 @@ pub struct DataFeatures {
     pub backups: u32,
     /// Clients of a serial keyspace.
     pub serial_clients: u32,
+    /// Clients that send Redis requests: so many of the serial ones, or without those, clients of an available database.
+    pub redis_clients: u32,
 }
 
 /// Weights of the kinds of operation.

@@ -262,6 +262,16 @@ impl Recorder {
         self.look_up(key).collect()
     }
 
+    /// The readable records of `key` at the running nodes.
+    pub fn copies(&self, key: &StoredKey) -> Vec<(NodeIndex, Record)> {
+        let engines = self.state.lock().engines.clone().into_iter();
+        let copies = engines.filter_map(|(node, (engine, disk))| {
+            let bytes = disk.observe(|| engine.get(key.as_bytes())).ok()??;
+            Some((node, Record::decode(bytes).ok()?))
+        });
+        copies.collect()
+    }
+
     /// Reads `key` at one running node after the other.
     fn look_up(&self, key: &StoredKey) -> impl Iterator<Item = (NodeIndex, bool)> {
         let engines = self.state.lock().engines.clone().into_iter();

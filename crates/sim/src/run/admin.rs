@@ -40,8 +40,11 @@ impl Admin {
         let (owner, env) = world.exec.start_process(process);
         let dial = world.dialler(owner, &env)?;
         let workload = &world.plan().workload;
-        let sees_all =
-            workload.elastic + workload.data.keyspace_changes + workload.data.backups == 0;
+        let sees_all = workload.elastic
+            + workload.data.keyspace_changes
+            + workload.data.backups
+            + workload.data.redis_clients
+            == 0;
         Some((Self { env, dial, prng, link: None, requests: 0, sees_all }, owner))
     }
 

@@ -8,10 +8,10 @@ use crate::world::{REPAIR_CYCLE, World};
 
 /// Longest time until all owners of every key agree once everything is connected: stragglers and stalled disks end
 /// within 20 s, and then a few cycles of anti-entropy.
-const HEALING: Duration = Duration::from_secs(60);
+pub(super) const HEALING: Duration = Duration::from_secs(60);
 
 /// Time between two looks at what the owners hold.
-const HEALING_STEP: Duration = Duration::from_millis(500);
+pub(super) const HEALING_STEP: Duration = Duration::from_millis(500);
 
 /// Once everything is connected, the owners of every key hold the same without a read (I3/P7).
 pub(super) fn heal_without_reads(world: &mut World, keys: &[KeyId]) {
@@ -120,9 +120,10 @@ pub(super) fn check_repair(world: &mut World) {
     if moved > 0 && world.purged() > purged_before {
         moved = moved_in_two_cycles(world);
     }
-    // `heal_without_reads` does not know the serial keys, so they get their time to heal here.
+    // `heal_without_reads` does not know serial and Redis keys, so they get their time to heal here.
     let end = world.exec.now().after(HEALING);
-    while moved > 0 && world.plan().workload.data.serial_clients > 0 && world.exec.now() < end {
+    let data = world.plan().workload.data;
+    while moved > 0 && data.serial_clients + data.redis_clients > 0 && world.exec.now() < end {
         moved = moved_in_two_cycles(world);
     }
     if moved > 0 {

@@ -64,6 +64,7 @@ fn quiet(seed: u64) -> Plan {
                 keyspace_changes: 2,
                 backups: 0,
                 serial_clients: 0,
+                redis_clients: 0,
             },
         },
         faults: Vec::new(),

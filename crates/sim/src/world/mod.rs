@@ -21,6 +21,7 @@ mod hints;
 mod life;
 mod losses;
 mod start;
+mod scripts;
 mod strikes;
 mod nemesis;
 mod refills;

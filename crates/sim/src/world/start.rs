@@ -23,6 +23,7 @@ use atoll_storage::{Durability as StorageDurability, Options};
 
 use super::machines::SimProvider;
 use super::member::DiskAge;
+use super::scripts::BoundedAddition;
 use super::{World, shape};
 use crate::disk::SimDisk;
 use crate::exec::Owner;
@@ -130,6 +131,7 @@ impl World {
             syncs: data.syncs,
             scaling: ScalingParts { provider: Some(Arc::new(provider)), ..ScalingParts::default() },
         });
+        node.install_script_engine(Arc::new(BoundedAddition));
         if knobs.healers == Healers::Hints {
             node.repair().command(RepairCommand::Pause);
         }

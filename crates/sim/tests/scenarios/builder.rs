@@ -143,6 +143,14 @@ impl Scenario {
         self
     }
 
+    /// Four more clients send Redis requests: for serial keys if there are `serial_clients`, or else to an available database.
+    pub(crate) fn with_redis(mut self, serial_clients: u32) -> Self {
+        let workload = &mut self.plan.workload;
+        (workload.data.serial_clients, workload.data.redis_clients) = (serial_clients, 4);
+        workload.operations = 8;
+        self
+    }
+
     /// Each key has one replica. Three nodes join at once, while new keys are written and a client scans.
     pub(crate) fn scans_while_nodes_join(mut self) -> Self {
         self.plan.shape.dcs.iter_mut().for_each(|dc| dc.replication_factor = 1);

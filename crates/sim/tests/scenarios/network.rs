@@ -58,3 +58,17 @@ fn sessions_that_move_go_forward_or_are_refused() {
         .everything_succeeded_where(|op| !op.in_session)
         .nothing_was_lost();
 }
+
+/// I35 and I23: Redis clients write on both sides of a partition, and their deletions are purged after it.
+#[test]
+fn redis_databases_survive_a_partition() {
+    for serial_clients in [0, 5] {
+        Scenario::dcs(&[2, 1])
+            .deletes_and_purges()
+            .with_redis(serial_clients)
+            .during(1_000..5_000, cut(&[0, 1], &[2]))
+            .during(1_000..5_000, cut(&[2], &[0, 1]))
+            .run()
+            .all_had(&["cut", "Redis request decided"]);
+    }
+}

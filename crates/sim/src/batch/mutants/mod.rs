@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::enumerate;
 use crate::plan::{
-    ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, LOST_NODE, MOVES, PURGES,
+    ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, LOST_NODE, MOVES, PURGES, REDIS,
     REGROUPING, SCANS, SERIAL, THREE_REGIONS, TOUCHES, Tier,
 };
 
@@ -39,6 +39,8 @@ const NEEDS: &[(&str, &[&str])] = &[
     ("retry-is-new", &[SERIAL]),
     ("lease-renewal-unnoticed", &[SERIAL]),
     ("add-repeated-by-forwarder", &[SERIAL]),
+    ("hashes-united", &[REDIS]),
+    ("newest-hash-wins", &[REDIS]),
     ("removed-key-kept", &[BACKUPS, PURGES]),
     ("manifest-first", &[BACKUPS]),
     ("prune-ignores-marker", &[BACKUPS]),

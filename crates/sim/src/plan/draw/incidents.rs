@@ -4,7 +4,7 @@ use atoll_prng::Prng;
 
 use super::workload::small;
 use super::{
-    ALTERATIONS, BACKUPS, ELASTIC, HINTS_ALONE, LOST_MACHINES, MOVES, PURGES, SERIAL, Share,
+    ALTERATIONS, BACKUPS, ELASTIC, HINTS_ALONE, LOST_MACHINES, MOVES, PURGES, REDIS, SERIAL, Share,
 };
 use crate::plan::{FaultKind, Healers, Incident, Plan};
 
@@ -29,7 +29,7 @@ const INCIDENTS: [(&str, Incident, u32); 4] = [
 ];
 
 /// The faults and workloads that an incident removes from a plan.
-const DISPLACED: [&str; 13] = [
+const DISPLACED: [&str; 14] = [
     "wipe",
     "lose_part",
     "restore",
@@ -42,6 +42,7 @@ const DISPLACED: [&str; 13] = [
     LOST_MACHINES,
     MOVES,
     PURGES,
+    REDIS,
     SERIAL,
 ];
 

@@ -31,7 +31,7 @@ use super::{DcShape, Fault, FaultKind, Healers, Knobs, Mix, Plan, Tier};
 
 pub use data::{ALTERATIONS, BACKUPS, COLD_KEYS, SCANS, TOUCHES};
 pub use incidents::{EMPTIED_FOUNDER, LOST_DC, LOST_NODE, REGROUPING};
-pub use serial::SERIAL;
+pub use serial::{REDIS, SERIAL};
 
 /// Runs of 1 000 with sloppy writes.
 const SLOPPY_PER_MILLE: u32 = 250;
@@ -135,6 +135,7 @@ impl Plan {
                 ALTERATIONS,
                 BACKUPS,
                 SERIAL,
+                REDIS,
                 COLD_KEYS,
                 THREE_REGIONS,
                 LOST_NODE,
@@ -183,6 +184,9 @@ impl Plan {
         plan.draw_backups(share(BACKUPS));
         if share(SERIAL) == Share::All {
             plan.draw_serial();
+        }
+        if share(REDIS) == Share::All {
+            plan.draw_redis();
         }
         debug_assert_eq!(plan.check(), Ok(()), "seed {seed} draws a plan that cannot be run");
         plan

@@ -1,26 +1,40 @@
-//! Plans whose workload is a serial keyspace. They are drawn only on request.
+//! Plans whose workload is a serial keyspace or a Redis database. They are drawn only on request.
 
 use atoll_prng::Prng;
 
-use crate::plan::{DataFeatures, FaultKind, Healers, Plan};
+use crate::plan::{DataFeatures, Fault, FaultKind, Healers, Plan};
 
 /// Conditional writes, counters and leases.
 pub const SERIAL: &str = "serial";
+
+/// Hashes and sets in an available database; with [`SERIAL`], commands and scripts on the serial keys.
+pub const REDIS: &str = "redis";
 
 /// Operations that are left of the ordinary workload.
 const ORDINARY_OPERATIONS: u32 = 8;
 
 impl Plan {
-    /// Keeps the faults that a majority survives. An older copy of a directory can vote until it is noticed (decision 0018).
+    /// An older copy of a directory can vote until it is noticed (decision 0018), so there is none.
     pub(super) fn draw_serial(&mut self) {
+        self.faults.retain(|fault| {
+            !matches!(fault.kind, FaultKind::Restore { .. } | FaultKind::Clone { .. })
+        });
+        self.workload.data.serial_clients = self.replace_workload();
+    }
+
+    pub(super) fn draw_redis(&mut self) {
+        self.workload.data.redis_clients = match self.workload.data.serial_clients {
+            0 => self.replace_workload(),
+            clients => clients - 1,
+        };
+    }
+
+    /// Keeps the faults that a majority survives, and little of the ordinary workload. Returns the number of new clients.
+    fn replace_workload(&mut self) -> u32 {
         let has_spare = self.shape.replicas().into_iter().map(u32::from).sum::<u32>() >= 3;
         let mut victim = None;
-        self.faults.retain(|fault| match &fault.kind {
-            FaultKind::Restore { .. } | FaultKind::Clone { .. } => false,
-            kind => {
-                !kind.loses_data()
-                    || (has_spare && *victim.get_or_insert(kind.nodes()) == kind.nodes())
-            }
+        self.faults.retain(|Fault { kind, .. }| {
+            !kind.loses_data() || (has_spare && *victim.get_or_insert(kind.nodes()) == kind.nodes())
         });
         self.knobs.healers = Healers::All;
         let workload = &mut self.workload;
@@ -28,8 +42,7 @@ impl Plan {
         (workload.clients, workload.keyspaces) = (1, 0);
         (workload.keys, workload.lww_keys) = (1, workload.lww_keys.min(1));
         workload.operations = workload.operations.min(ORDINARY_OPERATIONS);
-        let serial_clients =
-            u32::try_from(Prng::stream(self.seed, "plan/serial").between(2, 6)).unwrap_or(2);
-        workload.data = DataFeatures { serial_clients, ..DataFeatures::default() };
+        workload.data = DataFeatures::default();
+        u32::try_from(Prng::stream(self.seed, "plan/serial").between(2, 6)).unwrap_or(2)
     }
 }

@@ -1,10 +1,11 @@
-//! A client that sends requests for serial keys to one node, and moves on to another after a failure.
+//! A client that sends requests for serial or Redis keys to one node, and moves on to another after a failure.
 
 use std::time::Duration;
 
 use atoll_protocol::ids::Name;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::serial::{Change, Version};
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{GetRequest, Reply, Request, SerialRequest};
 use bytes::Bytes;
 
@@ -29,6 +30,11 @@ pub(super) fn keyspace() -> Name {
     Name::new("serial").expect("a legal name")
 }
 
+/// The integer in `text`, or one that no client writes.
+pub(super) fn number(text: &[u8]) -> i64 {
+    String::from_utf8_lossy(text).trim().parse().unwrap_or(i64::MIN)
+}
+
 impl SerialClient {
     /// Runs `work` with a new client.
     pub(super) fn spawn<F: Future<Output = ()> + Send + 'static>(
@@ -45,6 +51,16 @@ impl SerialClient {
             nodes,
         };
         world.exec.spawn(owner, "serial", Box::pin(work(client)));
+    }
+
+    /// Sleeps until shortly after `beat`; false if that was more than `interval` ago.
+    pub(super) async fn await_beat(&mut self, beat: MonoTime, interval: Duration) -> bool {
+        let due = beat.after(Duration::from_micros(1 << self.admin.prng.below(17)));
+        if due.after(interval) < self.admin.env.mono() {
+            return false;
+        }
+        self.admin.env.sleep_until(due).await;
+        true
     }
 
     /// A get, or a touch with `ttl`; `None` if it fails.
@@ -85,14 +101,12 @@ impl SerialClient {
         }
     }
 
-    async fn ask(&mut self, request: &Request, value: Bytes) -> Option<(Reply, Bytes)> {
+    pub(super) async fn ask(&mut self, request: &Request, value: Bytes) -> Option<(Reply, Bytes)> {
         let answer = self.admin.ask(self.node, request, value).await;
         let has_failed = matches!(answer, None | Some((Reply::Failed(_), _)));
-        self.recorder.reach(if has_failed {
-            "serial request failed"
-        } else {
-            "serial request decided"
-        });
+        let kind = if matches!(request, Request::Redis(_)) { "Redis" } else { "serial" };
+        self.recorder
+            .reach(&format!("{kind} request {}", if has_failed { "failed" } else { "decided" }));
         if has_failed || self.admin.prng.per_mille(MOVES_PER_MILLE) {
             self.node = self.admin.prng.index(self.nodes);
         }

@@ -1,15 +1,20 @@
 //! Clients of a serial keyspace: conditional writes, counters, expiry and leases, while its replication factors change.
 //!
 //! Once the cluster is at rest, every key is read and written once more, and its history is judged (I23, I25).
+//!
+//! Writes of an available Redis database take the same routes and queues, so its workload is here too (`available.rs`, I35).
 
 mod leases;
+mod available;
 mod workload;
+mod redis;
 mod client;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::keyspace::{Conflict, DEFAULT_RECORD_BYTES_MAX};
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::Edit;
@@ -21,46 +26,105 @@ use super::factors::other_factors;
 use super::keyspaces::wanted;
 use super::visitor::PATIENCE;
 use crate::check::serial::{INVARIANT, judge};
+use crate::plan::DataFeatures;
 use crate::world::World;
+use available::Collections;
 use client::{SerialClient, keyspace};
-use workload::Workload;
+use workload::{Protocol, Workload};
 
 /// The workload, if the run has one.
-pub(super) type Serial = Option<Arc<Workload>>;
+pub(super) enum Serial {
+    None,
+    Keys(Arc<Workload>),
+    Collections(Arc<Collections>),
+}
 
 /// Creates the keyspace, and starts its clients for the length of the safety phase.
 pub(super) fn start_serial(world: &mut World) -> Serial {
-    let clients = Some(world.plan().workload.data.serial_clients).filter(|count| *count > 0)?;
-    run_to_end(world, "a serial keyspace is not created", |mut client| async move {
-        let definition = KeyspaceRequest {
-            name: keyspace(),
-            replication_factor: Vec::new(),
-            conflict: Conflict::Lww,
-            ttl: None,
-            record_bytes_max: None,
-        };
-        let create = Request::CreateSerialKeyspace(definition, Grouping::WholeKey);
-        while !matches!(
-            client.admin.ask(0, &create, Bytes::new()).await,
-            Some((Reply::KeyspaceCreated { .. }, _))
-        ) {
-            client.admin.env.sleep(RETRY_DELAY).await;
-        }
-    });
+    let DataFeatures { serial_clients, redis_clients, .. } = world.plan().workload.data;
+    if serial_clients == 0 {
+        return if redis_clients == 0 { Serial::None } else { start_collections(world) };
+    }
+    let id = id_of(world, keyspace(), Conflict::Lww).to_serial();
+    create(
+        world,
+        Request::CreateSerialKeyspace(definition(keyspace(), Conflict::Lww), Grouping::WholeKey),
+        id,
+    );
     let span = Duration::from_millis(world.plan().safety_ms);
-    let workload = Arc::new(Workload::new(world.plan().seed, span));
-    for _ in 0..clients {
+    let workload = Arc::new(Workload::new(world.plan(), span));
+    for number in 0..serial_clients {
+        let protocol = if number < redis_clients { Protocol::Redis } else { Protocol::Native };
         let workload = workload.clone();
-        SerialClient::spawn(world, |client| async move { workload.drive(client).await });
+        SerialClient::spawn(world, |client| async move { workload.drive(client, protocol).await });
     }
     leases::contend(world, span);
-    change_factors(world, span);
-    Some(workload)
+    change_factors(world, id, span);
+    Serial::Keys(workload)
 }
 
 /// Uses every key once more, and judges the histories.
 pub(super) fn check_serial(world: &mut World, serial: &Serial) {
-    let Some(workload) = serial else { return };
+    match serial {
+        Serial::None => {}
+        Serial::Keys(workload) => check_keys(world, workload),
+        Serial::Collections(collections) => {
+            collections.check_convergence(world);
+            let last = collections.clone();
+            run_to_end(world, "a Redis key cannot be read", |client| async move {
+                last.finish(client).await
+            });
+            collections.judge(world);
+        }
+    }
+}
+
+fn start_collections(world: &mut World) -> Serial {
+    let id = id_of(world, available::keyspace(), Conflict::Siblings);
+    create(
+        world,
+        Request::CreateKeyspace(definition(available::keyspace(), Conflict::Siblings)),
+        id,
+    );
+    let collections = Arc::new(Collections::new(world, id));
+    for _ in 0..world.plan().workload.data.redis_clients {
+        let collections = collections.clone();
+        SerialClient::spawn(world, |client| async move { collections.drive(client).await });
+    }
+    Serial::Collections(collections)
+}
+
+fn definition(name: Name, conflict: Conflict) -> KeyspaceRequest {
+    KeyspaceRequest {
+        name,
+        replication_factor: Vec::new(),
+        conflict,
+        ttl: None,
+        record_bytes_max: None,
+    }
+}
+
+fn id_of(world: &World, name: Name, conflict: Conflict) -> KeyspaceId {
+    wanted(&world.topology, name, (conflict, DEFAULT_RECORD_BYTES_MAX)).id
+}
+
+/// Creates a keyspace, and makes it a database if there are Redis clients.
+fn create(world: &mut World, request: Request, id: KeyspaceId) {
+    let is_database = world.plan().workload.data.redis_clients > 0;
+    run_to_end(world, "a keyspace or database is not created", |mut client| async move {
+        while !matches!(
+            client.admin.ask(0, &request, Bytes::new()).await,
+            Some((Reply::KeyspaceCreated { .. }, _))
+        ) {
+            client.admin.env.sleep(RETRY_DELAY).await;
+        }
+        if is_database {
+            client.create_database(id).await;
+        }
+    });
+}
+
+fn check_keys(world: &mut World, workload: &Arc<Workload>) {
     let last = workload.clone();
     run_to_end(world, "a serial key cannot be read and written", |client| async move {
         last.finish(client).await
@@ -73,12 +137,10 @@ pub(super) fn check_serial(world: &mut World, serial: &Serial) {
 }
 
 /// Not beside lost machines: two replicas have no majority without one of them.
-fn change_factors(world: &World, span: Duration) {
+fn change_factors(world: &World, keyspace: KeyspaceId, span: Duration) {
     let workload = &world.plan().workload;
     let count = if workload.lost_machines == 0 { workload.factor_changes } else { 0 };
     let topology = world.topology.clone();
-    let keyspace =
-        wanted(&topology, keyspace(), (Conflict::Lww, DEFAULT_RECORD_BYTES_MAX)).id.to_serial();
     SerialClient::spawn(world, |SerialClient { mut admin, recorder, node, .. }| async move {
         let end = admin.env.mono().after(span / 2);
         for _ in 0..count {

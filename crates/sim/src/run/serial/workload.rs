@@ -10,8 +10,10 @@ use atoll_prng::Prng;
 use atoll_protocol::serial::{Action, Addition, Change, Outcome, Precondition, Version};
 use parking_lot::Mutex;
 
-use super::client::SerialClient;
+use super::client::{SerialClient, number};
+use super::redis::step_of;
 use crate::check::serial::{OPERATIONS_MAX, Operation, Told};
+use crate::plan::Plan;
 use crate::run::epochs::RETRY_DELAY;
 
 /// Beats in a run.
@@ -23,24 +25,35 @@ const UNKNOWN_MAX: usize = 5;
 /// Values are padded up to this, so that memtables are flushed.
 const VALUE_BYTES_MAX: usize = 300;
 
+/// How a client sends its changes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Protocol {
+    Native,
+    /// As Redis or memcached steps where those exist.
+    Redis,
+}
+
 pub(in crate::run) struct Workload {
     span: Duration,
     keys: usize,
     /// Beats after which the clients turn to the next key.
     beats_per_key: usize,
     deletes_per_mille: u32,
+    /// 1 beside Redis clients: their counters take no padding.
+    width_max: usize,
     histories: Mutex<BTreeMap<usize, Vec<Operation>>>,
 }
 
 impl Workload {
-    pub(super) fn new(seed: u64, span: Duration) -> Self {
-        let mut prng = Prng::stream(seed, "serial/workload");
+    pub(super) fn new(plan: &Plan, span: Duration) -> Self {
+        let mut prng = Prng::stream(plan.seed, "serial/workload");
         let deletes_per_mille = if prng.per_mille(500) { 50 } else { 400 };
         Self {
             span,
             keys: 1 + prng.index(5),
             beats_per_key: 1 + prng.index(6),
             deletes_per_mille,
+            width_max: if plan.workload.data.redis_clients > 0 { 1 } else { VALUE_BYTES_MAX },
             histories: Mutex::default(),
         }
     }
@@ -50,19 +63,15 @@ impl Workload {
     }
 
     /// Runs one client under faults.
-    pub(super) async fn drive(&self, mut client: SerialClient) {
-        let env = client.admin.env.clone();
-        let began = env.mono();
+    pub(super) async fn drive(&self, mut client: SerialClient, protocol: Protocol) {
+        let began = client.admin.env.mono();
         for beat in 0..BEATS {
-            let offset = Duration::from_micros(1 << client.admin.prng.below(17));
-            let due = began.after(self.span * beat / BEATS + offset);
-            if due.after(self.span / BEATS) < env.mono() {
+            if !client.await_beat(began.after(self.span * beat / BEATS), self.span / BEATS).await {
                 continue;
             }
-            env.sleep_until(due).await;
             let (key, seen) = self.usable_key(beat as usize / self.beats_per_key % self.keys);
             let change = self.draw(&mut client.admin.prng, seen);
-            self.run(&mut client, key, change).await;
+            self.run(&mut client, key, change, protocol).await;
         }
     }
 
@@ -71,7 +80,7 @@ impl Workload {
         for key in self.histories().into_keys() {
             for action in [Action::Read, Action::Add(Addition::of(1))] {
                 while self
-                    .run(&mut client, key, Change::always(action))
+                    .run(&mut client, key, Change::always(action), Protocol::Native)
                     .await
                     .is_none_or(|told| told == Told::Unknown)
                 {
@@ -121,16 +130,24 @@ impl Workload {
         }
     }
 
-    async fn run(&self, client: &mut SerialClient, key: usize, change: Change) -> Option<Told> {
+    async fn run(
+        &self,
+        client: &mut SerialClient,
+        key: usize,
+        change: Change,
+        protocol: Protocol,
+    ) -> Option<Told> {
         let (name, begin) = (format!("key-{key}"), client.exec.now().as_nanos());
         let (value, width) = (
             client.admin.prng.below(1 << 40).cast_signed(),
-            client.admin.prng.index(VALUE_BYTES_MAX),
+            client.admin.prng.index(self.width_max),
         );
-        let told = if change.action.returns_cell() {
+        let told = if protocol == Protocol::Redis
+            && let Some(step) = step_of(&name, change, value)
+        {
+            client.run_step(&name, change.action, step).await?
+        } else if change.action.returns_cell() {
             let ttl = if let Action::Touch(ttl) = change.action { Some(ttl) } else { None };
-            let number =
-                |text: &[u8]| String::from_utf8_lossy(text).trim().parse().unwrap_or(i64::MIN);
             Told::Read(
                 client.read(&name, ttl).await?.map(|(version, text)| (version, number(&text))),
             )
