@@ -1,5 +1,7 @@
 //! Lua values as trees outside the interpreter, and `cmsgpack`.
 
+use std::ops::RangeInclusive;
+
 use mlua::{Error, IntoLua, Lua, LuaString, Result, Table, Value};
 use rmpv::Value as Document;
 
@@ -19,8 +21,7 @@ pub(crate) fn from_lua(value: &Value, allowance: &mut Allowance, depth: usize) -
         Value::Boolean(flag) => (*flag).into(),
         Value::Integer(number) => (*number).into(),
         Value::Number(number) => (*number).into(),
-        Value::String(text) => String::from_utf8(text.as_bytes().to_vec())
-            .map_or_else(|error| error.into_bytes().into(), Into::into),
+        Value::String(text) => Document::Binary(text.as_bytes().to_vec()),
         Value::Table(table) => {
             let mut pairs = Vec::new();
             table.for_each(|key: Value, value: Value| {
@@ -60,11 +61,7 @@ pub(crate) fn admit_input(lua: &Lua, input: &[u8]) -> Result<()> {
 pub(crate) fn pack(lua: &Lua, (count, values): (usize, Table)) -> Result<LuaString> {
     let (mut packed, mut allowance) = (Vec::new(), Allowance::new());
     for index in 1..=count {
-        rmpv::encode::write_value(
-            &mut packed,
-            &from_lua(&values.raw_get(index)?, &mut allowance, 0)?,
-        )
-        .map_err(Error::runtime)?;
+        write(&from_lua(&values.raw_get(index)?, &mut allowance, 0)?, &mut packed)?;
     }
     Fuel::spend(lua, packed.len())?;
     lua.create_string(packed)
@@ -82,6 +79,42 @@ pub(crate) fn unpack(lua: &Lua, packed: LuaString) -> Result<(Value, usize)> {
     }
     let count = values.len();
     Ok((Unpacked(Document::Array(values)).into_lua(lua)?, count))
+}
+
+/// Writes what Redis does: any bytes as a string, and a number in 32 bits if that is exact.
+fn write(document: &Document, out: &mut Vec<u8>) -> Result<()> {
+    match document {
+        Document::Binary(bytes) => {
+            match u8::try_from(bytes.len()) {
+                Ok(length @ 32..) => out.extend([0xd9, length]),
+                _ => write_length(bytes.len(), 0xa0..=0xbf, 0xda, out),
+            }
+            out.extend(bytes);
+            Ok(())
+        }
+        Document::Array(items) => {
+            write_length(items.len(), 0x90..=0x9f, 0xdc, out);
+            items.iter().try_for_each(|item| write(item, out))
+        }
+        Document::Map(pairs) => {
+            write_length(pairs.len(), 0x80..=0x8f, 0xde, out);
+            pairs.iter().flat_map(|(key, value)| [key, value]).try_for_each(|item| write(item, out))
+        }
+        #[expect(clippy::cast_possible_truncation, reason = "the guard checks it")]
+        &Document::F64(number) if f64::from(number as f32) == number => {
+            write(&Document::F32(number as f32), out)
+        }
+        other => rmpv::encode::write_value(out, other).map_err(Error::runtime),
+    }
+}
+
+/// The `short` markers include the length. `long` precedes one of 16 bits, and the next marker one of 32.
+fn write_length(length: usize, mut short: RangeInclusive<u8>, long: u8, out: &mut Vec<u8>) {
+    match (short.nth(length), length.to_be_bytes()) {
+        (Some(marker), _) => out.push(marker),
+        (_, [.., 0, 0, c, d]) => out.extend([long, c, d]),
+        (_, [.., a, b, c, d]) => out.extend([long + 1, a, b, c, d]),
+    }
 }
 
 struct Unpacked(Document);

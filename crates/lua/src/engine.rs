@@ -13,7 +13,7 @@ use mlua::{
 
 use crate::fuel::{Allowance, Clock, Fuel, MEMORY_BYTES_MAX, STEPS_MAX, TIME_MAX};
 use crate::replies::{self, ForScript};
-use crate::{document, json, pattern};
+use crate::{bit, document, json, pattern};
 
 /// Instructions between two checks of the limits.
 const HOOK_INTERVAL: u32 = 200;
@@ -141,6 +141,7 @@ fn host_functions(lua: &Lua) -> mlua::Result<Table> {
         ("decode", lua.create_function(json::decode)?),
         ("pack", lua.create_function(document::pack)?),
         ("unpack", lua.create_function(document::unpack)?),
+        ("bit", lua.create_function(bit::apply)?),
         ("caught", lua.create_function(caught)?),
         (
             "sha1hex",

@@ -17,7 +17,7 @@ pub(crate) const TIME_MAX: Duration = Duration::from_secs(2);
 pub(crate) const MEMORY_BYTES_MAX: usize = 32 << 20;
 
 /// How deep converted tables may be nested.
-const DEPTH_MAX: usize = 100;
+pub(crate) const DEPTH_MAX: usize = 100;
 
 /// What a converted value takes beside its bytes.
 const VALUE_BYTES: usize = 48;

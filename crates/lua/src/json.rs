@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use atoll_protocol::redis::number;
-use mlua::{Error, IntoLua, Lua, LuaString, Result, Value};
+use mlua::{Error, Lua, LuaString, Result, Value};
 use rmpv::Value as Document;
 
 use crate::document::{admit_input, from_lua};
-use crate::fuel::{Allowance, Fuel};
+use crate::fuel::{Allowance, DEPTH_MAX, Fuel};
 
 /// An array with holes may have this length, or twice as many places as values.
 const SPARSE_LENGTH: u64 = 10;
@@ -20,27 +20,111 @@ pub(crate) fn encode(lua: &Lua, value: Value) -> Result<LuaString> {
 }
 
 pub(crate) fn decode(lua: &Lua, text: LuaString) -> Result<Value> {
-    admit_input(lua, &text.as_bytes())?;
-    Parsed(serde_json::from_slice(&text.as_bytes()).map_err(Error::runtime)?).into_lua(lua)
+    let text = &*text.as_bytes();
+    admit_input(lua, text)?;
+    let mut reader = Reader { lua, rest: text, length: text.len() };
+    let value = reader.value(0)?;
+    if reader.rest.trim_ascii().is_empty() { Ok(value) } else { Err(reader.invalid()) }
 }
 
-struct Parsed(serde_json::Value);
+/// Unlike `serde_json`, it takes strings that are not UTF-8, which `encode` writes.
+struct Reader<'a> {
+    lua: &'a Lua,
+    rest: &'a [u8],
+    length: usize,
+}
 
-impl IntoLua for Parsed {
-    fn into_lua(self, lua: &Lua) -> Result<Value> {
-        use serde_json::Value as Json;
-        match self.0 {
-            Json::Null => Ok(Value::NULL),
-            Json::Bool(flag) => Ok(Value::Boolean(flag)),
-            Json::Number(number) => number.as_f64().into_lua(lua),
-            Json::String(text) => text.into_lua(lua),
-            Json::Array(items) => {
-                lua.create_sequence_from(items.into_iter().map(Self)).map(Value::Table)
-            }
-            Json::Object(members) => lua
-                .create_table_from(members.into_iter().map(|(name, value)| (name, Self(value))))
-                .map(Value::Table),
+impl Reader<'_> {
+    fn value(&mut self, depth: usize) -> Result<Value> {
+        if depth > DEPTH_MAX {
+            return Err(Error::runtime("Found too many nested data structures"));
         }
+        for (open, close) in [(b'[', b']'), (b'{', b'}')] {
+            if self.skip(open) {
+                return self.table(close, depth + 1);
+            }
+        }
+        if self.rest.starts_with(b"\"") {
+            return self.string();
+        }
+        let is_in_word = |byte: &&u8| byte.is_ascii_alphanumeric() || b"+-.".contains(byte);
+        let length = self.rest.iter().take_while(is_in_word).count();
+        match self.rest.split_off(..length).unwrap_or_default() {
+            b"null" => Ok(Value::NULL),
+            b"true" => Ok(Value::Boolean(true)),
+            b"false" => Ok(Value::Boolean(false)),
+            word => number::parse(word).map(Value::Number).ok_or_else(|| self.invalid()),
+        }
+    }
+
+    fn table(&mut self, close: u8, depth: usize) -> Result<Value> {
+        let (table, mut count) = (self.lua.create_table()?, 0);
+        while !self.skip(close) {
+            if count > 0 {
+                self.require(b',')?;
+            }
+            count += 1;
+            let mut key = Value::Integer(count);
+            if close == b'}' {
+                key = self.string()?;
+                self.require(b':')?;
+            }
+            table.raw_set(key, self.value(depth)?)?;
+        }
+        Ok(Value::Table(table))
+    }
+
+    fn string(&mut self) -> Result<Value> {
+        self.require(b'"')?;
+        let mut text = Vec::new();
+        loop {
+            match *self.rest.split_off_first().ok_or_else(|| self.invalid())? {
+                b'"' => return self.lua.create_string(text).map(Value::String),
+                b'\\' => text.extend(
+                    self.escaped().ok_or_else(|| self.invalid())?.encode_utf8(&mut [0; 4]).bytes(),
+                ),
+                byte => text.push(byte),
+            }
+        }
+    }
+
+    fn escaped(&mut self) -> Option<char> {
+        Some(match *self.rest.split_off_first()? {
+            byte @ (b'"' | b'\\' | b'/') => byte.into(),
+            b'b' => '\x08',
+            b'f' => '\x0c',
+            b'n' => '\n',
+            b'r' => '\r',
+            b't' => '\t',
+            b'u' => {
+                let first = self.code_unit()?;
+                // Only read after a high surrogate.
+                let second = std::iter::from_fn(|| {
+                    self.rest = self.rest.strip_prefix(b"\\u")?;
+                    self.code_unit()
+                });
+                char::decode_utf16([first].into_iter().chain(second)).next()?.ok()?
+            }
+            _ => return None,
+        })
+    }
+
+    fn code_unit(&mut self) -> Option<u16> {
+        u16::from_str_radix(str::from_utf8(self.rest.split_off(..4)?).ok()?, 16).ok()
+    }
+
+    /// Skips white space, and `mark` if it follows.
+    fn skip(&mut self, mark: u8) -> bool {
+        self.rest = self.rest.trim_ascii_start();
+        self.rest.starts_with(&[mark]) && self.rest.split_off_first().is_some()
+    }
+
+    fn require(&mut self, mark: u8) -> Result<()> {
+        if self.skip(mark) { Ok(()) } else { Err(self.invalid()) }
+    }
+
+    fn invalid(&self) -> Error {
+        Error::runtime(format!("invalid JSON near character {}", self.length - self.rest.len()))
     }
 }
 
@@ -48,9 +132,7 @@ fn write(document: &Document, out: &mut Vec<u8>) -> Result<()> {
     match document {
         Document::Nil => out.extend(b"null"),
         Document::Boolean(flag) => out.extend(flag.to_string().bytes()),
-        Document::String(_) | Document::Binary(_) => {
-            write_string(document.as_slice().unwrap_or_default(), out)
-        }
+        Document::Binary(text) => write_string(text, out),
         Document::Array(items) if items.is_empty() => out.extend(b"{}"),
         Document::Array(items) => write_array(items, out)?,
         Document::Map(pairs) => write_map(pairs, out)?,

@@ -14,6 +14,7 @@ mod replies;
 mod json;
 mod document;
 mod pattern;
+mod bit;
 mod fuel;
 #[cfg(test)]
 mod tests;

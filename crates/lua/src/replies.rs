@@ -59,8 +59,30 @@ pub(crate) fn reply(value: &Value, allowance: &mut Allowance, depth: usize) -> R
         Value::Table(table) => match (inner(table.raw_get("err"))?, inner(table.raw_get("ok"))?) {
             (Reply::Bulk(text), _) => Reply::Error(String::from_utf8_lossy(&text).into_owned()),
             (_, Reply::Bulk(text)) => Reply::Status(text),
-            _ => Reply::Array(table.sequence_values().map(inner).collect::<Result<_>>()?),
+            _ => table_reply(table, &mut inner)?,
         },
         _ => Reply::Null,
     })
+}
+
+/// An array, unless the table is tagged with a type of RESP3.
+fn table_reply(
+    table: &Table,
+    inner: &mut dyn FnMut(Result<Value>) -> Result<Reply>,
+) -> Result<Reply> {
+    let mut items = Vec::new();
+    if let Value::Integer(_) | Value::Number(_) = table.raw_get("double")? {
+        Ok(Reply::Double(number::general(table.raw_get("double")?, 17).into()))
+    } else if let Value::Table(map) = table.raw_get("map")? {
+        for pair in map.pairs() {
+            let (key, value) = pair?;
+            items.extend([inner(Ok(key))?, inner(Ok(value))?]);
+        }
+        Ok(Reply::Map(items))
+    } else if let Value::Table(set) = table.raw_get("set")? {
+        set.for_each(|key, _: Value| inner(Ok(key)).map(|member| items.push(member)))?;
+        Ok(Reply::Set(items))
+    } else {
+        table.sequence_values().map(inner).collect::<Result<_>>().map(Reply::Array)
+    }
 }

@@ -117,6 +117,23 @@ function cmsgpack.unpack(packed)
   return raw_unpack(values, 1, count)
 end
 
+bit = {}
+for _, name in ipairs { "tobit", "bnot", "bswap", "lshift", "rshift", "arshift", "rol", "ror" } do
+  bit[name] = function(number, count) return host.bit(name, number, count or 0) end
+end
+for name, neutral in pairs { band = -1, bor = 0, bxor = 0 } do
+  bit[name] = function(...)
+    local numbers, result = { ... }, neutral
+    for index = 1, select("#", ...) do result = host.bit(name, result, numbers[index]) end
+    return result
+  end
+end
+
+function bit.tohex(number, digits)
+  digits = bit.tobit(digits or 8)
+  return sub((digits < 0 and "%08X" or "%08x"):format(bit.tobit(number) % 2 ^ 32), math.max(1, 9 - math.abs(digits)))
+end
+
 redis = { sha1hex = host.sha1hex, REDIS_VERSION = "7.0.0", REDIS_VERSION_NUM = 0x70000 }
 redis.LOG_DEBUG, redis.LOG_VERBOSE, redis.LOG_NOTICE, redis.LOG_WARNING = 0, 1, 2, 3
 
@@ -136,6 +153,16 @@ end
 function redis.status_reply(text) return { ok = text } end
 
 function redis.replicate_commands() return true end
+
+redis.REPL_ALL = 3
+
+function redis.set_repl(mode)
+  if mode ~= 3 then error("every write is replicated; use redis.REPL_ALL", 2) end
+end
+
+function redis.setresp(version)
+  if version ~= 2 then error("scripts get their replies in RESP2 only", 2) end
+end
 
 -- A script may run more than once, and on any node, so its log is discarded.
 function redis.log() end
