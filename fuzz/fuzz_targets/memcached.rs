@@ -1,0 +1,9 @@
+//! Text, meta and binary requests of memcached, whole and in pieces.
+
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+
+fuzz_target!(|data: &[u8]| {
+    atoll_fuzz::gateway::memcached(data);
+});
