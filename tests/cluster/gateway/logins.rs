@@ -1,16 +1,7 @@
 //! Passwords, grants and TLS.
 
-use std::sync::Arc;
-
-use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
-
 use super::{Gateway, KEYS, atoll};
-use crate::harness::{Cluster, DevCluster, Seats, is_available, shell, until};
+use crate::harness::{Cluster, DevCluster, Seats, is_available, shell, tls, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_endpoint_needs_a_password_and_obeys_its_grants() {
@@ -89,29 +80,6 @@ async fn a_rotation_reaches_all_nodes_even_one_that_was_down() {
     assert_eq!(search.unwrap().code(), Some(1), "no log or data file has the password");
 }
 
-/// A TLS connection to `host`, with the client certificate of `holder` if there is one.
-async fn connect(
-    cluster: &Cluster,
-    gateway: &Gateway,
-    host: &'static str,
-    holder: Option<&str>,
-) -> Result<TlsStream<TcpStream>, String> {
-    let certificate =
-        |name| CertificateDer::from_pem_file(cluster.path(&format!("certs/{name}.crt"))).unwrap();
-    let key =
-        |name| PrivateKeyDer::from_pem_file(cluster.path(&format!("certs/{name}.key"))).unwrap();
-    let mut roots = RootCertStore::empty();
-    roots.add(certificate("ca")).unwrap();
-    let config = ClientConfig::builder().with_root_certificates(roots);
-    let config = match holder {
-        Some(name) => config.with_client_auth_cert(vec![certificate(name)], key(name)).unwrap(),
-        None => config.with_no_client_auth(),
-    };
-    let handshake = TlsConnector::from(Arc::new(config))
-        .connect(host.try_into().unwrap(), gateway.connect().await);
-    handshake.await.map_err(|error| error.to_string())
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn certificates_are_reloaded_and_revoked_without_a_restart() {
     let mut cluster = Cluster::single().await;
@@ -129,10 +97,10 @@ async fn certificates_are_reloaded_and_revoked_without_a_restart() {
     for (client, holder, status) in
         [(&gateway, None, 200), (&anonymous, None, 401), (&anonymous, Some("eu-0"), 401)]
     {
-        let mut stream = connect(&cluster, &gateway, "old.test", holder).await.unwrap();
+        let mut stream = tls(&cluster, &gateway.address, "old.test", holder).await.unwrap();
         client.send_on(&mut stream, request, b"").await.is(status);
     }
-    let mut shop = connect(&cluster, &gateway, "old.test", Some("shop")).await.unwrap();
+    let mut shop = tls(&cluster, &gateway.address, "old.test", Some("shop")).await.unwrap();
     anonymous.send_on(&mut shop, request, b"").await.is(200);
 
     let replace = |kind| {
@@ -143,10 +111,10 @@ async fn certificates_are_reloaded_and_revoked_without_a_restart() {
     };
     replace("crt").unwrap();
     cluster.node(0).prints(&["the previous gateway certificate stays in use"]).await;
-    connect(&cluster, &gateway, "old.test", None).await.unwrap();
+    tls(&cluster, &gateway.address, "old.test", None).await.unwrap();
     replace("key").unwrap();
     until("the new certificate is in use", async || {
-        connect(&cluster, &gateway, "new.test", None).await
+        tls(&cluster, &gateway.address, "new.test", None).await
     })
     .await;
 

@@ -29,6 +29,7 @@ mod ports;
 pub(crate) mod raw;
 mod seats;
 mod strace;
+mod tls;
 mod tools;
 
 use std::time::Duration;
@@ -49,6 +50,7 @@ pub(crate) use node::{spawn_node, started};
 pub(crate) use ports::free_address;
 pub(crate) use seats::Seats;
 pub(crate) use strace::Strace;
+pub(crate) use tls::tls;
 pub(crate) use tools::{HAS_PYTHON_PACKAGE, ROOT, is_available, shell};
 
 /// A name that is one.

@@ -1,0 +1,133 @@
+//! The same commands go to Atoll and to Redis, and the replies must agree.
+//!
+//! Not compared: the order in hashes, sets and key listings; the last hour of a TTL; where in a script an error was raised.
+
+use std::collections::BTreeSet;
+
+use atoll_protocol::redis::COMMANDS;
+
+use super::connection::{Connection, Reply, encode};
+use super::grammar::{Grammar, assert_none, cases, rounds};
+use super::{OPEN, RealRedis, atoll, single};
+
+/// A connection to each server.
+struct Pair {
+    sides: [Connection; 2],
+    /// The names of the commands in the open transaction.
+    queued: Vec<String>,
+    succeeded: BTreeSet<String>,
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn random_commands_have_the_replies_of_redis() {
+    let (cluster, gateways) = single(OPEN).await;
+    let Some(real) = RealRedis::start(&cluster).await else { return };
+    atoll(&cluster.cli(), "redis create 0 app --across-keys each").await;
+    atoll(&cluster.cli(), "redis create 1 near --available --across-keys each --if-absent local")
+        .await;
+    let (mut grammar, mut differences) = (Grammar::load("redis.txt"), Vec::new());
+    let mut untested = BTreeSet::from_iter(COMMANDS.iter().map(|command| command.name));
+    for (rule, database, version) in [("serial", 0, 2), ("serial", 0, 3), ("available", 1, 3)] {
+        let mut own = Pair::new(gateways.database(database).await, &real, version).await;
+        let mut other = Pair::new(gateways.database(database).await, &real, version).await;
+        for _ in 0..rounds() {
+            let (commands, is_pipelined) = (grammar.commands(rule), grammar.random.per_mille(500));
+            let mut found = Vec::new();
+            let is_own = |command: &str| !command.starts_with("other: ");
+            for batch in commands.chunk_by(|a, b| is_pipelined && is_own(a) && is_own(b)) {
+                found.extend(match batch[0].strip_prefix("other: ") {
+                    Some(command) => other.compare(&[command.to_owned()]).await,
+                    None => own.compare(batch).await,
+                });
+            }
+            if let Some(first) = found.first() {
+                differences.push(format!(
+                    "{first}\n  within ({rule}, RESP{version}) {}",
+                    commands.join(" ; ")
+                ));
+                own.compare(&["FLUSHDB".to_owned()]).await;
+            }
+        }
+        untested.retain(|name| !own.succeeded.contains(*name));
+    }
+    assert_none(&differences);
+    assert!(untested.is_empty(), "no valid call of {untested:?}; see cases/redis.txt");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scripts_have_the_replies_of_redis() {
+    let (cluster, gateways) = single(OPEN).await;
+    let Some(real) = RealRedis::start(&cluster).await else { return };
+    let (mut grammar, mut differences) = (Grammar::load("lua-libraries.txt"), Vec::new());
+    for version in [2, 3] {
+        let mut pair = Pair::new(gateways.database(0).await, &real, version).await;
+        for script in cases("scripts.txt") {
+            let eval = format!("EVAL `{script}` 1 k 7 text");
+            differences.extend(pair.compare(&[eval, "DEL k".to_owned()]).await);
+        }
+        for _ in 0..rounds() {
+            differences.extend(pair.compare(&grammar.commands("call")).await);
+        }
+    }
+    assert_none(&differences);
+}
+
+impl Pair {
+    async fn new(atoll: Connection, real: &RealRedis, version: u8) -> Self {
+        let mut sides = [atoll, Connection::to(&real.address).await];
+        for side in &mut sides {
+            side.check(&format!("HELLO {version} => …$proto :{version}…\nFLUSHDB => +OK")).await;
+        }
+        Self { sides, queued: Vec::new(), succeeded: BTreeSet::new() }
+    }
+
+    /// Sends one pipeline, and describes the differences.
+    async fn compare(&mut self, commands: &[String]) -> Vec<String> {
+        for side in &mut self.sides {
+            side.send(String::from_iter(commands.iter().map(|command| encode(command)))).await;
+        }
+        let mut differences = Vec::new();
+        for command in commands {
+            let name = command.split(' ').next().unwrap().to_lowercase();
+            let (ours, theirs) = (self.sides[0].reply().await, self.sides[1].reply().await);
+            if !self.agree(&name, &ours, &theirs) {
+                differences.push(format!("{command}\n  Atoll {ours}\n  Redis {theirs}"));
+            }
+            match theirs.head.as_str() {
+                "+QUEUED" => self.queued.push(name),
+                "+OK" if name == "multi" => self.queued.clear(),
+                head => self.succeeded.extend((!head.starts_with('-')).then_some(name)),
+            }
+        }
+        differences
+    }
+
+    fn agree(&self, name: &str, ours: &Reply, theirs: &Reply) -> bool {
+        let same_shape = ours.head == theirs.head && ours.items.len() == theirs.items.len();
+        let items_agree = |names: &[&str]| {
+            let mut all = names.iter().zip(&ours.items).zip(&theirs.items);
+            same_shape && all.all(|((name, ours), theirs)| self.agree(name, ours, theirs))
+        };
+        let unordered = |size| {
+            same_shape
+                && BTreeSet::from_iter(ours.items.chunks(size))
+                    == theirs.items.chunks(size).collect()
+        };
+        let time = |reply: &Reply| reply.head.strip_prefix(':')?.parse::<u64>().ok();
+        let within = |span| time(ours).zip(time(theirs)).is_some_and(|(a, b)| a.abs_diff(b) < span);
+        match name {
+            _ if ours == theirs => true,
+            "exec" => items_agree(&Vec::from_iter(self.queued.iter().map(String::as_str))),
+            "hscan" => items_agree(&["cursor", "hgetall"]),
+            "sscan" => items_agree(&["cursor", "smembers"]),
+            "hgetall" => unordered(2),
+            "hkeys" | "hvals" | "smembers" | "keys" => unordered(1),
+            "ttl" | "expiretime" => within(3_600),
+            "pttl" | "pexpiretime" => within(3_600_000),
+            "eval" | "evalsha" | "eval_ro" => {
+                theirs.head.starts_with(&format!("{}, on @", ours.head))
+            }
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! What each kind of database refuses, and what it shares with native clients.
+
+use super::{Connection, OPEN, atoll, run, single};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refusals_name_the_way_out_and_weaker_modes_are_off_by_default() {
+    let (cluster, gateways) = single(&format!("{OPEN}memcached_database = 1")).await;
+    let (cli, mut redis) = (cluster.cli(), gateways.database(0).await);
+    redis
+        .check(
+            "SELECT 1 => -ERR…atoll redis create…
+             BOGUS => -ERR unknown command…
+             SUBSCRIBE news => -ERR…subscribe…
+             MSET a 1 b 2 => -…--across-keys each…
+             RENAME a b => -…--across-keys each…
+             MULTI => +OK
+             SET a 1 => +QUEUED
+             SET b 2 => -ERR…--across-keys each…
+             EXEC => -EXECABORT…
+             EVAL `return 1` 2 a b => -…one key…
+             EVAL `redis.call('set', 'a', 1) redis.pcall('set', 'b', 1)` 1 a => -ERR…undeclared key…
+             WATCH a => +OK
+             MULTI => +OK
+             SET b 1 => -ERR WATCH guards one key…
+             EXEC => -EXECABORT…
+             SET `` 1 => -ERR…1024…
+             EXISTS a b => :0",
+        )
+        .await;
+    atoll(&cli, "redis create 1 near --available").await;
+    let mut redis = gateways.database(1).await;
+    redis.check("SET a 1 NX => -ERR…--if-absent local…").await;
+    let mut memcached = Connection::to(&gateways.memcached).await;
+    assert!(memcached.cache("add a 0 0 1 / 1").await.contains("--if-absent local"));
+
+    atoll(&cli, "redis create 1 near --available --if-absent local --across-keys each").await;
+    redis.becomes("SET a 1 NX", "+OK").await;
+    redis.check("SET a 2 NX => nil$\nMSET b 2 c 3 => +OK\nINFO => $…each…\nINFO => $…local…").await;
+    for command in [
+        "INCR a",
+        "SET a 2 GET",
+        "EXPIRE a 9 NX",
+        "LPUSH l 1",
+        "ZADD z 1 a",
+        "WATCH a",
+        "EVAL `return 1` 1 a",
+    ] {
+        redis.check(&format!("{command} => -ERR…serial database…")).await;
+    }
+    assert!(memcached.cache("incr a 1").await.contains("serial database"));
+
+    atoll(&cli, "redis remove 1").await;
+    redis.becomes("GET a", "-ERR…atoll redis create…").await;
+    assert_eq!(atoll(&cli, "get a -o raw -k near").await.text(), "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_clients_share_strings() {
+    let (cluster, gateways) = single(OPEN).await;
+    let cli = cluster.cli();
+    atoll(&cli, "redis create 1 near --available").await;
+    for (number, keyspace) in [(0, "app"), (1, "near")] {
+        let mut redis = gateways.database(number).await;
+        atoll(&cli, &format!("set native one -k {keyspace}")).await;
+        redis.check("GET native => $one\nSET text two => +OK\nHSET cart a 1 => :1\nSET brief 1 PX 1 => +OK").await;
+        assert_eq!(atoll(&cli, &format!("get text -o raw -k {keyspace}")).await.text(), "two");
+        run(&cli, &format!("get cart -k {keyspace}")).await.expect_words(&["hash"]);
+        redis.becomes("EXISTS brief", ":0").await;
+    }
+    let mut memcached = Connection::to(&gateways.memcached).await;
+    assert_eq!(memcached.cache("mg text v / set flagged 7 0 1 / x").await, "VA 3 / two / STORED");
+    assert_eq!(atoll(&cli, "get flagged -o raw -k app").await.text(), "x");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lua_can_be_turned_off() {
+    let (_cluster, gateways) = single(&format!("{OPEN}lua = false")).await;
+    let mut redis = gateways.database(0).await;
+    for command in ["EVAL `return 1` 0", "EVAL `return 1` 1 k", "SCRIPT LOAD `return 1`"] {
+        redis.check(&format!("{command} => -ERR…gateway.lua…")).await;
+    }
+    redis.check("INCR k => :1").await;
+}

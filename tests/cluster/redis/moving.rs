@@ -1,0 +1,95 @@
+//! Types, flags and expiry times survive an import, an export and a backup.
+
+use super::{Connection, Gateways, OPEN, RealRedis, atoll, run, single};
+use crate::harness::{Cli, Cluster};
+
+/// What every kind of database can hold.
+const WRITE: &str = "SET text é PXAT 4000000000123 => +OK
+    HSET hash a 1 `` 2 => :2
+    PEXPIREAT hash 4100000000000 => :1
+    SADD set a b => :2";
+const READ: &str = "GET text => $é
+    PEXPIRETIME text => :4000000000123
+    HMGET hash a `` => *[$1 $2]
+    PEXPIRETIME hash => :4100000000000
+    SMEMBERS set => *[$a $b]
+    TTL set => :-1";
+
+/// What needs a serial database.
+const WRITE_SERIAL: &str = "RPUSH list b a b => :3\nZADD sorted 1.5 a -inf b => :2";
+const READ_SERIAL: &str = "LRANGE list 0 -1 => *[$b $a $b]
+    ZRANGE sorted 0 -1 WITHSCORES => *[$b $-inf $a $1.5]";
+
+async fn check_copy(gateways: &Gateways) {
+    gateways.database(0).await.check(&format!("{READ}\n{READ_SERIAL}")).await;
+    gateways.database(5).await.check(READ).await;
+    assert_eq!(
+        Connection::to(&gateways.memcached).await.cache("mg flagged f v").await,
+        "VA 1 f77 / x"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn exports_and_backups_keep_everything() {
+    let vault = tempfile::TempDir::new().unwrap();
+    atoll(&Cli::new(vault.path()), "backup keygen key.txt").await;
+    let with_vault = |cli: Cli| {
+        cli.with_env("ATOLL_BACKUP_REPOSITORY", vault.path().join("repository"))
+            .with_env("ATOLL_BACKUP_KEY_FILE", vault.path().join("key.txt"))
+    };
+    let (cluster, gateways) = single(OPEN).await;
+    let cli = with_vault(cluster.cli());
+    atoll(&cli, "redis create 5 near --available --across-keys each --if-absent local").await;
+    gateways.database(0).await.check(&format!("{WRITE}\n{WRITE_SERIAL}")).await;
+    gateways.database(5).await.check(WRITE).await;
+    Connection::to(&gateways.memcached).await.cache("set flagged 77 0 1 / x").await;
+    atoll(&cli, "backup create").await;
+    for format in ["jsonl", "csv"] {
+        for (number, keyspace) in [(0, "app"), (5, "near")] {
+            atoll(&cli, &format!("export -k {keyspace} --file {keyspace}.{format}")).await;
+            gateways.database(number).await.check("FLUSHDB => +OK\nDBSIZE => :0").await;
+            atoll(&cli, &format!("load --strict -k {keyspace} {keyspace}.{format}")).await;
+        }
+        check_copy(&gateways).await;
+    }
+    let databases = atoll(&cli, "redis list -o json").await.json();
+    drop(cluster);
+
+    let mut cluster = Cluster::single().await;
+    atoll(&with_vault(cluster.cli()), "backup restore").await;
+    assert_eq!(atoll(&cluster.cli(), "redis list -o json").await.json(), databases);
+    check_copy(&Gateways::enable(&mut cluster, 0, OPEN).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_copies_a_running_redis_and_lists_the_rest() {
+    let (cluster, gateways) = single(OPEN).await;
+    let Some(real) = RealRedis::start(&cluster).await else { return };
+    let (cli, mut source, mut target) =
+        (cluster.cli(), Connection::to(&real.address).await, gateways.database(0).await);
+    source
+        .check(&format!(
+            "SELECT 3 => +OK\n{WRITE}\n{WRITE_SERIAL}\nCONFIG SET requirepass secret => +OK"
+        ))
+        .await;
+    let import = async |options| {
+        run(&cli, &format!("redis import redis://:secret@{}/3 --database {options}", real.address))
+            .await
+    };
+    target.check("SET text mine => +OK").await;
+    import("0").await.expect_code(0);
+    target.check(&format!("GET text => $mine\n{READ_SERIAL}")).await;
+
+    source.check("XADD events * a 1 => $…\nSETRANGE oversized 2000000 x => :2000001").await;
+    let outcome = import("0 --replace").await.expect_code(2);
+    let printed = format!("{}{}", outcome.text(), outcome.stderr);
+    assert!(
+        printed.contains("events") && printed.contains("oversized") && !printed.contains("secret"),
+        "{outcome}"
+    );
+    target.check(&format!("{READ}\n{READ_SERIAL}\nDBSIZE => :5")).await;
+
+    atoll(&cli, "redis create 1 near --available").await;
+    import("1").await.expect_code(2);
+    gateways.database(1).await.check(&format!("{READ}\nDBSIZE => :3")).await;
+}
