@@ -4,14 +4,14 @@ use super::{Connection, Gateways, OPEN, RealRedis, atoll, run, single};
 use crate::harness::{Cli, Cluster};
 
 /// What every kind of database can hold.
-const WRITE: &str = "SET text é PXAT 4000000000123 => +OK
+const WRITE: &str = "SET text é PXAT 4000000500123 => +OK
     HSET hash a 1 `` 2 => :2
-    PEXPIREAT hash 4100000000000 => :1
+    PEXPIREAT hash 4100000500123 => :1
     SADD set a b => :2";
 const READ: &str = "GET text => $é
-    PEXPIRETIME text => :4000000000123
+    PEXPIRETIME text => :4000000500123
     HMGET hash a `` => *[$1 $2]
-    PEXPIRETIME hash => :4100000000000
+    PEXPIRETIME hash => :4100000500123
     SMEMBERS set => *[$a $b]
     TTL set => :-1";
 
@@ -76,6 +76,8 @@ async fn an_import_copies_a_running_redis_and_lists_the_rest() {
         run(&cli, &format!("redis import redis://:secret@{}/3 --database {options}", real.address))
             .await
     };
+    // An import copies the remaining time, so an expiry shifts by the latency of the source.
+    let read = READ.replace("500123", "…");
     target.check("SET text mine => +OK").await;
     import("0").await.expect_code(0);
     target.check(&format!("GET text => $mine\n{READ_SERIAL}")).await;
@@ -87,9 +89,9 @@ async fn an_import_copies_a_running_redis_and_lists_the_rest() {
         printed.contains("events") && printed.contains("oversized") && !printed.contains("secret"),
         "{outcome}"
     );
-    target.check(&format!("{READ}\n{READ_SERIAL}\nDBSIZE => :5")).await;
+    target.check(&format!("{read}\n{READ_SERIAL}\nDBSIZE => :5")).await;
 
     atoll(&cli, "redis create 1 near --available").await;
     import("1").await.expect_code(2);
-    gateways.database(1).await.check(&format!("{READ}\nDBSIZE => :3")).await;
+    gateways.database(1).await.check(&format!("{read}\nDBSIZE => :3")).await;
 }
