@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use atoll_client::{Error, Resolution};
+use atoll_client::{Error, Level, Resolution};
 use futures_util::future::join_all;
 use rustix::process::Signal;
 use serde_json::json;
@@ -141,4 +141,34 @@ async fn a_lease_excludes_others_and_its_command_ends_with_it() {
         acquire().wait(Duration::ZERO).await.map(drop).map_err(|error| error.to_string())
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_emptied_node_is_refilled_while_serial_writes_continue() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
+    serial(&cluster).await;
+    let client = cluster.client().await;
+    let (keyspace, plain) = (&client.keyspace("s"), client.keyspace("default"));
+    until("a write reaches all", async || {
+        plain.set("k", "v").level(Level::All).await.map_err(|error| error.to_string())
+    })
+    .await;
+    cluster.kill(2);
+    std::fs::remove_dir_all(cluster.path("eu-2")).unwrap();
+    let writers = join_all((0..16).map(|key| async move {
+        loop {
+            drop(keyspace.add(key.to_string(), 1).await);
+        }
+    }));
+    let refilled = async {
+        cluster.restart(2).await;
+        until("it answers reads", async || {
+            plain.get("k").level(Level::All).await.map_err(|error| error.to_string())
+        })
+        .await
+    };
+    tokio::select! {
+        _ = writers => unreachable!("they do not end"),
+        found = refilled => assert_eq!(found.bytes().unwrap(), "v"),
+    }
 }

@@ -104,7 +104,7 @@ func (c *cluster) nodes() (nodes []node, err error) {
 }
 
 func retry(ctx context.Context, attempt func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
 	for {
 		if err := attempt(); err == nil || !pause(ctx, 300*time.Millisecond) {

@@ -247,7 +247,9 @@ impl RunningPut {
         // An outvoted record was stored, and needs no hint.
         let input = match vote {
             Vote::Granted | Vote::Outvoted(_) => PutInput::Acked { from },
-            Vote::Ended(_) | Vote::Abstained => PutInput::Failed { from },
+            Vote::Ended(_) => PutInput::Failed { from },
+            // A replica abstains until it is filled, and filling waits for its hints. A hint for each write would keep it from ending.
+            Vote::Abstained => PutInput::Refused { from },
         };
         self.handle(&mut run, input);
     }
