@@ -108,7 +108,7 @@ pub(super) fn complete(
     assert_eq!(nodes.len(), topology.nodes().len(), "every node has an address by now");
     for node in &nodes {
         make_private_directory(&layout.node(&node.name))?;
-        make_config(node, first)?;
+        make_config(node, first, nodes.len())?;
     }
     Ok(nodes)
 }
@@ -270,7 +270,7 @@ fn make_certificates(layout: &Layout, topology: &Topology, now: WallTime) -> Res
 }
 
 /// Writes a node's configuration unless it is there. Its paths are relative, so that the folder can be moved.
-fn make_config(node: &PlannedNode, first: FirstStart) -> Result<(), DevError> {
+fn make_config(node: &PlannedNode, first: FirstStart, nodes: usize) -> Result<(), DevError> {
     if node.config.exists() {
         return Ok(());
     }
@@ -291,8 +291,9 @@ fn make_config(node: &PlannedNode, first: FirstStart) -> Result<(), DevError> {
             key: certificates.join(format!("{}.key", node.name)),
         },
         storage: RawStorage {
-            memtable_bytes_max: Some(MEMTABLE_BYTES_MAX),
-            cache_bytes: Some(CACHE_BYTES),
+            // A single node has the machine to itself.
+            memtable_bytes_max: (nodes > 1).then_some(MEMTABLE_BYTES_MAX),
+            cache_bytes: (nodes > 1).then_some(CACHE_BYTES),
             ..RawStorage::default()
         },
         handoff: RawHandoff::default(),
