@@ -62,6 +62,19 @@ async fn exports_and_backups_keep_everything() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn backup_format_2_is_restored() {
+    let mut cluster = Cluster::single().await;
+    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/backup-2");
+    atoll(
+        &cluster.cli().with_env("ATOLL_BACKUP_REPOSITORY", fixture),
+        "backup restore --no-encryption",
+    )
+    .await;
+    assert_eq!(atoll(&cluster.cli(), "redis list -o json").await.json()[1]["if_absent"], "local");
+    check_copy(&Gateways::enable(&mut cluster, 0, OPEN).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_import_copies_a_running_redis_and_lists_the_rest() {
     let (cluster, gateways) = single(OPEN).await;
     let Some(real) = RealRedis::start(&cluster).await else { return };
