@@ -110,8 +110,11 @@ async fn what_was_missed_waits_while_repair_is_paused() {
     let paused = status().await;
     assert_eq!(paused.len(), 3);
     assert!(paused.iter().all(|node| node["paused"] == true), "{paused:?}");
-    let owed: u64 = paused.iter().map(|node| node["pending"].as_u64().unwrap()).sum();
-    assert!(owed > 0, "what was missed is remembered: {paused:?}");
+    until("what was missed is remembered", async || {
+        let nodes = status().await;
+        nodes.iter().any(|node| node["pending"] != 0).then_some(()).ok_or(format!("{nodes:?}"))
+    })
+    .await;
     let started = cluster.cli().ok(&["repair", "start"]).await;
     assert_eq!(started.text().matches("running").count(), 3, "{}", started.text());
     equal(&client, 3).await;

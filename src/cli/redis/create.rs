@@ -142,7 +142,6 @@ fn round_trips(keyspace: &KeyspaceDefinition, topology: &Topology) -> String {
     let far = Vec::from_iter(topology.dc_indices().zip(topology.dcs()).filter_map(|(from, dc)| {
         let replicas = keyspace
             .pairs(topology)
-            .into_iter()
             .flat_map(|(to, factor)| std::iter::repeat_n(topology.rtt(from, to), factor.into()));
         let mut distances = Vec::from_iter(replicas);
         distances.sort_unstable();

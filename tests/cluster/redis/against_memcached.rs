@@ -32,6 +32,8 @@ async fn random_commands_have_the_replies_of_memcached() {
     let (socket, mut command) = (cluster.path("memcached.sock"), Command::new("memcached"));
     // The user is ignored unless root starts it.
     command.args(["--user=root", "--threads=1", "-s"]).arg(&socket);
+    // Without background threads its replies are repeatable. With them, it has lost the TTL of an `ma`.
+    command.args(["-o", "no_lru_maintainer,no_lru_crawler"]);
     let _real = Process::spawn(&mut command, &cluster.log("memcached")).unwrap();
     let (mut grammar, mut differences) = (Grammar::load("memcached.txt"), Vec::new());
     gateways.database(0).await;

@@ -64,7 +64,7 @@ async fn exports_and_backups_keep_everything() {
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_format_2_is_restored() {
     let mut cluster = Cluster::single().await;
-    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/backup-2");
+    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/backup-2/repository");
     atoll(
         &cluster.cli().with_env("ATOLL_BACKUP_REPOSITORY", fixture),
         "backup restore --no-encryption",
