@@ -1,4 +1,4 @@
-//! The life of one connection: TLS, and the events that end it.
+//! The lifecycle of a connection: TLS, and the events that end it.
 
 use std::future::poll_fn;
 use std::io;

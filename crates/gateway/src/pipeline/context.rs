@@ -1,4 +1,4 @@
-//! Who is at the other end of a connection, and the databases that this client may use.
+//! The authenticated client of a connection, and the databases that it may use.
 
 use std::sync::Arc;
 
@@ -71,7 +71,7 @@ impl Context {
         Err(Reply::Error(error.to_owned()))
     }
 
-    /// Whether the credentials that it has logged in with are no longer valid.
+    /// Whether the connection's credentials are revoked or expired. Also clears the cached database.
     pub(super) fn is_revoked(&mut self) -> bool {
         self.database = None;
         match &self.password {

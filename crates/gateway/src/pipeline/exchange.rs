@@ -165,7 +165,7 @@ impl<'a, P: Protocol> Exchange<'a, P> {
         {
             return false;
         }
-        // Arguments are slices of the input, so it must not be larger than what has come.
+        // Arguments are slices of the input, so it is allocated only for the bytes received.
         let mut space = [MaybeUninit::uninit(); READ_BYTES];
         let mut buffer = ReadBuf::uninit(&mut space);
         if Pin::new(&mut self.stream).poll_read(cx, &mut buffer).is_pending() {

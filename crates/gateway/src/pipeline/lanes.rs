@@ -28,7 +28,7 @@ const WINDOW_FIRST: usize = 64;
 /// The most requests in flight: across regions, some thousand a second.
 const WINDOW_MAX: usize = 512;
 
-/// The window is so many bytes of replies like the last one.
+/// The reply bytes in flight, estimated from the size of the last reply.
 const WINDOW_BYTES: usize = 16 << 20;
 
 /// Reads in one request: with the largest values, their replies fit a frame.
@@ -171,7 +171,7 @@ impl Lanes {
         }
     }
 
-    /// Hands out the replies that have come. Returns whether there were any.
+    /// Delivers completed replies. Returns whether there were any.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> bool {
         let before = self.running.len();
         while !self.running.is_empty()

@@ -92,7 +92,7 @@ impl Redis {
         Self { id, config, parser, version, database: 0, name, transaction }
     }
 
-    /// The name of the command in `words`, and what it comes to.
+    /// The name of the command in `words`, and its execution plan.
     fn dispatch(&mut self, words: Vec<Bytes>, context: &mut Context) -> (&'static str, Planned) {
         let Some((name, args)) = words.split_first() else {
             return ("other", Err(Reply::syntax_error()));

@@ -90,7 +90,7 @@ impl Parser {
         Ok(Some(std::mem::take(self).words.map_or(Parsed::TooLarge, Parsed::Command)))
     }
 
-    /// Reads the length of a string; returns whether it has come.
+    /// Reads the length of a string; returns false if more input is needed.
     fn begin_string(&mut self, input: &mut BytesMut, limit: usize) -> Result<bool, String> {
         let Some(line) = first_line(input)? else { return Ok(false) };
         let unexpected =

@@ -1,4 +1,4 @@
-//! What a command comes to, and how one with several keys is split and its replies are combined.
+//! Execution plans. A multi-key command is split by key, and its replies are combined.
 
 use std::sync::Arc;
 

@@ -20,7 +20,7 @@ pub(super) struct Builtin {
     pub(super) run: Handler,
 }
 
-/// What becomes of a command after `MULTI`.
+/// How a command is handled after `MULTI`.
 #[derive(Clone, Copy)]
 pub(super) enum InMulti {
     Queued,

@@ -44,13 +44,13 @@ pub enum CacheAction {
 pub enum StoreMode {
     /// Always.
     Set,
-    /// If the key has none.
+    /// Only if the key does not exist.
     Add,
-    /// If it has one.
+    /// Only if the key exists.
     Replace,
-    /// After the one that it has.
+    /// Appended to the existing value.
     Append,
-    /// Before it.
+    /// Prepended to the existing value.
     Prepend,
 }
 

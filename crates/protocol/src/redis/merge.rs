@@ -233,7 +233,7 @@ fn surviving(record: &Record, value_type: ValueType) -> Fields {
         .collect()
 }
 
-/// Of `siblings`, which have the latest expiry first, those up to the first gap between their lives. A life begins with its oldest field.
+/// The prefix of `siblings`, sorted by descending expiry, whose lifetimes overlap. A lifetime starts at the oldest field.
 ///
 /// A replica that has purged an expired cell writes without having seen it, while others may still hold it. That write is later than
 /// the purge frontier, so there is a gap.

@@ -104,7 +104,7 @@ impl Step {
     /// Checks that a database can run it.
     ///
     /// # Errors
-    /// The reason, and the way out.
+    /// An error reply with the cause and the fix.
     pub fn check(&self, rules: &Rules) -> Result<(), Reply> {
         let (requirement, name) = match self {
             Self::Command(words) => return Command::checked(words, rules).map(drop),

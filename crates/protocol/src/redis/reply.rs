@@ -41,7 +41,7 @@ pub enum Reply {
 /// A key after an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Item {
-    /// What became of the operation.
+    /// The result of the operation.
     pub status: ItemStatus,
     /// The value, if the operation returns it.
     pub value: Bytes,

@@ -81,7 +81,7 @@ impl Rules {
     /// Checks that the database can run `command`.
     ///
     /// # Errors
-    /// The reason, and the way out.
+    /// An error reply with the cause and the fix.
     pub fn require(&self, requirement: Requirement, command: &str) -> Result<(), Reply> {
         let (reason, alternative) = match requirement {
             _ if self.kind == Kind::Serial => return Ok(()),

@@ -32,7 +32,7 @@ pub struct Command {
 pub enum KeyPositions {
     /// The first one.
     First,
-    /// The first of each group of so many. A gateway sends one command for each group.
+    /// Every Nth one, starting at the first. A gateway sends one command per key.
     Every(usize),
 }
 

@@ -214,7 +214,7 @@ pub struct DataFeatures {
     pub backups: u32,
     /// Clients of a serial keyspace.
     pub serial_clients: u32,
-    /// Clients that send Redis requests: so many of the serial ones, or without those, clients of an available database.
+    /// The number of Redis clients. They are a subset of the serial clients, or use an available database if there are none.
     pub redis_clients: u32,
 }
 

@@ -50,7 +50,7 @@ pub(crate) struct Parser {
     is_binary: Option<bool>,
     /// Input to discard.
     skip: usize,
-    /// A store whose value has not come, and the length of that.
+    /// A storage command that waits for its value, and the length of the value.
     storing: Option<(Request, usize)>,
 }
 

@@ -95,7 +95,7 @@ impl Purge {
         }
     }
 
-    /// Fetches all that the owners of `partition` have minted by now. Returns whether it could; what is in the way is noted.
+    /// Fetches all writes that the owners of `partition` have minted so far. On failure, records the cause and returns false.
     pub(super) async fn fetch_writes(
         &self,
         view: &View,

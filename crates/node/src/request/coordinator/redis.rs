@@ -30,7 +30,7 @@ pub struct RedisCall {
     pub level: Level,
     /// When the client stops waiting.
     pub deadline: MonoTime,
-    /// When it came.
+    /// The arrival time and trace context.
     pub arrival: Arrival,
 }
 
