@@ -5,9 +5,10 @@
 use std::time::Duration;
 
 use atoll_client::admin::{
-    Change, Database, DatabaseEdit, DatabaseModes, DatabaseReport, Grouping, KeyspaceRequest,
+    Change, Database, DatabaseEdit, DatabaseModes, DatabaseReport, Grouping, KeyspaceReport,
+    KeyspaceRequest,
 };
-use atoll_client::{Client, Conflict, Error, Invalid, KeyspaceDefinition, Name};
+use atoll_client::{Client, Conflict, Error, Invalid, Name};
 use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
 use atoll_protocol::redis::Kind;
 
@@ -19,16 +20,12 @@ pub(crate) struct NewKeyspace {
     pub(crate) ttl: Option<Duration>,
 }
 
-pub(crate) async fn find(
-    client: &Client,
-    name: &Name,
-) -> Result<Option<KeyspaceDefinition>, Error> {
-    let in_use = client
-        .keyspace_reports()
-        .await?
+/// The keyspace `name`, unless it is missing or dropped.
+pub(crate) async fn find(client: &Client, name: &Name) -> Result<Option<KeyspaceReport>, Error> {
+    let reports = client.keyspace_reports().await?;
+    Ok(reports
         .into_iter()
-        .filter(|report| report.dropped_until.is_none());
-    Ok(in_use.map(|report| report.definition).find(|keyspace| keyspace.name == *name))
+        .find(|report| report.definition.name == *name && report.dropped_until.is_none()))
 }
 
 pub(crate) async fn define(
@@ -38,7 +35,8 @@ pub(crate) async fn define(
     modes: DatabaseModes,
 ) -> Result<DatabaseReport, Error> {
     let NewKeyspace { name, kind, factors, ttl } = new;
-    if find(client, &name).await?.is_none() {
+    let mut found = find(client, &name).await?;
+    if found.is_none() {
         let record_bytes_max = u32::try_from(RECORD_BYTES_MAX_CEILING).ok();
         let request = KeyspaceRequest {
             name: name.clone(),
@@ -51,9 +49,9 @@ pub(crate) async fn define(
             Kind::Serial => client.create_serial_keyspace(request, Grouping::WholeKey).await?,
             Kind::Available | Kind::Lww => client.create_keyspace(request).await?,
         };
+        found = find(client, &name).await?;
     }
-    let keyspace =
-        find(client, &name).await?.ok_or(Error::Invalid(Invalid::UnknownKeyspace { name }))?;
+    let keyspace = found.ok_or(Error::Invalid(Invalid::UnknownKeyspace { name }))?.definition;
     let database = Database { number, keyspace: keyspace.id, modes };
     client.change(Change::Database(DatabaseEdit::Set(database))).await?;
     Ok(DatabaseReport { database, keyspace })

@@ -47,7 +47,7 @@ pub(crate) struct ServerCertificate {
 /// The current TLS configuration of all listeners.
 pub(crate) struct Tls {
     host: GatewayHost,
-    config: RwLock<Arc<ServerConfig>>,
+    config: RwLock<ServerConfig>,
 }
 
 /// Verifies a client certificate as the node does, but only if there is one.
@@ -101,7 +101,7 @@ impl Tls {
 
     /// An acceptor that offers `protocols` by ALPN.
     pub(crate) fn acceptor(&self, protocols: &[&[u8]]) -> TlsAcceptor {
-        let mut config = ServerConfig::clone(&self.config.read());
+        let mut config = self.config.read().clone();
         config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
         Arc::new(config).into()
     }
@@ -142,17 +142,16 @@ fn stamp_of(files: &GatewayTls) -> Stamp {
     Stamp::from_iter([files.certificate.as_path(), &files.key])
 }
 
-fn configure(certificate: &ServerCertificate, verifier: Option<PeerVerifier>) -> Arc<ServerConfig> {
+fn configure(certificate: &ServerCertificate, verifier: Option<PeerVerifier>) -> ServerConfig {
     let verifier: PeerVerifier = match verifier {
         Some(verifier) => Arc::new(Optional(verifier)),
         None => Arc::new(NoClientAuth),
     };
-    let config = ServerConfig::builder_with_provider(crypto_provider())
+    ServerConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .expect("the provider has TLS 1.3 suites")
         .with_client_cert_verifier(verifier)
-        .with_cert_resolver(Arc::new(SingleCertAndKey::from(certificate.key.clone())));
-    Arc::new(config)
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(certificate.key.clone())))
 }
 
 impl ClientCertVerifier for Optional {

@@ -237,10 +237,7 @@ async fn show(
 
 /// The keyspace `name`, which is in use.
 async fn find(client: &Client, name: &Name) -> Result<KeyspaceReport, Error> {
-    let keyspaces = client.keyspace_reports().await.map_err(Error::read)?;
-    let is_meant =
-        |report: &KeyspaceReport| report.definition.name == *name && report.dropped_until.is_none();
-    keyspaces.into_iter().find(is_meant).ok_or_else(|| {
+    crate::databases::find(client, name).await.map_err(Error::read)?.ok_or_else(|| {
         let invalid = Invalid::UnknownKeyspace { name: name.clone() };
         Error::read(ClientError::Invalid(invalid))
     })

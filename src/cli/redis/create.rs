@@ -60,8 +60,8 @@ pub(super) async fn create(
             fix,
         ));
     }
-    if let Some(keyspace) = databases::find(client, &name).await.map_err(Error::read)? {
-        args.check_existing(&keyspace)?;
+    if let Some(found) = databases::find(client, &name).await.map_err(Error::read)? {
+        args.check_existing(&found.definition)?;
     }
     let modes = args.modes(current.map(|report| report.database.modes).unwrap_or_default());
     let new = NewKeyspace {

@@ -11,6 +11,10 @@ use codec::{Action, Format, Parser, Request};
 /// The release whose behavior clients may expect. Dalli checks it before it uses meta commands.
 const VERSION: &str = "1.6.18";
 
+/// The error for a connection without credentials.
+const NO_AUTH: &str =
+    "NOAUTH unauthenticated; use a client certificate or SASL, or set gateway.memcached_client";
+
 /// One connection.
 pub(crate) struct Memcached {
     database: u16,
@@ -66,9 +70,7 @@ impl Memcached {
                 context.log_in(name.unwrap_or_default(), parts.next().unwrap_or_default())?;
                 Reply::text("Authenticated")
             }
-            _ if !context.is_authenticated() => {
-                Reply::Error("NOAUTH unauthenticated; use a client certificate or SASL, or set gateway.memcached_client".to_owned())
-            }
+            _ if !context.is_authenticated() => Reply::Error(NO_AUTH.to_owned()),
             Action::Stats => {
                 let env = context.backend.host.env();
                 let stats = [
@@ -79,21 +81,26 @@ impl Memcached {
                     ("pointer_size", Reply::text(usize::BITS)),
                     ("evictions", Reply::text(0)),
                 ];
-                Reply::Map(stats.into_iter().flat_map(|(name, value)| [Reply::text(name), value]).collect())
+                Reply::map(stats)
             }
             Action::Flush => {
                 let database = context.database(self.database)?;
                 return Ok(Pending::lazy(async move { database.flush().await }));
             }
             Action::Keys(command, keys) => {
-                let (database, step) = (context.database(self.database)?, Step::Cache(Box::new(command)));
+                let (database, step) =
+                    (context.database(self.database)?, Step::Cache(Box::new(command)));
                 keys.iter().try_for_each(|key| database.check(key, &step))?;
-                let parts = keys.into_iter().map(|key| context.lanes.submit(&database, key, Operation::Single(step.clone())));
+                let parts = keys.into_iter().map(|key| {
+                    context.lanes.submit(&database, key, Operation::Single(step.clone()))
+                });
                 return Ok(match <[_; 1]>::try_from(Vec::from_iter(parts)) {
                     Ok([only]) => only,
-                    Err(parts) => Pending::all(parts, |items| match items.iter().find(|item| matches!(item, Reply::Error(_))) {
-                        Some(error) => Err(error.clone()),
-                        None => Ok(Reply::Array(items)),
+                    Err(parts) => Pending::all(parts, |items| {
+                        match items.iter().find(|item| matches!(item, Reply::Error(_))) {
+                            Some(error) => Err(error.clone()),
+                            None => Ok(Reply::Array(items)),
+                        }
                     }),
                 });
             }

@@ -53,9 +53,7 @@ impl Database {
 
     /// Makes the node's checks early, so that a refused step fails alone and before any part of a transaction runs.
     pub(crate) fn check(&self, key: &[u8], step: &Step) -> Result<(), Reply> {
-        if !(1..=KEY_BYTES_MAX).contains(&key.len())
-            && !matches!(step, Step::Script(script) if script.key.is_none())
-        {
+        if !(1..=KEY_BYTES_MAX).contains(&key.len()) && step.needs_key() {
             return Err(Reply::error(format_args!(
                 "the key has {} bytes; keys are 1 to {KEY_BYTES_MAX} bytes",
                 key.len()

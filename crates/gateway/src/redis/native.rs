@@ -9,7 +9,7 @@ use atoll_protocol::redis::{Kind, Reply, number};
 use bytes::Bytes;
 
 use super::Redis;
-use super::plan::{Plan, Planned, map};
+use super::plan::{Plan, Planned};
 use crate::pipeline::{Context, failure_reply};
 
 /// One request of the SDK.
@@ -90,7 +90,7 @@ pub(super) fn explain(redis: &mut Redis, context: &mut Context, args: &[Bytes]) 
             ReplicaState::Absent => ("versions", Reply::Array(Vec::new())),
             ReplicaState::Unreachable { reason } => ("unreachable", Reply::text(reason)),
         };
-        map([
+        Reply::map([
             ("node", Reply::text(node)),
             ("dc", Reply::text(dc)),
             ("rack", Reply::text(rack)),

@@ -135,8 +135,3 @@ pub(super) fn unknown_subcommand(name: &[u8], supported: &str) -> Reply {
         String::from_utf8_lossy(name)
     ))
 }
-
-/// A map with these members.
-pub(super) fn map<'a>(members: impl IntoIterator<Item = (&'a str, Reply)>) -> Reply {
-    Reply::Map(members.into_iter().flat_map(|(name, value)| [Reply::text(name), value]).collect())
-}

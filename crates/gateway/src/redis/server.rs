@@ -4,7 +4,7 @@ use atoll_protocol::redis::{Kind, Reply, glob_matches};
 use bytes::Bytes;
 
 use super::Redis;
-use super::plan::{Plan, Planned, map, subcommand};
+use super::plan::{Plan, Planned, subcommand};
 use super::session::REDIS_VERSION;
 use crate::pipeline::{Context, Database};
 
@@ -56,7 +56,7 @@ pub(super) fn config(_: &mut Redis, _: &mut Context, args: &[Bytes]) -> Planned 
                     .iter()
                     .any(|pattern| glob_matches(&pattern.to_ascii_lowercase(), name.as_bytes()))
             });
-            Ok(Plan::Reply(map(matching.map(|(name, value)| (name, Reply::text(value))))))
+            Ok(Plan::Reply(Reply::map(matching.map(|(name, value)| (name, Reply::text(value))))))
         }
         _ => Err(Reply::error(
             "only CONFIG GET is supported; change settings in the node's configuration, or with `atoll keyspace alter`",

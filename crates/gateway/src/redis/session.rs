@@ -6,7 +6,7 @@ use atoll_protocol::redis::{Reply, number};
 use bytes::Bytes;
 
 use super::encode::Version;
-use super::plan::{Plan, Planned, map, subcommand, unknown_subcommand};
+use super::plan::{Plan, Planned, subcommand, unknown_subcommand};
 use super::{Redis, no_auth};
 use crate::pipeline::Context;
 
@@ -48,7 +48,7 @@ pub(super) fn hello(redis: &mut Redis, context: &mut Context, args: &[Bytes]) ->
         return Err(no_auth());
     }
     (redis.version, redis.name) = (version, name);
-    Plan::barrier(ready(Ok(map([
+    Plan::barrier(ready(Ok(Reply::map([
         ("server", Reply::text("redis")),
         ("version", Reply::text(REDIS_VERSION)),
         ("proto", Reply::Integer(version as i64)),

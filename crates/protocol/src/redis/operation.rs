@@ -151,6 +151,11 @@ impl Step {
             }
     }
 
+    /// False only for a script that declares no key.
+    pub fn needs_key(&self) -> bool {
+        !matches!(self, Self::Script(script) if script.key.is_none())
+    }
+
     fn command(&self) -> Option<&'static Command> {
         let Self::Command(words) = self else { return None };
         Command::named(words.first()?)

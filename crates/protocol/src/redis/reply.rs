@@ -109,6 +109,11 @@ impl Reply {
         Self::Integer(i64::try_from(count).unwrap_or(i64::MAX))
     }
 
+    /// A map with these members.
+    pub fn map<'a>(members: impl IntoIterator<Item = (&'a str, Self)>) -> Self {
+        Self::Map(members.into_iter().flat_map(|(name, value)| [Self::text(name), value]).collect())
+    }
+
     /// The reply of `TIME`.
     pub fn time(now: WallTime) -> Self {
         Self::Array(vec![

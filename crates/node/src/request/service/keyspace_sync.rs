@@ -140,7 +140,7 @@ impl KeyspaceSync {
             .tasks
             .spawn("keyspaces-settle", async move { sync.settle_keyspaces().await });
         // One durable copy was wanted, that of this node.
-        Failure::Unknown { level: Level::One, dc: None, needed: 1, acked: 0 }
+        Failure::nothing_acked(Level::One)
     }
 
     /// Has the stored keyspaces be read as soon as that is possible.

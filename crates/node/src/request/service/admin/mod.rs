@@ -222,5 +222,5 @@ fn late() -> Failure {
 
 /// The same of one that changes something.
 fn unknown() -> Failure {
-    Failure::Unknown { level: Level::One, dc: None, needed: 1, acked: 0 }
+    Failure::nothing_acked(Level::One)
 }

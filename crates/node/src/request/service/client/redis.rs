@@ -238,10 +238,9 @@ impl ClientService {
             );
             return Err(Invalid::Message { detail });
         }
-        let needs_key = |step: &Step| !matches!(step, Step::Script(script) if script.key.is_none());
         if right == Right::Read
             || !key.is_empty()
-            || operations.iter().flat_map(Operation::steps).any(needs_key)
+            || operations.iter().flat_map(Operation::steps).any(Step::needs_key)
         {
             check_key(&key)?;
         }
