@@ -142,3 +142,13 @@ async fn an_endless_script_delays_only_its_key() {
     .await;
     stuck.check("SET stuck 2 NX => +OK").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_that_reaches_the_size_limit_has_no_effect() {
+    let (_cluster, gateways) = single(OPEN).await;
+    let grow = "for i = 1, 2000 do redis.call('append', KEYS[1], ('x'):rep(1000)) end";
+    let steps = format!(
+        "SET k old => +OK\nEVAL `{grow}` 1 k => -ERR the value would be too large…\nGET k => $old"
+    );
+    gateways.database(0).await.check(&steps).await;
+}

@@ -83,3 +83,18 @@ async fn scripts_and_cursors_work_at_every_node() {
     assert_eq!(found, keys);
     assert!(pages > 1, "no cursor was passed on");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_datacenter_does_not_acknowledge_a_local_write() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 2), ("us", 1)], &[]).await;
+    let [mut eu, _] = connect(&mut cluster, "--available --rf eu=1,us=1").await;
+    assert!(cluster.stop(1).await.success());
+    // About half of the keys have no live replica in this datacenter.
+    for key in 0..64 {
+        if eu.call(&format!("SET key{key} v")).await.head != "+OK" {
+            return;
+        }
+        eu.check(&format!("GET key{key} => $v")).await;
+    }
+    panic!("every write was acknowledged");
+}
