@@ -91,7 +91,7 @@ impl Service for Redis {
         lap.fill(&mut pool).await?;
         let shared = vec![connect(&self.client).await?; pool.len()];
         self.clients =
-            vec![("a connection each".to_owned(), pool), ("one pipeline".to_owned(), shared)];
+            vec![("a connection each".to_owned(), pool), ("slow pipe client".to_owned(), shared)];
         Ok(&mut self.clients)
     }
 }
