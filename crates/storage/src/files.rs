@@ -156,6 +156,16 @@ impl StoreFile {
         }
     }
 
+    /// Tries to fill `buffer` with one read; returns whether it did.
+    pub(crate) fn try_fill(&self, offset: u64, buffer: &mut [u8], source: ReadSource) -> bool {
+        match source {
+            ReadSource::Memory => self.file.read_in_memory(offset, buffer),
+            ReadSource::Disk => {
+                self.file.read_at(offset, buffer).is_ok_and(|got| got == buffer.len())
+            }
+        }
+    }
+
     /// Reads `count` bytes at `offset`; a file that ends before is corrupt.
     pub(crate) fn read_exact(&self, offset: u64, count: usize) -> Result<Bytes, Error> {
         let mut buffer = vec![0u8; count];

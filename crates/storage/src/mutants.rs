@@ -177,4 +177,14 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a quota, or no inodes, or no open files.
     QuotaPoisons = "quota-poisons", "H11 scylla#6653", "P1", Tests("atoll_storage", "error::"),
         "an exceeded quota stops a node where a full disk does not";
+
+    /// A write does not invalidate the cached row of its key (`storage/cache/rows`).
+    /// Circumstance: a get before and after a write.
+    StaleRowServed = "stale-row-served", "row cache", "P3", Tests("engine", "ingest::"),
+        "a get returns an overwritten value";
+
+    /// An ingestion does not invalidate cached rows (`storage/engine/store/install`).
+    /// Circumstance: a key is read before its range is copied.
+    IngestKeepsRows = "ingest-keeps-rows", "bulk transfer", "P3", Tests("engine", "ingest::"),
+        "a get misses an ingested record";
 }

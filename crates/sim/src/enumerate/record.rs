@@ -166,6 +166,17 @@ impl<'a> Run<'a> {
                 }
                 assert!(units < UNITS_MAX, "maintenance comes to an end");
             }
+            (Step::Ingest, _) => {
+                let mut ingest = engine.ingest();
+                for (key, operand) in self.model.ingest() {
+                    ingest.add(&key, &operand.into())?;
+                }
+                let (prepared, batches) = (engine.prepare_ingest(ingest)?, batches + 1);
+                self.recorder.log.lock().promise.invoked = batches;
+                assert!(engine.commit_ingest(prepared)?, "nothing overtakes it");
+                self.recorder.log.lock().promise =
+                    Promise { invoked: batches, acknowledged: batches, durable: batches };
+            }
             (Step::Sync, _) => {
                 engine.sync()?;
                 self.recorder.log.lock().promise.durable = batches;

@@ -11,7 +11,7 @@ use super::{Options, Summary, enumerate, enumerate_on};
 use crate::disk::SimDisk;
 
 /// Workloads of at most two steps.
-const WORKLOADS_OF_TWO_STEPS: u64 = 16 * (1 + 9 + 81);
+const WORKLOADS_OF_TWO_STEPS: u64 = 16 * (1 + 10 + 100);
 
 const SOME: Options = Options { images: 1_500, seed: 1, first_workload: 0 };
 
@@ -26,12 +26,23 @@ fn the_engine_survives_every_image_of_the_first_workloads() {
 /// Where it once lost a manifest edit that a relog had been built on.
 #[test]
 fn the_engine_survives_a_kill_during_the_flush_of_a_close() {
-    let options = Options { images: 700, seed: 1, first_workload: 264 };
+    let options = Options { images: 700, seed: 1, first_workload: 280 };
     let story = Workload::numbered(options.first_workload).unwrap().to_string();
     let shape = "fresh store, fsync, memtable of one batch, long values separated";
     assert_eq!(story, format!("{shape}: open, put a, close and open"));
     let summary = enumerate(&options);
     assert_eq!(summary.violations_found, 0, "{summary}");
+}
+
+#[test]
+fn the_engine_survives_a_crash_during_an_ingestion_and_after_it() {
+    for (first_workload, story) in
+        [(323, "open, put a, ingest a and b"), (1_617, "open, ingest a and b, put a")]
+    {
+        assert!(Workload::numbered(first_workload).unwrap().to_string().ends_with(story));
+        let summary = enumerate(&Options { images: 1_500, seed: 1, first_workload });
+        assert_eq!(summary.violations_found, 0, "{summary}");
+    }
 }
 
 /// Crash points within a relocation, and on the way to one, are what the shapes and sizes were chosen for.
@@ -57,8 +68,8 @@ fn equal_options_give_equal_summaries() {
 #[test]
 fn workloads_are_numbered_from_short_to_long() {
     let steps = |number| Workload::numbered(number).map(|workload| workload.steps.len());
-    assert_eq!([0, 15, 16, 159, 160].map(steps), [0, 0, 1, 1, 2].map(Some));
-    let last = 16 * (1 + 9 + 81 + 729 + 6_561) - 1;
+    assert_eq!([0, 15, 16, 175, 176].map(steps), [0, 0, 1, 1, 2].map(Some));
+    let last = 16 * 11_111 - 1;
     assert_eq!([last, last + 1].map(steps), [Some(4), None]);
     let text = Workload::numbered(16 + 5).unwrap().to_string();
     assert_eq!(text, "seeded store, fsync, roomy memtable, all values separated: open, put a");

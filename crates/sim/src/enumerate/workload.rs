@@ -10,7 +10,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use atoll_storage::{Batch, Disk, Durability, MergeError, MergeOperator, Options};
+use atoll_storage::{
+    Batch, Disk, Durability, INGEST_SEQUENCE_GAP, MergeError, MergeOperator, Options,
+};
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -19,7 +21,7 @@ use crate::disk::SimDisk;
 /// Longest list of steps. Of 26 known crash bugs, 24 need at most three operations (OSDI 2018).
 const STEPS_MAX: u32 = 4;
 
-const ALPHABET: [Step; 9] = [
+const ALPHABET: [Step; 10] = [
     Step::Put,
     Step::Merge,
     Step::Delete,
@@ -29,6 +31,7 @@ const ALPHABET: [Step; 9] = [
     Step::Reopen,
     Step::Restart,
     Step::Sync,
+    Step::Ingest,
 ];
 
 /// Stores × durabilities × memtables × separations.
@@ -65,6 +68,8 @@ pub(super) enum Step {
     Restart,
     /// Syncs the log.
     Sync,
+    /// Ingests operands of both keys.
+    Ingest,
 }
 
 /// What the store holds before the first step.
@@ -210,6 +215,7 @@ impl std::fmt::Display for Step {
             Self::Reopen => "close and open",
             Self::Restart => "drop and open",
             Self::Sync => "sync",
+            Self::Ingest => "ingest a and b",
         })
     }
 }
@@ -269,7 +275,12 @@ impl Model {
                 put(&mut batch, &mut content, b"b", value(mark, PAIR_BYTES));
                 merge(&mut batch, &mut content, b"a", mark);
             }
-            Step::Maintain | Step::Settle | Step::Reopen | Step::Restart | Step::Sync => {
+            Step::Maintain
+            | Step::Settle
+            | Step::Reopen
+            | Step::Restart
+            | Step::Sync
+            | Step::Ingest => {
                 return None;
             }
         }
@@ -277,6 +288,23 @@ impl Model {
         let hash = hash(&content, sequence, last.hash);
         self.states.push(ModelState { content: Arc::new(content), sequence, hash });
         Some(batch)
+    }
+
+    /// The operands of the next ingestion, which is applied here and counts as a batch.
+    pub(super) fn ingest(&mut self) -> Content {
+        let last = self.last();
+        let (mut content, sequence) =
+            ((*last.content).clone(), last.sequence + INGEST_SEQUENCE_GAP + 2);
+        let operands = Content::from([
+            (b"a".to_vec(), value(sequence, OPERAND_BYTES)),
+            (b"b".to_vec(), value(sequence, PAIR_BYTES)),
+        ]);
+        for (key, operand) in &operands {
+            content.entry(key.clone()).or_default().extend(operand);
+        }
+        let hash = hash(&content, sequence, last.hash);
+        self.states.push(ModelState { content: Arc::new(content), sequence, hash });
+        operands
     }
 
     /// The number of batches behind a sequence number, if that is between two batches.

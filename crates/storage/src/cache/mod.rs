@@ -10,6 +10,7 @@
 //!    when entries are left out that cannot be read, and how often that happened is part of the name. Where the entry alone
 //!    equals the join, only that is noted.
 //! 5. Blocks are always taken in: each serves many keys. A full cache takes a value at its second miss ([`Admission`]).
+//! 6. Reads from memory keep rows instead of values (`rows.rs`).
 //!
 //! Invariants
 //! - The cache decides nothing: with any content, and with none, reads answer the same.
@@ -18,6 +19,7 @@
 //!
 //! Source: Yang et al., "FIFO Queues are All You Need for Cache Eviction" (S3-FIFO), SOSP 2023, by way of `quick_cache`.
 
+mod rows;
 mod admission;
 mod hasher;
 
@@ -38,6 +40,7 @@ use crate::mutants::{Mutant, seeded_bug};
 
 use admission::Admission;
 use hasher::CacheKeyHasher;
+use rows::RowValidity;
 
 /// Independently locked parts: enough that 16 reading threads rarely meet, few enough that each holds a large value.
 const SHARDS: usize = 16;
@@ -109,6 +112,7 @@ pub(crate) struct Cache {
     /// `None` if the bound is 0: nothing is kept.
     shards: Option<Shards<CacheKey, Cached, Weigh, BuildHasherDefault<CacheKeyHasher>>>,
     admission: Admission,
+    rows: RowValidity,
     blocks: Counters,
     values: Counters,
 }
@@ -173,6 +177,7 @@ impl Cache {
         Cache {
             shards,
             admission: Admission::new(bytes),
+            rows: RowValidity::new(bytes),
             blocks: Counters::default(),
             values: Counters::default(),
         }
@@ -201,6 +206,14 @@ impl Cache {
             counters.misses.fetch_add(1, Ordering::Relaxed);
         }
         read
+    }
+
+    /// The value at `offset` of file `file_id`, for a caller that reads it otherwise.
+    pub(crate) fn value(&self, file_id: u64, offset: u64) -> Option<Bytes> {
+        let found = self.find_bytes(file_id, offset);
+        let counter = if found.is_some() { &self.values.hits } else { &self.values.misses };
+        counter.fetch_add(1, Ordering::Relaxed);
+        found
     }
 
     /// Keeps checked `bytes` of `offset` of file `file_id`. They should be an allocation of their own: a slice keeps all of

@@ -17,13 +17,15 @@
 //! 2. [`maintain`](Engine::maintain) does one bounded unit of background work per call.
 //! 3. `scrub.rs` finds damaged files, `survey.rs` says which keys cannot be read because of them, and the [`Compactor`] replaces them.
 //! 4. `reclaim/` decides when deleted data is worth a flush and a compaction of its own.
-//! 5. `recovery.rs` opens a store.
+//! 5. `ingest.rs` adds finished files, and `recovery.rs` opens a store.
 //!
 //! Invariants
 //! - A thread that holds a lock of one part takes only locks of parts below it: no part has a reference to one above.
 //! - No thread, clock or timer is used; every bound is in [`Options`].
 
 mod recovery;
+
+mod ingest;
 
 mod reclaim;
 
@@ -52,6 +54,8 @@ mod sample;
 mod snapshot;
 
 mod view;
+
+mod extents;
 
 mod scan;
 
@@ -82,6 +86,7 @@ use crate::version::LEVELS;
 pub use compactor::Salvaged;
 pub use debt::Debt;
 pub use health::Status;
+pub use ingest::{INGEST_SEQUENCE_GAP, Ingest, PreparedIngest};
 pub use progress::{Budget, Pending, Progress, Work};
 pub use reclaim::Reclaim;
 pub(crate) use recovery::{live_segments, refuse_headless_store};
@@ -302,6 +307,11 @@ impl Engine {
     /// [`Error::Overloaded`]: nothing changed. [`Error::Closed`], [`Error::Poisoned`].
     pub fn salvage(&self, file: &str, repaired: &[KeyRange]) -> Result<Salvaged, Error> {
         self.compactor.salvage(file, repaired)
+    }
+
+    /// The options that it was opened with.
+    pub fn options(&self) -> &Options {
+        &self.store.options
     }
 
     /// Counters and sizes, each of its own moment. Waits for no I/O, except a running removal of files and the

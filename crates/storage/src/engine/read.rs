@@ -35,9 +35,29 @@ impl Engine {
     /// # Errors
     /// [`Error::NotInMemory`]; otherwise as [`get`](Engine::get).
     pub fn get_in_memory(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        let stamp = self.store.cache.row_stamp(self.sequence());
+        self.find_in_memory(key, |value| self.store.cache.offer_row(stamp, key, value))
+    }
+
+    /// The same for a key that is about to be written: the result is not cached.
+    ///
+    /// # Errors
+    /// As [`get_in_memory`](Engine::get_in_memory).
+    pub fn peek_in_memory(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.find_in_memory(key, |_| {})
+    }
+
+    fn find_in_memory(
+        &self,
+        key: &[u8],
+        on_miss: impl FnOnce(&Bytes),
+    ) -> Result<Option<Bytes>, Error> {
         self.store.health.check_readable()?;
+        if let Some(row) = self.store.cache.row(key) {
+            return Ok(Some(row));
+        }
         let tree = self.store.tree.load();
-        self.store.view(&tree).get(key, CacheUse::MemoryOnly)
+        Ok(self.store.view(&tree).get(key, CacheUse::MemoryOnly)?.inspect(on_miss))
     }
 
     /// Has the device begin to read the values of `keys`, about `bytes_max` of them. Gets of these keys then wait for all reads

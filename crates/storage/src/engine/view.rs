@@ -8,7 +8,7 @@
 //!    the cache has the join.
 //! 3. A scan merges runs over all of them and stops at its limit.
 //! 4. Values are read through the cache by gets; scans read what is cached, and leave the cache as it is.
-//! 5. Values lie in the order in which they were written. If a scan needs one from the device, it asks for all of its page at once.
+//! 5. Values lie in the order in which they were written. A scan reads those of its page in that order (`extents.rs`).
 //!
 //! Invariants
 //! - No lock is held while the disk is read.
@@ -33,6 +33,7 @@ use crate::sstable::KeyHash;
 use crate::value_log::ValueKind;
 use crate::version::Version;
 
+use super::extents::read_values;
 use super::scan::{DigestPage, Page, ScanLimit, ScanPage};
 use super::tree::Tree;
 
@@ -89,9 +90,12 @@ impl View<'_> {
     ) -> Result<ScanPage, Error> {
         let read = |source| {
             self.walk(range.clone(), limit, takes, |stack, key, reading| {
+                if let Some(pointer) = stack.lone_pointer() {
+                    return Ok(Some((pointer.bytes as usize, (Some(pointer), Bytes::new()))));
+                }
                 let value =
                     stack.resolve(key, self.merge, &FromSource(reading, source))?.into_value();
-                Ok(value.map(|value| (value.len(), value)))
+                Ok(value.map(|value| (value.len(), (None, value))))
             })
         };
         let page = match read(ReadSource::Memory) {
@@ -103,7 +107,17 @@ impl View<'_> {
             }
             page => page,
         }?;
-        let (examined, (entries, next)) = (page.examined, page.into_entries());
+        let (examined, (mut entries, next)) = (page.examined, page.into_entries());
+        let mut wanted = Vec::new();
+        for (_, (pointer, value)) in &mut entries {
+            let Some(pointer) = *pointer else { continue };
+            match self.cache.value(pointer.file_id, pointer.offset) {
+                Some(cached) => *value = cached,
+                None => wanted.push((pointer, value)),
+            }
+        }
+        read_values(&self.tree.version, &mut wanted)?;
+        let entries = entries.into_iter().map(|(key, (_, value))| (key, value)).collect();
         Ok(ScanPage { entries, next, examined })
     }
 
@@ -259,7 +273,7 @@ impl Reading<'_> {
         let (file_id, offset) = (pointer.file_id, pointer.offset);
         let value = self.cache.get_or_read(CacheClass::Value, file_id, offset, || {
             let value = self.version.value_file(pointer).read(pointer, source)?;
-            if self.usage != CacheUse::Bypass {
+            if self.usage == CacheUse::Fill {
                 self.cache.offer(file_id, offset, &value);
             }
             Ok(value)

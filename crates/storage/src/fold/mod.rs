@@ -18,7 +18,7 @@
 use bytes::Bytes;
 use smallvec::SmallVec;
 
-use crate::entry::{Entry, Fetch, Payload, Value, digest};
+use crate::entry::{Entry, Fetch, Payload, Pointer, Value, digest};
 use crate::error::Error;
 use crate::merge::{MergeError, MergeOperator};
 use crate::mutants::{Mutant, seeded_bug};
@@ -122,6 +122,12 @@ impl Stack {
             Some(Entry { sequence, value: Value::Merge(operand) }) => Some((*sequence, operand)),
             _ => None,
         }
+    }
+
+    /// Where the value is, if it is separated and needs no join.
+    pub(crate) fn lone_pointer(&self) -> Option<Pointer> {
+        let Lone::Payload(Payload::Stored(pointer)) = self.lone() else { return None };
+        Some(*pointer)
     }
 
     /// The payloads that a read loads, newest first.

@@ -2,7 +2,7 @@
 //!
 //! Shared through `Arc` by the tables that point into it and by the versions that hold them.
 //!
-//! Invariant: a value leaves this module only if its digest is right.
+//! Invariant: `read` returns a value only if its digest is right.
 
 use std::sync::Arc;
 
@@ -87,6 +87,16 @@ impl ValueFile {
             return Err(self.file.corrupt(pointer.offset, "value does not match its digest"));
         }
         Ok(value)
+    }
+
+    /// Tries to fill `buffer` from `offset`; returns whether it did. The caller checks the digests of the values in it.
+    pub(crate) fn read_unchecked(
+        &self,
+        offset: u64,
+        buffer: &mut [u8],
+        source: ReadSource,
+    ) -> bool {
+        self.file.try_fill(offset, buffer, source)
     }
 
     /// Says that the value behind `pointer` will be read soon.

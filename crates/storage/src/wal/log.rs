@@ -120,6 +120,11 @@ impl Log {
         Ok(())
     }
 
+    /// Continues after `sequence`. The active segment is empty, and the manifest says that the log begins there.
+    pub(crate) fn skip_to(&mut self, sequence: u64) {
+        self.active.skip_to(sequence);
+    }
+
     /// What has to be synced, in this order, so that everything appended so far is durable.
     pub(crate) fn plan_sync(&self) -> Vec<SyncStep> {
         let marks = self.durable.marks.lock();

@@ -212,6 +212,12 @@ impl Segment {
         self.end
     }
 
+    /// A segment without records continues after `sequence`.
+    pub(super) fn skip_to(&mut self, sequence: u64) {
+        assert!(sequence > self.sequence_last, "sequence numbers rise");
+        self.sequence_last = sequence;
+    }
+
     /// A fresh segment goes on behind `sequence`.
     pub(super) fn begin_after(&mut self, sequence: u64) {
         assert!(self.sequence_last == 0, "a segment begins once");

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use atoll_storage::{
-    Batch, Budget, Disk, Engine, Error, MergeError, MergeOperator, Options, Progress, ScanLimit,
-    Snapshot,
+    Batch, Budget, Disk, Engine, Error, MergeError, MergeOperator, Options, PreparedIngest,
+    Progress, ScanLimit, Snapshot,
 };
 use bytes::Bytes;
 
@@ -79,6 +79,21 @@ pub(crate) fn delete(engine: &Engine, key: &str) -> Result<(), Error> {
     let mut batch = Batch::new();
     batch.delete(key.as_bytes());
     engine.write(batch)
+}
+
+pub(crate) fn prepare<'a>(
+    engine: &Engine,
+    operands: impl IntoIterator<Item = (&'a str, &'a str)>,
+) -> PreparedIngest {
+    let mut ingest = engine.ingest();
+    for (key, operand) in operands {
+        ingest.add(key.as_bytes(), &operand.to_owned().into()).unwrap();
+    }
+    engine.prepare_ingest(ingest).unwrap()
+}
+
+pub(crate) fn ingest<'a>(engine: &Engine, operands: impl IntoIterator<Item = (&'a str, &'a str)>) {
+    assert!(engine.commit_ingest(prepare(engine, operands)).unwrap());
 }
 
 /// The value of `key`, also if only memory is asked, if that knows it.

@@ -15,6 +15,8 @@ mod damage;
 
 mod drops;
 
+mod ingest;
+
 mod inspect;
 
 mod io_errors;

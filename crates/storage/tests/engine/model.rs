@@ -3,12 +3,13 @@
 use atoll_storage::{Batch, Budget, Durability, Options, Snapshot};
 use proptest::prelude::*;
 
-use crate::harness::{Content, content, get, open_with, tiny};
+use crate::harness::{Content, content, get, ingest, open_with, tiny};
 use crate::mem_disk::{Loss, MemDisk};
 
 #[derive(Clone, Debug)]
 enum Step {
     Write(Vec<Operation>),
+    Ingest(Content),
     Maintain(u8),
     Snapshot,
     Close,
@@ -40,6 +41,7 @@ fn step() -> impl Strategy<Value = Step> {
     ];
     prop_oneof![
         30 => prop::collection::vec(operation(), 1..8).prop_map(Step::Write),
+        4 => prop::collection::btree_map("k[01][0-9]", "[a-z]{1,20}", 0..8).prop_map(Step::Ingest),
         8 => (1..6u8).prop_map(Step::Maintain),
         2 => Just(Step::Snapshot),
         1 => Just(Step::Close),
@@ -79,6 +81,12 @@ fn run(steps: &[Step], options: &Options) {
     for step in steps {
         match step {
             Step::Write(operations) => engine.write(apply(&mut model, operations)).unwrap(),
+            Step::Ingest(operands) => {
+                ingest(&engine, operands.iter().map(|(key, operand)| (&**key, &**operand)));
+                for (key, operand) in operands {
+                    model.entry(key.clone()).or_default().push_str(operand);
+                }
+            }
             Step::Maintain(units) => {
                 for _ in 0..*units {
                     engine.maintain(Budget { bytes: 1 }).unwrap();

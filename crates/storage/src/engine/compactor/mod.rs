@@ -131,7 +131,9 @@ impl Compactor {
         let drops: Vec<DroppedRange> = dropped.collect();
         let version = self.store.tree.version();
         let is_whole = |live: &LiveTable| {
-            drops.iter().any(|dropped| dropped.covers(live.key_first(), live.key_last()))
+            // A table may have been added since the drop took its sequence number.
+            live.table.meta().sequence_max <= sequence
+                && drops.iter().any(|dropped| dropped.covers(live.key_first(), live.key_last()))
         };
         let whole: Vec<Arc<Table>> = version
             .tables()

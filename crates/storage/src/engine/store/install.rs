@@ -15,6 +15,7 @@ use crate::dropped::DroppedRange;
 use crate::error::Error;
 use crate::files::FileKind;
 use crate::manifest::{Edit, Manifest, State, TableRecord};
+use crate::memtable::Memtable;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::sstable::Table;
 use crate::value_log::ValueKind;
@@ -48,7 +49,7 @@ impl From<Outcome> for Change {
     }
 }
 
-/// How far a flush moves the log.
+/// How far a flush or an ingestion moves the log.
 #[derive(Clone, Copy)]
 pub(crate) struct Flushed {
     pub(crate) sequence: u64,
@@ -72,6 +73,7 @@ impl Store {
             file_id_next: self.file_ids.next(),
         };
         let before = self.tree.version();
+        let mut changes_rows = change.gives_up || !edit.drops.is_empty();
         let mut version = before.apply(&edit, &change.opened);
         edit.retires = version.finished_drops(edit.sequence_flushed);
         if !edit.retires.is_empty() {
@@ -86,13 +88,22 @@ impl Store {
         }
         let version = Arc::new(version);
         self.tree.replace(|tree| {
-            let mut sealed = tree.sealed.clone();
+            let (mut active, mut sealed) = (Arc::clone(&tree.active), tree.sealed.clone());
             if let Some(flushed) = flushed {
-                let gone = sealed.pop();
-                assert!(gone.is_some_and(|oldest| oldest.sequence_last() == flushed.sequence));
+                match sealed.pop() {
+                    Some(oldest) => assert!(oldest.sequence_last() == flushed.sequence),
+                    None => {
+                        assert!(active.is_empty(), "an ingested table is newer than all entries");
+                        active = Arc::new(Memtable::new(active.segment_id(), flushed.sequence));
+                        changes_rows = !seeded_bug(Mutant::IngestKeepsRows);
+                    }
+                }
             }
-            Tree { active: Arc::clone(&tree.active), sealed, version: Arc::clone(&version) }
+            Tree { active, sealed, version: Arc::clone(&version) }
         });
+        if changes_rows {
+            self.cache.invalidate_rows();
+        }
         self.remove_later(&before, &version, change.obsolete);
         self.rewrite_manifest(&mut manifest)
     }

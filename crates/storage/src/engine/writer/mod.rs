@@ -28,8 +28,10 @@ use crate::batch::{Batch, EncodedBatch, Purpose, operations};
 use crate::codec::length_u32;
 use crate::compaction::Demand;
 use crate::error::{Error, Limit};
+use crate::manifest::TableRecord;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::options::{Durability, Options};
+use crate::sstable::Table;
 use crate::wal::{Log, Segment};
 
 use super::compactor::Compactor;
@@ -37,7 +39,7 @@ use super::flusher::Flusher;
 use super::health::Health;
 use super::log_sync::LogSync;
 use super::progress::Budget;
-use super::store::Store;
+use super::store::{Change, Flushed, Store};
 
 use queue::{CommitQueue, Group, Turn};
 use short_lock::ShortLock;
@@ -194,6 +196,32 @@ impl Writer {
         Ok(open.log.active().sequence_last())
     }
 
+    /// Takes `table` and adds it as the newest one, unless the log has reached its sequence numbers.
+    pub(super) fn add_table(&self, table: &mut Option<Arc<Table>>) -> Result<(), Error> {
+        let mut open = self.log.lock();
+        let _guard = PoisonOnPanic(&self.store.health);
+        self.store.health.check_writable()?;
+        let Some(meta) = table
+            .as_ref()
+            .map(|table| table.meta().clone())
+            .filter(|meta| meta.sequence_min > open.log.active().sequence_last())
+        else {
+            return Ok(());
+        };
+        self.seal(&mut open.log)?;
+        self.flusher.flush_all()?;
+        let flushed =
+            Flushed { sequence: meta.sequence_max, segment_low_water: open.log.active().file_id() };
+        let adds = vec![TableRecord { level: 0, meta, trimmed_to: None }];
+        self.store.install(
+            Change { adds, opened: Vec::from_iter(table.take()), ..Change::default() },
+            Some(flushed),
+        )?;
+        open.log.skip_to(flushed.sequence);
+        self.store.tree.publish(flushed.sequence);
+        Ok(())
+    }
+
     /// Refuses further writes, and flushes every memtable.
     pub(super) fn close(&self) -> Result<(), Error> {
         let mut open = self.log.lock();
@@ -239,12 +267,12 @@ impl Writer {
     fn lead(&self, group: &mut Group<'_>) -> Result<(), Error> {
         let mut open = self.log.lock();
         self.prepare_commit(&mut open)?;
-        self.commit(open, &mut group.close())
+        self.commit(open, &mut group.close(), || group.hand_over())
     }
 
     fn commit_alone(&self, mut open: MutexGuard<'_, OpenLog>, batch: Batch) -> Result<(), Error> {
         self.prepare_commit(&mut open)?;
-        self.commit(open, &mut [batch.into_encoded()])
+        self.commit(open, &mut [batch.into_encoded()], || {})
     }
 
     /// Appends `batches` as one record and inserts them; others may append while this inserts.
@@ -252,6 +280,7 @@ impl Writer {
         &self,
         mut open: MutexGuard<'_, OpenLog>,
         batches: &mut [EncodedBatch],
+        on_logged: impl FnOnce(),
     ) -> Result<(), Error> {
         let store = &*self.store;
         let _log_guard = PoisonOnPanic(&store.health);
@@ -274,13 +303,15 @@ impl Writer {
         drop(open);
         // Dropped before the lock: the next insert is told.
         let _guard = PoisonOnPanic(&store.health);
+        on_logged();
+        let sequence_last = appended.sequence_first + u64::from(count) - 1;
         let digests = batches.iter().flat_map(|batch| batch.digests.iter().copied());
         let written = operations(appended.operations).zip(digests).map(|(operation, digest)| {
             let operation = operation.expect("a batch encodes what it decodes");
+            store.cache.invalidate_row(&operation.key, sequence_last);
             operation.into_logged(appended.begin, digest)
         });
         tree.active.insert(appended.sequence_first, written, &*store.merge);
-        let sequence_last = appended.sequence_first + u64::from(count) - 1;
         assert!(tree.active.sequence_last() == sequence_last, "log and memtable agree");
         store.tree.publish(sequence_last);
         store.counters.groups.add(1);

@@ -6,8 +6,7 @@
 //! 2. If no writer leads, it leads at once. Otherwise the first of a group waits for its turn, the others for the outcome.
 //! 3. The leader closes its group as late as possible: what queued during the previous fsync is there by itself, without
 //!    a timer.
-//! 4. When the group is decided, the next group's first writer is told to lead, and then all followers are woken at once:
-//!    one call to the system for each, however many they are.
+//! 4. Once the group is in the log, the next group's first writer leads. Once it is in the memtable, all followers are woken at once.
 //!
 //! Invariants
 //! - At most one leader; its group is at the front of the queue until it is closed.
@@ -112,7 +111,12 @@ impl CommitQueue {
                 if !leads {
                     group.turn.wait();
                 }
-                Turn::Lead(Group { queue: self, group, outcome: None })
+                Turn::Lead(Group {
+                    queue: self,
+                    group,
+                    outcome: None,
+                    leadership: Leadership::Taken,
+                })
             }
         }
     }
@@ -155,6 +159,7 @@ pub(super) struct Group<'a> {
     queue: &'a CommitQueue,
     group: Arc<Forming>,
     outcome: Option<Result<(), Error>>,
+    leadership: Leadership,
 }
 
 impl Group<'_> {
@@ -167,6 +172,20 @@ impl Group<'_> {
         let parts = std::mem::take(&mut self.group.parts.lock().parts);
         assert!(!parts.is_empty(), "the leader's own batch is in it");
         parts
+    }
+
+    /// Lets the next group use the log, unless that has happened.
+    pub(super) fn hand_over(&mut self) {
+        if std::mem::replace(&mut self.leadership, Leadership::Vacant) == Leadership::Vacant {
+            return;
+        }
+        let mut state = self.queue.state.lock();
+        // Failed before it was closed: the outcome is that of all who joined so far.
+        state.forming.retain(|forming| !Arc::ptr_eq(forming, &self.group));
+        match state.forming.front() {
+            Some(next) => next.turn.set(()).expect("a group's turn comes once"),
+            None => state.leadership = Leadership::Vacant,
+        }
     }
 
     /// Hands leadership on, wakes the followers, and returns the outcome for the leader itself.
@@ -183,14 +202,7 @@ impl Drop for Group<'_> {
             self.queue.health.poison(cause);
             Err(Error::Poisoned { cause: cause.to_owned() })
         });
-        let mut state = self.queue.state.lock();
-        // Failed before it was closed: the outcome is that of all who joined so far.
-        state.forming.retain(|forming| !Arc::ptr_eq(forming, &self.group));
-        match state.forming.front() {
-            Some(next) => next.turn.set(()).expect("a group's turn comes once"),
-            None => state.leadership = Leadership::Vacant,
-        }
-        drop(state);
+        self.hand_over();
         self.group.outcome.set(outcome).expect("a group has one outcome");
     }
 }

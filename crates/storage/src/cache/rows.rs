@@ -1,0 +1,102 @@
+//! The row cache: results of point reads by key, which saves the lookups in memtables, filters, indexes and blocks.
+//!
+//! Rows share the capacity of the block cache. A write does not remove a row: it stores its sequence number in the slot that its
+//! key hashes to, and a row that was read before that number is stale. Changes that bypass the log raise a generation instead.
+//!
+//! Invariant: a slot is updated before its write becomes visible, and a reader takes its [`RowStamp`] before it takes the tree.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::{Buf, Bytes};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::mutants::{Mutant, seeded_bug};
+
+use super::{Cache, CacheKey, Cached};
+
+/// The `file_id` of rows. No file or join has it.
+const ROWS: u64 = u64::MAX;
+
+/// Cache bytes per slot of 8 bytes: about one slot per row.
+const BYTES_PER_SLOT: u64 = 1_024;
+
+/// Longer values are not copied into a row; the lookup is a small part of reading them.
+const VALUE_BYTES_MAX: usize = 16 << 10;
+
+/// Tells which rows are stale.
+pub(super) struct RowValidity {
+    /// The last write to any key of each slot; a power of two of them.
+    written: Box<[AtomicU64]>,
+    generation: AtomicU64,
+}
+
+/// The state of the store that a row includes at least.
+#[derive(Clone, Copy)]
+pub(crate) struct RowStamp {
+    generation: u64,
+    sequence: u64,
+}
+
+impl RowValidity {
+    pub(super) fn new(cache_bytes: u64) -> Self {
+        let slots = (cache_bytes / BYTES_PER_SLOT).next_power_of_two();
+        Self {
+            written: (0..slots).map(|_| AtomicU64::new(0)).collect(),
+            generation: AtomicU64::new(0),
+        }
+    }
+
+    fn slot(&self, hash: u64) -> &AtomicU64 {
+        debug_assert!(self.written.len().is_power_of_two());
+        let index = usize::try_from(hash >> 32).unwrap_or(0) & (self.written.len() - 1);
+        self.written.get(index).expect("the mask keeps it in range")
+    }
+}
+
+impl Cache {
+    /// The current value of `key`, if it is cached.
+    pub(crate) fn row(&self, key: &[u8]) -> Option<Bytes> {
+        let hash = xxh3_64(key);
+        let written = self.rows.slot(hash).load(Ordering::Acquire);
+        let Cached::Bytes(mut row) = self.find(CacheKey { file_id: ROWS, offset: hash })? else {
+            return None;
+        };
+        let [generation, sequence, key_bytes] =
+            [row.get_u64_ne(), row.get_u64_ne(), row.get_u64_ne()];
+        let is_current = generation == self.rows.generation.load(Ordering::Acquire)
+            && (sequence >= written || seeded_bug(Mutant::StaleRowServed));
+        if !is_current || key_bytes != key.len() as u64 || !row.starts_with(key) {
+            return None;
+        }
+        self.values.hits.fetch_add(1, Ordering::Relaxed);
+        row.advance(key.len());
+        Some(row)
+    }
+
+    /// The stamp of a read that begins while `sequence` is visible.
+    pub(crate) fn row_stamp(&self, sequence: u64) -> RowStamp {
+        RowStamp { generation: self.rows.generation.load(Ordering::Acquire), sequence }
+    }
+
+    /// Keeps the result of a read, as [`offer`](Cache::offer) keeps a value.
+    pub(crate) fn offer_row(&self, stamp: RowStamp, key: &[u8], value: &[u8]) {
+        if value.len() <= VALUE_BYTES_MAX {
+            let head = [stamp.generation, stamp.sequence, key.len() as u64].map(u64::to_ne_bytes);
+            self.offer_cached(CacheKey { file_id: ROWS, offset: xxh3_64(key) }, || {
+                Cached::Bytes([head.as_flattened(), key, value].concat().into())
+            });
+        }
+    }
+
+    /// Invalidates the row of `key`. Called in the order of sequence numbers.
+    pub(crate) fn invalidate_row(&self, key: &[u8], sequence: u64) {
+        let slot = self.rows.slot(xxh3_64(key));
+        debug_assert!(slot.load(Ordering::Relaxed) <= sequence);
+        slot.store(sequence, Ordering::Release);
+    }
+
+    /// Invalidates all rows, after the tree has changed.
+    pub(crate) fn invalidate_rows(&self) {
+        self.rows.generation.fetch_add(1, Ordering::AcqRel);
+    }
+}

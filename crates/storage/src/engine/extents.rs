@@ -1,0 +1,82 @@
+//! Reads the separated values of a scan page in file order. Neighbours share one read, and all reads share one buffer.
+//!
+//! Invariant: a value that an extent does not deliver is read alone, so damage between two values fails no scan.
+
+use bytes::Bytes;
+
+use crate::entry::{Pointer, digest};
+use crate::error::Error;
+use crate::files::ReadSource;
+use crate::version::Version;
+
+/// Unwanted bytes between two values of an extent; copying them costs less than a system call.
+const GAP_BYTES_MAX: u64 = 1_024;
+
+/// The values behind `wanted`, which it sorts by position. Each is stored in the place that comes with its pointer.
+pub(super) fn read_values(
+    version: &Version,
+    wanted: &mut [(Pointer, &mut Bytes)],
+) -> Result<(), Error> {
+    wanted.sort_unstable_by_key(|(pointer, _)| (pointer.file_id, pointer.offset));
+    let (extents, positions) = plan(wanted.iter().map(|(pointer, _)| *pointer));
+    let mut buffer = vec![0; extents.iter().map(|extent| extent.bytes as usize).sum()];
+    let (mut rest, mut cold) = (buffer.as_mut_slice(), Vec::new());
+    for extent in &extents {
+        let (file, part) = (
+            version.value_file(extent),
+            rest.split_off_mut(..extent.bytes as usize).unwrap_or_default(),
+        );
+        // The device gets all requests at once.
+        if !file.read_unchecked(extent.offset, part, ReadSource::Memory) {
+            file.prefetch(extent);
+            cold.push((file, extent.offset, part));
+        }
+    }
+    assert!(rest.is_empty(), "the extents fill the buffer");
+    for (file, offset, part) in cold {
+        file.read_unchecked(offset, part, ReadSource::Disk);
+    }
+    let buffer = Bytes::from(buffer);
+    for ((pointer, value), at) in wanted.iter_mut().zip(positions) {
+        **value = buffer.slice(at..at + pointer.bytes as usize);
+        if digest(value) != pointer.digest {
+            **value = version.value_file(pointer).read(pointer, ReadSource::Disk)?;
+        }
+    }
+    Ok(())
+}
+
+/// The extents that cover `sorted`, and the position of each value in their concatenation.
+fn plan(sorted: impl Iterator<Item = Pointer>) -> (Vec<Pointer>, Vec<usize>) {
+    let (mut extents, mut positions, mut total) = (Vec::<Pointer>::new(), Vec::new(), 0);
+    for pointer in sorted {
+        let joined =
+            extents.last_mut().filter(|last| last.file_id == pointer.file_id).and_then(|last| {
+                debug_assert!(last.offset <= pointer.offset);
+                let gap = (pointer.offset - last.offset)
+                    .checked_sub(last.bytes.into())
+                    .filter(|gap| *gap <= GAP_BYTES_MAX)?;
+                let added = u32::try_from(gap).ok()?.checked_add(pointer.bytes)?;
+                last.bytes = last.bytes.checked_add(added)?;
+                Some(added)
+            });
+        extents.extend(joined.is_none().then_some(pointer));
+        total += joined.unwrap_or(pointer.bytes) as usize;
+        positions.push(total - pointer.bytes as usize);
+    }
+    (extents, positions)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn near_values_of_one_file_share_an_extent() {
+        let pointer = |(file_id, offset, bytes)| Pointer { file_id, offset, bytes, digest: 0 };
+        let values = [(1, 100, 10), (1, 115, 20), (1, 5_000, 30), (2, 5_030, 40)];
+        let (extents, positions) = plan(values.into_iter().map(pointer));
+        assert_eq!(extents, [(1, 100, 35), (1, 5_000, 30), (2, 5_030, 40)].map(pointer));
+        assert_eq!(positions, [0, 15, 35, 65]);
+    }
+}

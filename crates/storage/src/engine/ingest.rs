@@ -1,0 +1,225 @@
+//! Bulk ingestion: sorted merge operands become one table and one value file, without the log or a memtable.
+//!
+//! 1. [`Ingest::add`] appends large values to the value file, and keeps keys and small values in memory.
+//! 2. [`Engine::prepare_ingest`] writes the table. Its sequence numbers lie ahead of the log, so writes continue meanwhile.
+//! 3. [`Engine::commit_ingest`] stops writes, flushes the memtables, and adds the table to level 0 with one manifest edit. The log
+//!    continues after the table's sequence numbers.
+//!
+//! Invariants
+//! - An ingestion is atomic, and ordered after every write that returned before its commit.
+//! - Uncommitted files are removed by maintenance, or as orphans after a crash.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::batch::{OperationKind, Purpose};
+use crate::compaction::{Demand, OutputContext, OutputRules, Outputs, Values};
+use crate::entry::{Entry, Fetch, Payload, Pointer, Value};
+use crate::error::{Error, Limit};
+use crate::files::FileKind;
+use crate::fold::Fold;
+use crate::sstable::Table;
+use crate::value_log::{ValueKind, ValueWriter};
+
+use super::store::{Removal, Store};
+use super::{Budget, Engine};
+
+/// Sequence numbers that are left for writes between preparation and commit: several seconds at the highest rate.
+pub const INGEST_SEQUENCE_GAP: u64 = 1 << 21;
+
+/// A memtable above this size is flushed before writes are stopped. A smaller one takes about a millisecond.
+const EARLY_FLUSH_BYTES: u64 = 2 << 20;
+
+/// Bytes between two checks of the free disk space.
+const FREE_SPACE_EVERY_BYTES: u64 = 1 << 20;
+
+/// Merge operands that are being collected.
+pub struct Ingest {
+    store: Arc<Store>,
+    entries: Vec<(Box<[u8]>, Payload)>,
+    values: Option<ValueWriter>,
+    /// The id of the value file, until a table refers to it.
+    value_file: Option<u64>,
+    bytes: u64,
+    memory_bytes: u64,
+    next_space_check: u64,
+}
+
+/// Durable files that are not part of the store yet.
+pub struct PreparedIngest {
+    store: Arc<Store>,
+    table: Option<Arc<Table>>,
+    bytes: u64,
+}
+
+impl Ingest {
+    /// Adds an operand. After an error the ingestion must be dropped.
+    ///
+    /// # Errors
+    /// [`Error::TooLarge`], [`Error::Overloaded`] for a full disk, [`Error::Disk`], [`Error::Poisoned`].
+    ///
+    /// # Panics
+    /// If keys do not ascend.
+    pub fn add(&mut self, key: &[u8], operand: &Bytes) -> Result<(), Error> {
+        assert!(self.entries.last().is_none_or(|(last, _)| **last < *key), "keys ascend");
+        self.check(key, operand)?;
+        let payload = if operand.len() as u64 >= self.store.options.value_separation_bytes {
+            let appended = self.append(key, operand);
+            Payload::Stored(self.store.health.settle(appended)?)
+        } else {
+            self.memory_bytes += operand.len() as u64;
+            // A slice would keep the caller's whole buffer alive.
+            Payload::Inline(Bytes::copy_from_slice(operand))
+        };
+        self.bytes += (key.len() + operand.len()) as u64;
+        self.memory_bytes += (key.len() + size_of::<(Box<[u8]>, Payload)>()) as u64;
+        self.entries.push((key.into(), payload));
+        Ok(())
+    }
+
+    /// Whether it should be committed: it has the size of a log segment, or the memory of a quarter of a memtable.
+    pub fn is_full(&self) -> bool {
+        self.bytes >= self.store.options.wal_segment_bytes_max
+            || self.memory_bytes > self.store.options.memtable_bytes_max / 4
+    }
+
+    fn check(&mut self, key: &[u8], operand: &[u8]) -> Result<(), Error> {
+        let Store { options, reserve, .. } = &*self.store;
+        for (what, got, limit) in [
+            (Limit::KeyBytes, key.len(), options.key_bytes_max),
+            (Limit::ValueBytes, operand.len(), options.value_bytes_max),
+        ] {
+            if got > limit {
+                return Err(Error::TooLarge { what, limit: limit as u64, got: got as u64 });
+            }
+        }
+        if self.bytes >= self.next_space_check {
+            let limit = reserve.limit(options, Purpose::Store);
+            // Entries in memory will need space in the table.
+            if self.store.free_bytes().saturating_sub(self.memory_bytes) < limit {
+                return Err(Error::Overloaded { what: Limit::DiskFreeBytes, limit });
+            }
+            self.next_space_check = self.bytes + FREE_SPACE_EVERY_BYTES;
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, key: &[u8], operand: &Bytes) -> Result<Pointer, Error> {
+        let values = match &mut self.values {
+            Some(values) => values,
+            none => {
+                let file_id = *self.value_file.insert(self.store.file_ids.mint());
+                none.insert(ValueWriter::create(&*self.store.disk, file_id)?)
+            }
+        };
+        values.append(OperationKind::Merge, key, operand)
+    }
+
+    fn write_table(&mut self) -> Result<Option<Arc<Table>>, Error> {
+        self.values.take().map(ValueWriter::finish).transpose()?;
+        let (store, version) = (&*self.store, self.store.tree.version());
+        let reading = store.reading(&version);
+        let rules = OutputRules {
+            logged_in: None,
+            leaving: BTreeSet::new(),
+            compression: store.options.compression,
+            table_bytes: u64::MAX,
+            repaired: Vec::new(),
+        };
+        let mut outputs = Outputs::new(
+            OutputContext { values: &NewValueFile, ..store.output_context(&reading) },
+            rules,
+        );
+        let first = store.tree.sequence_visible() + INGEST_SEQUENCE_GAP + 1;
+        for (sequence, (key, payload)) in (first..).zip(self.entries.drain(..)) {
+            outputs.add(&key, Fold::One(Entry { sequence, value: Value::Merge(payload) }))?;
+        }
+        let mut finished = outputs.finish()?;
+        assert!(finished.tables.len() <= 1, "an ingestion does not split");
+        assert!(finished.counts.value_bytes == 0, "values are written once");
+        self.value_file = None;
+        Ok(finished.tables.pop())
+    }
+}
+
+impl Engine {
+    /// Begins a bulk ingestion.
+    pub fn ingest(&self) -> Ingest {
+        Ingest {
+            store: Arc::clone(&self.store),
+            entries: Vec::new(),
+            values: None,
+            value_file: None,
+            bytes: 0,
+            memory_bytes: 0,
+            next_space_check: 0,
+        }
+    }
+
+    /// Completes the files of `ingest`. Compacts level 0 first if more tables there would slow down writers.
+    ///
+    /// # Errors
+    /// Those of a flush or compaction. The store's content is unchanged.
+    pub fn prepare_ingest(&self, mut ingest: Ingest) -> Result<PreparedIngest, Error> {
+        let store = &self.store;
+        assert!(Arc::ptr_eq(store, &ingest.store), "it was begun by this engine");
+        store.health.check_writable()?;
+        // The ingestion adds up to two flushes and its own table.
+        while store.tree.load().version.level(0).len() + 3 >= store.options.tables_l0_near_max()
+            && self.compactor.compact(Budget::default(), Demand::Busy)?.is_some()
+        {}
+        let table = store.health.settle(ingest.write_table())?;
+        let prepared = PreparedIngest { store: Arc::clone(store), table, bytes: ingest.bytes };
+        if store.tree.load().active.bytes() > EARLY_FLUSH_BYTES {
+            self.writer.seal_active()?;
+        }
+        self.flusher.flush_oldest()?;
+        Ok(prepared)
+    }
+
+    /// Merges the operands into the store, durably. Returns false, and discards them, if another ingestion or more than
+    /// [`INGEST_SEQUENCE_GAP`] operations were written since the preparation.
+    ///
+    /// # Errors
+    /// As [`write`](Engine::write).
+    pub fn commit_ingest(&self, mut prepared: PreparedIngest) -> Result<bool, Error> {
+        assert!(Arc::ptr_eq(&self.store, &prepared.store), "it was prepared by this engine");
+        self.writer.add_table(&mut prepared.table)?;
+        let is_committed = prepared.table.is_none();
+        self.store.counters.written_bytes.add(if is_committed { prepared.bytes } else { 0 });
+        Ok(is_committed)
+    }
+}
+
+impl Drop for Ingest {
+    fn drop(&mut self) {
+        if let Some(file_id) = self.value_file {
+            self.store.removals.extend([Removal::unread(FileKind::Values.name(file_id))]);
+        }
+    }
+}
+
+impl Drop for PreparedIngest {
+    fn drop(&mut self) {
+        if let Some(table) = self.table.take() {
+            self.store.remove_unused(&[table]);
+        }
+    }
+}
+
+/// Describes the value file of an ingestion, which no version has yet.
+struct NewValueFile;
+
+impl Fetch for NewValueFile {
+    fn fetch(&self, _: &Pointer) -> Result<Bytes, Error> {
+        unreachable!("an ingestion relocates no value")
+    }
+}
+
+impl Values for NewValueFile {
+    fn kind(&self, _: u64) -> ValueKind {
+        ValueKind::Values
+    }
+}
