@@ -97,6 +97,7 @@ mod redis;
 mod languages;
 mod manual;
 
+mod bulk;
 mod bursts;
 mod threads;
 

@@ -161,10 +161,15 @@ impl Cluster {
         }
     }
 
+    /// Whether the node that answers has `feature`.
+    pub(crate) async fn supports(&self, feature: Feature) -> Result<bool, Error> {
+        let (reply, _) = self.send(Request::Features, Bytes::new()).await?;
+        Ok(matches!(reply, Reply::Features(features) if features.has(feature)))
+    }
+
     /// The Redis databases. A cluster with an older node has none.
     pub(crate) async fn databases(&self) -> Result<Vec<Database>, Error> {
-        if !matches!(self.send(Request::Features, Bytes::new()).await?, (Reply::Features(features), _) if features.has(Feature::Redis))
-        {
+        if !self.supports(Feature::Redis).await? {
             return Ok(Vec::new());
         }
         match self.send(Request::Databases, Bytes::new()).await? {

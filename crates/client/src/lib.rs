@@ -76,6 +76,8 @@ pub use error::{Error, ErrorKind, Operation, Outcome, Tried};
 pub use profile::{
     AdminFiles, DcFailover, Profile, ProfileError, ProfileFile, ProfileProblem, Role, find_profile,
 };
+#[doc(hidden)]
+pub use request::Overwrite;
 pub use request::{
     Acquire, Add, Added, Batch, BatchError, BatchRequest, BatchResult, BatchResults, Cursor,
     CursorParseError, Delete, Get, GetMany, Item, Items, Keyspace, Lease, Page, Put, RequestFuture,

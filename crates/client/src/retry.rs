@@ -131,8 +131,8 @@ impl RetryBudget {
 
     /// Notes a request.
     pub(crate) fn earn(&self) {
-        let more = |saved: u64| Some(self.cap.min(saved + self.earned));
-        // The closure never refuses.
+        let more = |saved: u64| (saved < self.cap).then(|| self.cap.min(saved + self.earned));
+        // A full budget is only read, so that threads do not contend for it.
         let _ = self.saved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
     }
 

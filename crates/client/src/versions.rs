@@ -14,6 +14,7 @@ use atoll_protocol::time::WallTime;
 use atoll_protocol::version::{Dot, Timestamp};
 use atoll_protocol::wire::{Acknowledged, CellMeta};
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use crate::context::Context;
 
@@ -125,7 +126,7 @@ impl Versions {
         mut payload: Bytes,
     ) -> Option<Self> {
         let context = Context::new(context);
-        let mut values = Vec::with_capacity(cells.len());
+        let mut values = SmallVec::<[_; 1]>::with_capacity(cells.len());
         for meta in cells {
             let length = usize::try_from(meta.length).ok()?;
             if length > payload.len() {
@@ -143,7 +144,7 @@ impl Versions {
         Some(match values.len() {
             0 => Self::None { context },
             1 => Self::One { value: values.pop()?, context },
-            _ => Self::Many { values, context },
+            _ => Self::Many { values: values.into_vec(), context },
         })
     }
 

@@ -433,4 +433,24 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a proposer that dies after its accept.
     AddRepeatedByForwarder = "add-repeated-by-forwarder", "serial Atoll design", "P11", Cluster,
         "an addition counts twice";
+
+    /// Stripes keep running while an ingestion commits (`store/replica/ingest`).
+    /// Circumstance: a put reads its key just before the commit.
+    IngestRacesStripes = "ingest-races-stripes", "bulk transfer", "P1", Tests("atoll_node", "store::replica::"),
+        "a put overwrites an ingested sibling";
+
+    /// An ingestion commits under a purge frontier (`store/replica/ingest`).
+    /// Circumstance: a key is purged while its range is in transit.
+    IngestIgnoresFrontier = "ingest-ignores-frontier", "bulk transfer", "P6", Tests("atoll_node", "store::replica::"),
+        "a purged key returns";
+
+    /// An ingestion marks no leaf as written or as due for a purge (`store/replica/ingest`).
+    /// Circumstance: any bulk transfer.
+    IngestLeavesNoMarks = "ingest-leaves-no-marks", "bulk transfer", "P7", Tests("atoll_node", "store::replica::"),
+        "Merkle trees miss ingested records, and their tombstones are not purged";
+
+    /// A scan uses the key index before the startup pass has filled it (`store/replica/key_index`).
+    /// Circumstance: a scan soon after a restart.
+    KeyIndexUsedEarly = "key-index-used-early", "key index", "P3", Tests("atoll_node", "store::replica::"),
+        "a scan misses keys";
 }

@@ -32,6 +32,7 @@ use atoll_node::runtime::env::Env;
 use atoll_protocol::ids::Name;
 use atoll_protocol::limits::{KEY_BYTES_MAX, PAYLOAD_BYTES_MAX, SIBLINGS_MAX};
 use atoll_protocol::units::parse_positive_span;
+use atoll_protocol::wire::{Feature, Reply, Request};
 use atoll_rows::{Input, Lasting, Limits, Skip, Source};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -119,7 +120,11 @@ pub(super) async fn load(args: LoadArgs, env: &Env, console: &mut Console) -> Re
     let (progress, done) = begin_progress(progress, &file, &source, &identity, console)?.unzip();
     let resumed = confirm(done.unwrap_or(0), &source, &keyspace, now(env), console).await?;
     let bar = progress_bar(source.counts().valid)?;
-    let loader = Loader { env, keyspace, ttl, level, concurrency: usize::from(concurrency) };
+    let features = client.send_raw(Request::Features, Default::default(), DEADLINE_DEFAULT).await;
+    let has_batches =
+        matches!(features, Ok((Reply::Features(features), _)) if features.has(Feature::Bulk));
+    let loader =
+        Loader { has_batches, env, keyspace, ttl, level, concurrency: usize::from(concurrency) };
     let batches = read_ahead(Arc::clone(&source), resumed.rows);
     let totals = loader.run(batches, resumed.rows, progress.as_ref(), &bar).await;
     bar.finish_and_clear();

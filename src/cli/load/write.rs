@@ -1,7 +1,8 @@
 //! From rows to puts: many at once, each until it is durable or cannot be.
 //!
 //! 1. A thread reads rows ahead, in batches.
-//! 2. Each row is written over what its key has: over what a get sees, or over the row before it.
+//! 2. Each row is written over what its key has: over what a get sees, or over the row before it. The first attempt is shared
+//!    with other rows, and retries are single requests.
 //! 3. A put that failed for the moment is repeated after a pause, with the same context: if the first attempt was applied
 //!    after all, nothing that came in between is overwritten.
 //! 4. When a row fails for good nothing more is begun; those under way are waited for, and what is done is written down.
@@ -13,11 +14,12 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use atoll_client::{Context, Error as ClientError, Keyspace, Level, Put, Written};
+use atoll_client::{Context, Error as ClientError, Keyspace, Level, Overwrite, Put, Written};
 use atoll_node::runtime::env::Env;
-use atoll_rows::{Row, Source};
-use futures_util::StreamExt;
+use atoll_rows::{ExpiringValue, Row, Source};
+use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use indicatif::ProgressBar;
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
@@ -33,6 +35,9 @@ const BATCH_ROWS: usize = 256;
 
 /// Bytes after which it hands them over all the same: the largest row is as long.
 const BATCH_BYTES: usize = 1_024 * 1_024;
+
+/// Groups of rows in flight: one is read while the other is written.
+const GROUPS_IN_FLIGHT: usize = 2;
 
 /// Batches that are read ahead.
 const BATCHES: usize = 4;
@@ -59,6 +64,8 @@ pub(super) struct Loader<'a> {
     pub(super) level: Option<Level>,
     /// Rows under way at once.
     pub(super) concurrency: usize,
+    /// Whether nodes take many rows in one message.
+    pub(super) has_batches: bool,
 }
 
 /// The outcome of one run.
@@ -153,10 +160,16 @@ impl Loader<'_> {
         let mut is_read = false;
         bar.set_position(first);
         loop {
-            while load.may_take() && running.len() < self.concurrency {
-                let Some(row) = batch.next() else { break };
-                running
-                    .extend(load.take(row, now(self.env)).map(|placed| self.write(placed, None)));
+            // Rows begin in groups, so that they share messages.
+            let group_rows = self.concurrency.div_ceil(GROUPS_IN_FLIGHT);
+            while load.may_take()
+                && batch.len() > 0
+                && running.len() + group_rows <= self.concurrency
+            {
+                let now = now(self.env);
+                running.extend(self.write_group(
+                    batch.by_ref().take(group_rows).filter_map(|row| load.take(row, now)).collect(),
+                ));
             }
             if running.is_empty() && (is_read || load.trouble.is_some()) {
                 break;
@@ -164,7 +177,7 @@ impl Loader<'_> {
             let needs_rows = !is_read && batch.len() == 0 && load.may_take();
             tokio::select! {
                 Some(ended) = running.next() => {
-                    running.extend(load.end(ended).map(|(placed, context)| self.write(placed, context)));
+                    running.extend(load.end(ended).map(|(placed, context)| self.write(placed, context, Outcome::Known).boxed_local()));
                 }
                 next = batches.recv(), if needs_rows => match next {
                     Some(Ok(next)) => batch = next.into_iter(),
@@ -187,10 +200,42 @@ impl Loader<'_> {
         })
     }
 
-    /// Writes one row after `context`, or after what a get sees.
-    async fn write(&self, placed: Placed, context: Option<Context>) -> Ended {
+    /// A future for each row.
+    fn write_group(&self, group: Vec<Placed>) -> impl Iterator<Item = LocalBoxFuture<'_, Ended>> {
+        let puts = group
+            .iter()
+            .filter(|_| self.has_batches)
+            .map(|placed| self.put(&placed.row, placed.row.first()));
+        let results = self.keyspace.overwrite_all(puts.collect()).map(Arc::new).shared();
+        group.into_iter().enumerate().map(move |(index, placed)| {
+            let results = results.clone();
+            async move {
+                match results.await.get(index).cloned() {
+                    None | Some(Overwrite::NotBegun) => {
+                        Box::pin(self.write(placed, None, Outcome::Known)).await
+                    }
+                    Some(Overwrite::Unknown(context)) => {
+                        Box::pin(self.write(placed, Some(context), Outcome::Unknown)).await
+                    }
+                    Some(Overwrite::Written(written)) => Ended {
+                        result: self.add_siblings(&placed.row, (written, Outcome::Known)).await,
+                        placed,
+                    },
+                }
+            }
+            .boxed_local()
+        })
+    }
+
+    /// Writes one row after `context`, or after what a get sees. `outcome` is that of earlier attempts.
+    async fn write(
+        &self,
+        placed: Placed,
+        mut context: Option<Context>,
+        mut outcome: Outcome,
+    ) -> Ended {
         let key = &placed.row.key;
-        let (mut context, mut attempt, mut outcome) = (context, 1, Outcome::Known);
+        let mut attempt = 1;
         let mut may_have_more = false;
         let result = loop {
             let tried = match &context {
@@ -211,13 +256,7 @@ impl Loader<'_> {
                     })
                 }
                 Some(context) => {
-                    let first = placed.row.first();
-                    let put = self
-                        .keyspace
-                        .put(key, first.value)
-                        .value_type(first.value_type)
-                        .after(context);
-                    self.put(put, first.expires_at).await.map(Some)
+                    self.put(&placed.row, placed.row.first()).after(context).await.map(Some)
                 }
             };
             match tried {
@@ -242,15 +281,20 @@ impl Loader<'_> {
         Ended { placed, result }
     }
 
-    async fn put(&self, put: Put, expires_at: Option<SystemTime>) -> Result<Written, ClientError> {
+    fn put(
+        &self,
+        row: &Row,
+        ExpiringValue { value, value_type, expires_at }: ExpiringValue,
+    ) -> Put {
+        let put = self.keyspace.put(&row.key, value).value_type(value_type);
         let put = match self.level {
             Some(level) => put.level(level),
             None => put,
         };
         match (expires_at, self.ttl) {
-            (Some(at), _) => put.expires_at(at).await,
-            (None, Some(ttl)) => put.ttl(ttl).await,
-            (None, None) => put.await,
+            (Some(at), _) => put.expires_at(at),
+            (None, Some(ttl)) => put.ttl(ttl),
+            (None, None) => put,
         }
     }
 
@@ -265,11 +309,7 @@ impl Loader<'_> {
             outcome = Outcome::Unknown;
             let mut attempt = 1;
             written = loop {
-                let put = self
-                    .keyspace
-                    .put(&row.key, sibling.value.clone())
-                    .value_type(sibling.value_type);
-                match self.put(put, sibling.expires_at).await {
+                match self.put(row, sibling.clone()).await {
                     Ok(written) => break written,
                     Err(error) => {
                         let Some(pause) = pause(&error, attempt) else { return Err(error) };

@@ -13,6 +13,7 @@ mod target;
 use atoll_protocol::change::{Change, RestoreMarker, RestoreStep};
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
+use atoll_protocol::wire::Feature;
 use atoll_protocol::wire::{Reply, Request};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -81,6 +82,8 @@ struct Job<'a> {
     /// The cluster's time at the start. A wrong clock on this machine must not expire values.
     now: WallTime,
     pacer: Pacer,
+    /// Whether nodes take many puts in one message.
+    has_batches: bool,
 }
 
 /// Restores the backup of `manifest`. Repeating an interrupted restore resumes it.
@@ -104,6 +107,7 @@ pub fn restore<'a>(
         let catalog = cluster.catalog(None).await?;
         let pacer = Pacer::new(options.bytes_per_second.unwrap_or(u64::MAX));
         let job = Job {
+            has_batches: cluster.supports(Feature::Bulk).await?,
             cluster,
             repository,
             options,

@@ -10,8 +10,8 @@ use atoll_protocol::limits::SIBLINGS_MAX;
 use atoll_protocol::record::PIECE_BYTES_MAX;
 use atoll_protocol::scan::Segment;
 use atoll_protocol::wire::{
-    Failure, GetRequest, Invalid, PutBody, PutRequest, QuorumKind, RecordDetail, Reply, Request,
-    TypedRead,
+    BatchRequest, BatchedPut, Failure, GetRequest, Invalid, PutBody, PutRequest, QuorumKind,
+    RecordDetail, Reply, Request, TypedRead,
 };
 use bytes::Bytes;
 use futures_util::stream::{self, FuturesUnordered, StreamExt, TryStreamExt};
@@ -113,11 +113,51 @@ impl Job<'_> {
             self.pacer.limit(host.mono());
             self.pacer.spend(host, bytes, host.mono()).await;
         }
-        FuturesUnordered::from_iter(batch.into_iter().map(|entry| self.write_key(target, entry)))
+        let (together, mut single) = batch
+            .into_iter()
+            .partition::<Vec<_>, _>(|entry| self.has_batches && entry.values.len() == 1);
+        single.extend(self.put_together(target, together).await?);
+        FuturesUnordered::from_iter(single.into_iter().map(|entry| self.write_key(target, entry)))
             .try_collect::<()>()
             .await?;
         host.report(Event::Advance { units: 0, bytes });
         Ok(())
+    }
+
+    /// Puts entries with one value each in one message. Returns those that were not acknowledged.
+    async fn put_together(
+        &self,
+        target: &Target<'_>,
+        mut entries: Vec<Entry>,
+    ) -> Result<Vec<Entry>, Error> {
+        if entries.is_empty() {
+            return Ok(entries);
+        }
+        let values = || entries.iter().flat_map(|entry| &entry.values);
+        let items = entries.iter().zip(values()).map(|(entry, value)| BatchedPut {
+            key: entry.key.clone(),
+            context: None,
+            body: PutBody::value(value.value_type, value.expires_at),
+            ttl: None,
+            length: value.bytes.len(),
+        });
+        let batch = BatchRequest {
+            keyspace: target.keyspace.name.clone(),
+            level: self.cluster.level,
+            items: items.collect(),
+        };
+        let payload = Vec::from_iter(values().map(|value| &value.bytes[..])).concat();
+        let mut results = match self.cluster.send(Request::Puts(batch), payload.into()).await {
+            Ok((Reply::Puts(results), _)) => results.into_iter(),
+            Ok(_) => return Err(Error::bad_reply()),
+            // During an upgrade, the message can reach an older node.
+            Err(SendError::Failed(Failure::Invalid(Invalid::Message { .. }))) => {
+                return Ok(entries);
+            }
+            Err(error) => return Err(error.into()),
+        };
+        entries.retain(|_| !matches!(results.next(), Some(Ok(_))));
+        Ok(entries)
     }
 
     /// Repeated puts count against the sibling limit. If they reach it, the key is written again over what it has.

@@ -43,6 +43,10 @@ impl Client {
                 Operation::Read,
                 near(read.keyspace.clone(), start_of(&read.selection), read.level),
             ),
+            Request::Puts(batch) => {
+                let key = batch.items.first().map(|put| put.key.clone()).unwrap_or_default();
+                (Operation::Write, near(batch.keyspace.clone(), (key, None), batch.level))
+            }
             Request::Redis(redis) => (
                 Operation::Write,
                 near(

@@ -38,13 +38,19 @@ pub(super) enum Attempt {
 }
 
 /// Asks the node of `link` and waits until `until`.
-pub(super) async fn attempt(link: &Link, job: &Job, epoch: Epoch, until: Instant) -> Attempt {
-    let traced = match job.trace {
-        None => None,
-        Some(_) => Box::pin(traced(link, job, epoch, until)).await.map(Box::new),
+pub(super) async fn attempt(
+    link: &Link,
+    job: &Job,
+    epoch: Epoch,
+    now: Instant,
+    until: Instant,
+) -> Attempt {
+    let (traced, now) = match job.trace {
+        None => (None, now),
+        Some(_) => (Box::pin(traced(link, job, epoch, until)).await.map(Box::new), runtime::now()),
     };
     let request = traced.as_deref().unwrap_or(&job.request);
-    let left = until.saturating_duration_since(runtime::now());
+    let left = until.saturating_duration_since(now);
     let budget = Some(budget_for(left, link.rtt()));
     let envelope = Envelope { request: 0, epoch, budget };
     let frame = match wire::to_frame(request, job.payload.clone(), envelope) {

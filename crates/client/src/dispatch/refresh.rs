@@ -127,7 +127,7 @@ pub(super) async fn first_view(
     let mut last = Error::from_dials(Vec::new(), None);
     for link in links {
         let until = job.limits.deadline;
-        last = match attempt(link, &job, Epoch(0), until).await {
+        last = match attempt(link, &job, Epoch(0), runtime::now(), until).await {
             Attempt::Answered(answer, _) => return view_in(answer),
             Attempt::Hopeless(error) => error,
             Attempt::Failed(failure, _) => {

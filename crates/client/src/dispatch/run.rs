@@ -19,7 +19,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use atoll_protocol::ids::{DcIndex, Epoch, Name, NodeIndex};
-use atoll_protocol::wire::Failure;
+use atoll_protocol::wire::{Failure, Request};
 use smallvec::SmallVec;
 
 use super::attempt::{Attempt, attempt};
@@ -81,7 +81,7 @@ impl Dispatcher {
 impl Run<'_> {
     /// Asks one more node; `None` to go on.
     async fn step(&mut self) -> Option<Result<Answer, Error>> {
-        let (job, now) = (self.job, runtime::now());
+        let (job, mut now) = (self.job, runtime::now());
         if now >= job.limits.deadline {
             return Some(Err(self.late(Outcome::NotApplied)));
         }
@@ -93,18 +93,18 @@ impl Run<'_> {
         self.asked.push(peer.target().node.clone());
         let link = match peer.usable_link(now) {
             Some(link) => link,
-            None => Box::pin(self.dial(peer)).await?,
+            None => Box::pin(self.dial(peer)).await.inspect(|_| now = runtime::now())?,
         };
         link.add_to_burst(now);
-        let Some(_slot) = link.slot(job.payload.len(), job.limits.deadline).await else {
+        let Some(_slot) = link.slot(job.payload.len(), &mut now, job.limits.deadline).await else {
             return Some(Err(self.late(Outcome::NotApplied)));
         };
         self.attempts += 1;
         if self.attempts > 1 {
             self.dispatcher.counts.retries.fetch_add(1, Ordering::Relaxed);
         }
-        let until = self.attempt_until();
-        let (verdict, error) = match attempt(&link, job, snapshot.epoch(), until).await {
+        let until = self.attempt_until(now);
+        let (verdict, error) = match attempt(&link, job, snapshot.epoch(), now, until).await {
             Attempt::Answered(answer, epoch) => {
                 self.compare(&snapshot, epoch);
                 return Some(Ok(answer));
@@ -177,7 +177,10 @@ impl Run<'_> {
             self.warm(snapshot, &near);
             near.retain(|candidate| !self.is_excluded(snapshot, candidate.node));
             if routing::has_healthy(&near) {
-                if self.job.operation == Operation::Write && snapshot.is_serial(key.keyspace) {
+                // The keys of a batch share their first replica.
+                if matches!(self.job.request, Request::Contexts(_) | Request::Puts(_))
+                    || self.job.operation == Operation::Write && snapshot.is_serial(key.keyspace)
+                {
                     return routing::first(&near);
                 }
                 return routing::choose(&near, random);
@@ -257,13 +260,11 @@ impl Run<'_> {
     }
 
     /// When the attempt that begins now ends. The last one gets all the time there is.
-    fn attempt_until(&self) -> Instant {
+    fn attempt_until(&self, now: Instant) -> Instant {
         let limits = &self.job.limits;
         let is_last = !self.may_retry() || !self.dispatcher.budget.can_spend();
         match self.job.operation {
-            Operation::Read if !is_last => {
-                limits.deadline.min(runtime::now() + limits.attempt_timeout)
-            }
+            Operation::Read if !is_last => limits.deadline.min(now + limits.attempt_timeout),
             Operation::Read | Operation::Write => limits.deadline,
         }
     }

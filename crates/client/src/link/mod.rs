@@ -13,6 +13,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::task::Waker;
 use std::time::{Duration, Instant};
 
 use atoll_protocol::burst::Burst;
@@ -125,7 +126,7 @@ impl Link {
         let Role::Node { dc, node, .. } = &connection.node().role else { return None };
         let (dc, node) = (dc.clone(), node.clone());
         let shared = Arc::new(Shared {
-            pending: Pending::new(),
+            pending: Pending::default(),
             ended: OnceLock::new(),
             heard: AtomicU64::new(0),
             is_stopping: AtomicBool::new(false),
@@ -151,14 +152,21 @@ impl Link {
         }))
     }
 
-    /// A place for a request with a value of `length` bytes; `None` if there is none by `until`.
+    /// A place for a request with a value of `length` bytes; `None` if there is none by `until`. A wait updates `now`.
     ///
     /// # Cancellation
     /// Dropping the future takes nothing.
-    pub(crate) async fn slot(&self, length: usize, until: Instant) -> Option<RequestSlot<'_>> {
+    pub(crate) async fn slot(
+        &self,
+        length: usize,
+        now: &mut Instant,
+        until: Instant,
+    ) -> Option<RequestSlot<'_>> {
         let wanted = u32::try_from(length).unwrap_or(u32::MAX).min(REQUEST_BYTES_MAX);
         match self.free_slot(wanted) {
-            None => Box::pin(self.wait_for_slot(wanted, until)).await,
+            None => {
+                Box::pin(self.wait_for_slot(wanted, until)).await.inspect(|_| *now = runtime::now())
+            }
             free => free,
         }
     }
@@ -303,19 +311,17 @@ fn says_stopping(notice: &Frame) -> bool {
 }
 
 async fn read_replies(connection: Arc<impl Connection>, shared: Arc<Shared>) {
-    let mut frames = Vec::with_capacity(BATCH_FRAMES);
+    let (mut frames, mut wakers) = (Vec::with_capacity(BATCH_FRAMES), Vec::new());
     let reason = loop {
         if let Err(reason) = connection.receive(&mut frames, BATCH_FRAMES).await {
             break reason;
         }
         shared.heard.fetch_add(1, Ordering::Relaxed);
-        for frame in frames.drain(..) {
-            if frame.request == NOTICE {
-                shared.is_stopping.fetch_or(says_stopping(&frame), Ordering::Relaxed);
-            } else {
-                shared.pending.complete(frame);
-            }
+        if frames.iter().any(|frame| frame.request == NOTICE && says_stopping(frame)) {
+            shared.is_stopping.store(true, Ordering::Relaxed);
         }
+        shared.pending.complete(frames.drain(..), &mut wakers);
+        wakers.drain(..).for_each(Waker::wake);
     };
     // Only this task sets it, and before it fails the requests that will read it.
     let _ = shared.ended.set(reason);

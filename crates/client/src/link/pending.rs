@@ -1,63 +1,87 @@
 //! Requests that wait for their replies on one connection.
 //!
-//! A request is registered before its frame is queued, and completed by the connection's reader. Dropping its
-//! [`Ticket`] forgets it, so a request whose future is dropped leaves nothing behind.
+//! A request takes a slot before its frame is queued, and the connection's reader puts the reply there. Slots are reused, so a
+//! request allocates nothing. Dropping its [`Ticket`] frees the slot.
 //!
 //! Invariants
+//! - A request id has the slot's index in its low half and a count of the slot's uses in its high half, so a late reply is dropped.
 //! - After [`Pending::end`] no request waits and none can register.
-//! - Every ticket is completed, failed by `end`, or dropped.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::future::poll_fn;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Poll, Waker};
 
 use atoll_protocol::frame::Frame;
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
 
-/// The requests under way on one connection.
-#[derive(Debug)]
+/// The requests in flight on one connection.
+#[derive(Debug, Default)]
 pub(super) struct Pending {
-    next: AtomicU64,
     count: AtomicUsize,
-    /// `None` once the connection has ended.
-    waiting: Mutex<Option<BTreeMap<u64, oneshot::Sender<Frame>>>>,
+    table: Mutex<Table>,
 }
 
-/// A place in [`Pending`]; dropping it gives the place up.
+#[derive(Debug, Default)]
+struct Table {
+    slots: Vec<Slot>,
+    /// The next ids of the free slots.
+    free: Vec<u64>,
+    has_ended: bool,
+}
+
+#[derive(Debug, Default)]
+struct Slot {
+    /// 0 while it is free.
+    id: u64,
+    reply: Option<Frame>,
+    waker: Option<Waker>,
+}
+
+/// A slot in [`Pending`].
 #[derive(Debug)]
 pub(super) struct Ticket<'a> {
     id: u64,
-    reply: oneshot::Receiver<Frame>,
     pending: &'a Pending,
 }
 
-impl Pending {
-    pub(super) fn new() -> Self {
-        let (next, count) = (AtomicU64::new(1), AtomicUsize::new(0));
-        Self { next, count, waiting: Mutex::new(Some(BTreeMap::new())) }
+impl Table {
+    fn slot(&mut self, id: u64) -> Option<&mut Slot> {
+        // Indices start at 1, because 0 is the id of notices.
+        self.slots.get_mut(usize::try_from(id & u64::from(u32::MAX)).ok()?.checked_sub(1)?)
     }
+}
 
+impl Pending {
     /// Registers a request; `None` once the connection has ended.
     pub(super) fn register(&self) -> Option<Ticket<'_>> {
-        let id = self.next.fetch_add(1, Ordering::Relaxed);
-        let (sender, reply) = oneshot::channel();
-        self.waiting.lock().as_mut()?.insert(id, sender);
+        let mut table = Some(self.table.lock()).filter(|table| !table.has_ended)?;
+        let id = table.free.pop().unwrap_or_else(|| {
+            table.slots.push(Slot::default());
+            table.slots.len() as u64
+        });
+        table.slot(id)?.id = id;
         self.count.fetch_add(1, Ordering::Relaxed);
-        Some(Ticket { id, reply, pending: self })
+        Some(Ticket { id, pending: self })
     }
 
-    /// Gives `frame` to the request that it answers; one that no request waits for any more is dropped.
-    pub(super) fn complete(&self, frame: Frame) {
-        let waiting = self.waiting.lock().as_mut().and_then(|map| map.remove(&frame.request));
-        if let Some(waiting) = waiting {
-            // The request may have been dropped between the two lines.
-            let _ = waiting.send(frame);
+    /// Gives each frame to the request that it answers, and appends the tasks to wake. Other frames are dropped.
+    pub(super) fn complete(&self, frames: impl Iterator<Item = Frame>, wakers: &mut Vec<Waker>) {
+        let mut table = self.table.lock();
+        for frame in frames {
+            if let Some(slot) = table.slot(frame.request).filter(|slot| slot.id == frame.request) {
+                slot.reply.get_or_insert(frame);
+                wakers.extend(slot.waker.take());
+            }
         }
     }
 
     /// Fails all requests that wait; none waits from now on.
     pub(super) fn end(&self) {
-        *self.waiting.lock() = None;
+        let mut table = self.table.lock();
+        table.has_ended = true;
+        let wakers = Vec::from_iter(table.slots.iter_mut().filter_map(|slot| slot.waker.take()));
+        drop(table);
+        wakers.into_iter().for_each(Waker::wake);
     }
 
     /// How many wait.
@@ -73,19 +97,62 @@ impl Ticket<'_> {
     }
 
     /// The reply; `None` when the connection ended first.
-    pub(super) async fn reply(&mut self) -> Option<Frame> {
-        (&mut self.reply).await.ok()
+    pub(super) fn reply(&mut self) -> impl Future<Output = Option<Frame>> {
+        poll_fn(|context| {
+            let mut table = self.pending.table.lock();
+            let has_ended = table.has_ended;
+            match table.slot(self.id) {
+                Some(slot) if slot.reply.is_none() && !has_ended => {
+                    slot.waker = Some(context.waker().clone());
+                    Poll::Pending
+                }
+                slot => Poll::Ready(slot.and_then(|slot| slot.reply.take())),
+            }
+        })
     }
 }
 
 impl Drop for Ticket<'_> {
     fn drop(&mut self) {
         self.pending.count.fetch_sub(1, Ordering::Relaxed);
-        // With its reply it has left the table.
-        if !self.reply.is_terminated()
-            && let Some(waiting) = self.pending.waiting.lock().as_mut()
-        {
-            waiting.remove(&self.id);
-        }
+        let mut table = self.pending.table.lock();
+        let _freed = table.slot(self.id).map(std::mem::take);
+        table.free.push(self.id.wrapping_add(1 << 32));
+        drop(table);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use atoll_protocol::ids::Epoch;
+    use atoll_protocol::wire::{Envelope, Reply, to_frame};
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn a_late_reply_does_not_reach_the_next_user_of_its_slot() {
+        let pending = Pending::default();
+        let answer = |request| {
+            let frame = to_frame(
+                &Reply::Redis,
+                Default::default(),
+                Envelope { request, epoch: Epoch(1), budget: None },
+            );
+            pending.complete(frame.into_iter(), &mut Vec::new());
+        };
+        let abandoned = pending.register().unwrap().id();
+        let (mut next, mut lost) = (pending.register().unwrap(), pending.register().unwrap());
+        answer(abandoned);
+        assert!(next.reply().now_or_never().is_none());
+        answer(next.id());
+        pending.end();
+        assert_eq!(
+            next.reply().now_or_never().flatten().map(|frame| frame.request),
+            Some(next.id())
+        );
+        assert!(matches!(lost.reply().now_or_never(), Some(None)));
+        assert!(pending.register().is_none());
+        assert_eq!(pending.table.lock().slots.len(), 2);
     }
 }

@@ -67,6 +67,7 @@ macro_rules! conditions {
 }
 
 mod lease;
+mod overwrite;
 mod add;
 mod batch;
 mod delete;
@@ -83,6 +84,7 @@ pub use batch::{Batch, BatchError, BatchRequest, BatchResult, BatchResults, GetM
 pub use delete::Delete;
 pub use get::Get;
 pub use lease::{Acquire, Lease};
+pub use overwrite::Overwrite;
 pub use put::Put;
 pub use scan::{Cursor, CursorParseError, Item, Items, Page, Scan};
 pub use set::Set;
@@ -272,11 +274,15 @@ impl Target {
         let at_least = self.at_least(&keyspace)?;
         let request = request(GetRequest { keyspace, key, level, at_least });
         let job = self.job(request, Bytes::new(), (Operation::Read, level), limits)?;
-        let answer = self.keyspace.dispatcher.run(&job).await?;
-        let Reply::Get { context, cells, .. } = &answer.reply else {
+        let mut answer = self.keyspace.dispatcher.run(&job).await?;
+        let Reply::Get { context, cells, .. } = &mut answer.reply else {
             return Err(answer.unexpected());
         };
-        let found = Versions::from_reply(context.clone(), cells, answer.payload.clone());
+        let found = Versions::from_reply(
+            std::mem::take(context),
+            cells,
+            std::mem::take(&mut answer.payload),
+        );
         let found = if let Request::Typed(_) = job.request {
             found.and_then(Versions::untagged)
         } else {

@@ -103,6 +103,12 @@ impl Put {
         self
     }
 
+    pub(super) fn into_parts(self) -> (Target, Write) {
+        let expires_at =
+            if let PutBody::ValueUntil(at) = self.write.body { Some(at) } else { None };
+        (self.target, Write { body: PutBody::value(self.value_type, expires_at), ..self.write })
+    }
+
     conditions!();
     limits!();
 }
@@ -111,13 +117,8 @@ impl IntoFuture for Put {
     type Output = Result<Written, crate::Error>;
     type IntoFuture = RequestFuture<Written>;
 
-    fn into_future(mut self) -> Self::IntoFuture {
-        let expires_at =
-            if let PutBody::ValueUntil(at) = self.write.body { Some(at) } else { None };
-        self.write.body = PutBody::value(self.value_type, expires_at);
-        Box::pin(async move {
-            let limits = self.target.begin();
-            self.target.put(self.write, limits).await
-        })
+    fn into_future(self) -> Self::IntoFuture {
+        let (target, write) = self.into_parts();
+        Box::pin(async move { target.put(write, target.begin()).await })
     }
 }

@@ -232,6 +232,8 @@ impl Shared {
             | Request::Redis(_)
             | Request::Typed(_)
             | Request::Databases
+            | Request::Contexts(_)
+            | Request::Puts(_)
             | Request::CreateSerialKeyspace(..)
             | Request::Records(_) => return Ok((refused, empty)),
             Request::Scan(_) => {
@@ -239,9 +241,7 @@ impl Shared {
                 return Ok((page, empty));
             }
             Request::Tombstones => return Ok((Reply::Tombstones(Vec::new()), empty)),
-            Request::Explain { .. } => {
-                return Ok((Reply::KeyspaceCreated { known_by: 0 }, empty));
-            }
+            Request::Explain { .. } => return Ok((Reply::KeyspaceCreated { known_by: 0 }, empty)),
             Request::CreateKeyspace(wanted) | Request::CreateGroupedKeyspace(wanted, _) => {
                 let mut keyspace = Keyspace::default_for(&self.topology.lock());
                 keyspace.id = atoll_protocol::ids::KeyspaceId(7);

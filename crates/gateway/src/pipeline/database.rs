@@ -67,6 +67,19 @@ impl Database {
         self.backend.host.env().mono().after(TIMEOUT)
     }
 
+    /// The reply to a read, if the node can give it without waiting.
+    pub(super) fn read_from_memory(&self, key: &Bytes, operation: &Operation) -> Option<Reply> {
+        let mut reply = self.backend.service.read_from_memory(
+            &self.identity,
+            &self.open,
+            self.level,
+            key,
+            operation,
+        )?;
+        self.backend.charge(&mut reply);
+        Some(reply)
+    }
+
     /// One reply for each operation.
     pub(crate) async fn execute(&self, key: &Bytes, operations: Vec<Operation>) -> Vec<Reply> {
         let right = operations.iter().map(Operation::right).max().unwrap_or(Right::Read);

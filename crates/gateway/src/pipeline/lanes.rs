@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll};
 
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
 use atoll_protocol::redis::{Operation, Reply};
@@ -136,15 +136,10 @@ impl Lanes {
             }) {
                 None => self.due.push_back((database.clone(), id.clone())),
                 // A read from memory ends at once, and needs no lane.
-                Some(read) => {
-                    let mut request = request(database.clone(), id.clone(), vec![read]);
-                    match request.poll_unpin(&mut Context::from_waker(Waker::noop())) {
-                        Poll::Ready((.., mut replies)) => {
-                            return Pending::Ready(replies.pop().unwrap_or(Reply::Null));
-                        }
-                        Poll::Pending => self.running.push(request),
-                    }
-                }
+                Some(read) => match database.read_from_memory(&id.1, &read) {
+                    Some(reply) => return Pending::Ready(reply),
+                    None => self.running.push(request(database.clone(), id.clone(), vec![read])),
+                },
             }
         }
         let (lane, (sender, reply)) = (self.lanes.entry(id).or_default(), oneshot::channel());

@@ -7,3 +7,4 @@ pub mod tasks;
 pub mod disk;
 pub mod env;
 pub mod logging;
+pub(crate) mod sharded;

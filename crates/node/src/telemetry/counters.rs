@@ -78,6 +78,8 @@ counters! {
     PartitionsDiffered = "repair_partitions_differed", Count, "atoll.repair.partitions_differed" "{partition}";
     /// Records fetched because they differed or were missing here, but for those that were purged here before.
     RecordsFetched = "repair_records_fetched", Count, "atoll.repair.records_fetched" "{record}";
+    /// Those of them that arrived by bulk transfer.
+    RecordsIngested = "repair_records_ingested", Count, "atoll.repair.records_ingested" "{record}";
     /// Records sent because they differed or were missing there.
     RecordsSent = "repair_records_sent", Count, "atoll.repair.records_sent" "{record}";
     /// Bytes that repair sent and received, records included.

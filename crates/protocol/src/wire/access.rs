@@ -57,6 +57,8 @@ impl Request {
                 return data(&records.keyspace, Right::Read);
             }
             Self::Put(put) | Self::TracedPut(_, put) => return data(&put.keyspace, Right::Write),
+            Self::Contexts(batch) => return data(&batch.keyspace, Right::Read),
+            Self::Puts(batch) => return data(&batch.keyspace, Right::Write),
             Self::Serial(serial) => return data(&serial.keyspace, Right::Write),
             Self::Redis(redis) => return data(&redis.keyspace, redis.right.min(Right::Write)),
             Self::Touch(get, _) => return data(&get.keyspace, Right::Write),

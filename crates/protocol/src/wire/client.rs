@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::bulk::{BatchRequest, BatchedPut};
 use super::{
     ActivityReport, Catalog, ConditionsReport, DatabaseReport, Failure, FaultCommand, Features,
     HintsCommand, HintsReport, Kind, ListenersReport, Message, NodeReport, RecordsReply,
@@ -134,6 +135,10 @@ pub enum Request {
     Typed(TypedRead),
     /// The Redis databases that the client has a right to.
     Databases,
+    /// The contexts that gets of these keys would return. Needs [`Feature::Bulk`](super::Feature::Bulk).
+    Contexts(BatchRequest<Bytes>),
+    /// Puts, whose values are the payload. Needs [`Feature::Bulk`](super::Feature::Bulk).
+    Puts(BatchRequest<BatchedPut>),
 }
 
 /// Read a key.
@@ -300,6 +305,10 @@ pub enum Reply {
     Redis,
     /// The answer to [`Request::Databases`].
     Databases(Vec<DatabaseReport>),
+    /// The results of [`Request::Contexts`], in order.
+    Contexts(Vec<Result<Bytes, Failure>>),
+    /// The results of [`Request::Puts`], in order.
+    Puts(Vec<Result<Acknowledged, Failure>>),
 }
 
 /// What an operator's command has done.

@@ -41,6 +41,8 @@ pub enum Feature {
     Serial = 12,
     /// Redis databases, their operations, and records with typed cells.
     Redis = 13,
+    /// Bulk transfers between nodes, and batches of clients.
+    Bulk = 14,
 }
 
 /// A set of [features](Feature).
@@ -80,7 +82,8 @@ impl Features {
         .with(Feature::Changes)
         .with(Feature::Passwords)
         .with(Feature::Serial)
-        .with(Feature::Redis);
+        .with(Feature::Redis)
+        .with(Feature::Bulk);
 
     /// These, and `feature`.
     #[must_use]
@@ -106,12 +109,12 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0b11_1111_1111_1111));
+        assert_eq!(Features::OWN, Features(0x7fff));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");
         // A later version knows more.
-        assert_eq!(Features(0b111_1111_1111_1111).common(Features::OWN), Features::OWN);
-        assert_eq!(Features(0b100_0000_0000_0000).common(Features::OWN), Features::NONE);
+        assert_eq!(Features(0xffff).common(Features::OWN), Features::OWN);
+        assert_eq!(Features(0x8000).common(Features::OWN), Features::NONE);
     }
 }

@@ -19,6 +19,7 @@ mod access;
 mod traced;
 mod activity;
 mod backup;
+mod bulk;
 mod client;
 mod condition;
 mod datagram;
@@ -58,6 +59,7 @@ pub use backup::{
     Catalog, FETCH_KEYS_MAX, RecordDetail, RecordItem, RecordSelection, RecordsReply,
     RecordsRequest,
 };
+pub use bulk::{BATCH_KEYS_MAX, BatchRequest, BatchedPut, decode_piece, encode_piece};
 pub use client::{
     Acknowledged, CellMeta, ChangeReport, ClusterView, Explanation, GetRequest, KeyspaceReport,
     KeyspaceRequest, PutBody, PutRequest, QuorumKind, ReplicaReport, ReplicaState, Reply, Request,

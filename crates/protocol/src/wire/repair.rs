@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{Incarnation, KeyspaceId, Name};
 use crate::merkle::{Holding, Leaf, PlacementGroup};
 use crate::purge::PurgeFrontier;
-use crate::token::Partition;
+use crate::token::{Partition, Token};
 use crate::version::Dot;
 
 /// Most partitions whose roots are asked for at once: 4 KiB of roots.
@@ -120,6 +120,24 @@ pub enum RepairRequest {
         /// Length of each record, in the order of the keys.
         lengths: Vec<u32>,
     },
+    /// The number of keys in each leaf. This request and the next need [`Feature::Bulk`](super::Feature::Bulk).
+    KeyCounts {
+        /// Which trees.
+        sets: PlacementGroup,
+        /// Which partitions; at most [`ROOTS_MAX`].
+        partitions: Vec<Partition>,
+    },
+    /// The next records of some token ranges. Very long records are left out.
+    Piece {
+        /// Which keyspaces.
+        sets: PlacementGroup,
+        /// Ascending; both ends are inclusive.
+        ranges: Vec<(Token, Token)>,
+        /// The stored key at which the piece starts.
+        start: Bytes,
+        /// The size at which it ends; the sender of the piece may choose less.
+        bytes_max: u32,
+    },
 }
 
 /// What a replica answers.
@@ -187,6 +205,13 @@ pub enum RepairReply {
     },
     /// The partitions for which the stamp is still valid.
     Confirmed(Vec<Partition>),
+    /// The counts of all leaves, in the order of the partitions.
+    KeyCounts(Vec<u32>),
+    /// The payload is a [piece](super::encode_piece).
+    Piece {
+        /// The start of the next one; `None` after the last.
+        next: Option<Bytes>,
+    },
 }
 
 /// A purge frontier, and what it is about.

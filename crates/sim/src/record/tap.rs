@@ -1,4 +1,4 @@
-//! The tap: links and transports that show the recorder every frame that a node sends.
+//! The tap: links and transports that show the recorder every frame that a node sends. It also damages some bulk transfers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -98,6 +98,26 @@ impl TapLink {
         }
     }
 
+    /// Flips a bit in one of eight pieces of a bulk transfer, as faulty memory would.
+    fn damage_piece(&self, frame: &mut Frame) {
+        let is_piece = || {
+            matches!(wire::from_frame(frame), Ok(PeerReply::Tree(wire::RepairReply::Piece { .. })))
+        };
+        if frame.request.is_multiple_of(8)
+            && Kind::from_byte(frame.kind) == Some(Kind::PeerReply)
+            && is_piece()
+        {
+            let middle = frame.payload.len() / 2;
+            frame.payload = frame
+                .payload
+                .iter()
+                .enumerate()
+                .map(|(at, byte)| byte ^ u8::from(at == middle))
+                .collect();
+            self.recorder.reach("bulk transfer damaged");
+        }
+    }
+
     fn on_sent(&self, frame: &Frame) {
         match Kind::from_byte(frame.kind) {
             Some(Kind::PeerNotice) => {
@@ -136,6 +156,13 @@ impl TapLink {
                     }
                 }
                 Ok(PeerReply::Moves(reply)) => self.recorder.on_move_reply(self.node, &reply),
+                Ok(PeerReply::Tree(wire::RepairReply::Piece { next })) => {
+                    self.recorder.reach(if next.is_some() {
+                        "bulk transfer in several pieces"
+                    } else {
+                        "bulk transfer sent"
+                    })
+                }
                 Ok(PeerReply::Older { .. }) => self.recorder.reach("older record not sent"),
                 Ok(_) | Err(_) => {}
             },
@@ -215,8 +242,9 @@ impl Link for TapLink {
 
     fn recv(&self) -> BoxFuture<'_, Option<Frame>> {
         Box::pin(async move {
-            let frame = self.inner.recv().await?;
+            let mut frame = self.inner.recv().await?;
             self.on_received(&frame);
+            self.damage_piece(&mut frame);
             Some(frame)
         })
     }

@@ -117,6 +117,8 @@ pub struct World {
     clones: Vec<ClonedNode>,
     /// The last epoch in which partitions became joint.
     struck: Epoch,
+    /// The number of bulk transfers at which the next fault begins.
+    strike_at_transfers: u64,
 }
 
 impl World {
@@ -158,6 +160,7 @@ impl World {
             observations: Observations::default(),
             clones: Vec::new(),
             struck: Epoch(0),
+            strike_at_transfers: 1,
         })
     }
 

@@ -1,6 +1,6 @@
 //! Faults that strike while partitions have old and new owners: seconds that a fault of the plan hardly ever meets by chance.
 //!
-//! Each time that partitions become joint, one of the plan's own faults begins again.
+//! Each time that partitions become joint, one of the plan's own faults begins again. So does one during the first bulk transfers.
 
 use std::sync::Arc;
 
@@ -14,16 +14,28 @@ impl World {
     /// Has a fault begin if partitions have become joint since the last look.
     pub(super) fn strike_moves(&mut self, topologies: &[Arc<Topology>]) {
         let newest = topologies.iter().max_by_key(|topology| topology.epoch());
+        let transfers =
+            self.recorder.state().situations.get("bulk transfer sent").copied().unwrap_or(0);
+        if transfers >= self.strike_at_transfers
+            && newest.is_some_and(|topology| topology.moves().len() > 0)
+        {
+            self.strike_at_transfers = transfers * 8;
+            self.strike(transfers, "fault during a bulk transfer");
+        }
         let joint =
             newest.and_then(|topology| topology.moves().filter_map(|(_, of)| of.joint()).max());
         let Some(Epoch(since)) = joint.filter(|since| *since > self.struck) else { return };
         self.struck = Epoch(since);
+        self.strike(since, "fault while owners change");
+    }
+
+    fn strike(&mut self, salt: u64, situation: &str) {
         let faults = self.plan.faults.iter().enumerate();
         let fitting = faults.filter(|(_, fault)| may_strike(&fault.kind)).map(|(number, _)| number);
         let fitting: Vec<usize> = fitting.collect();
-        let chance = usize::try_from(self.plan.seed.wrapping_add(since)).unwrap_or(0);
+        let chance = usize::try_from(self.plan.seed.wrapping_add(salt)).unwrap_or(0);
         if let Some(&number) = chance.checked_rem(fitting.len()).and_then(|at| fitting.get(at)) {
-            self.recorder.reach("fault while owners change");
+            self.recorder.reach(situation);
             self.begin(number);
         }
     }

@@ -1,6 +1,6 @@
 //! Reads every link: replies go to the calls that wait, everything else to the [`Handler`].
 //!
-//! 1. [`serve_links`] accepts connections until the transport closes, one reader task each.
+//! 1. [`serve_links`] accepts connections until the transport closes, and starts their reader tasks.
 //! 2. A peer link is admitted only if its certified identity is a member of the topology; it is adopted into
 //!    [`Peers`] and dropped from it when it breaks.
 //! 3. Datagrams of peers go to the [`Handler`] by a task of their own, so that frames do not hold them up.
@@ -14,6 +14,7 @@ use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wire::Kind;
+use tokio::sync::mpsc;
 
 use super::clients::Clients;
 use super::local::LocalLink;
@@ -24,6 +25,9 @@ use crate::runtime::tasks::Tasks;
 
 /// Frames of a peer that are taken at once: one wake-up for a burst, and less than a millisecond until others have their turn.
 const BATCH_FRAMES: NonZeroUsize = NonZeroUsize::new(64).expect("64 is not zero");
+
+/// Request threads for each reader of a peer. With two peers, each one's frames take a sixth of a node's CPU time.
+const THREADS_PER_READER: usize = 4;
 
 /// Serves one node's links.
 #[derive(Clone)]
@@ -86,24 +90,7 @@ impl LinkServer {
             let link = &from.link;
             tracing::info!(peer = %link.identity(), remote = link.remote(), "peer connected");
             server.handler.on_peer_link(&from);
-            let mut frames = Vec::new();
-            while link.recv_many(&mut frames, BATCH_FRAMES).await > 0 {
-                server.peers.heard(from.peer);
-                if link.is_outdated() {
-                    server.peers.heard_on_outdated(&from);
-                }
-                let is_burst = frames.len() >= BATCH_FRAMES.get();
-                for frame in frames.drain(..) {
-                    if let Err(reason) = server.on_peer_frame(&from, frame) {
-                        tracing::warn!(peer = %link.identity(), reason, "peer broke the protocol");
-                        link.close(LinkClose::Protocol(reason));
-                    }
-                }
-                if is_burst {
-                    // What this batch has to send leaves before the next one fills the outboxes.
-                    tokio::task::yield_now().await;
-                }
-            }
+            server.read_in_parallel(&from).await;
             let why = link.closed().await;
             server.handler.on_peer_closed(&why);
             let after = server.peers.drop_link(peer, id, &why);
@@ -113,6 +100,43 @@ impl LinkServer {
                 server.handler.on_peer_lost(peer);
             }
         });
+    }
+
+    /// Returns once every frame of the link is handled. Frames keep no order, so several tasks can take turns receiving them.
+    async fn read_in_parallel(&self, from: &PeerLink) {
+        let (running, mut ended) = mpsc::channel::<()>(1);
+        for _ in 1..self.peers.env.parallelism().div_ceil(THREADS_PER_READER) {
+            let (server, from, running) = (self.clone(), from.clone(), running.clone());
+            self.tasks.spawn("peer-reader", async move {
+                server.read_frames(&from).await;
+                drop(running);
+            });
+        }
+        drop(running);
+        self.read_frames(from).await;
+        ended.recv().await;
+    }
+
+    async fn read_frames(&self, from: &PeerLink) {
+        let link = &from.link;
+        let mut frames = Vec::new();
+        while link.recv_many(&mut frames, BATCH_FRAMES).await > 0 {
+            self.peers.heard(from.peer);
+            if link.is_outdated() {
+                self.peers.heard_on_outdated(from);
+            }
+            let is_burst = frames.len() >= BATCH_FRAMES.get();
+            for frame in frames.drain(..) {
+                if let Err(reason) = self.on_peer_frame(from, frame) {
+                    tracing::warn!(peer = %link.identity(), reason, "peer broke the protocol");
+                    link.close(LinkClose::Protocol(reason));
+                }
+            }
+            if is_burst {
+                // What this batch has to send leaves before the next one fills the outboxes.
+                tokio::task::yield_now().await;
+            }
+        }
     }
 
     /// Opens an in-process link from `caller` to `node`, which is this node, and returns the caller's end.

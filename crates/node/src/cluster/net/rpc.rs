@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use atoll_protocol::frame::Frame;
-use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::sharded::Sharded;
 
 /// Number of a link within this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,7 +45,7 @@ pub enum CallError {
 #[derive(Default)]
 pub(super) struct Calls {
     next: AtomicU64,
-    waiting: Mutex<BTreeMap<u64, Waiting>>,
+    waiting: Sharded<BTreeMap<u64, Waiting>>,
 }
 
 struct Waiting {
@@ -62,7 +62,7 @@ impl Calls {
         let id = self.next.fetch_add(1, Ordering::Relaxed) + 1;
         let id = if seeded_bug(Mutant::RequestIdReused) { id % 16 } else { id };
         // Dropped, if the mutant reuses an id, when nothing is locked any more.
-        let before = self.waiting.lock().insert(id, Waiting { link, then });
+        let before = self.waiting.lock(id).insert(id, Waiting { link, then });
         drop(before);
         id
     }
@@ -81,7 +81,7 @@ impl Calls {
 
     /// Gives `frame` to the call that it answers; a reply to a call that has ended is dropped.
     pub(super) fn complete(&self, frame: Frame) {
-        let waiting = self.waiting.lock().remove(&frame.request);
+        let waiting = self.waiting.lock(frame.request).remove(&frame.request);
         if let Some(waiting) = waiting {
             (waiting.then)(Some(frame));
         }
@@ -89,14 +89,19 @@ impl Calls {
 
     /// Forgets a call whose caller stopped waiting; true if it was under way.
     pub(super) fn forget(&self, id: u64) -> bool {
-        let waiting = self.waiting.lock().remove(&id);
+        let waiting = self.waiting.lock(id).remove(&id);
         waiting.is_some()
     }
 
     /// Fails every call on `link`.
     pub(super) fn fail_link(&self, link: LinkId) {
-        let failed: Vec<_> =
-            self.waiting.lock().extract_if(.., |_, waiting| waiting.link == link).collect();
+        let failed: Vec<_> = self
+            .waiting
+            .each()
+            .flat_map(|mut calls| {
+                Vec::from_iter(calls.extract_if(.., |_, waiting| waiting.link == link))
+            })
+            .collect();
         for (_, waiting) in failed {
             (waiting.then)(None);
         }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId};
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Topology;
-use parking_lot::Mutex;
+use parking_lot::RwLock;
 
 /// What is sealed.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub(super) struct Seals {
 
 /// The epoch in which each became joint.
 #[derive(Debug)]
-pub(super) struct Sealed<K>(Mutex<BTreeMap<K, Epoch>>);
+pub(super) struct Sealed<K>(RwLock<BTreeMap<K, Epoch>>);
 
 impl Seals {
     /// Those of a node in `dc` that starts with `topology`.
@@ -31,7 +31,7 @@ impl Seals {
         let here = topology.moves().filter(|((of, _), _)| *of == dc);
         let partitions = here.filter_map(|((_, partition), next)| Some((partition, next.joint()?)));
         let keyspaces = topology.factor_changes().filter_map(|(id, next)| Some((id, next.joint?)));
-        let floors = Sealed(Mutex::default());
+        let floors = Sealed(RwLock::default());
         for (place, next) in topology.moves().filter(|((of, _), _)| *of != dc) {
             if let Some(since) = next.joint().filter(|_| topology.replaces_lost(place)) {
                 floors.raise(place.1, since);
@@ -39,29 +39,29 @@ impl Seals {
         }
         Self {
             floors,
-            partitions: Sealed(Mutex::new(partitions.collect())),
-            keyspaces: Sealed(Mutex::new(keyspaces.collect())),
+            partitions: Sealed(RwLock::new(partitions.collect())),
+            keyspaces: Sealed(RwLock::new(keyspaces.collect())),
         }
     }
 }
 
 impl<K: Ord> Sealed<K> {
     pub(super) fn seal(&self, what: K, since: Epoch) {
-        self.0.lock().insert(what, since);
+        self.0.write().insert(what, since);
     }
 
     /// Seals it, unless it is sealed since a later epoch.
     pub(super) fn raise(&self, what: K, since: Epoch) {
-        let mut sealed = self.0.lock();
+        let mut sealed = self.0.write();
         let latest = sealed.entry(what).or_insert(since);
         *latest = since.max(*latest);
     }
 
     pub(super) fn since(&self, what: K) -> Option<Epoch> {
-        self.0.lock().get(&what).copied()
+        self.0.read().get(&what).copied()
     }
 
     pub(super) fn forget(&self, what: K) {
-        self.0.lock().remove(&what);
+        self.0.write().remove(&what);
     }
 }

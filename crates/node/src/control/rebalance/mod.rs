@@ -120,7 +120,10 @@ impl Moves {
         trees: Vec<MerkleTreeId>,
         urgency: Urgency,
     ) -> Vec<MerkleTreeId> {
-        self.inner.repair.catch_up(from, trees, urgency).await
+        self.inner
+            .repair
+            .catch_up_by(self.inner.directory.transfer_from(from), from, trees, urgency)
+            .await
     }
 
     /// Notes how much the copies `under_way` bring, and in which time: a plan tells by that how long the next change takes.

@@ -124,7 +124,15 @@ impl Worker for Mover {
         let edits = self.planner.next_steps(&topology, &told, is_missing, now);
         if let Err(error) = self.moves.decide(edits).await {
             report.error(format!("the next step of a move is not decided: {error}"));
+            return Next::Wait(POLL_INTERVAL);
         }
-        Next::Wait(POLL_INTERVAL)
+        // At the end of a change, each wait delays its completion.
+        let is_copied = |(place, _): (DcPartition, _)| {
+            topology
+                .newcomers(place)
+                .iter()
+                .all(|node| told.get(node).is_some_and(|of| of.copied.contains(&place.1)))
+        };
+        Next::Wait(POLL_INTERVAL / if topology.moves().all(is_copied) { 10 } else { 2 })
     }
 }

@@ -21,7 +21,7 @@ use crate::runtime::workers::{Next, Report, Worker};
 /// Between two looks.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Partitions copied from one node before there is another look at the topology.
+/// Partitions copied from one node before there is another look at the topology. Moves grow to four times as many.
 pub(super) const COPIED_AT_ONCE: usize = 16;
 
 /// Steps that take longer copy fewer partitions. What one step has copied becomes joint together, and must catch up with what was
@@ -87,17 +87,25 @@ pub(super) struct Copier {
     moves: Moves,
     /// Partitions that the next step copies from each node.
     at_once: usize,
+    /// The epoch at the start of the last step.
+    epoch: Epoch,
 }
 
 impl Copier {
     pub(super) fn new(moves: Moves) -> Self {
-        Self { moves, at_once: 1 }
+        Self { moves, at_once: 1, epoch: Epoch(0) }
     }
 }
 
 impl Worker for Copier {
+    async fn woken(&mut self) -> Duration {
+        self.moves.inner.deps.cluster.later_epoch(self.epoch).await;
+        Duration::ZERO
+    }
+
     async fn step(&mut self, report: &Report) -> Next {
         let Moves { inner } = &self.moves;
+        self.epoch = inner.deps.cluster.view().topology.epoch();
         let incoming = incoming(&inner.deps.cluster);
         inner.taken_over.retain(&incoming);
         let copied = inner.taken_over.copied.lock().clone();
@@ -117,9 +125,10 @@ impl Worker for Copier {
             has_copied |= !trees.is_empty();
             inner.taken_over.copied.lock().extend(trees.into_iter().map(|tree| (tree, from)));
         }
-        self.at_once = match has_copied && inner.deps.env.mono().since(began) < STEP_MAX {
-            true => COPIED_AT_ONCE.min(self.at_once * 2),
-            false => self.at_once.div_ceil(2),
+        self.at_once = match inner.deps.env.mono().since(began) {
+            took if !has_copied || took >= STEP_MAX => self.at_once.div_ceil(2),
+            took if took < STEP_MAX / 8 => (4 * COPIED_AT_ONCE).min(self.at_once * 8),
+            _ => (4 * COPIED_AT_ONCE).min(self.at_once * 2),
         };
         if has_copied { Next::Step } else { Next::Wait(POLL_INTERVAL) }
     }
@@ -156,7 +165,7 @@ impl Worker for Finisher {
         if !joint.is_empty() {
             self.moves.finish(joint).await;
         }
-        Next::Wait(POLL_INTERVAL / 4)
+        Next::Wait(POLL_INTERVAL / if names.is_empty() { 4 } else { 10 })
     }
 }
 

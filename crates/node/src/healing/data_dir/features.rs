@@ -8,12 +8,18 @@ use atoll_protocol::topology::Edit;
 use atoll_protocol::wire::{Feature, Features, PeerReply, PeerRequest};
 
 use super::{Directory, REPLY_TIMEOUT};
+use crate::healing::repair::Transfer;
 use crate::mutants::{Mutant, seeded_bug};
 
 impl Directory {
     /// Whether another node understands `feature`, as far as it or another node has said so.
     pub fn knows(&self, node: NodeIndex, feature: Feature) -> bool {
         self.inner.others.features(node).has(feature)
+    }
+
+    /// The fastest transfer that `node` supports.
+    pub(crate) fn transfer_from(&self, node: NodeIndex) -> Transfer {
+        if self.knows(node, Feature::Bulk) { Transfer::Bulk } else { Transfer::Records }
     }
 
     /// What the other nodes understand, as far as that is known.

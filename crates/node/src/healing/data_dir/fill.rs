@@ -9,7 +9,7 @@
 //! 4. Once every partition has been compared with enough owners (`protocol::directory::CaughtUp`), the node serves reads under
 //!    the next generation of the directory, and notifies all nodes.
 //!
-//! Hinted handoff and regular anti-entropy (`healing/repair`) continue meanwhile, and deliver most of the records.
+//! Hinted handoff and regular anti-entropy (`healing/repair`) continue meanwhile.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -117,8 +117,8 @@ impl Directory {
             // Each begins elsewhere: what one node has sent, the next one need not send.
             let first = trees.len() * position / nodes;
             trees.rotate_left(first);
-            let repair = self.inner.repair.clone();
-            async move { (node, repair.catch_up(node, trees, Urgency::Paced).await) }
+            let (repair, transfer) = (self.inner.repair.clone(), self.transfer_from(node));
+            async move { (node, repair.catch_up_by(transfer, node, trees, Urgency::Paced).await) }
         });
         let mut comparisons: FuturesUnordered<_> = comparisons.collect();
         while let Some((node, trees)) = comparisons.next().await {

@@ -3,6 +3,7 @@
 
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 
+use super::bulk::Transfer;
 use super::error::RepairError;
 use super::pace::Urgency;
 use super::plan::MerkleTreeId;
@@ -41,6 +42,7 @@ impl Initiator {
     /// was done: this node has seen all that the peer held when it began.
     pub(super) async fn catch_up(
         &self,
+        transfer: Transfer,
         peer: NodeIndex,
         trees: Vec<MerkleTreeId>,
         urgency: Urgency,
@@ -48,7 +50,7 @@ impl Initiator {
         let mut done = Vec::new();
         for same_group in trees.chunk_by(|left, right| left.sets == right.sets) {
             for step in same_group.chunks(STEP_PARTITIONS) {
-                match self.catch_up_step(peer, step, urgency).await {
+                match self.catch_up_step(transfer, peer, step, urgency).await {
                     Ok(repaired) => done.extend(repaired),
                     Err(RepairError::Gone) => return done,
                     Err(trouble) => tracing::debug!(?peer, ?trouble, "not caught up yet"),
@@ -60,6 +62,7 @@ impl Initiator {
 
     async fn catch_up_step(
         &self,
+        transfer: Transfer,
         peer: NodeIndex,
         step: &[MerkleTreeId],
         urgency: Urgency,
@@ -67,7 +70,20 @@ impl Initiator {
         let Some(group) = step.first().map(|tree| tree.sets) else { return Ok(Vec::new()) };
         let partitions: Vec<_> = step.iter().map(|tree| tree.partition).collect();
         let scope = self.open_scope(peer, group, partitions.clone()).await?;
-        let compared = self.differing(peer, group, partitions).await?;
+        let mut compared = self.differing(peer, group, partitions.clone()).await?;
+        if (transfer, urgency) == (Transfer::Bulk, Urgency::Paced) {
+            let copied = self.copy_in_bulk(peer, group, compared.differing.clone()).await;
+            if let Err(error) = &copied {
+                tracing::debug!(
+                    ?peer,
+                    ?error,
+                    "bulk transfer failed; the comparison fetches the rest"
+                );
+            }
+            if !matches!(copied, Ok(false)) {
+                compared = self.differing(peer, group, partitions).await?;
+            }
+        }
         let mut equal = compared.equal;
         for partition in compared.differing {
             self.counters.increment(Counter::PartitionsDiffered);

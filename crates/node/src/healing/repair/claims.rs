@@ -29,6 +29,8 @@ pub(super) enum Side {
     Initiator,
     /// The peer's.
     Responder,
+    /// Ours, as a bulk transfer.
+    Bulk,
 }
 
 #[derive(Clone, Copy, Debug)]

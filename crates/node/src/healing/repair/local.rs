@@ -70,6 +70,24 @@ impl LocalReplica {
         self.env.background(job).await
     }
 
+    /// The number of keys in each leaf of `partitions`.
+    pub(super) async fn key_counts(
+        self: &Arc<Self>,
+        group: PlacementGroup,
+        partitions: Vec<Partition>,
+    ) -> Result<Vec<u32>, RepairError> {
+        let local = self.clone();
+        let job = move || {
+            let (view, mut counts) = (local.cluster.view(), Vec::new());
+            for partition in partitions {
+                local.tree_of(&view, group, partition)?;
+                counts.extend(local.trees.key_counts(group, partition));
+            }
+            Ok(counts)
+        };
+        self.env.background(job).await
+    }
+
     fn tree_of(
         &self,
         view: &View,

@@ -10,8 +10,8 @@
 //!    round goes on steadily, so that every partition is compared once per cycle.
 //! 2. What the peer is known to have missed ([`Repair::compare_soon`]) is compared soon, without waiting for its turn.
 //! 3. Within a datacenter every two replicas compare; of two datacenters one replica each (`plan.rs`).
-//! 4. Whatever differs is joined: a record is shipped if the other side lacks something of it. Repairing rests as long as it
-//!    works, and longer beside requests (`runtime/throttle`).
+//! 4. Whatever differs is joined: a record is shipped if the other side lacks something of it. Repair pauses while the
+//!    node serves requests (`runtime/throttle`). New replicas first copy whole ranges (`bulk`).
 //!
 //! 5. In 24 rounds every tree is built anew once, and compared with the one that was kept up to date (`verify.rs`).
 //! 6. What one side has purged is not repaired but forgotten by the other side, too (`purged.rs`).
@@ -28,6 +28,7 @@
 
 mod state;
 mod catch_up;
+mod bulk;
 mod exchange;
 mod gather;
 mod rounds;
@@ -63,6 +64,7 @@ use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{Failure, RepairCommand, RepairReply, RepairRequest, RepairStatus};
 use atoll_storage::KeyRange;
 use bytes::Bytes;
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -78,6 +80,7 @@ use rounds::PeerRepair;
 use state::{Initiator, LocalReplica, Responder, Schedule};
 use trees::Trees;
 
+pub(crate) use bulk::Transfer;
 pub use catch_up::OwnedTree;
 pub use gather::Gathered;
 pub use pace::Urgency;
@@ -87,6 +90,9 @@ pub use records::RecordBatch;
 
 /// Partitions that one node repairs at once on its own initiative.
 const EXCHANGES_MAX: usize = 2;
+
+/// Concurrent bulk transfers from one peer to an idle node.
+const STREAMS_PER_PEER: usize = 3;
 
 /// Longest wait of a worker, so that it notices what it is not told.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -130,8 +136,12 @@ impl Repair {
             progress: RepairProgress::new(nodes),
         });
         let claims = Arc::new(Claims::default());
-        let responder =
-            Responder { local: local.clone(), schedule: schedule.clone(), claims: claims.clone() };
+        let responder = Responder {
+            peers: peers.clone(),
+            local: local.clone(),
+            schedule: schedule.clone(),
+            claims: claims.clone(),
+        };
         let initiator = Initiator {
             divergences: Divergences::new(cluster.clone(), deps.conditions.clone()),
             env,
@@ -142,6 +152,7 @@ impl Repair {
             schedule,
             claims,
             exchanges: Semaphore::new(EXCHANGES_MAX),
+            transfers: Semaphore::new(bulk::TRANSFERS_MAX),
             times: WorkTimes::new(nodes),
         };
         Self { initiator: Arc::new(initiator), responder: Arc::new(responder) }
@@ -208,8 +219,28 @@ impl Repair {
         trees: Vec<MerkleTreeId>,
         urgency: Urgency,
     ) -> Vec<MerkleTreeId> {
+        self.catch_up_by(Transfer::Records, peer, trees, urgency).await
+    }
+
+    /// The same with a choice of the transfer, which the peer must support.
+    pub(crate) async fn catch_up_by(
+        &self,
+        transfer: Transfer,
+        peer: NodeIndex,
+        trees: Vec<MerkleTreeId>,
+        urgency: Urgency,
+    ) -> Vec<MerkleTreeId> {
         let partitions: Vec<Partition> = trees.iter().map(|tree| tree.partition).collect();
-        let caught_up = self.initiator.catch_up(peer, trees, urgency).await;
+        // While one stream hashes or syncs, the others use the network.
+        let is_idle = (transfer, urgency) == (Transfer::Bulk, Urgency::Paced)
+            && !self.initiator.local.replica.is_busy();
+        let shares =
+            trees.chunks(trees.len().div_ceil(if is_idle { STREAMS_PER_PEER } else { 1 }).max(1));
+        let caught_up = join_all(
+            shares.map(|share| self.initiator.catch_up(transfer, peer, share.to_vec(), urgency)),
+        )
+        .await
+        .concat();
         self.initiator.local.received.lock().extend(partitions);
         caught_up
     }

@@ -1,7 +1,7 @@
 //! How long repair rests: by how long a step has worked, not by how far away the peer is.
 //!
 //! What one side works for the other is paced by the one who asks, because its requests are usually those of both. But who takes data
-//! over may have no requests yet: then the one who gives ([`Responder::rest_for_requests`]) rests by itself, before it answers, and
+//! over may have no requests yet: then the one who gives ([`LocalReplica::rest_for_requests`]) rests by itself, before it answers, and
 //! the one who asks counts its own work only.
 //!
 //! While a replica is missing, repair has a guaranteed share of the time: the next failure may lose data.
@@ -13,7 +13,7 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{PeerRequest, RepairRequest};
 
-use super::state::{Initiator, Responder};
+use super::state::{Initiator, LocalReplica};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::throttle::StepTime;
 
@@ -68,7 +68,9 @@ impl Initiator {
     pub(super) fn note_answer(&self, peer: NodeIndex, request: &PeerRequest, began: MonoTime) {
         let took = self.env.mono().since(began);
         let waited = match request {
-            PeerRequest::Tree(RepairRequest::Everything { .. }) => took,
+            PeerRequest::Tree(RepairRequest::Everything { .. } | RepairRequest::Piece { .. }) => {
+                took
+            }
             _ => took.min(self.peers.rtt(peer).unwrap_or_default()),
         };
         self.times.add_wait(peer, waited);
@@ -110,16 +112,15 @@ impl Initiator {
     }
 }
 
-impl Responder {
-    /// Rests for what this node has worked since `began` to give data away, if it has requests that need the room.
+impl LocalReplica {
+    /// Pauses after the work on a transfer since `began`, if the node serves requests.
     pub(super) async fn rest_for_requests(&self, began: MonoTime) {
-        let replica = &self.local.replica;
-        if !replica.has_requests() {
+        if !self.replica.is_busy() {
             return;
         }
-        let worked = self.local.env.mono().since(began);
-        let rest = replica.rest_in_turn_after(began);
-        self.local.env.sleep(giving_rest(worked, rest)).await;
+        let worked = self.env.mono().since(began);
+        let rest = self.replica.rest_in_turn_after(began);
+        self.env.sleep(giving_rest(worked, rest)).await;
     }
 }
 

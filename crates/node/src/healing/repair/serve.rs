@@ -44,23 +44,25 @@ impl Responder {
                 self.answer_roots(from, group, partitions).await?
             }
             RepairRequest::Leaves { sets: group, partition } => {
-                let incarnation = self.local.stamp();
-                let tree = self.local.tree(group, partition).await.map_err(failure)?;
-                RepairReply::Leaves { leaves: tree.leaves().to_vec(), incarnation }
+                self.leaves(group, partition).await?
             }
             RepairRequest::Holdings { sets: group, partition, leaves, after } => {
-                let page = self
-                    .local
-                    .holdings((group, partition), leaves, after, HOLDINGS_BYTES_MAX)
-                    .await;
-                let (holdings, more) = page.map_err(failure)?;
+                let page =
+                    self.local.holdings((group, partition), leaves, after, HOLDINGS_BYTES_MAX);
+                let (holdings, more) = page.await.map_err(failure)?;
                 RepairReply::Holdings { holdings, more }
             }
             RepairRequest::Everything { sets: group, partition, leaves, after } => {
-                let began = self.local.env.mono();
-                let answer = self.everything((group, partition), leaves, after).await;
-                self.rest_for_requests(began).await;
-                return answer;
+                return self.everything((group, partition), leaves, after).await;
+            }
+            RepairRequest::KeyCounts { sets: group, partitions } => {
+                check_partitions(&partitions)?;
+                RepairReply::KeyCounts(
+                    self.local.key_counts(group, partitions).await.map_err(failure)?,
+                )
+            }
+            RepairRequest::Piece { sets: group, ranges, start, bytes_max } => {
+                return self.piece(from, group, ranges, start, bytes_max).await;
             }
             RepairRequest::Fetch { keys } => {
                 check_count(keys.len())?;
@@ -140,6 +142,16 @@ impl Responder {
             && !seeded_bug(Mutant::ChangedScopeCounts)
     }
 
+    async fn leaves(
+        &self,
+        group: PlacementGroup,
+        partition: Partition,
+    ) -> Result<RepairReply, Failure> {
+        let incarnation = self.local.stamp();
+        let tree = self.local.tree(group, partition).await.map_err(failure)?;
+        Ok(RepairReply::Leaves { leaves: tree.leaves().to_vec(), incarnation })
+    }
+
     async fn answer_roots(
         &self,
         from: NodeIndex,
@@ -201,6 +213,7 @@ impl Responder {
         leaves: Vec<Leaf>,
         after: Option<Bytes>,
     ) -> Result<(RepairReply, Bytes), Failure> {
+        let began = self.local.env.mono();
         let page = self.local.holdings(tree, leaves, after, EVERYTHING_BYTES).await;
         let (holdings, more_holdings) = page.map_err(failure)?;
         let mut keys: Vec<Bytes> = holdings.into_iter().map(|holding| holding.key).collect();
@@ -209,6 +222,7 @@ impl Responder {
         let (lengths, payload) = self.local.records(keys.clone()).await?;
         keys.truncate(lengths.len());
         let more = more_holdings || keys.len() < held;
+        self.local.rest_for_requests(began).await;
         Ok((RepairReply::Everything { keys, lengths, more }, payload))
     }
 }

@@ -66,12 +66,15 @@ pub(super) struct Initiator {
     pub(super) claims: Arc<Claims>,
     /// Places for partitions that are being repaired.
     pub(super) exchanges: Semaphore,
+    /// Permits for bulk transfers.
+    pub(super) transfers: Semaphore,
     pub(super) times: WorkTimes,
     pub(super) divergences: Divergences,
 }
 
 /// Answers peers that compare themselves with this node.
 pub(super) struct Responder {
+    pub(super) peers: Arc<Peers>,
     pub(super) local: Arc<LocalReplica>,
     pub(super) schedule: Arc<Schedule>,
     pub(super) claims: Arc<Claims>,

@@ -6,14 +6,14 @@
 //! 3. Keyspaces that became known, were replaced, or change their replicas, put their keys into other trees: everything is hashed
 //!    again then.
 //!
-//! Trees live in memory: 2 KiB per partition and replica sets that hold a key. A restart hashes everything once.
+//! Trees live in memory: 3 KiB per partition and replica sets that hold a key. A restart hashes everything once.
 //!
 //! Invariant: a tree is returned only if every leaf of it was hashed after its last mark was taken; an error puts the
 //! marks back.
 
 use std::collections::BTreeMap;
 
-use atoll_protocol::merkle::{Leaf, LeafHasher, PlacementGroup, Tree};
+use atoll_protocol::merkle::{LEAVES, Leaf, LeafHasher, PlacementGroup, Tree};
 use atoll_protocol::token::{Partition, Token};
 use parking_lot::Mutex;
 
@@ -34,6 +34,8 @@ struct PartitionTrees {
     /// [`View::sets_digest`] with which the trees were made.
     keyspaces: u64,
     by_sets: BTreeMap<PlacementGroup, Tree>,
+    /// The number of keys in each leaf of these trees.
+    counts: BTreeMap<PlacementGroup, Box<[u32; LEAVES]>>,
 }
 
 impl Trees {
@@ -56,6 +58,14 @@ impl Trees {
         let mut trees = self.partitions.get(partition.0 as usize)?.lock();
         let updated = trees.update((view, replica), partition);
         Some(updated.map(|()| trees.by_sets.get(&group).cloned().unwrap_or_default()))
+    }
+
+    /// The number of keys in each leaf, as of the last [`tree`](Self::tree).
+    pub(super) fn key_counts(&self, group: PlacementGroup, partition: Partition) -> [u32; LEAVES] {
+        self.partitions
+            .get(partition.0 as usize)
+            .and_then(|trees| trees.lock().counts.get(&group).map(|counts| **counts))
+            .unwrap_or([0; LEAVES])
     }
 
     /// Whether the trees of `partition`, brought up to date, are what hashing everything anew gives. Blocks on disk.
@@ -120,6 +130,14 @@ impl PartitionTrees {
         hashed
     }
 
+    fn set(&mut self, group: PlacementGroup, leaf: Leaf, hash: u64, keys: u32) {
+        self.by_sets.entry(group).or_default().set(leaf, hash);
+        let counts = self.counts.entry(group).or_insert_with(|| Box::new([0; LEAVES]));
+        if let Some(count) = counts.get_mut(usize::from(leaf.0)) {
+            *count = keys;
+        }
+    }
+
     /// Hashes `leaves` of all trees again.
     fn hash(
         &mut self,
@@ -127,8 +145,8 @@ impl PartitionTrees {
         partition: Partition,
         leaves: &[Leaf],
     ) -> Result<(), ReplicaError> {
-        for tree in self.by_sets.values_mut() {
-            leaves.iter().for_each(|leaf| tree.set(*leaf, 0));
+        for group in Vec::from_iter(self.by_sets.keys().copied()) {
+            leaves.iter().for_each(|leaf| self.set(group, *leaf, 0, 0));
         }
         let partitions = replica.partitions();
         for run in runs_of(leaves) {
@@ -142,15 +160,17 @@ impl PartitionTrees {
                 for holding in &page {
                     let Some(group) = sets_of(view, &holding.key) else { continue };
                     let token = StoredKey::head(&holding.key).unwrap_or(Token(0));
-                    leaf.enter(Leaf::of(token, partitions), &mut self.by_sets);
-                    leaf.hashers.entry(group).or_default().add(&holding.key, holding.digest);
+                    leaf.enter(Leaf::of(token, partitions), self);
+                    let (hasher, count) = leaf.hashers.entry(group).or_default();
+                    hasher.add(&holding.key, holding.digest);
+                    *count = count.saturating_add(1);
                 }
                 after = page.last().map(|last| last.key.to_vec());
                 if !more {
                     break;
                 }
             }
-            leaf.close(&mut self.by_sets);
+            leaf.close(self);
         }
         Ok(())
     }
@@ -160,22 +180,22 @@ impl PartitionTrees {
 #[derive(Default)]
 struct OpenLeaf {
     leaf: Option<Leaf>,
-    hashers: BTreeMap<PlacementGroup, LeafHasher>,
+    hashers: BTreeMap<PlacementGroup, (LeafHasher, u32)>,
 }
 
 impl OpenLeaf {
     /// Goes on to `leaf`, if that is another one.
-    fn enter(&mut self, leaf: Leaf, trees: &mut BTreeMap<PlacementGroup, Tree>) {
+    fn enter(&mut self, leaf: Leaf, trees: &mut PartitionTrees) {
         if self.leaf != Some(leaf) {
             self.close(trees);
             self.leaf = Some(leaf);
         }
     }
 
-    fn close(&mut self, trees: &mut BTreeMap<PlacementGroup, Tree>) {
+    fn close(&mut self, trees: &mut PartitionTrees) {
         let Some(leaf) = self.leaf.take() else { return };
-        for (group, hasher) in std::mem::take(&mut self.hashers) {
-            trees.entry(group).or_default().set(leaf, hasher.finish());
+        for (group, (hasher, count)) in std::mem::take(&mut self.hashers) {
+            trees.set(group, leaf, hasher.finish(), count);
         }
     }
 }

@@ -25,7 +25,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::report::Subject;
 use super::slots::OperationSlot;
 use super::timeline::{CallOutcome, Timeline};
-use super::timers::{Deadlines, OnTimer};
+use super::timers::{Deadlines, OnTimer, TimerQueue};
 use super::{Answer, Coordinator};
 
 /// A state machine of `atoll-protocol`.
@@ -149,21 +149,28 @@ impl<O: Operation> Running<O> {
         }
         run.effects = effects;
         if run.machine.is_closed() {
-            run.deadlines.clear(&self.coordinator.inner.timers);
+            run.deadlines.clear(self.timers());
             O::on_closed(self, run);
         } else {
             self.set_timer(run);
         }
     }
 
+    fn timers(&self) -> &TimerQueue {
+        let queues = &self.coordinator.inner.timers;
+        queues
+            .get(self.operation.subject().target.partition.0 as usize % queues.len())
+            .expect("there is a queue")
+    }
+
     /// Sets the timer for the next deadline of `run`.
     pub(super) fn set_timer(self: &Arc<Self>, run: &mut Run<O>) {
-        run.deadlines.set_timer(&self.coordinator.inner.timers, self);
+        run.deadlines.set_timer(self.timers(), self);
     }
 
     /// Fails an operation whose machine gets no input any more.
     pub(super) fn fail(&self, run: &mut Run<O>, failure: Failure) {
-        run.deadlines.clear(&self.coordinator.inner.timers);
+        run.deadlines.clear(self.timers());
         run.timeline.now = self.coordinator.inner.env.mono();
         run.answer(Err(failure));
     }

@@ -58,7 +58,7 @@ impl Coordinator {
     }
 
     /// A get earns its share of a speculative read once, however often it is planned.
-    fn count_get(&self) {
+    pub(super) fn count_get(&self) {
         self.inner.counters.increment(Counter::Gets);
         self.inner.hedges.earn();
     }
@@ -77,7 +77,7 @@ impl Coordinator {
 
     /// The own record, if it is all that the level asks for and in memory: what the machine would come to, at a third of the
     /// cost.
-    fn read_alone(&self, get: &Get) -> Option<Record> {
+    pub(super) fn read_alone(&self, get: &Get) -> Option<Record> {
         let own = (self.inner.cluster.own(), self.inner.cluster.own_dc());
         let replicas = &get.target.replicas;
         let is_enough = match get.level {

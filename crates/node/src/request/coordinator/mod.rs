@@ -110,7 +110,8 @@ struct Inner {
     hedges: HedgeBudget,
     slow_replicas: SlowReplicas,
     tasks: Tasks,
-    timers: Arc<TimerQueue>,
+    /// One for each request thread, so that they rarely contend.
+    timers: Vec<Arc<TimerQueue>>,
     tracer: Tracer,
 }
 
@@ -121,8 +122,11 @@ impl Coordinator {
         let is_reused = seeded_bug(Mutant::OperationIdsRestart);
         let first_id = if is_reused { 1 } else { env.random_u64() };
         let slow_replicas = SlowReplicas::new(cluster.view().topology.nodes().len());
-        let timers = Arc::new(TimerQueue::default());
-        tasks.spawn_until_stopped("operation-timers", timers.clone().run(env.clone()));
+        let timers =
+            Vec::from_iter((0..env.parallelism().max(1)).map(|_| Arc::<TimerQueue>::default()));
+        for queue in &timers {
+            tasks.spawn_until_stopped("operation-timers", queue.clone().run(env.clone()));
+        }
         let inner = Inner {
             scripts: Scripts::new(env.clone()),
             env,

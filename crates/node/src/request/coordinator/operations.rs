@@ -22,12 +22,13 @@ use super::lag::LagBook;
 use super::running_put::RunningPut;
 use super::slots::Slots;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::sharded::Sharded;
 
 /// The operations of one coordinator.
 pub struct Operations {
     next: AtomicU64,
     pub(super) slots: Slots,
-    puts: Mutex<BTreeMap<OperationId, Arc<RunningPut>>>,
+    puts: Sharded<BTreeMap<OperationId, Arc<RunningPut>>>,
     /// Those that are over, as far as other datacenters lack them.
     lag: LagBook,
     /// How often a peer's data directory was replaced. Gets are in no table, and check this themselves.
@@ -45,7 +46,7 @@ impl Operations {
         Self {
             next: AtomicU64::new(first),
             slots: Slots::default(),
-            puts: Mutex::default(),
+            puts: Sharded::default(),
             lag: LagBook::default(),
             replacements: AtomicU64::default(),
             replaced: Mutex::default(),
@@ -66,7 +67,7 @@ impl Operations {
             }
             ApplyOutcome::Refused => PutInput::Refused { from },
         };
-        let put = self.puts.lock().get(&operation).cloned();
+        let put = self.puts.lock(operation.0).get(&operation).cloned();
         match put {
             Some(put) => put.take(input),
             None if outcome == ApplyOutcome::Durable => self.lag.acknowledged(operation, from),
@@ -76,7 +77,7 @@ impl Operations {
 
     /// Replica `from` has voted on an offer. `record` is its own, or empty.
     pub fn on_voted(&self, from: NodeIndex, operation: OperationId, vote: Vote, record: Bytes) {
-        let put = self.puts.lock().get(&operation).cloned();
+        let put = self.puts.lock(operation.0).get(&operation).cloned();
         match (put, (!record.is_empty()).then(|| Record::decode(record)).transpose()) {
             (Some(put), Ok(record)) => put.take_vote(from, vote, record.as_ref()),
             (Some(put), Err(_)) => put.take_vote(from, Vote::Abstained, None),
@@ -129,15 +130,15 @@ impl Operations {
 
     /// From now on `put` gets what replicas say about the operation `id`.
     pub(super) fn register(&self, id: OperationId, put: Arc<RunningPut>) {
-        self.puts.lock().insert(id, put);
+        self.puts.lock(id.0).insert(id, put);
     }
 
     pub(super) fn unregister(&self, id: OperationId) {
-        self.puts.lock().remove(&id);
+        self.puts.lock(id.0).remove(&id);
     }
 
     /// All of them. A put locks this map while it is locked itself, so the map is unlocked before a put is.
     fn puts(&self) -> Vec<Arc<RunningPut>> {
-        self.puts.lock().values().cloned().collect()
+        self.puts.each().flat_map(|puts| Vec::from_iter(puts.values().cloned())).collect()
     }
 }

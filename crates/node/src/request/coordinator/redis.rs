@@ -4,7 +4,7 @@ use atoll_protocol::codec;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
 use atoll_protocol::redis::{Key, Merged, NoScripts, Operation, Reply, Rules, ScanOptions};
-use atoll_protocol::serial::{Action, Change};
+use atoll_protocol::serial::{Action, Change, is_settled};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Token;
 use atoll_protocol::wire::{Failure, Invalid};
@@ -64,15 +64,46 @@ impl Coordinator {
         self.get(get, move |found| {
             answer(found.map(|found| {
                 let now = this.inner.env.wall();
-                // This node's clock must not hide a value that was decided to be live.
-                let merged =
-                    Merged::new(&found.record, if is_decided { WallTime::default() } else { now });
-                if merged.hides_a_value(now) {
-                    this.inner.counters.increment(Counter::HiddenSiblings);
-                }
-                Key::new(&merged.cell, rules, now).run(&operations, rules, &NoScripts)
+                this.key_of(&found.record, rules, now, (!is_decided).then_some(now)).run(
+                    &operations,
+                    rules,
+                    &NoScripts,
+                )
             }));
         });
+    }
+
+    /// The same for one operation, if the local record is in memory and is enough for `get`.
+    pub(in crate::request) fn redis_read_alone(
+        &self,
+        get: &Get,
+        rules: Rules,
+        operation: &Operation,
+    ) -> Option<Reply> {
+        let (record, now, is_decided) =
+            (self.read_alone(get)?, self.inner.env.wall(), get.is_linearizable());
+        if is_decided && !is_settled(&record, now) {
+            return None;
+        }
+        self.count_get();
+        self.key_of(&record, rules, now, (!is_decided).then_some(now))
+            .run(std::slice::from_ref(operation), rules, &NoScripts)
+            .pop()
+    }
+
+    /// Values that expire by `expired_by` are hidden. This node's clock must not hide one that was decided to be live.
+    fn key_of(
+        &self,
+        record: &Record,
+        rules: Rules,
+        now: WallTime,
+        expired_by: Option<WallTime>,
+    ) -> Key {
+        let merged = Merged::new(record, expired_by.unwrap_or_default());
+        if merged.hides_a_value(now) {
+            self.inner.counters.increment(Counter::HiddenSiblings);
+        }
+        Key::new(&merged.cell, rules, now)
     }
 
     /// Runs operations at the first live replica of their key.

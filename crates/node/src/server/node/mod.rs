@@ -62,6 +62,7 @@ use crate::request::coordinator::Coordinator;
 use crate::request::service::{Service, ServiceParts};
 use crate::runtime::tasks::Tasks;
 use crate::server::admin::AdminSocket;
+use crate::store::replica::KeyIndexer;
 use crate::store::replica::Replica;
 use crate::telemetry::conditions::ConditionKind;
 use crate::telemetry::counters::Counters;
@@ -195,9 +196,8 @@ impl Node {
         let scrub = Scrub::start(&deps, engine.clone(), repair.clone(), parts.scrub);
         let coordinator = Coordinator::new(&deps, handoff.clone());
         let (detection, inputs) = Detection::new();
-        let Deps { env, tasks, storage_tasks, workers, peers, cluster, replica, .. } = &deps;
-        let watching = replica.clone().watch_disk(env.clone(), deps.conditions.clone());
-        tasks.spawn_until_stopped("disk-watch", watching);
+        let Deps { env, storage_tasks, workers, peers, cluster, replica, .. } = &deps;
+        start_store_workers(&deps);
         let certificates =
             parts.credentials.map(|loaded| Certificates::start(&deps, directory.clone(), loaded));
         let epochs = Epochs::start(&deps, directory.clone());
@@ -222,6 +222,7 @@ impl Node {
         });
         let links = accept_links(&deps, &service, transport.clone());
         repair.start(&deps);
+
         directory.start();
         let (writes, pacing) = (replica.writes().clone(), parts.pacing);
         let maintenance = Maintenance { env: env.clone(), engine: engine.clone(), writes, pacing };
@@ -346,4 +347,12 @@ fn accept_links(deps: &Deps, service: &Service, transport: Arc<dyn Transport>) -
     let links = LinkServer::new(deps.tasks.clone(), deps.peers.clone(), Arc::new(service.clone()));
     deps.tasks.spawn("accept", serve_links(links.clone(), transport));
     links
+}
+
+fn start_store_workers(Deps { env, tasks, workers, replica, conditions, .. }: &Deps) {
+    tasks.spawn_until_stopped(
+        "disk-watch",
+        replica.clone().watch_disk(env.clone(), conditions.clone()),
+    );
+    workers.start(tasks, "key-index", KeyIndexer::new(replica.clone()));
 }

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::stripe::{Admission, Job, Then};
-use super::{Applied, Replica, ReplicaError, StoredKey, overloaded};
+use super::{Applied, Inner, Replica, ReplicaError, StoredKey, overloaded};
+use crate::telemetry::counters::Counter;
 
 impl Replica {
     /// [Applies](Replica::apply) a record that came with a put or get, and calls `then` with the outcome. Background work gives
@@ -93,14 +94,22 @@ impl Replica {
         self.inner.throttle.has_requests(self.inner.env.mono())
     }
 
+    /// Whether the node serves requests. It notices the first ones within a tenth of a second.
+    pub(crate) fn is_busy(&self) -> bool {
+        let Inner { env, traffic, counters, .. } = &*self.inner;
+        traffic.is_present(env.mono(), counters.get(Counter::Gets) + counters.get(Counter::Puts))
+            || self.has_requests()
+    }
+
     /// The requests of the last second by which that is decided: puts, and gets that read the disk.
     pub fn timed_requests(&self) -> u32 {
         self.inner.throttle.timed_requests(self.inner.env.mono())
     }
 
-    /// For how long background work that has just worked for `took` is to rest.
+    /// For how long background work that has just worked for `took` is to rest. An idle node does not rest.
     pub fn rest_after(&self, took: Duration) -> Duration {
-        self.inner.throttle.rest(self.inner.env.mono(), took)
+        let rest = self.inner.throttle.rest(self.inner.env.mono(), took);
+        if self.is_busy() { rest } else { Duration::ZERO }
     }
 
     /// The same for work that is done for several peers at once: they rest one after the other.

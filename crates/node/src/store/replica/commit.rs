@@ -1,7 +1,7 @@
 //! The committer: what the stripes have drafted meanwhile is written as one.
 //!
 //! A write that has to be waited for costs a thread that is woken, a sync, and a task that is woken again, however small it
-//! is. The stripes therefore hand their batches to one task, which has at most one write under way:
+//! is. A group of stripes therefore hands its batches to one task, which has at most one write under way:
 //!
 //! 1. It waits for a batch, and lets whatever else is ready run once: stripes that have work hand theirs over, too.
 //! 2. It takes what is there, up to [`GROUP_BYTES_MAX`], and writes it with one call.
@@ -84,7 +84,9 @@ impl Commits {
                 Some(first) => first,
                 None => {
                     let Some(first) = self.queue.recv().await else { return };
-                    tokio::task::yield_now().await;
+                    if self.queue.max_capacity() > 1 {
+                        tokio::task::yield_now().await;
+                    }
                     first
                 }
             };

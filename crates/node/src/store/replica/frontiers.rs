@@ -12,10 +12,11 @@ use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::purge::PurgeFrontier;
 use atoll_protocol::token::{Partition, Partitions};
 use atoll_protocol::version::Timestamp;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::keys::StoredKey;
+use crate::runtime::sharded::Sharded;
 use crate::store::meta::StoredFrontier;
 
 /// Cuts of a partition that are remembered: those of a few rounds. An older one is refused, and taken anew.
@@ -26,7 +27,7 @@ const CUTS_MAX: usize = 8;
 pub struct Frontiers {
     stored: RwLock<BTreeMap<(KeyspaceId, Partition), Arc<PurgeFrontier>>>,
     /// By partition, the oldest first: every mint looks at those of its own.
-    cuts: Mutex<BTreeMap<Partition, VecDeque<OpenCut>>>,
+    cuts: Sharded<BTreeMap<Partition, VecDeque<OpenCut>>>,
     /// Up to when the terms of serial keys have ended in each partition.
     ended: RwLock<BTreeMap<Partition, Timestamp>>,
 }
@@ -110,18 +111,20 @@ impl Frontiers {
     /// Forgets these, and every cut: records were lost.
     pub fn forget(&self, lost: &[(KeyspaceId, Partition)]) {
         self.stored.write().retain(|of, _| !lost.contains(of));
-        self.cuts.lock().clear();
+        self.cuts.each().for_each(|mut cuts| cuts.clear());
     }
 
     /// Forgets the cuts of `partitions`: records are dropped there.
     pub fn forget_cuts(&self, partitions: &[Partition]) {
-        self.cuts.lock().retain(|partition, _| !partitions.contains(partition));
+        for partition in partitions {
+            self.cuts.lock(partition.0.into()).remove(partition);
+        }
     }
 
     /// Begins a cut of `partitions` under `id`.
     pub fn begin_cut(&self, id: u64, partitions: &[Partition]) {
-        let mut cuts = self.cuts.lock();
         for partition in partitions {
+            let mut cuts = self.cuts.lock(partition.0.into());
             let open = cuts.entry(*partition).or_default();
             if open.len() == CUTS_MAX {
                 open.pop_front();
@@ -132,7 +135,7 @@ impl Frontiers {
 
     /// Whether everything minted in `partition` since the cut `id` is later than `timestamp`; `None` if there is no such cut.
     pub fn is_later(&self, id: u64, partition: Partition, timestamp: Timestamp) -> Option<bool> {
-        let cuts = self.cuts.lock();
+        let cuts = self.cuts.lock(partition.0.into());
         let cut = cuts.get(&partition)?.iter().find(|cut| cut.id == id)?;
         Some(cut.least.is_none_or(|least| least > timestamp))
     }
@@ -160,7 +163,7 @@ impl Frontiers {
 
     /// Notes that something was minted.
     pub(super) fn note_minted(&self, partition: Partition, timestamp: Timestamp) {
-        for cut in self.cuts.lock().get_mut(&partition).into_iter().flatten() {
+        for cut in self.cuts.lock(partition.0.into()).get_mut(&partition).into_iter().flatten() {
             cut.least = Some(cut.least.map_or(timestamp, |least| least.min(timestamp)));
         }
     }

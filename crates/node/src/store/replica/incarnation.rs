@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use atoll_protocol::ids::Incarnation;
-use atoll_protocol::token::Partition;
+use atoll_protocol::token::{Partition, Partitions};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::Replica;
 use crate::store::meta::{BegunIncarnation, StoredFrontier};
@@ -23,7 +24,40 @@ pub struct ReplicaStart {
 #[derive(Debug)]
 pub(super) struct CurrentIncarnation {
     pub(super) incarnation: Incarnation,
-    pub(super) minted: BTreeMap<Partition, u64>,
+    /// By partition, so that stripes do not contend; `None` until something is minted there.
+    counters: Box<[Mutex<Option<u64>>]>,
+}
+
+impl CurrentIncarnation {
+    pub(super) fn new(
+        incarnation: Incarnation,
+        mut minted: BTreeMap<Partition, u64>,
+        partitions: Partitions,
+    ) -> Self {
+        Self {
+            incarnation,
+            counters: partitions
+                .iter()
+                .map(|partition| Mutex::new(minted.remove(&partition)))
+                .collect(),
+        }
+    }
+
+    pub(super) fn counter(&self, partition: Partition) -> MutexGuard<'_, Option<u64>> {
+        self.counters.get(partition.0 as usize).expect("every partition has a counter").lock()
+    }
+
+    pub(super) fn minted_in(&self, partition: Partition) -> Option<u64> {
+        *self.counters.get(partition.0 as usize)?.lock()
+    }
+
+    pub(super) fn minted(&self) -> BTreeMap<Partition, u64> {
+        (0..)
+            .map(Partition)
+            .zip(&self.counters)
+            .filter_map(|(partition, counter)| Some((partition, (*counter.lock())?)))
+            .collect()
+    }
 }
 
 impl From<BegunIncarnation> for ReplicaStart {
@@ -36,7 +70,7 @@ impl From<BegunIncarnation> for ReplicaStart {
 impl Replica {
     /// The incarnation that is minted under.
     pub fn incarnation(&self) -> Incarnation {
-        self.inner.current.lock().incarnation
+        self.inner.current.read().incarnation
     }
 
     /// From now on mints as `incarnation`, which must be new.
@@ -49,7 +83,8 @@ impl Replica {
 
     /// From now on mints as `incarnation`, which this node used before, above the counters `minted`.
     pub fn resume_incarnation(&self, incarnation: Incarnation, minted: BTreeMap<Partition, u64>) {
-        *self.inner.current.lock() = CurrentIncarnation { incarnation, minted };
+        *self.inner.current.write() =
+            CurrentIncarnation::new(incarnation, minted, self.inner.partitions);
         self.inner.frontiers.forget(&[]);
     }
 }

@@ -12,7 +12,7 @@
 //!    names and adds the cell under a fresh dot; the coordinator gets the record at once and ships it while the batch
 //!    is being synced.
 //! 3. A blind apply adds a merge operand without a read. Only keys of `lww` keyspaces are read first, to count losers.
-//! 4. A write that has to wait for the disk goes to the committer, which writes what all workers have as one (group commit).
+//! 4. A write that has to wait for the disk goes to a committer, which writes what its workers have as one (group commit).
 //! 5. What was purged here is not joined again ([`Frontiers`]). A stripe deletes a record once its owners have agreed.
 //! 6. Every write marks its Merkle leaf ([`DirtyLeaves`]), so that `healing/repair` hashes only what changed.
 //!
@@ -30,6 +30,8 @@ mod commit;
 mod deletions;
 mod frontiers;
 mod incarnation;
+mod ingest;
+mod key_index;
 mod keys;
 mod dirty_leaves;
 mod merge;
@@ -61,7 +63,7 @@ use atoll_protocol::token::{Partition, Partitions};
 use atoll_protocol::version::Dot;
 use atoll_storage::{Engine, Statistics};
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::RwLock;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 
 use crate::runtime::env::Env;
@@ -71,6 +73,7 @@ use crate::telemetry::counters::Counters;
 
 use commit::Committer;
 use incarnation::CurrentIncarnation;
+use key_index::KeyIndex;
 use refusal::Refusal;
 use stripe::Worker;
 
@@ -78,6 +81,8 @@ pub use deletions::DeletionMarks;
 pub use dirty_leaves::DirtyLeaves;
 pub use frontiers::Frontiers;
 pub use incarnation::ReplicaStart;
+pub(crate) use ingest::RecordIngest;
+pub(crate) use key_index::KeyIndexer;
 pub use keys::{BINDING, StoredKey};
 pub use merge::JoinRecords;
 pub use mint::{CLOCK_AHEAD_MAX, Expiry, MintError, MintRequest};
@@ -94,6 +99,9 @@ pub use suspects::Suspects;
 /// with three nodes of one thread each on two processors, one stripe instead of four: puts at QUORUM cost 93 instead of 103 us of
 /// processor (`periodic`), and 117 instead of 147 (`fsync`).
 const STRIPES_MAX: usize = 16;
+
+/// Stripes that share a committer. With several committers, one inserts into the memtable while the next one syncs the log.
+const STRIPES_PER_COMMITTER: usize = 4;
 
 /// Jobs that wait for up to four stripes of a node; with records of 10 KiB they are 80 MiB. Measured with three nodes on two
 /// processors, of which each works off some 25 000 a second: 4 000 puts under way are all taken, of 8 000 some are refused
@@ -121,7 +129,7 @@ struct Inner {
     /// Keys of all stripes with a minted record that the engine refused.
     unwritten: AtomicUsize,
     /// The incarnation that is minted under, and its counters. Only the worker of a partition's stripe writes its counter.
-    current: Mutex<CurrentIncarnation>,
+    current: RwLock<CurrentIncarnation>,
     suspects: Suspects,
     writes: Arc<WriteSignal>,
     marks: DirtyLeaves,
@@ -138,6 +146,9 @@ struct Inner {
     disk_reads: Arc<Semaphore>,
     /// Permits for lists of keys.
     lists: Arc<Semaphore>,
+    key_index: KeyIndex,
+    /// Held from the preparation of an ingestion to its commit.
+    ingesting: tokio::sync::Mutex<()>,
 }
 
 /// A put whose record the own replica mints. The stripe calls it, so that it must not wait for anything. If the node stops
@@ -203,8 +214,7 @@ impl Replica {
         partitions: Partitions,
         life: ReplicaStart,
     ) -> Self {
-        let lived =
-            Mutex::new(CurrentIncarnation { incarnation: life.incarnation, minted: life.minted });
+        let lived = RwLock::new(CurrentIncarnation::new(life.incarnation, life.minted, partitions));
         let inner = Arc::new(Inner {
             env,
             engine,
@@ -224,13 +234,23 @@ impl Replica {
             decided: Notify::new(),
             disk_reads: Arc::new(Semaphore::new(read::DISK_READS_MAX)),
             lists: Arc::new(Semaphore::new(range::LISTS_MAX)),
+            key_index: KeyIndex::new(partitions),
+            ingesting: tokio::sync::Mutex::default(),
         });
         let count = inner.env.parallelism().clamp(1, STRIPES_MAX);
-        let (committer, commits) = Committer::new(inner.env.clone(), inner.engine.clone(), count);
-        // Ends after the stripes, which hold the senders of its queue.
-        tasks.spawn("replica-commit", commits.run());
-        let stripes = (0..count)
-            .map(|_| {
+        let groups = count.div_ceil(STRIPES_PER_COMMITTER);
+        let committers = Vec::from_iter((0..groups).map(|_| {
+            let (committer, commits) =
+                Committer::new(inner.env.clone(), inner.engine.clone(), count.div_ceil(groups));
+            // Ends after the stripes, which hold the senders of its queue.
+            tasks.spawn("replica-commit", commits.run());
+            committer
+        }));
+        let stripes = committers
+            .iter()
+            .cycle()
+            .take(count)
+            .map(|committer| {
                 let (sender, jobs) = mpsc::channel(STRIPE_JOBS_MIN.max(QUEUED_JOBS_MAX / count));
                 let worker = Worker { inner: inner.clone(), committer: committer.clone() };
                 tasks.spawn("replica-stripe", stripe::run(worker, jobs, tasks.clone()));
@@ -372,7 +392,7 @@ impl Replica {
 
     /// Greatest counter minted per partition, for the clean-shutdown marker. Meaningful once the workers stopped.
     pub fn minted(&self) -> BTreeMap<Partition, u64> {
-        self.inner.current.lock().minted.clone()
+        self.inner.current.read().minted()
     }
 
     /// Whether peers may hold cells of this incarnation that are not on this disk: then it must not be used again.

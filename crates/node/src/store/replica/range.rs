@@ -5,18 +5,19 @@
 //! - Nothing beyond the partition in which the range begins is listed.
 
 use std::cell::{Cell, RefCell};
+use std::ops::Range;
 use std::time::Duration;
 
+use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::limits::Limit;
 use atoll_protocol::merkle::record_digest;
 use atoll_protocol::record::{PIECE_BYTES_MIN, Record};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::{Pace, RangeEntry, RangeReply, RangeRequest, Told};
-use atoll_storage::ScanLimit;
+use atoll_storage::{ScanLimit, ScanPage};
 use bytes::Bytes;
 
 use super::{Inner, Replica, ReplicaError, StoredKey};
-use crate::telemetry::counters::Counter;
 
 /// Lists that one node makes at once; more wait.
 pub(super) const LISTS_MAX: usize = 16;
@@ -36,9 +37,7 @@ const REST_FACTOR: u32 = 8;
 impl Replica {
     /// Whether a scan at `pace` has to leave room for gets and puts now.
     pub fn throttles(&self, pace: Pace) -> bool {
-        let Inner { env, traffic, counters, .. } = &*self.inner;
-        let has_gets = || traffic.is_present(env.mono(), counters.get(Counter::Gets));
-        pace == Pace::Resting && (self.has_requests() || has_gets())
+        pace == Pace::Resting && self.is_busy()
     }
 
     /// Lists the keys of a range. The records come beside the list, if they are asked for.
@@ -100,26 +99,29 @@ impl Inner {
             is_own && StoredKey::key_in(stored).is_some_and(|key| keys.takes(key))
         };
         let mut records = Vec::new();
-        let (entries, next) = if *told == Told::Digests {
+        let indexed = self.read_indexed(*keyspace, &range, limit, &takes);
+        let (entries, next) = if *told == Told::Digests && indexed.is_none() {
             let page = self.engine.scan_some_digests(range, limit, &takes);
             let page = page.map_err(|error| self.unread(&error))?;
             let entry = |(key, digest)| RangeEntry { key, digest, bytes: None };
             (page.entries.into_iter().map(entry).collect(), page.next)
         } else {
-            let page = self.engine.scan_some(range, limit, &takes);
+            let page = indexed.unwrap_or_else(|| self.engine.scan_some(range, limit, &takes));
             let page = page.map_err(|error| self.unread(&error))?;
             let entry = |(key, record): (Bytes, Bytes)| {
                 let mut digest = record_digest(&record);
                 if keyspace.is_serial()
+                    && *told != Told::Digests
                     && Record::decode(record.clone()).is_ok_and(|record| record.promise().is_some())
                 {
                     // The cell may be undecided. A digest that no other replica lists makes the coordinator read the key with a get.
-                    digest ^= self.current.lock().incarnation.0;
+                    digest ^= self.current.read().incarnation.0;
                 }
                 let bytes = match told {
+                    Told::Digests => None,
                     Told::Sizes => value_bytes(record, now)?,
                     _ if record.len() > PIECE_BYTES_MIN => None,
-                    _ => {
+                    Told::Records => {
                         let length = u32::try_from(record.len()).ok();
                         records.push(record);
                         length
@@ -131,6 +133,40 @@ impl Inner {
         };
         let (next, examined) = (next.map(Bytes::from), examined.get());
         Ok((RangeReply { entries, next, examined }, records))
+    }
+
+    /// The page that a scan would return, by point reads; `None` if the key index does not help.
+    fn read_indexed(
+        &self,
+        keyspace: KeyspaceId,
+        range: &Range<&[u8]>,
+        limit: ScanLimit,
+        takes: &dyn Fn(&[u8]) -> bool,
+    ) -> Option<Result<ScanPage, atoll_storage::Error>> {
+        // The keys of one group are adjacent.
+        if StoredKey::head(range.start) == StoredKey::head(range.end) {
+            return None;
+        }
+        let (mut page, mut bytes) = (ScanPage::default(), 0);
+        for key in self.key_index.keys(keyspace, range, KEYS_MAX as usize + 1)? {
+            if page.examined == KEYS_MAX as usize
+                || !page.entries.is_empty()
+                    && (page.entries.len() >= limit.entries_max || bytes >= limit.bytes_max)
+            {
+                page.next = Some(key.to_vec());
+                break;
+            }
+            page.examined += 1;
+            match if takes(&key) { self.engine.get(&key) } else { Ok(None) } {
+                Ok(Some(record)) => {
+                    bytes += key.len() + record.len();
+                    page.entries.push((key, record));
+                }
+                Ok(None) => {}
+                Err(error) => return Some(Err(error)),
+            }
+        }
+        Some(Ok(page))
     }
 }
 

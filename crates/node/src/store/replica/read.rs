@@ -137,7 +137,19 @@ impl Inner {
         key: &StoredKey,
         reach: ReadSource,
     ) -> Result<Option<Record>, ReplicaError> {
-        let Some(bytes) = self.read_encoded(key, reach)? else { return Ok(None) };
+        self.decode(self.read_encoded(key, reach)?)
+    }
+
+    /// A read from memory whose result is not worth caching.
+    pub(super) fn read_before_write(
+        &self,
+        key: &StoredKey,
+    ) -> Result<Option<Record>, ReplicaError> {
+        self.decode(self.check_read(self.engine.peek_in_memory(key.as_bytes()))?)
+    }
+
+    fn decode(&self, bytes: Option<Bytes>) -> Result<Option<Record>, ReplicaError> {
+        let Some(bytes) = bytes else { return Ok(None) };
         let record =
             Record::decode(bytes).map_err(|error| ReplicaError::Storage(error.to_string()))?;
         if !record.duplicate_dots().is_empty() {
@@ -156,6 +168,13 @@ impl Inner {
             ReadSource::Memory => self.engine.get_in_memory(key.as_bytes()),
             ReadSource::Disk => self.engine.get(key.as_bytes()),
         };
+        self.check_read(stored)
+    }
+
+    fn check_read(
+        &self,
+        stored: Result<Option<Bytes>, atoll_storage::Error>,
+    ) -> Result<Option<Bytes>, ReplicaError> {
         let stored = stored.or_else(|error| match error {
             atoll_storage::Error::Corrupt { .. } if seeded_bug(Mutant::CorruptReadsAsAbsent) => {
                 Ok(None)

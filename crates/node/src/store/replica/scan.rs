@@ -5,7 +5,7 @@ use std::ops::Range;
 use atoll_protocol::merkle::Holding;
 use atoll_protocol::record::Record;
 use atoll_protocol::token::{Partition, Token};
-use atoll_storage::{Batch, Purpose, ScanLimit};
+use atoll_storage::{Batch, Purpose, ScanLimit, ScanPage};
 use bytes::Bytes;
 
 use super::{Replica, ReplicaError, StoredKey};
@@ -82,6 +82,16 @@ impl Replica {
                 Some(next) => range.start = next,
             }
         }
+    }
+
+    /// A page of the records in `range` whose stored keys `takes` selects. Blocks on disk.
+    pub(crate) fn encoded_records(
+        &self,
+        range: Range<&[u8]>,
+        limit: ScanLimit,
+        takes: &dyn Fn(&[u8]) -> bool,
+    ) -> Result<ScanPage, ReplicaError> {
+        self.inner.engine.scan_some(range, limit, takes).map_err(|error| self.inner.unread(&error))
     }
 
     /// Records of the tokens `range`, both inclusive, above `after`: a page of about `bytes_max` bytes, and whether there are

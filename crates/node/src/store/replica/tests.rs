@@ -26,7 +26,7 @@ use crate::runtime::tasks::Tasks;
 use crate::telemetry::counters::Counter;
 
 const FAR: MonoTime = MonoTime::from_nanos(u64::MAX);
-const KEYSPACE: KeyspaceId = KeyspaceId(1);
+pub(super) const KEYSPACE: KeyspaceId = KeyspaceId(1);
 
 pub(super) struct Bench {
     pub(super) replica: Replica,
@@ -34,7 +34,7 @@ pub(super) struct Bench {
 }
 
 impl Bench {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self::on(TempDir::new().unwrap())
     }
 
@@ -75,11 +75,16 @@ impl Bench {
         self.replica.mint(key, request, Arc::new(Listener(tell))).unwrap();
     }
 
-    async fn put(&self, key: &StoredKey, value: &'static [u8], context: Context) -> Minted {
+    pub(super) async fn put(
+        &self,
+        key: &StoredKey,
+        value: &'static [u8],
+        context: Context,
+    ) -> Minted {
         self.write(key, CellBody::Value(Bytes::from_static(value)), context).await
     }
 
-    async fn write(&self, key: &StoredKey, body: CellBody, context: Context) -> Minted {
+    pub(super) async fn write(&self, key: &StoredKey, body: CellBody, context: Context) -> Minted {
         let request = MintRequest {
             conflict: Conflict::Siblings,
             body,

@@ -2,6 +2,7 @@
 
 mod activity;
 mod backup;
+mod bulk;
 mod changes;
 mod epochs;
 mod introduction;
@@ -130,6 +131,7 @@ fn requests() -> Vec<Request> {
     all.extend(backup::requests());
     all.extend(serial::requests());
     all.extend(redis::requests());
+    all.extend(bulk::requests());
     all
 }
 
@@ -380,6 +382,7 @@ fn replies() -> Vec<Reply> {
     all.extend(backup::replies());
     all.push(Reply::Serial(serial::reply()));
     all.extend(redis::replies());
+    all.extend(bulk::replies());
     all
 }
 
@@ -429,6 +432,7 @@ fn repair_requests() -> Vec<RepairRequest> {
     ]
     .into_iter()
     .chain(changes::repair_requests())
+    .chain(bulk::repair_requests())
     .collect()
 }
 
@@ -447,6 +451,7 @@ fn repair_replies() -> Vec<RepairReply> {
     ]
     .into_iter()
     .chain(changes::repair_replies())
+    .chain(bulk::repair_replies())
     .collect()
 }
 

@@ -106,7 +106,7 @@ fn results() -> Vec<redis::Reply> {
 }
 
 /// One line of hexadecimal digits for each value.
-fn lines<T: Serialize + DeserializeOwned + PartialEq>(values: &[T]) -> String {
+pub(super) fn lines<T: Serialize + DeserializeOwned + PartialEq>(values: &[T]) -> String {
     let line = |value| {
         let encoded = codec::encode_payload(value).unwrap();
         assert!(codec::decode_payload::<T>(&encoded).unwrap() == *value);

@@ -12,6 +12,7 @@ use atoll_protocol::token::Token;
 use parking_lot::Mutex;
 
 use super::Pending;
+use crate::runtime::sharded::Sharded;
 use crate::store::replica::StoredKey;
 
 /// Changes in one round: a stripe applies them in well under a millisecond.
@@ -23,7 +24,7 @@ const CONTENDED_FOR: Duration = Duration::from_secs(5);
 /// Contended keys that are remembered, 16 bytes each.
 const CONTENDED_MAX: usize = 4_096;
 
-type Queues = Arc<Mutex<BTreeMap<StoredKey, VecDeque<Pending>>>>;
+type Queues = Arc<Sharded<BTreeMap<StoredKey, VecDeque<Pending>>>>;
 
 #[derive(Default)]
 pub(in crate::request::coordinator) struct SerialKeys {
@@ -41,7 +42,11 @@ pub(super) struct Turn {
 impl SerialKeys {
     /// Queues a change. Returns the turn if no proposal runs for its key.
     pub(super) fn push(&self, pending: Pending) -> Option<Turn> {
-        match self.queues.lock().entry(pending.request.target.stored.clone()) {
+        match self
+            .queues
+            .lock(pending.request.target.stored.token().0)
+            .entry(pending.request.target.stored.clone())
+        {
             Entry::Occupied(mut queue) => {
                 queue.get_mut().push_back(pending);
                 None
@@ -70,7 +75,7 @@ impl SerialKeys {
 impl Turn {
     /// The changes of the next round, which have one level. `None` ends the turn.
     pub(super) fn next_batch(&mut self) -> Option<Vec<Pending>> {
-        let mut queues = self.queues.lock();
+        let mut queues = self.queues.lock(self.key.as_ref()?.token().0);
         let queue = queues.get_mut(self.key.as_ref()?)?;
         let Some(level) = queue.front().map(|first| first.request.level) else {
             queues.remove(&self.key.take()?);
@@ -92,6 +97,6 @@ impl Turn {
 impl Drop for Turn {
     /// Only a node that stops leaves changes behind.
     fn drop(&mut self) {
-        drop(self.key.take().and_then(|key| self.queues.lock().remove(&key)));
+        drop(self.key.take().and_then(|key| self.queues.lock(key.token().0).remove(&key)));
     }
 }

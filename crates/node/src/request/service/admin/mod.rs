@@ -101,6 +101,8 @@ impl AdminService {
             | Request::Records(_)
             | Request::Serial(_)
             | Request::Redis(_)
+            | Request::Contexts(_)
+            | Request::Puts(_)
             | Request::Typed(_)
             | Request::Scan(_) => unreachable!("the client service executes data requests"),
         }

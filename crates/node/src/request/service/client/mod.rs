@@ -1,5 +1,6 @@
 //! The entry for every client request: limits, authorization and draining, and then gets, puts and scans.
 
+mod batch;
 mod redis;
 mod records;
 mod scan;
@@ -111,12 +112,17 @@ impl ClientService {
         });
     }
 
+    fn check_cap(&self, at: MonoTime) -> Result<(), Failure> {
+        if self.parts.scaling.admits(at) {
+            Ok(())
+        } else {
+            Err(overloaded(Limit::OperationsInflight))
+        }
+    }
+
     /// Why a get or put is refused that came at `at`, if this node is to carry out only so many in a second.
     fn beyond_cap(&self, request: &Request, at: MonoTime) -> Option<Failure> {
-        if self.parts.scaling.admits(at) {
-            return None;
-        }
-        let refused = overloaded(Limit::OperationsInflight);
+        let refused = self.check_cap(at).err()?;
         let asked = match request {
             Request::Put(put) => RequestKind::Put(put.level),
             Request::Serial(serial) => RequestKind::Put(write_level(serial.level)),
@@ -148,6 +154,8 @@ impl ClientService {
             Request::Get(get) => self.get(get, None, ValueForm::Bytes, params, reply_to),
             Request::Touch(get, ttl) => self.touch(get, ttl, params, reply_to),
             Request::Put(put) => self.put_for(put, payload, params, reply_to),
+            Request::Contexts(batch) => self.contexts(batch, params, reply_to),
+            Request::Puts(batch) => self.put_batch(batch, payload, params, reply_to),
             Request::Serial(serial) => self.change(serial, payload, params, reply_to),
             Request::Scan(scan) => self.scan(scan, ValueForm::Bytes, params, reply_to),
             Request::Records(records) => self.records(records, ValueForm::Plain, params, reply_to),
@@ -259,14 +267,18 @@ impl ClientService {
         );
     }
 
+    /// Checks that all nodes can store such a value.
+    fn check_body(&self, body: PutBody) -> Result<(), Failure> {
+        match body {
+            PutBody::Value | PutBody::Tombstone => Ok(()),
+            PutBody::ValueUntil(_) => self.parts.check_versions(Feature::Keyspaces),
+            PutBody::Typed(..) => self.parts.check_versions(Feature::Redis),
+        }
+    }
+
     /// Begins the put of a client.
     fn put_for(&self, put: PutRequest, value: Bytes, params: RequestParams, reply_to: ReplyTo) {
-        let feature = match put.body {
-            PutBody::Value | PutBody::Tombstone => None,
-            PutBody::ValueUntil(_) => Some(Feature::Keyspaces),
-            PutBody::Typed(..) => Some(Feature::Redis),
-        };
-        if let Some(Err(failure)) = feature.map(|feature| self.parts.check_versions(feature)) {
+        if let Err(failure) = self.check_body(put.body) {
             return reply_to.fail(failure);
         }
         self.busy.extend(params.arrival.at);

@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 
 use super::ClientService;
 use crate::cluster::state::View;
-use crate::request::coordinator::{RedisCall, RedisScan, ScriptId, Scripts, Target};
+use crate::request::coordinator::{Get, RedisCall, RedisScan, ScriptId, Scripts, Target};
 use crate::request::service::check::check_key;
 use crate::request::service::grants::{check_grants, right_to};
 use crate::request::service::params::RequestParams;
@@ -94,6 +94,54 @@ impl RedisService {
         replies.await.unwrap_or_else(|_| {
             Err(Failure::Internal { detail: "the node stopped during the request".to_owned() })
         })
+    }
+
+    /// Runs a read synchronously, if this node's memory is enough for its level. Otherwise, and in place of any failure, it returns
+    /// `None`, and the caller uses [`execute`](Self::execute).
+    pub fn read_from_memory(
+        &self,
+        client: &Identity,
+        open: &OpenDatabase,
+        level: Option<Level>,
+        key: &Bytes,
+        operation: &Operation,
+    ) -> Option<Reply> {
+        let (service, parts) = (&self.0, &self.0.parts);
+        let (cluster, at) = (&parts.deps.cluster, parts.deps.env.mono());
+        if operation.right() != Right::Read
+            || service.is_draining()
+            || parts.directory.is_on_hold()
+            || cluster.is_removed()
+        {
+            return None;
+        }
+        let target = check_key(key)
+            .and_then(|()| Target::locate(cluster, &open.keyspace.name, key.clone()))
+            .ok()?;
+        let database = target
+            .view
+            .topology
+            .database(open.database.number)
+            .filter(|database| database.keyspace == target.keyspace.id)?;
+        right_to(&target.view.topology, database.keyspace, client)?;
+        let level = level.unwrap_or_else(|| {
+            service.default_level(&target.view, &target.keyspace, database, Right::Read)
+        });
+        let rules = Rules::new(&target.keyspace, database.modes.if_absent, key);
+        let get = Get {
+            target,
+            level,
+            local: cluster.own_dc(),
+            at_least: None,
+            ttl: None,
+            deadline: at,
+            arrival: Arrival { at, trace: None },
+        };
+        let reply = parts.coordinator.redis_read_alone(&get, rules, operation)?;
+        service.check_cap(at).ok()?;
+        service.busy.extend(at);
+        parts.record_latency(RequestKind::Get(level), at, None);
+        Some(reply)
     }
 
     /// A page of `SCAN`, at the level of reads or of writes.

@@ -18,6 +18,9 @@ use super::{Image, OfferJob, VoteJob};
 /// Called by the stripe with the outcome of an apply. It must not wait for anything.
 pub(in crate::store::replica) type Then = Box<dyn FnOnce(Result<Applied, ReplicaError>) + Send>;
 
+/// A paused stripe continues when this is dropped.
+pub(in crate::store::replica) type Resume = oneshot::Sender<()>;
+
 /// One write.
 pub(in crate::store::replica) enum Job {
     /// A put of this node as coordinator.
@@ -45,6 +48,8 @@ pub(in crate::store::replica) enum Job {
     },
     /// Write what was minted and refused.
     Retry { done: oneshot::Sender<()> },
+    /// Write the current batch, and then wait.
+    Pause { paused: oneshot::Sender<Resume> },
 }
 
 /// What became of a record from another node.
@@ -77,7 +82,7 @@ impl Job {
             | Self::Purge { key, .. }
             | Self::Offer { key, .. }
             | Self::Vote { key, .. } => Some(key),
-            Self::Cut { .. } | Self::Retry { .. } => None,
+            Self::Cut { .. } | Self::Pause { .. } | Self::Retry { .. } => None,
         }
     }
 
@@ -89,8 +94,8 @@ impl Job {
             | Self::Offer { key, .. }
             | Self::Vote { key, .. } => key.partition(partitions),
             Self::Cut { partition, .. } => *partition,
-            // It goes to every stripe.
-            Self::Retry { .. } => Partition(0),
+            // They go to every stripe.
+            Self::Pause { .. } | Self::Retry { .. } => Partition(0),
         }
     }
 }
@@ -125,6 +130,7 @@ pub(super) enum Waiter {
     Cut(Partition, oneshot::Sender<u64>),
     Purge(Trimmed, oneshot::Sender<Trimmed>),
     Retry(oneshot::Sender<()>),
+    Pause(oneshot::Sender<Resume>),
 }
 
 impl Write {

@@ -56,7 +56,7 @@ use not_minted::NotMinted;
 use overlap::Overlap;
 
 pub use draft::Applied;
-pub(super) use draft::{Admission, Forget, Job, Then};
+pub(super) use draft::{Admission, Forget, Job, Resume, Then};
 pub(super) use serial::{OfferJob, Sender, VoteJob};
 
 /// Jobs in one batch: 256 records of 10 KiB are 2.5 MiB of log, a few milliseconds of disk.
@@ -193,6 +193,7 @@ impl Stripe {
             Job::Offer { key, job } => return self.begin_offer(draft, key, job),
             Job::Vote { key, job } => return self.begin_vote(draft, key, job),
             Job::Cut { partition, cut } => self.cut(draft, partition, cut),
+            Job::Pause { paused } => draft.waiters.push(Waiter::Pause(paused)),
             Job::Retry { done } => self.write_again(draft, done),
             Job::Purge { key, frontier, what, purged } => {
                 match self.purge(draft, key.clone(), &frontier, &what) {
@@ -245,9 +246,10 @@ impl Stripe {
         let mut record = current?;
         let partition = key.partition(self.inner.partitions);
         let history = {
-            let mut life = self.inner.current.lock();
+            let life = self.inner.current.read();
             let incarnation = life.incarnation;
-            let counter = life.minted.entry(partition).or_default();
+            let mut counter = life.counter(partition);
+            let counter = counter.get_or_insert(0);
             if seeded_bug(Mutant::CounterRestart) {
                 *counter = record.counter_max(incarnation);
             }

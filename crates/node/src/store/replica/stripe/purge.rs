@@ -28,7 +28,7 @@ impl Stripe {
     pub(super) fn answer_cut(&self, partition: Partition, cut: oneshot::Sender<u64>) {
         // While a minted record is not on disk, the cut is not answered: it would cover that record.
         if self.unwritten.is_empty() {
-            let minted = self.inner.current.lock().minted.get(&partition).copied().unwrap_or(0);
+            let minted = self.inner.current.read().minted_in(partition).unwrap_or(0);
             let _ = cut.send(minted);
         }
     }

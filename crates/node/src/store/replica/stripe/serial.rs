@@ -92,9 +92,10 @@ impl Stripe {
         self.may_mint(key, purpose, job.deadline)?;
         let stored = self.current(draft, key, Conflict::Lww)?;
         let dot = {
-            let mut life = self.inner.current.lock();
+            let life = self.inner.current.read();
             let incarnation = life.incarnation;
-            let counter = life.minted.entry(key.partition(self.inner.partitions)).or_default();
+            let mut counter = life.counter(key.partition(self.inner.partitions));
+            let counter = counter.get_or_insert(0);
             *counter = stored.counter_max(incarnation).max(*counter) + 1;
             Dot { incarnation, counter: *counter }
         };

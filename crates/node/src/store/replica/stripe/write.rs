@@ -9,6 +9,7 @@ use std::time::Duration;
 use atoll_protocol::record::{CellBody, Record};
 use atoll_protocol::token::Token;
 use atoll_storage::Batch;
+use tokio::sync::oneshot;
 
 use super::super::{ReplicaError, StoredKey, WriteOutcome};
 use super::{Draft, Overlap, Stripe, Waiter, Write};
@@ -60,7 +61,7 @@ impl Stripe {
             }
         }
         self.settle_mints(minted, &result);
-        let now = self.inner.env.mono();
+        let (now, mut pauses) = (self.inner.env.mono(), Vec::new());
         for waiter in draft.waiters {
             // Waiters that are gone need no answer.
             match (waiter, &result) {
@@ -72,12 +73,18 @@ impl Stripe {
                 (Waiter::Apply(applied, then), Ok(())) => then(Ok(applied)),
                 (Waiter::Cut(partition, cut), Ok(())) => self.answer_cut(partition, cut),
                 (Waiter::Purge(trimmed, purged), Ok(())) => drop(purged.send(trimmed)),
+                (Waiter::Pause(paused), _) => pauses.push(paused),
                 (Waiter::Retry(done), _) => drop(done.send(())),
                 (Waiter::Cut(..) | Waiter::Purge(..), Err(_)) => {}
                 (Waiter::Apply(_, then), Err(error)) => {
                     then(Err(ReplicaError::Storage(error.to_string())));
                 }
             }
+        }
+        for paused in pauses {
+            let (resume, resumed) = oneshot::channel();
+            drop(paused.send(resume));
+            _ = resumed.await;
         }
     }
 
@@ -103,6 +110,7 @@ impl Stripe {
                 batch.delete(key.as_bytes());
                 continue;
             };
+            self.inner.key_index.note(key.as_bytes());
             // Gets count stored serial records as votes, so copies are synced too.
             if image.record().is_serial() && !seeded_bug(Mutant::VoteBeforeSync) {
                 batch.require_sync();

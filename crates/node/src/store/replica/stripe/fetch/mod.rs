@@ -40,7 +40,7 @@ impl Stripe {
     /// # Errors
     /// [`ReplicaError::NotInMemory`] if it has to be [fetched](Self::fetch) first.
     pub(super) fn stored(&self, key: &StoredKey) -> Result<Option<Record>, ReplicaError> {
-        match self.inner.read(key, ReadSource::Memory) {
+        match self.inner.read_before_write(key) {
             Err(ReplicaError::NotInMemory) => {
                 self.fetched.get(key).cloned().unwrap_or(Err(ReplicaError::NotInMemory))
             }

@@ -5,6 +5,7 @@
 //! Invariants
 //! - No key is in both batches: a mint must see what is being written, and the engine shows it only after the sync.
 //! - Nothing is minted beside a batch with a cut: the cut names the last counter, and claims that it is durable.
+//! - Nor beside one with a pause, during which the records change.
 
 #[cfg(test)]
 mod tests;
@@ -26,8 +27,9 @@ pub(super) enum Overlap {
 impl Overlap {
     /// As much as `draft` permits.
     pub(super) fn beside(draft: &Draft) -> Self {
-        let has_cut = draft.waiters.iter().any(|waiter| matches!(waiter, Waiter::Cut(..)));
-        if has_cut { Self::Nothing } else { Self::OtherTokens }
+        let is_barrier =
+            draft.waiters.iter().any(|waiter| matches!(waiter, Waiter::Cut(..) | Waiter::Pause(_)));
+        if is_barrier { Self::Nothing } else { Self::OtherTokens }
     }
 }
 

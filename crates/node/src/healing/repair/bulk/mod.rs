@@ -1,0 +1,270 @@
+//! Bulk transfer: copies the token ranges that this node mostly lacks, before they are compared (decision 0045).
+//!
+//! 1. Both sides count their keys in each Merkle leaf. A leaf is copied if the peer has at least twice as many.
+//! 2. The peer sends these ranges in checksummed pieces (`send.rs`). The next piece is fetched while the last one is written.
+//! 3. Pieces are ingested as finished files. After a restart the counts show what is left, so there is no other progress record.
+//!
+//! Invariant: a copy is complete only after the comparison that follows. That also brings what a transfer has skipped or lost.
+
+mod send;
+
+use std::time::Duration;
+
+use atoll_protocol::directory::ServingState;
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::merkle::{LEAVES, Leaf, PlacementGroup};
+use atoll_protocol::token::{Partition, Token};
+use atoll_protocol::wire::{RepairReply, RepairRequest, decode_piece};
+use bytes::Bytes;
+use futures_util::future::{OptionFuture, join};
+
+use super::claims::Side;
+use super::error::{RepairError, unexpected};
+use super::ranges::{runs_of, tokens_of};
+use super::state::{Initiator, LocalReplica};
+use crate::store::replica::{RecordIngest, StoredKey};
+use crate::telemetry::counters::Counter;
+
+/// Transfers that one node receives at once. Each holds two pieces, and the keys of one ingestion.
+pub(super) const TRANSFERS_MAX: usize = 4;
+
+/// The largest piece: 40 MB/s from one peer at a round trip of 100 ms.
+const PIECE_BYTES_MAX: u32 = 4 << 20;
+
+/// The first piece, which a slow link can deliver in time.
+const PIECE_BYTES_FIRST: u32 = 256 << 10;
+
+/// The smallest piece. Requests wait while it is encrypted and sent, for about 0.1 ms.
+const PIECE_BYTES_MIN: u32 = 32 << 10;
+
+/// The rate that the round trip should allow beside requests: 25 MB/s.
+const BUSY_BYTES_PER_MICRO: u32 = 25;
+
+/// Pieces grow while they take less than this, far below the timeout of a call.
+const PIECE_TIME: Duration = Duration::from_millis(800);
+
+/// The memtable size divided by this is the smallest transfer, 256 keys by default. Fewer are not worth a table and a flush.
+const MEMTABLE_BYTES_PER_KEY: u64 = 128 << 10;
+
+/// How missing data is fetched.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Transfer {
+    /// By the comparison alone, which every release supports.
+    Records,
+    /// In bulk first.
+    Bulk,
+}
+
+/// The rest of one transfer.
+struct Source {
+    peer: NodeIndex,
+    group: PlacementGroup,
+    ranges: Vec<(Token, Token)>,
+    /// The stored key at which the next piece starts.
+    start: Bytes,
+    piece_bytes: u32,
+}
+
+/// A piece that is not checked yet, with the bounds of its keys.
+struct Piece {
+    payload: Bytes,
+    ranges: Vec<(Token, Token)>,
+    start: Bytes,
+    end: Option<Bytes>,
+}
+
+impl Initiator {
+    /// Copies what this node mostly lacks of `partitions`. Returns whether there was such data.
+    pub(super) async fn copy_in_bulk(
+        &self,
+        peer: NodeIndex,
+        group: PlacementGroup,
+        mut partitions: Vec<Partition>,
+    ) -> Result<bool, RepairError> {
+        let (replica, claim) = (&self.local.replica, (peer, Side::Bulk));
+        // An ingestion raises the sequence number by which peers recognize an outdated data directory.
+        if partitions.is_empty() || replica.standing() == ServingState::Undecided {
+            return Ok(false);
+        }
+        let _turn = self.transfers.acquire().await.map_err(|_| RepairError::Gone)?;
+        partitions.sort_unstable();
+        partitions.dedup();
+        partitions.retain(|&partition| {
+            self.local.frontiers_of(group, &[partition]).is_empty()
+                && self.claims.claim(partition, claim, self.env.mono())
+        });
+        let copied = self.copy_claimed(peer, group, &partitions).await;
+        partitions.into_iter().for_each(|partition| self.claims.release(partition, claim));
+        copied
+    }
+
+    async fn copy_claimed(
+        &self,
+        peer: NodeIndex,
+        group: PlacementGroup,
+        partitions: &[Partition],
+    ) -> Result<bool, RepairError> {
+        let (replica, ranges) =
+            (&self.local.replica, self.lacking_ranges(peer, group, partitions).await?);
+        let piece_bytes = PIECE_BYTES_FIRST.min(self.local.piece_bytes_max(self.peers.rtt(peer)));
+        let mut source = Source { peer, group, ranges, start: Bytes::new(), piece_bytes };
+        if source.ranges.is_empty() {
+            return Ok(false);
+        }
+        let (mut ingest, mut next) = (replica.ingest(), Some(self.fetch_piece(&mut source).await));
+        while let Some(Ok(piece)) = next {
+            partitions.iter().for_each(|&partition| {
+                _ = self.claims.claim(partition, (peer, Side::Bulk), self.env.mono())
+            });
+            let fetching =
+                OptionFuture::from(piece.end.is_some().then(|| self.fetch_piece(&mut source)));
+            let (fetched, written) = join(fetching, self.write_piece(ingest, piece)).await;
+            (ingest, next) = (written?, fetched);
+        }
+        // What has arrived is kept even if the peer is gone.
+        self.commit(ingest).await?;
+        next.transpose().map(|_| true)
+    }
+
+    /// The token ranges to copy, ascending; none if they have too few keys.
+    async fn lacking_ranges(
+        &self,
+        peer: NodeIndex,
+        group: PlacementGroup,
+        partitions: &[Partition],
+    ) -> Result<Vec<(Token, Token)>, RepairError> {
+        if partitions.is_empty() {
+            return Ok(Vec::new());
+        }
+        let request = RepairRequest::KeyCounts { sets: group, partitions: partitions.to_vec() };
+        let (RepairReply::KeyCounts(theirs), _) = self.ask(peer, request, Bytes::new()).await?
+        else {
+            return Err(unexpected());
+        };
+        let (replica, ours) =
+            (&self.local.replica, self.local.key_counts(group, partitions.to_vec()).await?);
+        let (mut ranges, mut keys) = (Vec::new(), 0);
+        for (&partition, (ours, theirs)) in
+            partitions.iter().zip(ours.chunks(LEAVES).zip(theirs.chunks(LEAVES)))
+        {
+            let (leaves, count) = lacking_leaves(ours, theirs);
+            keys += count;
+            ranges.extend(
+                runs_of(&leaves)
+                    .filter(|_| count > 0)
+                    .filter_map(|run| tokens_of(replica.partitions(), partition, run)),
+            );
+        }
+        Ok(if keys >= replica.memtable_bytes() / MEMTABLE_BYTES_PER_KEY {
+            ranges
+        } else {
+            Vec::new()
+        })
+    }
+
+    async fn fetch_piece(&self, source: &mut Source) -> Result<Piece, RepairError> {
+        let (began, start, ranges) = (self.env.mono(), source.start.clone(), source.ranges.clone());
+        let request = RepairRequest::Piece {
+            sets: source.group,
+            ranges: ranges.clone(),
+            start: start.clone(),
+            bytes_max: source.piece_bytes,
+        };
+        let (RepairReply::Piece { next }, payload) =
+            self.ask(source.peer, request, Bytes::new()).await?
+        else {
+            return Err(unexpected());
+        };
+        if let Some(next) = &next {
+            let token = StoredKey::head(next).filter(|_| *next > start).ok_or_else(unexpected)?;
+            source.ranges.retain(|(_, last)| *last >= token);
+            source.start = next.clone();
+        }
+        let is_quick = self.env.mono().since(began) < PIECE_TIME;
+        source.piece_bytes = if is_quick { source.piece_bytes * 2 } else { source.piece_bytes / 2 }
+            .max(PIECE_BYTES_MIN)
+            .min(self.local.piece_bytes_max(self.peers.rtt(source.peer)));
+        Ok(Piece { payload, ranges, start, end: next })
+    }
+
+    async fn write_piece(
+        &self,
+        mut ingest: RecordIngest,
+        piece: Piece,
+    ) -> Result<RecordIngest, RepairError> {
+        let (topology, began) = (self.cluster.view().topology.clone(), self.env.mono());
+        let write = move || {
+            let damaged =
+                || RepairError::Failed("a piece of a bulk transfer is damaged".to_owned());
+            for (key, record) in decode_piece(piece.payload.clone()).ok_or_else(damaged)? {
+                let key =
+                    StoredKey::parse(key).filter(|key| piece.covers(key)).ok_or_else(unexpected)?;
+                // The peer may not know of the erasure yet.
+                if !StoredKey::keyspace_in(key.as_bytes()).is_some_and(|id| topology.is_erased(id))
+                {
+                    ingest.add(&key, &record)?;
+                }
+            }
+            Ok::<_, RepairError>(ingest)
+        };
+        let ingest = self.env.background(write).await?;
+        self.local.rest_for_requests(began).await;
+        if !ingest.is_full() {
+            return Ok(ingest);
+        }
+        self.commit(ingest).await.map(|()| self.local.replica.ingest())
+    }
+
+    async fn commit(&self, ingest: RecordIngest) -> Result<(), RepairError> {
+        let records = self.local.replica.commit_ingest(ingest).await?;
+        self.counters.add(Counter::RecordsFetched, records);
+        self.counters.add(Counter::RecordsIngested, records);
+        Ok(())
+    }
+}
+
+impl LocalReplica {
+    /// Each piece takes a round trip, so distant peers need large ones. Small ones delay requests less, and fit the CPU's cache.
+    fn piece_bytes_max(&self, rtt: Option<Duration>) -> u32 {
+        let micros = u32::try_from(rtt.unwrap_or_default().as_micros()).unwrap_or(u32::MAX);
+        let limit = match self.replica.is_busy() {
+            true => micros
+                .saturating_mul(BUSY_BYTES_PER_MICRO)
+                .clamp(PIECE_BYTES_MIN, PIECE_BYTES_MAX / 4),
+            false => micros
+                .saturating_mul(8 * BUSY_BYTES_PER_MICRO)
+                .clamp(PIECE_BYTES_MAX / 4, PIECE_BYTES_MAX),
+        };
+        u32::try_from(self.replica.memtable_bytes() / 8).unwrap_or(limit).clamp(1, limit)
+    }
+}
+
+impl Piece {
+    fn covers(&self, key: &StoredKey) -> bool {
+        let range = self.ranges.get(self.ranges.partition_point(|(_, last)| *last < key.token()));
+        range.is_some_and(|(first, _)| *first <= key.token())
+            && *key.bytes() >= self.start
+            && self.end.as_ref().is_none_or(|end| key.bytes() < end)
+    }
+}
+
+/// The leaves to copy, and the peer's keys in them. Leaves that are empty on both sides are included, which keeps ranges long.
+fn lacking_leaves(ours: &[u32], theirs: &[u32]) -> (Vec<Leaf>, u64) {
+    let lacking = Leaf::all()
+        .zip(ours.iter().zip(theirs))
+        .filter(|(_, (ours, theirs))| **theirs / 2 >= **ours);
+    let (leaves, counts): (Vec<_>, Vec<_>) =
+        lacking.map(|(leaf, (_, theirs))| (leaf, u64::from(*theirs))).unzip();
+    (leaves, counts.into_iter().sum())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_transfer_resumes_with_the_leaves_that_are_mostly_missing() {
+        let (ours, theirs) = ([100, 70, 0, 0, 3, 1], [101, 100, 100, 0, 100, 1]);
+        assert_eq!(lacking_leaves(&ours, &theirs), ([2, 3, 4].map(Leaf).to_vec(), 200));
+    }
+}

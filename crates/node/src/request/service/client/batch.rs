@@ -1,0 +1,171 @@
+//! Batches of `load` and restore: many gets or puts in one message, with one reply. Each runs like a single request.
+
+use std::sync::Arc;
+
+use atoll_protocol::ids::Name;
+use atoll_protocol::quorum::Level;
+use atoll_protocol::version::Context;
+use atoll_protocol::wire::{
+    BATCH_KEYS_MAX, BatchRequest, BatchedPut, Failure, Invalid, PutRequest, QuorumKind, Reply,
+};
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::ClientService;
+use crate::request::coordinator::{Answer, Get, Target};
+use crate::request::service::ServiceParts;
+use crate::request::service::check::check_key;
+use crate::request::service::params::RequestParams;
+use crate::request::service::put::Origin;
+use crate::request::service::reply::ReplyTo;
+use crate::telemetry::request_latency::RequestKind;
+
+/// Collects results, and sends them when the last request drops its reference.
+struct Results<T> {
+    results: Mutex<Vec<Option<Result<T, Failure>>>>,
+    reply: fn(Vec<Result<T, Failure>>) -> Reply,
+    reply_to: Option<ReplyTo>,
+    parts: Arc<ServiceParts>,
+}
+
+impl ClientService {
+    /// Reads the context of each key.
+    pub(super) fn contexts(
+        &self,
+        batch: BatchRequest<Bytes>,
+        params: RequestParams,
+        reply_to: ReplyTo,
+    ) {
+        let BatchRequest { keyspace, level, items } = batch;
+        if items.len() > BATCH_KEYS_MAX {
+            return reply_to.fail(malformed());
+        }
+        let results = self.results(items.len(), Reply::Contexts, reply_to);
+        for (index, key) in items.into_iter().enumerate() {
+            self.context_of(
+                &keyspace,
+                key,
+                level,
+                params,
+                results.answer(index, RequestKind::Get(level), params),
+            );
+        }
+    }
+
+    /// Begins each put; `values` has their values in order.
+    pub(super) fn put_batch(
+        &self,
+        batch: BatchRequest<BatchedPut>,
+        mut values: Bytes,
+        params: RequestParams,
+        reply_to: ReplyTo,
+    ) {
+        let BatchRequest { keyspace, level, items } = batch;
+        if items.len() > BATCH_KEYS_MAX
+            || items.iter().try_fold(values.len(), |left, put| left.checked_sub(put.length))
+                != Some(0)
+        {
+            return reply_to.fail(malformed());
+        }
+        self.busy.extend(params.arrival.at);
+        let results = self.results(items.len(), Reply::Puts, reply_to);
+        for (index, BatchedPut { key, context, body, ttl, length }) in items.into_iter().enumerate()
+        {
+            let (value, answer) =
+                (values.split_to(length), results.answer(index, RequestKind::Put(level), params));
+            let put = PutRequest {
+                keyspace: keyspace.clone(),
+                key,
+                level,
+                context,
+                body,
+                ttl,
+                quorum: QuorumKind::Strict,
+                at_least: None,
+            };
+            match self.check_cap(params.arrival.at).and_then(|()| self.check_body(body)) {
+                Ok(()) => self.puts.put(put, value, params, Origin::Client, answer),
+                Err(failure) => answer(Err(failure)),
+            }
+        }
+    }
+
+    fn context_of(
+        &self,
+        keyspace: &Name,
+        key: Bytes,
+        level: Level,
+        params: RequestParams,
+        answer: Answer<Bytes>,
+    ) {
+        let RequestParams { local, deadline, arrival } = params;
+        let located =
+            check_key(&key).and_then(|()| Target::locate(&self.parts.deps.cluster, keyspace, key));
+        let target = match self.check_cap(arrival.at).and_then(|()| Ok(located?)) {
+            Ok(target) => target,
+            Err(failure) => return answer(Err(failure)),
+        };
+        let (binding, is_serial) = (target.stored.binding(), target.keyspace.id.is_serial());
+        let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
+        self.parts.coordinator.get(
+            Get { target, level, local, at_least: None, ttl: None, deadline, arrival },
+            move |found| {
+                answer(found.map(|found| match is_serial {
+                    true => Context::serial(binding, found.record.timestamp_max()).encode(),
+                    false => found.record.context(binding).encode(),
+                }));
+            },
+        );
+    }
+
+    fn results<T: Clone>(
+        &self,
+        count: usize,
+        reply: fn(Vec<Result<T, Failure>>) -> Reply,
+        reply_to: ReplyTo,
+    ) -> Arc<Results<T>> {
+        Arc::new(Results {
+            results: Mutex::new(vec![None; count]),
+            reply,
+            reply_to: Some(reply_to),
+            parts: self.parts.clone(),
+        })
+    }
+}
+
+impl<T: Send + 'static> Results<T> {
+    fn answer(
+        self: &Arc<Self>,
+        index: usize,
+        kind: RequestKind,
+        params: RequestParams,
+    ) -> Answer<T> {
+        let (this, began) = (self.clone(), params.arrival.at);
+        Box::new(move |result| {
+            this.parts.record_latency(kind, began, result.as_ref().err());
+            if let Some(place) = this.results.lock().get_mut(index) {
+                *place = Some(result);
+            }
+        })
+    }
+}
+
+impl<T> Drop for Results<T> {
+    /// If a result is missing, dropping the [`ReplyTo`] reports an unknown outcome.
+    fn drop(&mut self) {
+        if let (Some(reply_to), Some(results)) =
+            (self.reply_to.take(), self.results.get_mut().drain(..).collect())
+        {
+            reply_to.send(&(self.reply)(results), Bytes::new());
+        }
+    }
+}
+
+fn malformed() -> Failure {
+    Invalid::Message {
+        detail: format!(
+            "a batch has at most {BATCH_KEYS_MAX} keys, and their values fill its payload"
+        ),
+    }
+    .into()
+}

@@ -1,0 +1,28 @@
+//! State that every request changes, split over several locks so that cores rarely contend.
+
+use parking_lot::{Mutex, MutexGuard};
+
+/// One for each stripe of the largest node.
+const SHARDS: u8 = 16;
+
+/// Several instances of `T`, chosen by a number.
+#[derive(Debug, Default)]
+pub(crate) struct Sharded<T>(Box<[Shard<T>; SHARDS as usize]>);
+
+/// Aligned so that no two share a cache line.
+#[derive(Debug, Default)]
+#[repr(align(64))]
+struct Shard<T>(Mutex<T>);
+
+impl<T> Sharded<T> {
+    /// Locks the instance that `number` belongs to.
+    pub(crate) fn lock(&self, number: u64) -> MutexGuard<'_, T> {
+        let [low, ..] = number.to_le_bytes();
+        self.0.get(usize::from(low % SHARDS)).expect("the remainder is in range").0.lock()
+    }
+
+    /// Locks each instance in turn.
+    pub(crate) fn each(&self) -> impl Iterator<Item = MutexGuard<'_, T>> {
+        self.0.iter().map(|shard| shard.0.lock())
+    }
+}

@@ -1,0 +1,153 @@
+//! Bulk ingestion of records from another replica. They are merge operands, so they are joined with what is stored.
+//!
+//! Invariants
+//! - All stripes are paused during the commit. A stripe that had read a record before it would overwrite the ingested one.
+//! - Nothing is ingested under a purge frontier: only a stripe can tell which of those cells were purged.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::merkle::Leaf;
+use atoll_protocol::record::Record;
+use atoll_protocol::time::WallTime;
+use atoll_protocol::token::{Partition, Token};
+use atoll_storage::{Ingest, PreparedIngest};
+use bytes::Bytes;
+use tokio::sync::oneshot;
+
+use super::stripe::{Job, Resume};
+use super::{Inner, Replica, ReplicaError, StoredKey, deletions};
+use crate::mutants::{Mutant, seeded_bug};
+
+/// Records that are written to files, but not visible yet.
+pub(crate) struct RecordIngest {
+    inner: Arc<Inner>,
+    files: Ingest,
+    contents: Contents,
+}
+
+#[derive(Default)]
+struct Contents {
+    records: u64,
+    places: BTreeSet<(KeyspaceId, Partition)>,
+    /// For each leaf: one of its tokens, and when its first record is dead.
+    leaves: BTreeMap<(Partition, Leaf), (Token, WallTime)>,
+}
+
+impl RecordIngest {
+    /// Adds a record; keys must ascend. Blocks on disk.
+    pub(crate) fn add(&mut self, key: &StoredKey, bytes: &Bytes) -> Result<(), ReplicaError> {
+        let record = Record::decode(bytes.clone())
+            .map_err(|error| ReplicaError::Storage(error.to_string()))?;
+        self.files.add(key.as_bytes(), bytes).map_err(|error| self.inner.ingest_failed(&error))?;
+        self.inner.key_index.note(key.as_bytes());
+        let (partitions, contents) = (self.inner.partitions, &mut self.contents);
+        let (partition, leaf) = (key.partition(partitions), Leaf::of(key.token(), partitions));
+        contents.records += 1;
+        contents.places.extend(StoredKey::keyspace_in(key.as_bytes()).map(|id| (id, partition)));
+        let (_, dead_from) =
+            contents.leaves.entry((partition, leaf)).or_insert((key.token(), WallTime::MAX));
+        *dead_from = deletions::dead_from(&record).unwrap_or(WallTime::MAX).min(*dead_from);
+        Ok(())
+    }
+
+    /// Whether it should be committed.
+    pub(crate) fn is_full(&self) -> bool {
+        self.files.is_full()
+    }
+}
+
+impl Replica {
+    /// Begins an ingestion.
+    pub(crate) fn ingest(&self) -> RecordIngest {
+        RecordIngest {
+            inner: self.inner.clone(),
+            files: self.inner.engine.ingest(),
+            contents: Contents::default(),
+        }
+    }
+
+    /// The size of a memtable, to which transfers are scaled.
+    pub(crate) fn memtable_bytes(&self) -> u64 {
+        self.inner.engine.options().memtable_bytes_max
+    }
+
+    /// Stores all records of `ingest` durably, or none. Returns their number.
+    pub(crate) async fn commit_ingest(&self, ingest: RecordIngest) -> Result<u64, ReplicaError> {
+        let RecordIngest { inner, files, contents } = ingest;
+        if contents.records == 0 {
+            return Ok(0);
+        }
+        let (_alone, engine) = (self.inner.ingesting.lock().await, inner.engine.clone());
+        let prepared = inner
+            .env
+            .background(move || engine.prepare_ingest(files))
+            .await
+            .map_err(|error| inner.ingest_failed(&error))?;
+        let paused = if seeded_bug(Mutant::IngestRacesStripes) {
+            Vec::new()
+        } else {
+            self.pause_stripes().await?
+        };
+        let commit = move || {
+            let committed = inner.commit_ingest(prepared, &contents);
+            drop(paused);
+            committed
+        };
+        self.inner.env.blocking(commit).await
+    }
+
+    /// Waits until every stripe has written what it has begun. They continue when the result is dropped.
+    pub(super) async fn pause_stripes(&self) -> Result<Vec<Resume>, ReplicaError> {
+        let mut answers = Vec::new();
+        for stripe in self.stripes.iter() {
+            let (paused, answer) = oneshot::channel();
+            stripe.send(Job::Pause { paused }).await.map_err(|_| ReplicaError::Stopping)?;
+            answers.push(answer);
+        }
+        futures_util::future::try_join_all(answers).await.map_err(|_| ReplicaError::Stopping)
+    }
+}
+
+impl Inner {
+    fn commit_ingest(
+        &self,
+        prepared: PreparedIngest,
+        contents: &Contents,
+    ) -> Result<u64, ReplicaError> {
+        let has_frontier = contents
+            .places
+            .iter()
+            .any(|&(keyspace, partition)| self.frontiers.get(keyspace, partition).is_some());
+        if has_frontier && !seeded_bug(Mutant::IngestIgnoresFrontier) {
+            return Err(ReplicaError::Storage(
+                "a purge frontier was adopted during the transfer".to_owned(),
+            ));
+        }
+        if !self.engine.commit_ingest(prepared).map_err(|error| self.ingest_failed(&error))? {
+            return Err(ReplicaError::Storage(
+                "too many writes arrived during the ingestion".to_owned(),
+            ));
+        }
+        for &(token, dead_from) in
+            contents.leaves.values().filter(|_| !seeded_bug(Mutant::IngestLeavesNoMarks))
+        {
+            self.marks.mark(token);
+            self.deletions.note(token, dead_from);
+        }
+        self.writes.wake();
+        Ok(contents.records)
+    }
+
+    fn ingest_failed(&self, error: &atoll_storage::Error) -> ReplicaError {
+        if error.may_have_applied() {
+            // The engine is poisoned, as after a failed write.
+            self.env.exit(&format!("storage failed: {error}"));
+        }
+        self.unread(error)
+    }
+}

@@ -1,0 +1,153 @@
+//! An in-memory index of the keys of small keyspaces. Stored keys are in token order, so without it a scan of one keyspace passes
+//! over the keys of all others.
+//!
+//! Writes add their keys, and one pass after startup adds the stored ones. A keyspace that outgrows its share of a partition is no
+//! longer indexed there until the next start.
+//!
+//! Invariant: the index lists a superset of the stored keys. A key is added before it is written, and is never removed alone.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Bound, Range};
+
+use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::token::{Partition, Partitions, Token};
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::{Replica, ReplicaError, StoredKey};
+use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::workers::{Next, Report, Worker};
+
+/// Memory for one keyspace: about 30,000 short keys.
+const KEYSPACE_BYTES_MAX: usize = 4 << 20;
+
+/// Memory for all keyspaces.
+const BYTES_MAX: usize = 4 * KEYSPACE_BYTES_MAX;
+
+/// Memory of an entry beside its key.
+const ENTRY_BYTES: usize = 80;
+
+/// Key bytes in one step of the startup pass: a few milliseconds.
+const PAGE_BYTES: usize = 256 << 10;
+
+pub(super) struct KeyIndex {
+    partitions: Partitions,
+    parts: Box<[Mutex<PartitionKeys>]>,
+}
+
+#[derive(Default)]
+struct PartitionKeys {
+    /// Whether the startup pass has read all of the partition.
+    is_complete: bool,
+    /// The keys and their memory; `None` for a keyspace that is too large.
+    keyspaces: BTreeMap<KeyspaceId, Option<(BTreeSet<Bytes>, usize)>>,
+    bytes: usize,
+}
+
+/// The startup pass.
+pub(crate) struct KeyIndexer {
+    replica: Replica,
+    /// The first partition that is not finished, and the last key that was read.
+    position: (Partition, Option<Bytes>),
+}
+
+impl KeyIndex {
+    pub(super) fn new(partitions: Partitions) -> Self {
+        Self { partitions, parts: partitions.iter().map(|_| Mutex::default()).collect() }
+    }
+
+    /// Adds a stored key.
+    pub(super) fn note(&self, key: &[u8]) {
+        let (Some(part), Some(keyspace)) = (self.part_of(key), StoredKey::keyspace_in(key)) else {
+            return;
+        };
+        let PartitionKeys { keyspaces, bytes: total, .. } = &mut *part.lock();
+        let indexed = keyspaces.entry(keyspace).or_insert_with(|| Some(Default::default()));
+        let Some((keys, bytes)) = indexed.as_mut().filter(|(keys, _)| !keys.contains(key)) else {
+            return;
+        };
+        keys.insert(Bytes::copy_from_slice(key));
+        *bytes += ENTRY_BYTES + key.len();
+        *total += ENTRY_BYTES + key.len();
+        if *bytes > KEYSPACE_BYTES_MAX / self.parts.len() || *total > BYTES_MAX / self.parts.len() {
+            *total -= *bytes;
+            *indexed = None;
+        }
+    }
+
+    /// The first `limit` keys of `keyspace` that may exist in `range`, which lies in one partition. `None` if they are not indexed,
+    /// or if there is no other keyspace to skip.
+    pub(super) fn keys(
+        &self,
+        keyspace: KeyspaceId,
+        range: &Range<&[u8]>,
+        limit: usize,
+    ) -> Option<Vec<Bytes>> {
+        let part = self.part_of(range.start)?.lock();
+        let is_complete = part.is_complete || seeded_bug(Mutant::KeyIndexUsedEarly);
+        if !is_complete || range.is_empty() || part.keyspaces.keys().all(|other| *other == keyspace)
+        {
+            return None;
+        }
+        let Some(indexed) = part.keyspaces.get(&keyspace) else { return Some(Vec::new()) };
+        let bounds = (Bound::Included(range.start), Bound::Excluded(range.end));
+        Some(indexed.as_ref()?.0.range::<[u8], _>(bounds).take(limit).cloned().collect())
+    }
+
+    fn part_of(&self, key: &[u8]) -> Option<&Mutex<PartitionKeys>> {
+        self.parts.get(self.partitions.partition_of(StoredKey::head(key)?).0 as usize)
+    }
+}
+
+impl KeyIndexer {
+    pub(crate) fn new(replica: Replica) -> Self {
+        Self { replica, position: (Partition(0), None) }
+    }
+}
+
+impl Replica {
+    /// Indexes the next page of keys, and returns the position after it. Blocks on disk.
+    pub(super) fn index_page(
+        &self,
+        first: Partition,
+        after: Option<&[u8]>,
+    ) -> Result<(Partition, Option<Bytes>), ReplicaError> {
+        let index = &self.inner.key_index;
+        let end = Partition(index.partitions.count());
+        let Some((start, _)) = index.partitions.token_range(first) else { return Ok((end, None)) };
+        let (mut page, has_more) = self.holdings((start, Token(u64::MAX)), after, PAGE_BYTES)?;
+        page.iter().for_each(|holding| index.note(&holding.key));
+        let last = page.pop().filter(|_| has_more).map(|holding| holding.key);
+        let reached = last
+            .as_deref()
+            .and_then(StoredKey::head)
+            .map_or(end, |token| index.partitions.partition_of(token));
+        for part in index.parts.iter().take(reached.0 as usize).skip(first.0 as usize) {
+            part.lock().is_complete = true;
+        }
+        Ok((reached, last))
+    }
+}
+
+impl Worker for KeyIndexer {
+    async fn step(&mut self, report: &Report) -> Next {
+        let (replica, (first, after), env) =
+            (self.replica.clone(), self.position.clone(), &self.replica.inner.env);
+        let began = env.mono();
+        // A damaged partition stays without an index, and the scrub reports it.
+        self.position = env
+            .background(move || replica.index_page(first, after.as_deref()))
+            .await
+            .unwrap_or((Partition(first.0 + 1), None));
+        let left = self.replica.partitions().count() - self.position.0.0;
+        report.pending(left.into());
+        if left == 0 {
+            Next::End
+        } else {
+            Next::Rest(self.replica.rest_after(env.mono().since(began)))
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! The index after a restart, and at its limit.
+
+use atoll_storage::Batch;
+
+use super::*;
+use crate::store::replica::tests::{Bench, KEYSPACE, blind, key};
+
+#[tokio::test]
+async fn small_keyspaces_are_listed_once_the_stored_keys_were_read() {
+    let (bench, large, mut batch) = (Bench::new(), KeyspaceId(2), Batch::new());
+    let (replica, index) = (&bench.replica, &bench.replica.inner.key_index);
+    batch.put(key("stored").as_bytes(), b"");
+    (0..60_000_u32)
+        .for_each(|number| batch.put(StoredKey::new(large, &number.to_le_bytes()).as_bytes(), b""));
+    replica.inner.engine.write(batch).unwrap();
+    let listed = |keyspace| {
+        let ranges = replica.partitions().iter().map(|of| replica.stored_range(of, of).unwrap());
+        Vec::from_iter(
+            ranges.map(|range| index.keys(keyspace, &(&range.start[..]..&range.end[..]), 9)),
+        )
+    };
+    bench.put(&key("early"), b"", blind(&key("early"))).await;
+    assert!(listed(large).iter().all(Option::is_none));
+    let mut position = (Partition(0), None);
+    while position.0.0 < replica.partitions().count() {
+        position = replica.index_page(position.0, position.1.as_deref()).unwrap();
+    }
+    bench.put(&key("late"), b"", blind(&key("late"))).await;
+    let found = BTreeSet::from_iter(listed(KEYSPACE).into_iter().flat_map(Option::unwrap));
+    assert_eq!(found, ["stored", "early", "late"].map(|name| key(name).bytes().clone()).into());
+    assert!(listed(large).iter().all(Option::is_none), "it has outgrown the index");
+    assert!(index.parts.iter().all(|part| part.lock().bytes < 1_000));
+}
