@@ -19,6 +19,7 @@ import sys
 from account import busy_samples
 
 PEERS = "peers"
+READERS = "one for four cores and each peer"
 SOCKETS = "one for four cores"
 STRIPES = "one for each core"
 MANY = 64
@@ -28,11 +29,14 @@ TASKS = [
     ("socket", r"EndpointDriver", SOCKETS),
     ("QUIC of a connection", r"ConnectionDriver", PEERS),
     ("writer of a connection", r"write_lanes", PEERS),
-    ("reader of a peer", r"serve_peer|on_peer_frame|Peers>::complete|recv_many", PEERS),
+    ("receiving from a peer", r"poll_frames|lanes::reader", PEERS),
+    ("reader of a peer", r"serve_peer|on_peer_frame|Peers>::complete|read_frames", READERS),
     ("stripe", r"replica::stripe", STRIPES),
     ("reader of a client", r"serve_client|service::client", MANY),
     ("flush, compaction", r"Engine>?::maintain|engine::(flush|compact)", 2),
-    ("committer", r"Writer::(commit|write)|Engine>?::write|replica::commit", 1),
+    ("log", r"storage::wal|LogSync", 1),
+    ("memtable", r"Writer::(commit|write)|Engine>?::write", 1),
+    ("committer", r"replica::commit", SOCKETS),
     ("runtime, waking, other", r"", MANY),
 ]
 
@@ -80,7 +84,7 @@ def speedup(steps, cores):
 
 def steps_of(times, peers, cores):
     """The steps of a request in a node with so many peers and cores."""
-    counts = {PEERS: peers, SOCKETS: math.ceil(cores / 4), STRIPES: cores}
+    counts = {PEERS: peers, READERS: peers * math.ceil(cores / 4), SOCKETS: math.ceil(cores / 4), STRIPES: cores}
     return [(time, counts.get(count, count)) for (_, _, count), time in zip(TASKS, times) if time]
 
 

@@ -20,21 +20,21 @@ const PUTS_IN_FLIGHT: u64 = 1_024;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs commands in the benchmark's folder.
-struct Shell {
+pub(crate) struct Shell {
     atoll: PathBuf,
     dir: PathBuf,
 }
 
 /// A finished command.
-struct Timed {
-    seconds: f64,
+pub(crate) struct Timed {
+    pub(crate) seconds: f64,
     /// Peak resident memory in MiB after half of the time, and at the end.
     peak_mib: [u64; 2],
 }
 
 pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {
     let RunArguments { keys, value_bytes, rounds, seconds, .. } = *arguments;
-    let shell = Shell { atoll: arguments.atoll.canonicalize()?, dir: arguments.dir.clone() };
+    let shell = Shell::new(arguments)?;
     shell.run("backup keygen key").await?;
     let lap = Loop {
         asked: Asked::Put,
@@ -127,6 +127,10 @@ async fn beside_requests(
 }
 
 impl Shell {
+    pub(crate) fn new(arguments: &RunArguments) -> Result<Self, Failure> {
+        Ok(Self { atoll: arguments.atoll.canonicalize()?, dir: arguments.dir.clone() })
+    }
+
     async fn full_backup(&self) -> Result<(Timed, f64), Failure> {
         let repository = self.dir.join("repository");
         if repository.exists() {
@@ -142,7 +146,7 @@ impl Shell {
         Ok((timed, report["backup"]["uploaded_bytes"].as_f64().ok_or("the report has no size")?))
     }
 
-    async fn run(&self, line: &str) -> Result<Timed, Failure> {
+    pub(crate) async fn run(&self, line: &str) -> Result<Timed, Failure> {
         let mut command = Command::new(&self.atoll);
         command
             .args(line.split(' '))

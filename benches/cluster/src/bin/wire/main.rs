@@ -7,6 +7,8 @@ mod backups;
 mod calls;
 mod clients;
 mod scans;
+mod light;
+mod transfers;
 mod ceiling;
 mod commit;
 
@@ -89,6 +91,12 @@ enum Scene {
     Clients,
     /// Three nodes, RF 3, backups, a restore, and requests beside a backup; only if it is named
     Backups,
+    /// A fourth node joins, idle and under load; only if it is named
+    Joins,
+    /// Three nodes, RF 3, `load` and restore against the disk; only if it is named
+    Imports,
+    /// Three nodes, RF 3, one request at a time; only if it is named
+    Light,
 }
 
 /// One request, and how much of which ceiling it is to reach.
@@ -141,7 +149,9 @@ async fn run(arguments: &RunArguments) -> Result<(), Failure> {
         println!(
             "request              allocations: client   nodes  clock readings: client   nodes"
         );
-    } else if !matches!(arguments.scenes[..], [Scene::Scans | Scene::Clients | Scene::Backups]) {
+    } else if arguments.scenes.is_empty()
+        || arguments.scenes.iter().any(|scene| all.contains(scene))
+    {
         println!(
             "request               rate/s   p50 us   p99 us  CPU us  errors  ceiling/s  ceiling p99 us  ratio  p99 ratio"
         );
@@ -161,7 +171,12 @@ impl Scene {
     fn requests(self) -> Vec<Request> {
         let (put, get) = (Asked::Put, Asked::Get);
         match self {
-            Self::Scans | Self::Clients | Self::Backups => Vec::new(),
+            Self::Scans
+            | Self::Clients
+            | Self::Backups
+            | Self::Joins
+            | Self::Imports
+            | Self::Light => Vec::new(),
             Self::Node => vec![Request {
                 name: "get ONE, 1 node",
                 asked: get,
@@ -204,7 +219,12 @@ async fn start_cluster(
     let (topology, dir) = (arguments.dir.join("topology.toml"), arguments.dir.join(folder));
     std::fs::write(&topology, scene.topology())?;
     let cluster = DevCluster::start(&arguments.atoll, (&topology, Wan::None), &dir).await?;
-    let durability = if scene == Scene::Fsync { "fsync" } else { "periodic" };
+    let durability = if matches!(scene, Scene::Fsync | Scene::Joins | Scene::Imports | Scene::Light)
+    {
+        "fsync"
+    } else {
+        "periodic"
+    };
     let settings = format!("durability = \"{durability}\"\n{NODE_MEMORY}");
     cluster.configure("storage", &settings).await?;
     Ok(cluster)
@@ -215,6 +235,9 @@ async fn measure(arguments: &RunArguments, scene: Scene) -> Result<(), Failure> 
     let measured = match scene {
         Scene::Scans => scans::measure(arguments, &cluster).await,
         Scene::Backups => backups::measure(arguments, &cluster).await,
+        Scene::Joins => transfers::joins(arguments, &cluster).await,
+        Scene::Imports => transfers::imports(arguments, &cluster).await,
+        Scene::Light => light::measure(arguments, &cluster).await,
         Scene::Clients => clients::measure(arguments, &cluster).await,
         _ => measure_cluster(arguments, scene, &cluster).await,
     };

@@ -17,14 +17,38 @@ pub(crate) const RATE: f64 = 2_000.0;
 /// Time for the flushes and compactions that follow the filling.
 pub(crate) const SETTLE: Duration = Duration::from_secs(20);
 
-pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {
-    let RunArguments { keys, value_bytes, rounds, .. } = *arguments;
+/// Keys of the small keyspace.
+const SMALL_KEYS: usize = 1_000;
+
+/// Writes all keys. Returns a loop of gets, and its clients.
+pub(crate) async fn fill(
+    arguments: &RunArguments,
+    cluster: &DevCluster,
+) -> Result<(Loop, Vec<AtollAsker>), Failure> {
+    let RunArguments { keys, value_bytes, .. } = *arguments;
     let (span, count) = (Duration::from_secs(arguments.seconds), arguments.under_way.try_into()?);
     let lap =
         Loop { asked: Asked::Get, level: Level::Quorum, askers: count, keys, value_bytes, span };
     let mut askers = AtollAsker::deal(&[cluster.client().await?], count);
     lap.fill(&mut askers).await?;
+    Ok((lap, askers))
+}
+
+pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {
+    cluster.command(&["keyspace", "create", "small"]).await?;
+    let small = cluster.client().await?.keyspace("small");
+    for number in 0..SMALL_KEYS {
+        small.put(number.to_string(), vec![1; arguments.value_bytes]).await?;
+    }
+    let alone = scan_small(&small).await?;
+    let (lap, mut askers) = fill(arguments, cluster).await?;
+    let (rounds, span) = (arguments.rounds, lap.span);
     pause(SETTLE).await;
+    let beside = scan_small(&small).await?;
+    println!(
+        "scan of {SMALL_KEYS} keys beside the others: {beside:.1} ms, alone {alone:.1} ms, ratio {:.2}",
+        beside / alone
+    );
     let keyspace = cluster.client().await?.keyspace("default");
     for (level, readers) in [(Level::One, 1), (Level::One, 4), (Level::Quorum, 4)] {
         let mut both = Vec::new();
@@ -58,6 +82,24 @@ pub(crate) async fn measure(arguments: &RunArguments, cluster: &DevCluster) -> R
         );
     }
     Ok(())
+}
+
+/// The median milliseconds of a scan of the small keyspace.
+async fn scan_small(small: &Keyspace) -> Result<f64, Failure> {
+    let mut millis = Vec::new();
+    // The first scans are throttled, until the nodes count as idle.
+    for _ in 0..51 {
+        let (began, mut items, mut found) =
+            (Instant::now(), small.scan().level(Level::Quorum).items(), 0);
+        while items.next().await?.is_some() {
+            found += 1;
+        }
+        if found != SMALL_KEYS {
+            return Err(format!("the scan found {found} keys").into());
+        }
+        millis.push(began.elapsed().as_secs_f64() * 1e3);
+    }
+    Ok(median(millis))
 }
 
 /// Has `readers` scan a segment each, again and again for `span`; megabytes of keys and values a second.

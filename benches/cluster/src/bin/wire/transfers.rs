@@ -1,0 +1,168 @@
+//! Joins, loads and restores against the disk and bare QUIC.
+
+use std::cell::Cell;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use atoll_client::Client;
+use rig::{DevCluster, Failure, Loop, NODE_MEMORY, median, pause};
+use tokio::process::Command;
+
+use crate::backups::Shell;
+use crate::ceiling::{Echo, Exchange};
+use crate::scans::{self, medians, p99};
+use crate::{FRAME_BYTES, RunArguments};
+
+/// The node that joins in the first round.
+const FIRST_NEWCOMER: usize = 4;
+
+/// Time for the compactions that follow the previous step.
+const SETTLE: Duration = Duration::from_secs(4);
+
+/// In each round a fourth node joins an idle cluster and leaves, and another one does so under load.
+pub(crate) async fn joins(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {
+    let (lap, mut askers) = scans::fill(arguments, cluster).await?;
+    let (admin, lap) = (cluster.admin().await?, Loop { span: Duration::from_secs(2), ..lap });
+    let (mut idle, mut busy, mut tails) = (Vec::new(), Vec::new(), Vec::new());
+    for round in 0..arguments.rounds {
+        let exchange = Exchange { request: FRAME_BYTES, reply: 1 << 20 };
+        let quic = Echo::start().await?.measure(exchange, (3, 3), lap.span).await?.rate
+            * f64::from(1 << 20)
+            / 1e6;
+        let disk = disk_rate(&arguments.dir).await?;
+        println!("disk {disk:.0} MB/s, bare QUIC {quic:.0} MB/s");
+        let node = add_paused(cluster, FIRST_NEWCOMER + 2 * round).await?;
+        idle.push((join(cluster, &admin, &node).await?, disk.min(quic)));
+        leave(cluster, &admin, &node).await?;
+        let node = add_paused(cluster, FIRST_NEWCOMER + 2 * round + 1).await?;
+        let rate = lap.run(&mut askers).await?.rate() / 4.0;
+        let mut sample = async || p99(&lap.run_at(rate, &mut askers).await?);
+        let (calm, mut beside, has_joined) = (
+            median([sample().await?, sample().await?, sample().await?]),
+            Vec::new(),
+            Cell::new(false),
+        );
+        let joining =
+            async { join(cluster, &admin, &node).await.inspect(|_| has_joined.set(true)) };
+        let requests = async {
+            while !has_joined.get() {
+                beside.push(sample().await?);
+            }
+            Ok(())
+        };
+        busy.push((tokio::try_join!(joining, requests)?.0, disk.min(quic)));
+        println!("  at {rate:.0} gets/s: p99 {beside:.0?} us, calm {calm:.0} us");
+        tails.push((median(beside), calm));
+        leave(cluster, &admin, &node).await?;
+    }
+    report("join, idle", &idle);
+    report("join, at a quarter of the highest rate of gets", &busy);
+    let (beside, calm, ratio) = medians(&tails);
+    println!("p99 during these joins: {beside:.0} us, calm {calm:.0} us, ratio {ratio:.2}");
+    Ok(())
+}
+
+/// Loads an export and restores a backup, each into a new keyspace.
+pub(crate) async fn imports(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {
+    scans::fill(arguments, cluster).await?;
+    let shell = Shell::new(arguments)?;
+    for line in [
+        "export --fast --file rows.jsonl",
+        "backup keygen key",
+        "backup create repository --key-file key",
+    ] {
+        shell.run(line).await?;
+    }
+    let megabytes = 3.0 * arguments.keys as f64 * arguments.value_bytes as f64 / 1e6;
+    let (mut loads, mut restores) = (Vec::new(), Vec::new());
+    for round in 0..arguments.rounds {
+        let disk = disk_rate(&arguments.dir).await?;
+        shell.run(&format!("keyspace create loaded{round}")).await?;
+        loads.push((
+            megabytes / shell.run(&format!("load rows.jsonl -k loaded{round}")).await?.seconds,
+            disk,
+        ));
+        restores.push((
+            megabytes
+                / shell
+                    .run(&format!("backup restore repository --key-file key --as restored{round}"))
+                    .await?
+                    .seconds,
+            disk,
+        ));
+    }
+    report("load, values of all replicas", &loads);
+    report("restore, values of all replicas", &restores);
+    Ok(())
+}
+
+/// Starts a node while moves are paused, so that its startup is not measured.
+async fn add_paused(cluster: &DevCluster, number: usize) -> Result<String, Failure> {
+    let node = format!("eu-{number}");
+    cluster.command(&["topology", "pause"]).await?;
+    cluster.steer("add", &node).await?;
+    cluster.edit_config(&node, "storage", NODE_MEMORY)?;
+    cluster.steer("stop", &node).await?;
+    cluster.steer("start", &node).await?;
+    cluster.wait_until_up().await?;
+    pause(SETTLE).await;
+    Ok(node)
+}
+
+/// Resumes the moves to `node`. Returns the megabytes that it received per second until it owned all its partitions.
+async fn join(cluster: &DevCluster, admin: &Client, node: &str) -> Result<f64, Failure> {
+    let began = Instant::now();
+    cluster.command(&["topology", "resume"]).await?;
+    wait_for_moves(admin).await?;
+    let seconds = began.elapsed().as_secs_f64();
+    let activity = admin
+        .activity()
+        .await?
+        .into_iter()
+        .find(|report| report.node.as_str() == node)
+        .ok_or("the node is missing")?
+        .told?;
+    let count = |name| activity.counter(name).unwrap_or(0) as f64;
+    let (megabytes, copying) = (
+        count("repair_bytes") / 1e6,
+        (count("move_milliseconds") + count("move_milliseconds_beside_requests")) / 1e3,
+    );
+    println!(
+        "{node} took {megabytes:.0} MB in {seconds:.1} s, of which it copied for {copying:.1} s"
+    );
+    Ok(megabytes / seconds)
+}
+
+async fn leave(cluster: &DevCluster, admin: &Client, node: &str) -> Result<(), Failure> {
+    cluster.steer("remove", node).await?;
+    wait_for_moves(admin).await
+}
+
+async fn wait_for_moves(admin: &Client) -> Result<(), Failure> {
+    while admin.topology().await?.moves().len() > 0 {
+        pause(Duration::from_millis(100)).await;
+    }
+    Ok(())
+}
+
+/// Megabytes per second of `dd conv=fsync`.
+async fn disk_rate(dir: &Path) -> Result<f64, Failure> {
+    let began = Instant::now();
+    let output = Command::new("dd")
+        .args(["if=/dev/zero", "of=dd", "bs=1000000", "count=750", "conv=fsync"])
+        .current_dir(dir)
+        .output()
+        .await?;
+    let rate = 750.0 / began.elapsed().as_secs_f64();
+    std::fs::remove_file(dir.join("dd"))?;
+    if output.status.success() {
+        Ok(rate)
+    } else {
+        Err(String::from_utf8_lossy(&output.stderr).into())
+    }
+}
+
+fn report(name: &str, rates: &[(f64, f64)]) {
+    let (ours, ceiling, ratio) = medians(rates);
+    println!("{name}: {ours:.0} MB/s, ceiling {ceiling:.0} MB/s, ratio {ratio:.2}");
+}
