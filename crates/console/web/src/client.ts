@@ -1,0 +1,91 @@
+// Typed requests to the node that served the page.
+
+import type { Level, Operation, OperationResult, Problem, Routes } from "./api";
+
+type Query = Record<string, string | number | boolean | Uint8Array | undefined>;
+
+interface Options<R extends keyof Routes> {
+  keyspace?: string;
+  query?: Routes[R] extends { query: infer Q } ? { [Name in keyof Q]: Q[Name] | Uint8Array } : never;
+  body?: Routes[R] extends { body: infer Body } ? Body : never;
+  /** Sent instead of the session's token. */
+  secret?: string;
+  timeoutMs?: number;
+}
+
+/** Longer than the gateway's longest timeout. */
+const TIMEOUT_MS = 70_000;
+const TOKEN = "atoll-session";
+
+/** Dispatched on the window when the node no longer accepts the token. */
+export const SESSION_ENDED = "atoll-session-ended";
+
+/** The token lasts as long as the tab. */
+export const token = {
+  get: () => sessionStorage.getItem(TOKEN),
+  set: (value: string) => sessionStorage.setItem(TOKEN, value),
+  clear: () => sessionStorage.removeItem(TOKEN),
+};
+
+export class ApiError extends Error {
+  readonly status: number;
+
+  constructor(status: number, problem: Partial<Problem>) {
+    const detail = problem.detail ?? `The node answered with status ${status}.`;
+    super(problem.may_have_applied ? `${detail} (The change may have been applied.)` : detail);
+    this.status = status;
+  }
+}
+
+export function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
+
+export async function call<R extends keyof Routes>(route: R, options: Options<R> = {}): Promise<Routes[R]["reply"]> {
+  const [method, path] = route.replace("{keyspace}", encodeURIComponent(options.keyspace ?? "")).split(" ");
+  const secret = options.secret ?? token.get();
+  const headers = new Headers({ Authorization: `Bearer ${secret}` });
+  if (options.body) headers.set("Content-Type", "application/json");
+  const response = await fetch(path + encodeQuery((options.query ?? {}) as Query), {
+    method,
+    headers,
+    body: JSON.stringify(options.body),
+    signal: AbortSignal.timeout(options.timeoutMs ?? TIMEOUT_MS),
+  }).catch(() => {
+    const mayChange = method !== "GET" && !options.secret;
+    throw new Error(`The node does not answer.${mayChange ? " It may still have received the request." : ""}`);
+  });
+  if (response.ok) return response.status === 204 ? null : response.json();
+  if (response.status === 401 && secret === token.get()) {
+    token.clear();
+    dispatchEvent(new Event(SESSION_ENDED));
+  }
+  throw new ApiError(response.status, await response.json().catch(() => ({})));
+}
+
+/** Where and how keys are read and written. */
+export interface Scope {
+  keyspace: string;
+  level: Level;
+}
+
+/** Runs one operation on a key, and throws if it fails. */
+export async function operate({ keyspace, level }: Scope, operation: Operation): Promise<OperationResult> {
+  const { results } = await call("POST /v1/keyspaces/{keyspace}/batch", {
+    keyspace,
+    query: { level, timeout: "10s" },
+    body: { operations: [operation] },
+  });
+  const [result = {}] = results;
+  if (result.error) throw new ApiError(result.error.status, result.error);
+  return result;
+}
+
+function encodeQuery(query: Query): string {
+  const pairs = Object.entries(query).flatMap(([name, value]) => {
+    if (value === undefined || value === "") return [];
+    if (typeof value !== "object") return `${name}=${encodeURIComponent(value)}`;
+    return `${name}=${Array.from(value, (byte) => `%${byte.toString(16).padStart(2, "0")}`).join("")}`;
+  });
+  return pairs.length > 0 ? `?${pairs.join("&")}` : "";
+}

@@ -1,0 +1,51 @@
+// Numbers with their units. A missing number is a dash.
+
+export type Format = (value: number | null | undefined) => string;
+
+const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
+const tenths = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
+const hundredths = new Intl.NumberFormat("en", { maximumFractionDigits: 2 });
+const compact = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+
+function optional(format: (value: number) => string): Format {
+  return (value) => (value === null || value === undefined ? "–" : format(value));
+}
+
+export const count = optional(whole.format);
+
+export const short = optional((value) => {
+  if (value < 1) return hundredths.format(value);
+  if (value < 10) return tenths.format(value);
+  return value < 10_000 ? whole.format(value) : compact.format(value);
+});
+
+export const bytes = optional((value) => {
+  const units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+  const power = Math.max(
+    0,
+    units.findLastIndex((_, index) => value >= 1024 ** index),
+  );
+  return `${short(value / 1024 ** power)} ${units[power]}`;
+});
+
+export const seconds = optional((value) => {
+  if (value < 120) return `${short(value)} s`;
+  if (value < 2 * 3600) return `${count(value / 60)} min`;
+  return value < 2 * 86_400 ? `${count(value / 3600)} h` : `${count(value / 86_400)} days`;
+});
+
+export const millis = optional((value) => (value < 1000 ? `${short(value)} ms` : seconds(value / 1000)));
+export const micros = optional((value) => millis(value / 1000));
+export const traffic = optional((value) => `${bytes(value)}/s`);
+
+/** Never rounds a part to all or nothing. */
+export const percent = optional((share) => {
+  if (share > 0 && share < 0.01) return "<1%";
+  return share > 0.99 && share < 1 ? ">99%" : `${count(share * 100)}%`;
+});
+
+export const perMille = optional((value) => percent(value / 1000));
+export const plural = (value: number, noun: string) => `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
+export const clock = (ms: number) => new Date(ms).toLocaleTimeString("en-GB");
+export const timestamp = (time: string) => time.replace("T", " ").replace(/(\.\d+)?Z$/, " UTC");
+export const secondsUntil = (time: string) => (Date.parse(time) - Date.now()) / 1000;

@@ -1,0 +1,8 @@
+export function sum<T>(items: T[], measure: (item: T) => number): number {
+  return items.reduce((total, item) => total + measure(item), 0);
+}
+
+/** The item with the highest measure, among those that have one. */
+export function highest<T>(items: T[], measure: (item: T) => number | null): T | undefined {
+  return items.filter((item) => measure(item) !== null).sort((a, b) => (measure(b) ?? 0) - (measure(a) ?? 0))[0];
+}

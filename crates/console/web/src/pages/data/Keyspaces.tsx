@@ -1,0 +1,71 @@
+import type { Keyspace } from "../../api";
+import { call } from "../../client";
+import { bytes, plural, seconds } from "../../format";
+import { useResource } from "../../hooks/useResource";
+import { href } from "../../hooks/useRoute";
+import { Card } from "../../ui/Card";
+import { Button } from "../../ui/controls";
+import { Table } from "../../ui/Table";
+
+const POLICIES: Record<string, string> = { siblings: "kept as siblings", lww: "last write wins", serial: "serialized" };
+
+/** Each count is a scan, so they run one at a time. */
+let counting: Promise<unknown> = Promise.resolve();
+
+function countUsage(keyspace: string) {
+  const usage = counting.then(() => call("GET /v1/admin/keyspaces/{keyspace}/usage", { keyspace }));
+  counting = usage.catch(() => {});
+  return usage;
+}
+
+export function Keyspaces({ all, chosen }: { all: Keyspace[]; chosen: string }) {
+  return (
+    <Card title="Keyspaces">
+      <Table
+        rows={all}
+        id={(row) => row.name}
+        columns={[
+          {
+            title: "Name",
+            cell: ({ name }) => (
+              <a href={href("data", { keyspace: name })} aria-current={name === chosen}>
+                {name}
+              </a>
+            ),
+          },
+          { title: "Usage", cell: ({ name }) => <Usage keyspace={name} /> },
+          {
+            title: "Replicas",
+            cell: (row) =>
+              Object.entries(row.replication_factor)
+                .map(([dc, factor]) => `${dc}\u00a0${factor}`)
+                .join(", "),
+          },
+          { title: "Conflicts", cell: (row) => POLICIES[row.conflict] ?? row.conflict },
+          { title: "Default TTL", cell: (row) => (row.ttl_seconds ? seconds(row.ttl_seconds) : "none") },
+          { title: "Record limit", cell: (row) => bytes(row.record_bytes_max) },
+        ]}
+      />
+    </Card>
+  );
+}
+
+function Usage({ keyspace }: { keyspace: string }) {
+  const { data, error, reload } = useResource(() => countUsage(keyspace));
+  if (error)
+    return (
+      <span title={error}>
+        Unknown.{" "}
+        <Button kind="link" onClick={reload}>
+          Count again
+        </Button>
+      </span>
+    );
+  if (!data) return <span aria-busy="true">Counting…</span>;
+  return (
+    <span>
+      {data.counted < 1 && "about "}
+      {plural(data.keys, "key")}, {bytes(data.bytes)}
+    </span>
+  );
+}

@@ -1,0 +1,48 @@
+// What operators ask first: can I write, who is slow, and how far behind is the other region?
+
+import type { Overview } from "../../api";
+import { bytes, micros, millis, plural } from "../../format";
+import { highest, sum } from "../../lists";
+import { Stat, toneOfShare } from "../../ui/status";
+
+export function Answers({ overview }: { overview: Overview }) {
+  const { nodes } = overview;
+  const up = nodes.filter(({ state }) => state === "up").length;
+  const slowest = highest(nodes, (node) => node.p99_us);
+  return (
+    <div class="tiles">
+      <Writable {...overview} />
+      <Stat
+        label="Nodes up"
+        value={`${up} of ${nodes.length}`}
+        tone={up < nodes.length ? "warn" : undefined}
+        note={`holding ${bytes(sum(nodes, (node) => node.data_bytes ?? 0))}`}
+      />
+      <Stat
+        label="Slowest node"
+        value={slowest?.node ?? "–"}
+        note={slowest ? `${micros(slowest.p99_us)} at p99` : "no requests right now"}
+      />
+      <Lag {...overview} />
+    </div>
+  );
+}
+
+function Writable({ dcs }: Overview) {
+  const shares = dcs.flatMap(({ levels }) => levels.find(({ level }) => level === "LOCAL_QUORUM")?.share ?? []);
+  const able = shares.filter((share) => share === 1).length;
+  const value = able === dcs.length ? "Everywhere" : `${able} of ${shares.length}`;
+  const note = able === dcs.length ? "at LOCAL_QUORUM" : "datacenters, at LOCAL_QUORUM";
+  return <Stat label="Writable" value={value} note={note} tone={toneOfShare(able / shares.length)} />;
+}
+
+function Lag({ links, dcs }: Overview) {
+  const label = "Replication lag";
+  const broken = links.find(({ state }) => state === "down");
+  if (broken)
+    return <Stat label={label} value="Interrupted" tone="bad" note={`${broken.from} cannot reach ${broken.to}`} />;
+  const worst = highest(links, (link) => link.lag_ms);
+  if (!worst?.lag_ms)
+    return <Stat label={label} value={worst ? "None" : "–"} note={plural(dcs.length, "datacenter")} />;
+  return <Stat label={label} value={millis(worst.lag_ms)} note={`at most: ${worst.to} behind ${worst.from}`} />;
+}

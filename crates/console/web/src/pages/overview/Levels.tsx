@@ -1,0 +1,46 @@
+import type { Dc, Level } from "../../api";
+import { percent } from "../../format";
+import { Card } from "../../ui/Card";
+import { Badge, toneOfShare } from "../../ui/status";
+import { Table } from "../../ui/Table";
+
+const LEVELS: { level: Level; needs: string }[] = [
+  { level: "ONE", needs: "any replica" },
+  { level: "LOCAL_QUORUM", needs: "a local majority" },
+  { level: "QUORUM", needs: "a majority of all" },
+  { level: "EACH_QUORUM", needs: "a majority in each" },
+  { level: "ALL", needs: "every replica" },
+];
+
+export function Levels({ dcs }: { dcs: Dc[] }) {
+  return (
+    <Card title="Consistency levels" hint="Can clients in each datacenter read and write at this level?">
+      <Table
+        rows={LEVELS}
+        id={(row) => row.level}
+        columns={[
+          {
+            title: "Level",
+            cell: ({ level, needs }) => (
+              <span class="level">
+                {level} <small>{needs}</small>
+              </span>
+            ),
+          },
+          ...dcs.map(({ dc, levels }) => ({
+            title: dc,
+            cell: (row: { level: Level }) => (
+              <Share share={levels.find(({ level }) => level === row.level)?.share ?? null} />
+            ),
+          })),
+        ]}
+      />
+    </Card>
+  );
+}
+
+function Share({ share }: { share: number | null }) {
+  if (share === null) return <span class="muted">too few replicas</span>;
+  if (share > 0 && share < 1) return <Badge tone="warn">{percent(share)} of keys</Badge>;
+  return <Badge tone={toneOfShare(share)}>{share > 0 ? "Yes" : "No"}</Badge>;
+}

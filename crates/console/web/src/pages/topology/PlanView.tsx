@@ -1,0 +1,111 @@
+import type { Plan, Survives, Topology } from "../../api";
+import { call } from "../../client";
+import { bytes, count, plural, seconds } from "../../format";
+import { useResource } from "../../hooks/useResource";
+import { Confirm } from "../../ui/Confirm";
+import { Button } from "../../ui/controls";
+import { Loaded } from "../../ui/feedback";
+import { Stat } from "../../ui/status";
+import { Table } from "../../ui/Table";
+import { type Change, combine } from "./changes";
+
+interface Props {
+  staged: Change[];
+  topology: Topology;
+  admin: boolean;
+  onApplied: () => void;
+}
+
+/** The plan is never refreshed by itself, so what is applied is what was reviewed. */
+export function PlanView({ staged, topology, admin, onApplied }: Props) {
+  const changes = combine(staged);
+  const plan = useResource(() => call("POST /v1/admin/topology/plan", { body: changes }));
+  return (
+    <Loaded from={plan}>
+      {(data) => (
+        <>
+          <Effects plan={data} />
+          <div class="row end">
+            {data.epoch < topology.epoch && (
+              <>
+                The topology has changed since this plan.<Button onClick={plan.reload}>Plan again</Button>
+              </>
+            )}
+            {admin ? (
+              <Confirm
+                verb="Apply"
+                title={`Apply the plan to ${topology.cluster}`}
+                name={topology.cluster}
+                disabled={data.epoch < topology.epoch}
+                consequence={`${staged.map(({ text }) => text).join(". ")}. This moves about ${bytes(data.bytes)}.`}
+                onConfirm={(confirm) =>
+                  call("POST /v1/admin/topology/apply", { body: { changes, epoch: data.epoch, confirm } }).then(
+                    onApplied,
+                  )
+                }
+              />
+            ) : (
+              <span class="muted">Only an administrator can apply a plan.</span>
+            )}
+          </div>
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+const transition = (now: string, after: string) => (now === after ? now : `${now} → ${after}`);
+
+function Effects({ plan }: { plan: Plan }) {
+  const shift = (node: Plan["nodes"][number]) => Math.abs(node.partitions_after - node.partitions);
+  return (
+    <>
+      <div class="tiles">
+        <Stat
+          label="Replicas to move"
+          value={count(plan.moves)}
+          note={`of ${count(plan.replicas)}; the minimum is ${count(plan.moves_least)}`}
+        />
+        <Stat
+          label="Data to copy"
+          value={bytes(plan.bytes)}
+          note={`${bytes(plan.bytes_between_dcs)} between datacenters`}
+        />
+        <Stat
+          label="Estimated time"
+          value={seconds(plan.seconds)}
+          note={plan.speed_is_known ? "at the speed of earlier moves" : "at an assumed speed"}
+        />
+      </div>
+      {plan.survives.map((row) => (
+        <Tolerance key={row.dc} {...row} />
+      ))}
+      <Table
+        rows={plan.nodes.toSorted((a, b) => shift(b) - shift(a))}
+        id={(row) => row.node}
+        columns={[
+          { title: "Node", cell: (row) => row.node },
+          { title: "Partitions", cell: (row) => transition(count(row.partitions), count(row.partitions_after)) },
+          { title: "Data", cell: (row) => transition(bytes(row.bytes), bytes(row.bytes_after)) },
+          { title: "Peak data", measure: (row) => row.bytes_most, format: bytes },
+          { title: "Disk free", measure: (row) => row.disk_free, format: bytes },
+          { title: "Peak CPU %", measure: (row) => row.busy_percent_most },
+        ]}
+      />
+    </>
+  );
+}
+
+function Tolerance({ dc, now, after }: Plan["survives"][number]) {
+  const describe = (losses: Survives | null) =>
+    losses
+      ? `survives the loss of ${plural(losses.nodes, "node")} or ${plural(losses.racks, "rack")}`
+      : "is not available";
+  const worse = now && (!after || after.nodes < now.nodes || after.racks < now.racks);
+  return (
+    <p class={worse ? "note warn" : undefined}>
+      Afterwards, LOCAL_QUORUM in {dc} {describe(after)}
+      {describe(now) === describe(after) ? ", as now." : `. Now it ${describe(now)}.`}
+    </p>
+  );
+}

@@ -1,0 +1,43 @@
+// States, always shown by a word or shape as well as by colour.
+
+import type { ComponentChildren } from "preact";
+import type { Overview } from "../api";
+import { Prose } from "./feedback";
+
+export type Tone = "good" | "warn" | "bad" | "neutral";
+
+export const TONES = { up: "good", silent: "warn", partial: "warn", down: "bad", unknown: "neutral" } as const;
+
+export const HEALTH = {
+  ok: { tone: "good", label: "Healthy" },
+  degraded: { tone: "warn", label: "Degraded" },
+  unavailable: { tone: "bad", label: "Unavailable" },
+  unknown: { tone: "neutral", label: "Unknown" },
+} as const;
+
+export function toneOfShare(share: number): Tone {
+  if (share >= 1) return "good";
+  return share > 0 ? "warn" : "bad";
+}
+
+export function Badge({ tone, children }: { tone: Tone; children: ComponentChildren }) {
+  return <span class={`badge ${tone}`}>{children}</span>;
+}
+
+export function Health({ overview }: { overview: Overview }) {
+  return (
+    <p class={`health ${HEALTH[overview.health].tone}`} role="status">
+      <Prose text={overview.summary} />
+    </p>
+  );
+}
+
+export function Stat({ label, value, note, tone }: { label: string; value: string; note?: string; tone?: Tone }) {
+  return (
+    <div class={`stat ${tone ?? ""}`}>
+      <span class="muted">{label}</span>
+      <strong>{value}</strong>
+      <span class="muted">{note}</span>
+    </div>
+  );
+}

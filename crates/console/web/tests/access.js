@@ -1,0 +1,50 @@
+import assert from "node:assert/strict";
+import { it } from "node:test";
+import { visit } from "../scripts/lib/browser.js";
+import { button, card, cluster, confirm, go, inspect, settled, shop, withPage } from "./fixture.js";
+
+async function logIn(page, password) {
+  await page.getByLabel("client password").fill(password);
+  await button(page, "Log in").click();
+}
+
+export function access() {
+  it("shows nothing without a login, and accepts a link once", () =>
+    withPage({ anonymous: true, expected: /401/ }, async (page, link) => {
+      await go(page, "map");
+      await logIn(page, "wrong");
+      await page.getByText("This password is wrong").waitFor();
+      await inspect(page, "login");
+      assert.doesNotMatch(await page.content(), /demo|eu-1|<nav/);
+      assert.equal(await page.evaluate(async () => (await fetch("/v1/admin/overview")).status), 401);
+      await page.goto(link);
+      await button(page, "Log out").click();
+      assert.doesNotMatch(page.url(), /login/);
+      await page.goto(link);
+      await page.getByText("This link was already used").waitFor();
+    }));
+
+  it("changes nothing with a read grant", () =>
+    withPage({ anonymous: true, expected: /403/ }, async (page) => {
+      const { password } = JSON.parse(await cluster.atoll("password", "create", "reader", "-o", "json"));
+      const before = await shop("get", "cart/ada", "-o", "context");
+      await cluster.atoll("keyspace", "grant", "shop", "reader", "read");
+      await logIn(page, password);
+      for (const name of ["Overview", "Map", "Maintenance", "Hints"]) {
+        await visit(page, name);
+        await settled(page);
+        assert.equal(await page.getByRole("button", { name: /Kill|Cut|load|Add|Pause|now/ }).count(), 0);
+      }
+      await go(page, "conflicts", { keyspace: "shop", prefix: "cart/ada" });
+      await button(page, "Keep value 1").click();
+      await button(page, "Save").click();
+      await card(page, "cart/ada").getByRole("alert").waitFor();
+      await inspect(page, "denied");
+      await page.getByRole("link", { name: "Replicas" }).click();
+      await button(page, "Delete this key").click();
+      await confirm(page, "Delete", "cart/ada");
+      await page.getByRole("dialog").getByRole("alert").waitFor();
+      await cluster.atoll("keyspace", "open", "shop");
+      assert.equal(await shop("get", "cart/ada", "-o", "context"), before);
+    }));
+}

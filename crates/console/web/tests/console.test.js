@@ -1,0 +1,18 @@
+// The groups share one cluster, so those that disturb it come last.
+
+import { after, before, describe } from "node:test";
+import { executablePath } from "../scripts/lib/browser.js";
+import { access } from "./access.js";
+import { data } from "./data.js";
+import { start, stop } from "./fixture.js";
+import { operations } from "./operations.js";
+import { pages } from "./pages.js";
+
+describe("console", { skip: !executablePath && "browser tests skipped: chromium is not on PATH" }, () => {
+  before(start);
+  after(stop);
+  describe("pages", pages);
+  describe("data", data);
+  describe("access", access);
+  describe("operations", operations);
+});

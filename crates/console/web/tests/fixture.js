@@ -1,0 +1,94 @@
+// The cluster and browser that all tests share, and the checks that apply to every page.
+
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { launch, newPage } from "../scripts/lib/browser.js";
+import { startCluster } from "../scripts/lib/cluster.js";
+
+export const MARKUP = "<script>alert(1)</script><img src=x onerror=alert(2)>";
+
+export let cluster;
+let browser;
+
+export const shop = (...words) => cluster.atoll(...words, "--keyspace", "shop", "--level", "ALL");
+
+export async function siblings(key, ...options) {
+  await shop("put", key, "milk", ...options);
+  await shop("put", key, "bread", ...options);
+}
+
+export async function start() {
+  cluster = await startCluster(process.env.ATOLL_BINARY);
+  browser = await launch();
+  await cluster.atoll("keyspace", "create", "shop");
+  await cluster.atoll("scale", "set", "eu", "--max", "1");
+  await Promise.all([siblings("cart/ada"), shop("put", MARKUP, MARKUP), shop("put", MARKUP, "x".repeat(500))]);
+}
+
+export async function stop() {
+  await browser?.close();
+  await cluster?.stop();
+}
+
+/**
+ * Runs `steps` on a new page, which is logged in as administrator unless `anonymous`. Fails on requests to other
+ * origins, on alerts, and on errors in the browser's console that do not match `expected`.
+ */
+export async function withPage({ anonymous, expected, ...options }, steps) {
+  const page = await newPage(browser, options);
+  const link = await cluster.loginLink();
+  const faults = [];
+  page.on("console", (message) => {
+    if (message.type() === "error" && !expected?.test(message.text()))
+      faults.push(`${message.text()} ${message.location().url}`);
+  });
+  page.on("pageerror", (error) => faults.push(error.stack));
+  page.on("dialog", (dialog) => {
+    faults.push(`alert: ${dialog.message()}`);
+    dialog.dismiss();
+  });
+  page.on("request", (request) => {
+    if (new URL(request.url()).origin !== new URL(link).origin) faults.push(`foreign request: ${request.url()}`);
+  });
+  try {
+    await page.goto(anonymous ? link.split("#")[0] : link);
+    await button(page, anonymous ? "Log in" : "Log out").waitFor();
+    await steps(page, link);
+    assert.deepEqual(faults, []);
+  } catch (error) {
+    console.log(faults, (await page.locator("body").innerText()).replace(/\s+/g, " "));
+    throw error;
+  } finally {
+    await page.close();
+  }
+}
+
+export const button = (within, name) => within.getByRole("button", { name, exact: true });
+export const card = (page, name) => page.getByRole("region", { name, exact: true });
+export const go = (page, name, params) =>
+  page.goto(new URL(`#/${name}?${new URLSearchParams(params)}`, page.url()).href);
+export const settled = (page) => page.locator("[aria-busy=true]").first().waitFor({ state: "detached" });
+
+/** Answers the open dialog, which must refuse another name. */
+export async function confirm(page, verb, name) {
+  const dialog = page.getByRole("dialog");
+  await dialog.getByRole("textbox").fill(`${name}x`);
+  assert.ok(await button(dialog, verb).isDisabled());
+  await dialog.getByRole("textbox").fill(name);
+  await button(dialog, verb).click();
+}
+
+/** Checks that nothing overflows sideways, and saves a picture if ATOLL_CONSOLE_PICTURES names a folder. */
+export async function inspect(page, name) {
+  await settled(page);
+  const folder = process.env.ATOLL_CONSOLE_PICTURES;
+  if (folder) await page.screenshot({ path: join(folder, `${name}.png`), fullPage: true });
+  const overflowing = await page
+    .locator("html, .card, .scroll")
+    .evaluateAll((all) =>
+      all
+        .filter((element) => element.scrollWidth > element.clientWidth + 1)
+        .map((element) => element.textContent.slice(0, 60)),
+    );
+  assert.deepEqual(overflowing, [], `overflow in ${name}`);
+}

@@ -1,0 +1,77 @@
+import assert from "node:assert/strict";
+import { it } from "node:test";
+import { visit } from "../scripts/lib/browser.js";
+import { button, card, cluster, confirm, inspect, settled, withPage } from "./fixture.js";
+
+const servingNode = async (page) => (await page.locator("footer").innerText()).match(/seen from (\S+)/)[1];
+
+async function weightOf(name) {
+  const { nodes } = JSON.parse(await cluster.atoll("topology", "show", "-o", "json"));
+  return nodes.find(({ node }) => node === name).capacity;
+}
+
+export function operations() {
+  it("shows a plan before it applies it", () =>
+    withPage({}, async (page) => {
+      await visit(page, "Topology");
+      await page.getByLabel("Node", { exact: true }).selectOption("us-1");
+      await page.getByRole("textbox", { name: "Weight" }).fill("2");
+      const apply = button(page, "Apply the plan to demo");
+      assert.equal(await apply.count(), 0);
+      await button(page, "Add to plan").click();
+      await page.getByText("Replicas to move").waitFor();
+      await inspect(page, "plan");
+      assert.equal(await weightOf("us-1"), 1);
+      await apply.click();
+      await confirm(page, "Apply", "demo");
+      await page.getByText("The plan was applied").waitFor();
+      await card(page, "Ring").getByRole("row", { name: "us-1 a 2" }).waitFor();
+    }));
+
+  it("pauses and starts repair", () =>
+    withPage({}, async (page) => {
+      await visit(page, "Maintenance");
+      await button(page, "Pause").click();
+      await page.getByRole("cell", { name: "paused" }).first().waitFor();
+      await button(page, "Repair now").click();
+      await page.getByText("Started on").waitFor();
+    }));
+
+  it("shows a datacenter as down after its button kills it", (test) =>
+    withPage({}, async (page) => {
+      await visit(page, "Map");
+      await button(page, "Start a light load").click();
+      const dc = await page.getByLabel("Datacenter or node").inputValue();
+      await button(page, `Kill ${dc}`).click();
+      await confirm(page, "Kill", dc);
+      const start = performance.now();
+      await page.locator(`[data-dc=${dc}]`).getByText("down", { exact: true }).waitFor();
+      test.diagnostic(`shown as down after ${Math.round(performance.now() - start)} ms`);
+      await inspect(page, "outage-Map");
+      await visit(page, "Overview");
+      await card(page, "Problems").getByText("dc-down").waitFor();
+      await inspect(page, "outage-Overview");
+      await button(page, "Stop the load").click();
+      await visit(page, "Maintenance");
+      await visit(page, "Hints");
+      await button(page, `Drop the hints for ${dc}-1`).click();
+      await confirm(page, "Drop", `${dc}-1`);
+      await page.getByText("Dropped the hints").waitFor();
+      await inspect(page, "outage-Hints");
+      await visit(page, "Map");
+      await button(page, "Start").click();
+      await page.locator(`[data-dc=${dc}]`).getByText("3 of 3 up").waitFor();
+      await settled(page);
+    }));
+
+  it("says when it has lost its node, and asks for a login after the restart", () =>
+    withPage({ expected: /net::ERR_|401|503/ }, async (page) => {
+      await card(page, "Requests").waitFor();
+      const node = await servingNode(page);
+      await cluster.atoll("dev", "kill", node);
+      await page.getByRole("alert").getByText(`Lost contact with ${node}`).waitFor();
+      await inspect(page, "lost");
+      await cluster.atoll("dev", "start", node);
+      await page.getByText("Log in again").waitFor();
+    }));
+}

@@ -1,0 +1,85 @@
+import assert from "node:assert/strict";
+import { it } from "node:test";
+import { visit } from "../scripts/lib/browser.js";
+import { button, card, go, inspect, settled, withPage } from "./fixture.js";
+
+const LOOKS = {
+  light: { colorScheme: "light" },
+  dark: { colorScheme: "dark" },
+  narrow: { viewport: { width: 360, height: 740 } },
+};
+
+/** Each link of the navigation, with text that shows that its data has arrived. */
+const VIEWS = {
+  Overview: "LOCAL_QUORUM",
+  Map: "eu → us",
+  Topology: "Last decision",
+  Data: "Replicas of partition",
+  Conflicts: "bread",
+  Maintenance: "Records copied",
+  Hints: "us-3",
+  Tombstones: "us-3",
+  Storage: "intact",
+  Certificates: "days",
+};
+
+export function pages() {
+  for (const [look, options] of Object.entries(LOOKS)) {
+    it(`shows every page: ${look}`, () =>
+      withPage(options, async (page) => {
+        await go(page, "overview", { keyspace: "shop" });
+        for (const [name, text] of Object.entries(VIEWS)) {
+          await visit(page, name);
+          if (name === "Data") await page.getByRole("link", { name: "cart/ada" }).click();
+          await page.getByRole("main").getByText(text).first().waitFor();
+          await inspect(page, `${look}-${name}`);
+        }
+      }));
+  }
+
+  it("loads under 300 KB for the first view", (test) =>
+    withPage({}, async (page) => {
+      await card(page, "Requests").waitFor();
+      const sizes = await page.evaluate(() =>
+        performance.getEntries().map((entry) => [entry.name, entry.decodedBodySize ?? 0]),
+      );
+      const total = [...new Map(sizes).values()].reduce((sum, size) => sum + size);
+      test.diagnostic(`first view: ${total} bytes, uncompressed`);
+      assert.ok(total > 0 && total < 300_000);
+    }));
+
+  it("works by keyboard, and remembers the theme", () =>
+    withPage({}, async (page) => {
+      for (const key of ["Tab", "Tab", "Enter"]) await page.keyboard.press(key);
+      const kill = page.getByRole("button", { name: /^Kill / });
+      await kill.press("Enter");
+      await page.locator("dialog input:focus").waitFor();
+      await inspect(page, "dialog");
+      await page.keyboard.press("Escape");
+      await kill.and(page.locator(":focus")).waitFor();
+      await button(page, "Theme").press("Space");
+      await page.reload();
+      assert.equal(await page.evaluate(() => getComputedStyle(document.body).colorScheme), "dark");
+    }));
+
+  it("does not poll in a hidden tab", () =>
+    withPage({ anonymous: true }, async (page, link) => {
+      const setHidden = (value) => {
+        Object.defineProperty(document, "hidden", { value, configurable: true });
+        document.dispatchEvent(new Event("visibilitychange"));
+      };
+      await page.clock.install();
+      await page.goto(link);
+      await card(page, "Requests").waitFor();
+      await settled(page);
+      await page.evaluate(setHidden, true);
+      const requests = await page.evaluateHandle(() => {
+        const [original, seen] = [fetch, []];
+        window.fetch = (url, options) => seen.push(url) && original(url, options);
+        return seen;
+      });
+      await page.clock.runFor(60_000);
+      assert.deepEqual(await requests.jsonValue(), []);
+      await Promise.all([page.waitForRequest("**/overview"), page.evaluate(setHidden, false)]);
+    }));
+}
