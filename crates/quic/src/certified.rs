@@ -14,6 +14,7 @@
 
 use atoll_protocol::identity::{Identity, IdentityError};
 use atoll_protocol::time::WallTime;
+use rustls::pki_types::CertificateDer;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer;
@@ -65,6 +66,13 @@ pub(crate) struct Certified {
     pub(crate) identity: Identity,
     /// When it ends.
     pub(crate) not_after: WallTime,
+}
+
+/// The certificates that TLS has verified, the peer's own first.
+pub(crate) fn chain(quinn: &quinn::Connection) -> Vec<CertificateDer<'static>> {
+    let chain = quinn.peer_identity();
+    let chain = chain.and_then(|any| any.downcast::<Vec<CertificateDer<'static>>>().ok());
+    chain.map(|chain| *chain).unwrap_or_default()
 }
 
 /// The same as [`identity_of`], and when the certificate ends.

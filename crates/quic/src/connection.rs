@@ -28,6 +28,7 @@ use atoll_protocol::limits::{META_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use atoll_protocol::time::WallTime;
 use bytes::Bytes;
 use quinn::{RecvStream, SendStream};
+use rustls::pki_types::CertificateDer;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Mutex, TryAcquireError, mpsc};
 
@@ -275,6 +276,11 @@ impl Connection {
     /// The identity in the peer's certificate.
     pub fn identity(&self) -> &Identity {
         &self.handle.certified.identity
+    }
+
+    /// The peer's certificate chain, leaf first.
+    pub fn peer_chain(&self) -> Vec<CertificateDer<'static>> {
+        crate::certified::chain(&self.handle.link.quinn)
     }
 
     /// When the peer's certificate ends.

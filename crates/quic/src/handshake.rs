@@ -14,7 +14,6 @@
 
 use quinn::crypto::rustls::HandshakeData;
 use quinn::{ConnectionError, TransportErrorCode};
-use rustls::pki_types::CertificateDer;
 
 use crate::alpn::Alpn;
 use crate::certified::{self, Certified, CertifiedError};
@@ -40,16 +39,9 @@ pub(crate) fn negotiated(quinn: &quinn::Connection) -> Option<Alpn> {
     Alpn::from_bytes(&data.protocol?)
 }
 
-/// The certificates that TLS has verified, the peer's own first.
-pub(crate) fn chain(quinn: &quinn::Connection) -> Vec<CertificateDer<'static>> {
-    let chain = quinn.peer_identity();
-    let chain = chain.and_then(|any| any.downcast::<Vec<CertificateDer<'static>>>().ok());
-    chain.map(|chain| *chain).unwrap_or_default()
-}
-
 /// What the peer's own certificate says.
 pub(crate) fn certified(quinn: &quinn::Connection) -> Result<Certified, CertifiedError> {
-    certified::read(chain(quinn).first().ok_or(CertifiedError::Missing)?)
+    certified::read(certified::chain(quinn).first().ok_or(CertifiedError::Missing)?)
 }
 
 /// Puts a failed handshake into words.

@@ -18,7 +18,6 @@ use rustls::server::danger::ClientCertVerifier;
 use crate::alpn::Alpn;
 use crate::close::CloseCode;
 use crate::connection::{Connection, Handle};
-use crate::handshake;
 
 /// Connections for which there is room before ended ones are looked for.
 const ROOM_FIRST: usize = 64;
@@ -124,7 +123,7 @@ fn refusal(
     verifier: &dyn ClientCertVerifier,
     now: WallTime,
 ) -> Option<String> {
-    let chain = handshake::chain(&connection.handle.link.quinn);
+    let chain = connection.peer_chain();
     let (leaf, intermediates) = chain.split_first()?;
     let now = UnixTime::since_unix_epoch(Duration::from_micros(now.as_micros()));
     let verified = verifier.verify_client_cert(leaf, intermediates, now);

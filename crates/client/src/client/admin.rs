@@ -9,7 +9,7 @@ use std::time::Duration;
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::Keyspace as KeyspaceDefinition;
 use atoll_protocol::token::Grouping;
-use atoll_protocol::topology::{Edit as TopologyEdit, KeyspaceEdit, Topology};
+use atoll_protocol::topology::{Edit as TopologyEdit, KeyspaceEdit, PasswordHash, Topology};
 use atoll_protocol::wire::{
     ActivityReport, ClusterView, ConditionsReport, Explanation, FaultCommand, HintsCommand,
     HintsReport, Invalid, KeyspaceReport, KeyspaceRequest, ListenersReport, NodeReport,
@@ -380,6 +380,22 @@ impl Client {
         let answer = self.dispatcher.run(&Job { aim: Aim::Node(name), ..job }).await?;
         match answer.reply {
             Reply::Faults(lines) => Ok(lines),
+            _ => Err(answer.unexpected()),
+        }
+    }
+
+    /// Makes `node` accept the token with this hash for one login to its web console; returns how long it is valid. Not a stable
+    /// interface.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Denied`](crate::ErrorKind::Denied) without an admin certificate.
+    #[doc(hidden)]
+    pub async fn console_link(&self, node: &Name, token: PasswordHash) -> Result<Duration, Error> {
+        self.check_node(node).await?;
+        let job = self.control(Request::ConsoleLink(token), Operation::Write);
+        let answer = self.dispatcher.run(&Job { aim: Aim::Node(node.clone()), ..job }).await?;
+        match answer.reply {
+            Reply::ConsoleLink(lifetime) => Ok(lifetime),
             _ => Err(answer.unexpected()),
         }
     }

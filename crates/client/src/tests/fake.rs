@@ -227,6 +227,7 @@ impl Shared {
             }
             Request::Change(_)
             | Request::Passwords
+            | Request::ConsoleLink(_)
             | Request::Catalog { .. }
             | Request::Serial(_)
             | Request::Redis(_)

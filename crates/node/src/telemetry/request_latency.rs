@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use atoll_protocol::quorum::Level;
-use atoll_protocol::wire::Failure;
+use atoll_protocol::wire::{Failure, RequestCounts};
 
 use crate::telemetry::{DurationHistogram, Durations, Sample, Value};
 
@@ -97,6 +97,18 @@ impl RequestDurations {
             }
         }
         totals
+    }
+
+    /// The counts of gets and of puts, over all levels.
+    pub(crate) fn reads_and_writes(&self) -> [RequestCounts; 2] {
+        [&self.gets, &self.puts].map(|of_levels| {
+            let (mut totals, mut failed) = (RequestTotals::default(), 0);
+            for [ok, failures @ ..] in of_levels {
+                totals.add(&ok.durations().buckets);
+                failed += failures.iter().map(|of| of.durations().count()).sum::<u64>();
+            }
+            RequestCounts { by_latency: totals.took, failed }
+        })
     }
 
     /// Those that have counted something.

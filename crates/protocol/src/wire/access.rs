@@ -100,6 +100,7 @@ impl Request {
             Self::Hints(HintsCommand::Replay) => Rule::Admin("replaying hints"),
             Self::Hints(HintsCommand::Drop { .. }) => Rule::Admin("dropping hints"),
             Self::Passwords => Rule::Admin("listing passwords"),
+            Self::ConsoleLink(_) => Rule::Admin("creating a console link"),
             Self::Change(change) => rule_of(change),
         };
         Access { rule, class: Class::Control }

@@ -20,7 +20,7 @@ use crate::quorum::Level;
 use crate::record::ValueType;
 use crate::time::WallTime;
 use crate::token::Grouping;
-use crate::topology::{Edit, KeyspaceEdit, PasswordReport, Right, Topology};
+use crate::topology::{Edit, KeyspaceEdit, PasswordHash, PasswordReport, Right, Topology};
 use crate::trace::TraceContext;
 use crate::version::{Dot, Timestamp};
 
@@ -139,6 +139,9 @@ pub enum Request {
     Contexts(BatchRequest<Bytes>),
     /// Puts, whose values are the payload. Needs [`Feature::Bulk`](super::Feature::Bulk).
     Puts(BatchRequest<BatchedPut>),
+    /// Accept the token with this hash for one login to the asked node's web console. Needs an admin certificate, and
+    /// [`Feature::Console`](super::Feature::Console).
+    ConsoleLink(PasswordHash),
 }
 
 /// Read a key.
@@ -309,6 +312,8 @@ pub enum Reply {
     Contexts(Vec<Result<Bytes, Failure>>),
     /// The results of [`Request::Puts`], in order.
     Puts(Vec<Result<Acknowledged, Failure>>),
+    /// The answer to [`Request::ConsoleLink`]: how long the token is valid.
+    ConsoleLink(Duration),
 }
 
 /// What an operator's command has done.

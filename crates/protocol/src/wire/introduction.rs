@@ -43,6 +43,8 @@ pub enum Feature {
     Redis = 13,
     /// Bulk transfers between nodes, and batches of clients.
     Bulk = 14,
+    /// Node summaries and login links for the web console.
+    Console = 15,
 }
 
 /// A set of [features](Feature).
@@ -83,7 +85,8 @@ impl Features {
         .with(Feature::Passwords)
         .with(Feature::Serial)
         .with(Feature::Redis)
-        .with(Feature::Bulk);
+        .with(Feature::Bulk)
+        .with(Feature::Console);
 
     /// These, and `feature`.
     #[must_use]
@@ -109,12 +112,12 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0x7fff));
+        assert_eq!(Features::OWN, Features(0xffff));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");
         // A later version knows more.
-        assert_eq!(Features(0xffff).common(Features::OWN), Features::OWN);
-        assert_eq!(Features(0x8000).common(Features::OWN), Features::NONE);
+        assert_eq!(Features(0x1_ffff).common(Features::OWN), Features::OWN);
+        assert_eq!(Features(0x1_0000).common(Features::OWN), Features::NONE);
     }
 }

@@ -38,6 +38,7 @@ mod scan;
 mod serial;
 mod status;
 mod storage;
+mod summary;
 
 #[cfg(test)]
 mod tests;
@@ -99,6 +100,7 @@ pub use storage::{
     CacheUsageStatus, FilesStatus, LEVELS_MAX, REASON_BYTES_MAX, ScrubStatus, StorageReport,
     StorageStatus, SyncKind, SyncSpans, SyncStatus, WorkStatus, cut_reason,
 };
+pub use summary::{DcLinks, NodeSummary, RequestCounts};
 
 /// The family of a message; the `kind` byte of its frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 use super::{
     Acknowledged, Activity, Condition, Failure, Features, HandoffReply, HandoffRequest,
     HintsCommand, HintsStatus, Introduction, Kind, ListenerStatus, Message, MoveReply, MoveRequest,
-    NodeStatus, PurgeReply, PurgeRequest, PutRequest, RangeReply, RangeRequest, RepairCommand,
-    RepairReply, RepairRequest, RepairStatus, ScaleReply, ScaleRequest, SerialReply, SerialRequest,
-    StorageStatus, TombstonesStatus,
+    NodeStatus, NodeSummary, PurgeReply, PurgeRequest, PutRequest, RangeReply, RangeRequest,
+    RepairCommand, RepairReply, RepairRequest, RepairStatus, ScaleReply, ScaleRequest, SerialReply,
+    SerialRequest, StorageStatus, TombstonesStatus,
 };
 use crate::ballot::{BallotReply, BallotRequest};
 use crate::directory::Verdict;
@@ -147,6 +147,8 @@ pub enum PeerRequest {
     /// Cache the Lua script in the payload under this SHA-1, or with `None` empty the cache. Only for nodes with
     /// [`Feature::Redis`](super::Feature::Redis).
     Script(Option<[u8; 20]>),
+    /// The summary of the asked node. Only for nodes with [`Feature::Console`](super::Feature::Console).
+    Summary,
 }
 
 /// What a node answers another.
@@ -224,6 +226,8 @@ pub enum PeerReply {
     Features(Vec<(NodeIndex, Features)>),
     /// The answer to [`PeerRequest::Propose`]. The payload is a record if the change returns the cell.
     Decided(SerialReply),
+    /// The answer to [`PeerRequest::Summary`].
+    Summary(Box<NodeSummary>),
 }
 
 /// The record that the sender of a read knows.

@@ -44,6 +44,7 @@ use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_quic::PathStatistics;
 use bytes::Bytes;
+use rustls_pki_types::CertificateDer;
 
 use crate::runtime::env::BoxFuture;
 
@@ -75,6 +76,10 @@ pub trait Transport: Send + Sync + 'static {
 pub trait Link: Send + Sync + 'static {
     /// Who is at the other end, by certificate.
     fn identity(&self) -> &Identity;
+    /// The certificate chain of the other end, leaf first; empty without TLS.
+    fn peer_chain(&self) -> Vec<CertificateDer<'static>> {
+        Vec::new()
+    }
     /// Which protocol the link speaks.
     fn protocol(&self) -> Protocol;
     /// Address of the other end, for logs.

@@ -12,6 +12,7 @@ use atoll_quic::{
     AcceptError, Alpn, CloseCode, Connection, Endpoint, ExpectedPeer, PathStatistics, SendError,
 };
 use bytes::Bytes;
+use rustls_pki_types::CertificateDer;
 
 use super::names::Names;
 use super::{
@@ -103,6 +104,10 @@ impl Transport for QuicTransport {
 impl Link for QuicLink {
     fn identity(&self) -> &Identity {
         self.connection.identity()
+    }
+
+    fn peer_chain(&self) -> Vec<CertificateDer<'static>> {
+        self.connection.peer_chain()
     }
 
     fn protocol(&self) -> Protocol {

@@ -67,6 +67,11 @@ type Patterns = BTreeMap<Vec<(u8, u8)>, u32>;
 impl Service {
     /// The cluster as this node sees it.
     pub fn overview(&self) -> Overview {
+        self.overview_with_cuts(&|_, _| false)
+    }
+
+    /// The same, if `is_cut` says which datacenter cannot reach which other one.
+    pub(crate) fn overview_with_cuts(&self, is_cut: &dyn Fn(&Name, &Name) -> bool) -> Overview {
         let deps = &self.parts.deps;
         let view = deps.cluster.view();
         let nodes = view.topology.node_indices().filter_map(|index| {
@@ -83,14 +88,14 @@ impl Service {
             cluster: view.topology.cluster().clone(),
             node: self.parts.facts.node.clone(),
             obstacles: self.obstacles(),
-            availability: self.availability(),
+            availability: self.availability(is_cut),
             nodes: nodes.collect(),
             conditions: deps.conditions.list(),
         }
     }
 
     /// What clients in each datacenter can do now, level by level.
-    fn availability(&self) -> Vec<Availability> {
+    fn availability(&self, is_cut: &dyn Fn(&Name, &Name) -> bool) -> Vec<Availability> {
         let view = self.parts.deps.cluster.view();
         let mut groups = Vec::new();
         for (_, keyspace) in view.representatives().filter(|(group, _)| {
@@ -109,6 +114,18 @@ impl Service {
             }
             groups.push(patterns);
         }
+        let dcs = view.topology.dcs();
+        let seen_from = &|local: &Name, patterns: &Patterns| {
+            let mut seen = Patterns::new();
+            for (pattern, count) in patterns {
+                let reachable = pattern
+                    .iter()
+                    .zip(dcs)
+                    .map(|(&(all, up), dc)| (all, if is_cut(local, &dc.name) { 0 } else { up }));
+                *seen.entry(reachable.collect()).or_default() += count;
+            }
+            seen
+        };
         let of_level = |level| {
             let dcs = view.topology.dc_indices().zip(view.topology.dcs());
             let (dcs, groups) =
@@ -118,7 +135,7 @@ impl Service {
                 dc: dc.name.clone(),
                 share: groups
                     .iter()
-                    .filter_map(|patterns| share(patterns, level, index))
+                    .filter_map(|patterns| share(&seen_from(&dc.name, patterns), level, index))
                     .min_by(f64::total_cmp),
             })
         };

@@ -5,7 +5,7 @@
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::topology::{Right, Topology};
-use atoll_protocol::wire::{ConditionsReport, Failure, Invalid, Request, Rule};
+use atoll_protocol::wire::{Condition, Failure, Invalid, Request, Rule};
 
 use crate::cluster::state::View;
 use crate::telemetry::conditions::ConditionKind;
@@ -86,15 +86,15 @@ fn unknown(name: &Name) -> Failure {
 }
 
 /// Takes the names of keyspaces out of conditions, for a client that may not know of all keyspaces.
-pub(super) fn without_names(reports: &mut [ConditionsReport]) {
-    for conditions in reports.iter_mut().filter_map(|report| report.told.as_mut().ok()) {
-        conditions.retain(|condition| condition.code != ConditionKind::KeyspaceDefinedTwice.code());
-        for lost in conditions
-            .iter_mut()
-            .filter(|condition| condition.code == ConditionKind::DataLost.code())
-        {
-            "data is lost; `atoll status` with an admin certificate names the keyspaces"
-                .clone_into(&mut lost.detail);
+pub(super) fn without_names(conditions: &mut Vec<Condition>) {
+    conditions.retain(|condition| condition.code != ConditionKind::KeyspaceDefinedTwice.code());
+    for (kind, problem) in [
+        (ConditionKind::DataLost, "data is lost"),
+        (ConditionKind::KeyspaceIdShared, "two keyspaces share their data"),
+    ] {
+        for condition in conditions.iter_mut().filter(|condition| condition.code == kind.code()) {
+            condition.detail =
+                format!("{problem}; `atoll status` with an admin certificate names the keyspaces");
         }
     }
 }

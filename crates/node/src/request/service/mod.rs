@@ -27,6 +27,7 @@ mod reply;
 mod values;
 mod keyspace_sync;
 mod reports;
+mod console_links;
 mod grants;
 mod admit;
 mod check;
@@ -38,7 +39,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Identity;
-use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::ids::{Epoch, Name, NodeIndex};
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::Condition;
 use bytes::Bytes;
 
 use crate::cluster::membership::Input;
@@ -47,6 +50,7 @@ use crate::telemetry::protocols::Protocols;
 
 use admin::AdminService;
 use client::ClientService;
+use console_links::ConsoleLinks;
 use keyspace_sync::KeyspaceSync;
 use peer::PeerService;
 use put::PutRouter;
@@ -56,7 +60,7 @@ use reports::Reports;
 pub use availability::{Availability, NodeOverview, Overview};
 pub use client::{OpenDatabase, RedisService};
 pub use parts::{ProcessFacts, ServiceParts};
-pub use reports::metric_definitions;
+pub use reports::{SummaryAnswer, metric_definitions};
 
 /// The service of one node: it dispatches frames, and reports health and metrics. Cheap to clone.
 #[derive(Clone)]
@@ -65,6 +69,7 @@ pub struct Service {
     reports: Arc<Reports>,
     clients: Arc<ClientService>,
     peers: Arc<PeerService>,
+    pub(crate) console_links: Arc<ConsoleLinks>,
 }
 
 impl Service {
@@ -79,19 +84,31 @@ impl Service {
         let keyspaces = Arc::new(KeyspaceSync::new(parts.clone()));
         let puts = Arc::new(PutRouter { parts: parts.clone() });
         let replies = Arc::new(ReplyContext { parts: parts.clone(), keyspaces: keyspaces.clone() });
+        let console_links = Arc::<ConsoleLinks>::default();
         let admin = Arc::new(AdminService {
+            console_links: console_links.clone(),
             parts: parts.clone(),
             reports: reports.clone(),
             keyspaces: keyspaces.clone(),
         });
         let clients = Arc::new(ClientService::new(parts.clone(), admin, puts.clone(), replies));
         let peers = Arc::new(PeerService::new(parts.clone(), reports.clone(), keyspaces, puts));
-        Self { parts, reports, clients, peers }
+        Self { parts, reports, clients, peers, console_links }
     }
 
     /// The entry for the Redis and memcached gateways.
     pub fn redis(&self) -> RedisService {
         RedisService(self.clients.clone())
+    }
+
+    pub(crate) async fn summaries(&self, deadline: MonoTime) -> Vec<(Name, SummaryAnswer)> {
+        self.reports.summaries(deadline).await
+    }
+
+    pub(crate) fn redact_conditions(&self, caller: &Identity, conditions: &mut Vec<Condition>) {
+        if grants::hides_keyspaces(&self.parts.deps.cluster.view().topology, caller) {
+            grants::without_names(conditions);
+        }
     }
 
     /// Its traffic by protocol.

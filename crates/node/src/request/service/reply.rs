@@ -22,7 +22,7 @@ use bytes::Bytes;
 use super::ServiceParts;
 use super::keyspace_sync::KeyspaceSync;
 use super::values::{ValueForm, visible_cells};
-use crate::cluster::net::{RequestPermit, SendFailure};
+use crate::cluster::net::{Link, RequestPermit, SendFailure};
 use crate::request::coordinator::{Answer, GetAnswer, overloaded};
 use crate::store::replica::StoredKey;
 use crate::telemetry::request_latency::RequestKind;
@@ -52,7 +52,11 @@ impl ReplyTo {
 
     /// Who asked.
     pub(super) fn client(&self) -> &Identity {
-        self.permit.as_ref().expect("sending the answer consumes it").link().identity()
+        self.link().identity()
+    }
+
+    pub(super) fn link(&self) -> &Arc<dyn Link> {
+        self.permit.as_ref().expect("sending the answer consumes it").link()
     }
 
     pub(super) fn send(mut self, reply: &Reply, payload: Bytes) {

@@ -8,7 +8,7 @@
 //! key = "certs/gateway.key"
 //! ```
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -51,6 +51,8 @@ pub struct GatewayConfig {
     pub connections_max: usize,
     /// How long an HTTP connection may stay without a request.
     pub idle_timeout: Duration,
+    /// Hosts under which the web console may be reached, in addition to loopback and the node's own addresses.
+    pub console_hosts: Vec<String>,
 }
 
 /// What a gateway speaks.
@@ -93,6 +95,8 @@ pub(super) struct RawGateway {
     allow_plaintext: bool,
     connections_max: Option<usize>,
     idle_timeout: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    console_hosts: Vec<String>,
 }
 
 impl GatewayProtocol {
@@ -140,6 +144,7 @@ impl GatewayConfig {
             allow_plaintext: self.allow_plaintext,
             connections_max: Some(self.connections_max),
             idle_timeout: Some(humantime::format_duration(self.idle_timeout).to_string()),
+            console_hosts: self.console_hosts.clone(),
         })
     }
 }
@@ -170,6 +175,14 @@ impl RawGateway {
                 .map_err(|error| report("idle_timeout", &error.to_string()))
                 .ok()
         });
+        for host in self.console_hosts.iter().filter(|host| !is_host(host)) {
+            report(
+                "console_hosts",
+                &format!(
+                    "`{host}` is not a host name or IP address; write it without scheme, port or wildcard"
+                ),
+            );
+        }
         let resolve = |path: &PathBuf| base.join(expand_home(path, std::env::home_dir));
         let files = self.certificate.as_ref().map(resolve).zip(self.key.as_ref().map(resolve));
         let config = GatewayConfig {
@@ -185,6 +198,7 @@ impl RawGateway {
             allow_plaintext: self.allow_plaintext,
             connections_max: self.connections_max.unwrap_or(CONNECTIONS_DEFAULT),
             idle_timeout: idle_timeout.unwrap_or(IDLE_TIMEOUT_DEFAULT),
+            console_hosts: self.console_hosts.clone(),
         };
         let needs_consent =
             self.certificate.is_none() && self.key.is_none() && !self.allow_plaintext;
@@ -204,6 +218,11 @@ impl RawGateway {
     }
 }
 
+fn is_host(text: &str) -> bool {
+    let is_name = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+    (is_name && !text.is_empty()) || text.parse::<IpAddr>().is_ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -220,6 +239,8 @@ mod tests {
             ("http = ':1'\ncertificate = 'c'", Some("gateway.key")),
             ("redis = ':1'", Some("gateway.redis")),
             ("redis = ':1'\nmemcached = ':2'\nplaintext = ['redis']", Some("gateway.memcached")),
+            ("console_hosts = ['db.example', 'fd00::1']", None),
+            ("console_hosts = ['db.example:443']", Some("gateway.console_hosts")),
             ("idle_timeout = '0s'", Some("gateway.idle_timeout")),
         ] {
             let mut problems = Vec::new();

@@ -3,17 +3,19 @@
 use std::sync::Arc;
 
 use atoll_protocol::directory::ServingState;
-use atoll_protocol::ids::{Epoch, Name};
+use atoll_protocol::identity::{Identity, Role};
+use atoll_protocol::ids::{Epoch, Name, NodeIndex};
 use atoll_protocol::redis::ScriptEngine;
-use atoll_protocol::time::WallTime;
-use atoll_protocol::topology::PasswordHash;
-use atoll_protocol::wire::ListenerStatus;
+use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::topology::{PasswordHash, Topology};
+use atoll_protocol::wire::{Condition, ListenerStatus};
 use atoll_quic::PeerVerifier;
+use rustls_pki_types::CertificateDer;
 
 use super::{LocalConnector, Node};
 use crate::control::pki::reload::Certificates;
 use crate::deps::Deps;
-use crate::request::service::{RedisService, Service};
+use crate::request::service::{Overview, RedisService, Service, SummaryAnswer};
 use crate::runtime::env::Env;
 use crate::telemetry::conditions::ConditionKind;
 use crate::telemetry::protocols::GatewayMeter;
@@ -71,6 +73,35 @@ impl GatewayHost {
     /// The name of the cluster.
     pub fn cluster(&self) -> Name {
         self.deps.cluster.view().topology.cluster().clone()
+    }
+
+    /// The current topology, and this node's index in it. It includes grants and passwords, which callers must not see.
+    pub fn topology(&self) -> (Arc<Topology>, NodeIndex) {
+        (self.deps.cluster.view().topology.clone(), self.deps.cluster.own())
+    }
+
+    /// The cluster as this node sees it, if `is_cut` says which datacenter cannot reach which other one.
+    pub fn overview(&self, is_cut: &dyn Fn(&Name, &Name) -> bool) -> Overview {
+        self.service.overview_with_cuts(is_cut)
+    }
+
+    /// Asks every node for its summary. [Redact](Self::redact_conditions) the conditions before a caller sees them.
+    pub async fn summaries(&self, deadline: MonoTime) -> Vec<(Name, SummaryAnswer)> {
+        self.service.summaries(deadline).await
+    }
+
+    /// Removes keyspace names from `conditions`, unless `caller` may see all keyspaces.
+    pub fn redact_conditions(&self, caller: &Role, conditions: &mut Vec<Condition>) {
+        let caller = Identity { cluster: self.cluster(), role: caller.clone() };
+        self.service.redact_conditions(&caller, conditions);
+    }
+
+    /// Uses up the console link with this token; returns the certificate chain of the admin who created it.
+    pub fn redeem_console_link(
+        &self,
+        token: &PasswordHash,
+    ) -> Option<Vec<CertificateDer<'static>>> {
+        self.service.console_links.redeem(token, self.deps.env.mono())
     }
 
     /// The client name of the password with this hash, in the current topology.

@@ -4,6 +4,7 @@ mod activity;
 mod backup;
 mod bulk;
 mod changes;
+mod console;
 mod epochs;
 mod introduction;
 mod keyspaces;
@@ -132,6 +133,7 @@ fn requests() -> Vec<Request> {
     all.extend(serial::requests());
     all.extend(redis::requests());
     all.extend(bulk::requests());
+    all.push(console::REQUEST);
     all
 }
 
@@ -383,6 +385,7 @@ fn replies() -> Vec<Reply> {
     all.push(Reply::Serial(serial::reply()));
     all.extend(redis::replies());
     all.extend(bulk::replies());
+    all.push(console::REPLY);
     all
 }
 
@@ -515,7 +518,7 @@ fn peer_requests() -> Vec<PeerRequest> {
         .chain(scan::peer_requests())
         .chain([keyspaces::peer_request(), PeerRequest::FetchTopology])
         .chain([PeerRequest::Reach(NodeIndex(1)), PeerRequest::Features, serial::peer_request()])
-        .chain([redis::PEER_REQUEST])
+        .chain([redis::PEER_REQUEST, PeerRequest::Summary])
         .collect()
 }
 
@@ -553,7 +556,7 @@ fn peer_replies() -> Vec<PeerReply> {
     all.extend(moves::replies().into_iter().map(PeerReply::Moves));
     all.extend(scaling::replies().into_iter().map(PeerReply::Scale));
     all.extend(changes::peer_replies());
-    all.push(PeerReply::Decided(serial::reply()));
+    all.extend([PeerReply::Decided(serial::reply()), console::peer_reply()]);
     all
 }
 

@@ -12,7 +12,7 @@ use atoll_protocol::ids::Name;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Grouping;
-use atoll_protocol::topology::Topology;
+use atoll_protocol::topology::{PasswordHash, Topology};
 use atoll_protocol::wire::{
     ClusterView, DatabaseReport, Failure, FaultCommand, Features, Invalid, KeyspaceRequest, Reply,
     Request,
@@ -20,6 +20,7 @@ use atoll_protocol::wire::{
 use bytes::Bytes;
 
 use super::ServiceParts;
+use super::console_links::{ConsoleLinks, LINK_LIFETIME};
 use super::grants::{hides_keyspaces, right_to, visible_to, without_names};
 use super::keyspace_sync::KeyspaceSync;
 use super::reply::ReplyTo;
@@ -33,31 +34,25 @@ pub(super) struct AdminService {
     pub(super) parts: Arc<ServiceParts>,
     pub(super) reports: Arc<Reports>,
     pub(super) keyspaces: Arc<KeyspaceSync>,
+    pub(super) console_links: Arc<ConsoleLinks>,
 }
 
 impl AdminService {
     /// Executes a request that has been authorized.
-    pub(super) fn execute(
-        self: &Arc<Self>,
-        request: Request,
-        deadline: MonoTime,
-        reply_to: ReplyTo,
-    ) {
+    pub(super) fn execute(self: &Arc<Self>, request: Request, deadline: MonoTime, to: ReplyTo) {
         match request {
-            Request::Features => reply_to.send(&Reply::Features(Features::OWN), Bytes::new()),
-            Request::Cluster => self.send_cluster(reply_to),
-            Request::Topology => self.edit_topology(Vec::new(), Form::Nodes, deadline, reply_to),
-            Request::ChangeTopology(edits) => {
-                self.edit_topology(edits, Form::Nodes, deadline, reply_to)
-            }
+            Request::Features => to.send(&Reply::Features(Features::OWN), Bytes::new()),
+            Request::Cluster => self.send_cluster(to),
+            Request::Topology => self.edit_topology(Vec::new(), Form::Nodes, deadline, to),
+            Request::ChangeTopology(edits) => self.edit_topology(edits, Form::Nodes, deadline, to),
             Request::EditTopology(edits) => {
-                self.edit_topology(edits, Form::WithoutScaling, deadline, reply_to)
+                self.edit_topology(edits, Form::WithoutScaling, deadline, to)
             }
             Request::EditTopologyWithScaling(edits) => {
-                self.edit_topology(edits, Form::WithScaling, deadline, reply_to)
+                self.edit_topology(edits, Form::WithScaling, deadline, to)
             }
-            Request::Change(change) => self.change(change, Form::Report, deadline, reply_to),
-            Request::ReplaceVoters { lost } => self.replace_voters(lost, deadline, reply_to),
+            Request::Change(change) => self.change(change, Form::Report, deadline, to),
+            Request::ReplaceVoters { lost } => self.replace_voters(lost, deadline, to),
             request @ (Request::Status
             | Request::Repair(_)
             | Request::Hints(_)
@@ -67,32 +62,33 @@ impl AdminService {
             | Request::Listeners
             | Request::Revocations { .. }
             | Request::Scaling
-            | Request::Storage) => self.report(request, deadline, reply_to),
-            Request::Passwords => self.send_passwords(reply_to),
+            | Request::Storage) => self.report(request, deadline, to),
+            Request::Passwords => self.send_passwords(to),
             Request::Catalog { keyspace, level } => {
-                self.send_catalog(keyspace, level, deadline, reply_to)
+                self.send_catalog(keyspace, level, deadline, to)
             }
-            Request::Databases => self.send_databases(reply_to),
-            Request::Keyspaces => self.send_keyspace_reports(reply_to),
+            Request::ConsoleLink(token) => self.add_console_link(token, to),
+            Request::Databases => self.send_databases(to),
+            Request::Keyspaces => self.send_keyspace_reports(to),
             Request::ChangeKeyspace { keyspace, edit } => {
                 let change = Change::Keyspace { keyspace, edits: vec![edit], factors: Vec::new() };
-                self.change(change, Form::Keyspace, deadline, reply_to);
+                self.change(change, Form::Keyspace, deadline, to);
             }
             Request::DropKeyspace { keyspace, keep } => {
                 let change = Change::DropKeyspace { keyspace, keep };
-                self.change(change, Form::Keyspace, deadline, reply_to);
+                self.change(change, Form::Keyspace, deadline, to);
             }
-            Request::Explain { keyspace, key } => self.explain(keyspace, key, deadline, reply_to),
+            Request::Explain { keyspace, key } => self.explain(keyspace, key, deadline, to),
             Request::CreateKeyspace(request) => {
-                self.create(request, Grouping::WholeKey, Kind::Ordinary, deadline, reply_to);
+                self.create(request, Grouping::WholeKey, Kind::Ordinary, deadline, to);
             }
             Request::CreateGroupedKeyspace(request, grouping) => {
-                self.create(request, grouping, Kind::Ordinary, deadline, reply_to);
+                self.create(request, grouping, Kind::Ordinary, deadline, to);
             }
             Request::CreateSerialKeyspace(request, grouping) => {
-                self.create(request, grouping, Kind::Serial, deadline, reply_to);
+                self.create(request, grouping, Kind::Serial, deadline, to);
             }
-            Request::Fault(command) => self.fault(&command, reply_to),
+            Request::Fault(command) => self.fault(&command, to),
             Request::Get(_)
             | Request::TracedGet(..)
             | Request::Touch(..)
@@ -106,6 +102,12 @@ impl AdminService {
             | Request::Typed(_)
             | Request::Scan(_) => unreachable!("the client service executes data requests"),
         }
+    }
+
+    fn add_console_link(&self, token: PasswordHash, reply_to: ReplyTo) {
+        tracing::info!(client = %reply_to.client(), "console link created");
+        self.console_links.add(token, reply_to.link().peer_chain(), self.parts.deps.env.mono());
+        reply_to.send(&Reply::ConsoleLink(LINK_LIFETIME), Bytes::new());
     }
 
     fn send_passwords(&self, reply_to: ReplyTo) {
@@ -170,7 +172,7 @@ impl AdminService {
         let ask = async move {
             let mut reply = service.reports.gather(request, deadline).await;
             if hides_names && let Reply::Conditions(reports) = &mut reply {
-                without_names(reports);
+                reports.iter_mut().flat_map(|report| &mut report.told).for_each(without_names);
             }
             reply
         };

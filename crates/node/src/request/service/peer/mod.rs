@@ -238,9 +238,7 @@ impl PeerService {
             }
             PeerRequest::Repairs(command) => PeerReply::Repairs(self.parts.repair.command(command)),
             PeerRequest::Handoff(request) => self.answer_on_hints(from, request, payload).await,
-            PeerRequest::Hints(command) => {
-                PeerReply::Hints(self.parts.handoff.command(command).await)
-            }
+            PeerRequest::Hints(hints) => PeerReply::Hints(self.parts.handoff.command(hints).await),
             PeerRequest::Purge(request) => {
                 PeerReply::Purge(self.parts.purge.answer(request, planned).await)
             }
@@ -260,6 +258,7 @@ impl PeerService {
             PeerRequest::Activity => PeerReply::Activity(self.reports.own_activity()),
             PeerRequest::Tombstones => PeerReply::Tombstones(self.parts.purge.status()),
             PeerRequest::Status => PeerReply::Status(self.reports.own_status()),
+            PeerRequest::Summary => PeerReply::Summary(self.reports.own_summary()),
             PeerRequest::Storage => PeerReply::Storage(self.reports.own_storage().await),
             PeerRequest::Keyspaces(theirs) => {
                 PeerReply::Keyspaces(self.keyspaces.merge_keyspaces(theirs).await)

@@ -30,6 +30,10 @@ impl Reports {
             // That of who asks may be one that ends soon.
             certificates.warn();
         }
+        self.current_conditions()
+    }
+
+    pub(super) fn current_conditions(&self) -> Vec<Condition> {
         self.parts.changes.report_losses();
         self.report_collisions();
         self.parts.deps.conditions.list()

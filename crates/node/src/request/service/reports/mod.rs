@@ -10,6 +10,7 @@ mod revocations;
 mod scaling;
 mod status;
 mod storage;
+mod summary;
 mod tombstones;
 
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use super::ServiceParts;
 use crate::telemetry::protocols::Protocols;
 
 pub use metrics::metric_definitions;
+pub use summary::SummaryAnswer;
 
 /// Reports on this node, and gathers those of others.
 pub(super) struct Reports {
