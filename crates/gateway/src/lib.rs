@@ -22,6 +22,7 @@ mod http;
 mod redis;
 mod memcached;
 mod pipeline;
+pub mod console;
 mod login;
 mod throttle;
 mod tls;

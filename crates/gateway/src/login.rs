@@ -56,6 +56,11 @@ impl Caller {
     pub(crate) fn new(address: IpAddr, chain: Vec<CertificateDer<'static>>) -> Self {
         Self { address, chain, checked: Mutex::default() }
     }
+
+    /// A caller at the same address who has presented `chain` on another connection.
+    pub(crate) fn with_chain(&self, chain: Vec<CertificateDer<'static>>) -> Self {
+        Self::new(self.address, chain)
+    }
 }
 
 impl Logins {

@@ -19,6 +19,7 @@ use rustix::process::{Resource, getrlimit};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use crate::connections::{Connections, Slot};
+use crate::console::WebConsole;
 use crate::http::HttpServer;
 use crate::memcached::Memcached;
 use crate::pipeline::{self, Backend};
@@ -58,6 +59,7 @@ pub struct BoundGateway {
     config: GatewayConfig,
     sockets: Vec<(GatewayProtocol, SocketAddr, TcpSocket)>,
     certificate: Option<ServerCertificate>,
+    console: WebConsole,
 }
 
 /// A running gateway.
@@ -99,7 +101,14 @@ impl BoundGateway {
             config: config.clone(),
             sockets,
             certificate: certificate.map_err(GatewayError::Certificate)?,
+            console: WebConsole::default(),
         }))
+    }
+
+    /// Serves `console` on the HTTP gateway, if that is on.
+    #[must_use]
+    pub fn with_console(self, console: WebConsole) -> Self {
+        Self { console, ..self }
     }
 
     /// Starts to serve the node behind `host`.
@@ -107,7 +116,7 @@ impl BoundGateway {
     /// # Errors
     /// [`GatewayError::Listen`] if another process has taken the port in the meantime.
     pub fn serve(self, host: GatewayHost) -> Result<Gateway, GatewayError> {
-        let Self { config, sockets, certificate } = self;
+        let Self { config, sockets, certificate, console } = self;
         let tasks = Tasks::new(host.env().clone());
         let tls = certificate.map(|certificate| {
             let tls = Arc::new(Tls::new(host.clone(), &certificate));
@@ -138,7 +147,8 @@ impl BoundGateway {
                 if protocol == GatewayProtocol::Http { config.idle_timeout } else { Duration::MAX };
             let connections =
                 Connections::new(host.env().clone(), meter.clone(), limit, idle_timeout);
-            let serve = server_for(protocol, &config, host.clone(), meter, tls, tasks.clone());
+            let serve =
+                server_for(protocol, &config, &console, host.clone(), meter, tls, tasks.clone());
             tasks.spawn_until_stopped(
                 "gateway-accept",
                 accept(listener, connections, serve, tasks.clone()),
@@ -159,6 +169,7 @@ impl Gateway {
 fn server_for(
     protocol: GatewayProtocol,
     config: &GatewayConfig,
+    console: &WebConsole,
     host: GatewayHost,
     meter: Arc<GatewayMeter>,
     tls: Option<Arc<Tls>>,
@@ -167,7 +178,7 @@ fn server_for(
     let config = Arc::new(config.clone());
     match protocol {
         GatewayProtocol::Http => {
-            let server = Arc::new(HttpServer::new(host, meter, tls, tasks));
+            let server = Arc::new(HttpServer::new(&config, console, host, meter, tls, tasks));
             Box::new(move |tcp, remote, slot| Box::pin(server.clone().serve(tcp, remote, slot)))
         }
         GatewayProtocol::Redis => {

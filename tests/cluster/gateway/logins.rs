@@ -14,7 +14,7 @@ async fn every_endpoint_needs_a_password_and_obeys_its_grants() {
         let path = path.replace("{keyspace}", "default").replace("{key}", "k");
         for method in methods.as_object().unwrap().keys() {
             anonymous
-                .send(&format!("{} {path}", method.to_uppercase()), "")
+                .send(&format!("{} {path}\nHost: localhost", method.to_uppercase()), "")
                 .await
                 .refused(401, "unauthenticated");
         }

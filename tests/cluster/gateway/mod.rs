@@ -14,25 +14,25 @@ const KEYS: &str = "/v1/keyspaces/default/keys";
 
 /// One gateway, and the password to send.
 #[derive(Clone)]
-struct Gateway {
-    address: String,
-    password: Option<String>,
+pub(crate) struct Gateway {
+    pub(crate) address: String,
+    pub(crate) password: Option<String>,
 }
 
 #[derive(Debug)]
-struct Response {
-    status: u16,
+pub(crate) struct Response {
+    pub(crate) status: u16,
     head: String,
-    body: Vec<u8>,
+    pub(crate) body: Vec<u8>,
 }
 
-async fn atoll(cli: &Cli, line: &str) -> Outcome {
+pub(crate) async fn atoll(cli: &Cli, line: &str) -> Outcome {
     cli.ok(&Vec::from_iter(line.split(' '))).await
 }
 
 impl Gateway {
     /// Restarts the first node with a gateway that has these `settings`, and creates a password for `app`.
-    async fn enable(cluster: &mut Cluster, settings: &str) -> Self {
+    pub(crate) async fn enable(cluster: &mut Cluster, settings: &str) -> Self {
         let config = std::fs::read_to_string(cluster.config("eu-0")).unwrap();
         cluster
             .write("eu-0.toml", format!("{config}\n[gateway]\nhttp = '127.0.0.1:0'\n{settings}"));
@@ -55,7 +55,7 @@ impl Gateway {
         self.with_password(Some(created.text().trim()))
     }
 
-    fn with_password(&self, password: Option<&str>) -> Self {
+    pub(crate) fn with_password(&self, password: Option<&str>) -> Self {
         Self { password: password.map(str::to_owned), ..self.clone() }
     }
 
@@ -66,17 +66,20 @@ impl Gateway {
     /// The head of a request. `lines` has the method and path, and then any headers.
     fn head(&self, lines: &str) -> String {
         let mut lines = Vec::from_iter(lines.lines().map(str::to_owned));
-        if lines[0].matches('/').count() > 3 {
+        if lines[0].contains(" /v1/keyspaces/") && lines[0].matches('/').count() > 3 {
             lines.push("Atoll-Timeout: 30s".to_owned());
         }
-        lines[0] += " HTTP/1.1\r\nHost: atoll";
+        lines[0] += " HTTP/1.1";
+        if !lines.iter().any(|line| line.starts_with("Host:")) {
+            lines.push("Host: atoll".to_owned());
+        }
         lines.extend(
             self.password.iter().map(|password| format!("Authorization: Bearer {password}")),
         );
         lines.join("\r\n") + "\r\n\r\n"
     }
 
-    async fn send(&self, lines: &str, body: impl AsRef<[u8]>) -> Response {
+    pub(crate) async fn send(&self, lines: &str, body: impl AsRef<[u8]>) -> Response {
         self.send_on(&mut self.connect().await, lines, body.as_ref()).await
     }
 
@@ -120,23 +123,23 @@ impl Response {
     }
 
     /// Empty if there is none.
-    fn header(&self, name: &str) -> &str {
+    pub(crate) fn header(&self, name: &str) -> &str {
         self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": ")).unwrap_or("")
     }
 
-    fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap()
     }
 
     #[track_caller]
-    fn is(self, status: u16) -> Self {
+    pub(crate) fn is(self, status: u16) -> Self {
         assert_eq!(self.status, status, "{}{}", self.head, String::from_utf8_lossy(&self.body));
         self
     }
 
     /// Asserts a problem of this `code` that has written nothing.
     #[track_caller]
-    fn refused(self, status: u16, code: &str) -> Self {
+    pub(crate) fn refused(self, status: u16, code: &str) -> Self {
         let response = self.is(status);
         assert_eq!(response.header("content-type"), "application/problem+json");
         assert_eq!(response.json()["code"], code);

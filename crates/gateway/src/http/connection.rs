@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_node::runtime::tasks::Tasks;
+use atoll_node::server::config::GatewayConfig;
 use atoll_node::server::node::GatewayHost;
 use atoll_node::telemetry::protocols::GatewayMeter;
 use axum::Router;
@@ -20,9 +21,11 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tower_service::Service;
 
+use super::api::{Api, Peer};
 use super::corked::Corked;
-use super::router::{Peer, router};
+use super::router::router;
 use crate::connections::Slot;
+use crate::console::WebConsole;
 use crate::login::Caller;
 use crate::tls::{Stream, Tls};
 
@@ -59,12 +62,14 @@ enum Version {
 
 impl HttpServer {
     pub(crate) fn new(
+        config: &GatewayConfig,
+        console: &WebConsole,
         host: GatewayHost,
         meter: Arc<GatewayMeter>,
         tls: Option<Arc<Tls>>,
         tasks: Tasks,
     ) -> Self {
-        Self { router: router(host, meter), tls, tasks }
+        Self { router: router(Api::new(config, host, meter), console, &tasks), tls, tasks }
     }
 
     /// Serves a connection until it ends, times out or is evicted.

@@ -5,7 +5,7 @@ use hyper::Method;
 
 use super::params::Param::{
     self, By, Context, Cursor, From, Key, KeysOnly, Level, Limit, Max, Min, Prefix, Session,
-    Sloppy, Timeout, To, Ttl,
+    SiblingsOnly, Sloppy, Timeout, To, Ttl,
 };
 
 /// The body of a batch: two values of the largest size in base64, or a thousand of 4 KiB.
@@ -109,7 +109,9 @@ impl Operation {
             Self::Touch => &[Key, Level, Timeout, Session, Ttl],
             Self::Add => &[Key, Level, Timeout, Session, Ttl, By, Min, Max],
             Self::Batch => &[Level, Timeout, Session, Sloppy],
-            Self::Scan => &[Level, Timeout, Prefix, From, To, Limit, Cursor, KeysOnly],
+            Self::Scan => {
+                &[Level, Timeout, Prefix, From, To, Limit, Cursor, KeysOnly, SiblingsOnly]
+            }
             Self::Keyspaces | Self::Keyspace | Self::Status => &[],
         }
     }

@@ -3,43 +3,55 @@
 use std::collections::BTreeMap;
 
 use atoll_protocol::limits::NAME_BYTES_MAX;
+use hyper::Method;
 use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
 use serde_json::{Value, json};
 
 use super::batch::{Batch, BatchResults};
 use super::cluster::{Keyspace, Keyspaces, Status};
+use super::console::{ConsoleSession, SESSION_PATH};
 use super::endpoints::{ENDPOINTS, Endpoint, Operation};
 use super::params::{HEADER_PREFIX, Param};
 use super::problem::{Code, Problem};
 use super::reply::{BINARY, CONTEXT, EXPIRES_AT, JSON, PROBLEM, SESSION, SIBLINGS};
 use super::scan::Page;
+use crate::console::{Input, Route};
 
-pub(super) fn document() -> Value {
+/// One operation of the document.
+struct Described {
+    method: Method,
+    path: &'static str,
+    id: String,
+    summary: String,
+    parameters: Vec<Value>,
+    body: Option<Value>,
+    success: (u16, Value),
+}
+
+pub(super) fn document(routes: &[Route]) -> Value {
     let settings = SchemaSettings::draft2020_12()
         .with(|settings| settings.definitions_path = "/components/schemas".into());
     let mut schemas = settings.into_generator();
     let errors = error_responses(&mut schemas);
     let mut paths = BTreeMap::<_, BTreeMap<_, _>>::new();
-    for endpoint in ENDPOINTS {
-        let operation = endpoint.operation;
+    let mut all = Vec::from(ENDPOINTS.map(|endpoint| of_endpoint(endpoint, &mut schemas)));
+    all.extend(of_sessions(&mut schemas));
+    all.extend(routes.iter().map(|route| of_route(route, &mut schemas)));
+    for Described { method, path, id, summary, parameters, body, success } in all {
         let reference =
             |status: &u16| (*status, json!({"$ref": format!("#/components/responses/{status}")}));
-        let responses = errors.keys().map(reference).chain([success(operation, &mut schemas)]);
-        let suffix = if endpoint.params().contains(&Param::Key) { "ByQuery" } else { "" };
+        let responses = errors.keys().map(reference).chain([success]);
         let mut described = BTreeMap::from([
-            ("operationId", json!(format!("{}{suffix}", operation.name()))),
-            ("summary", json!(operation.summary())),
-            ("parameters", json!(parameters(endpoint))),
+            ("operationId", json!(id)),
+            ("summary", json!(summary)),
+            ("parameters", json!(parameters)),
             ("responses", json!(BTreeMap::from_iter(responses))),
         ]);
-        described.extend(request_body(operation, &mut schemas).map(|body| ("requestBody", body)));
-        paths
-            .entry(endpoint.path)
-            .or_default()
-            .insert(operation.method().as_str().to_lowercase(), described);
+        described.extend(body.map(|body| ("requestBody", body)));
+        paths.entry(path).or_default().insert(method.as_str().to_lowercase(), described);
     }
-    let password = json!({"type": "http", "scheme": "bearer", "description": "From `atoll password create NAME`."});
+    let password = json!({"type": "http", "scheme": "bearer", "description": "From `atoll password create NAME`, or the token of a console session."});
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -57,6 +69,79 @@ pub(super) fn document() -> Value {
     })
 }
 
+fn of_endpoint(endpoint: Endpoint, schemas: &mut SchemaGenerator) -> Described {
+    let operation = endpoint.operation;
+    let suffix = if endpoint.params().contains(&Param::Key) { "ByQuery" } else { "" };
+    Described {
+        method: operation.method(),
+        path: endpoint.path,
+        id: format!("{}{suffix}", operation.name()),
+        summary: operation.summary().to_owned(),
+        parameters: parameters(endpoint),
+        success: success(operation, schemas),
+        body: request_body(operation, schemas),
+    }
+}
+
+fn of_sessions(schemas: &mut SchemaGenerator) -> [Described; 3] {
+    let session = json_success(schemas.subschema_for::<ConsoleSession>().into());
+    let closed = (204, json!({"description": "The session has ended."}));
+    [
+        (
+            Method::POST,
+            "login",
+            "Exchange a password or a login link for a console session",
+            session.clone(),
+        ),
+        (Method::GET, "session", "Show the caller's console session", session),
+        (Method::DELETE, "logout", "End the caller's console session", closed),
+    ]
+    .map(|(method, id, summary, success)| Described {
+        method,
+        path: SESSION_PATH,
+        id: format!("console_{id}"),
+        summary: summary.to_owned(),
+        parameters: Vec::new(),
+        body: None,
+        success,
+    })
+}
+
+fn of_route(route: &Route, schemas: &mut SchemaGenerator) -> Described {
+    let (key, body) = match route.input {
+        Input::Nothing => (None, None),
+        Input::Key => (
+            Some(
+                json!({"name": "key", "in": "query", "required": true, "schema": Param::Key.schema()}),
+            ),
+            None,
+        ),
+        Input::Json(schema) => {
+            (None, Some(json!({"required": true, "content": {JSON: {"schema": schema(schemas)}}})))
+        }
+    };
+    Described {
+        method: route.method.clone(),
+        path: route.path,
+        id: route.name.to_owned(),
+        summary: format!(
+            "{}{}",
+            route.summary,
+            if route.needs_admin { ". Needs an admin" } else { "" }
+        ),
+        parameters: keyspace_parameter(route.path).into_iter().chain(key).collect(),
+        body,
+        success: json_success(json!({"type": ["object", "array"]})),
+    }
+}
+
+fn keyspace_parameter(path: &str) -> Option<Value> {
+    let pattern = format!("^[A-Za-z0-9][A-Za-z0-9._-]{{0,{}}}$", NAME_BYTES_MAX - 1);
+    let schema = json!({"type": "string", "pattern": pattern});
+    let parameter = json!({"name": "keyspace", "in": "path", "required": true, "schema": schema, "example": "default"});
+    path.contains("{keyspace}").then_some(parameter)
+}
+
 fn parameters(endpoint: Endpoint) -> Vec<Value> {
     let is_required = |param| {
         param == Param::Key || (param, endpoint.operation) == (Param::Ttl, Operation::Touch)
@@ -70,12 +155,7 @@ fn parameters(endpoint: Endpoint) -> Vec<Value> {
             "schema": param.schema(),
         })
     };
-    let mut all = Vec::new();
-    if endpoint.path.contains("{keyspace}") {
-        let pattern = format!("^[A-Za-z0-9][A-Za-z0-9._-]{{0,{}}}$", NAME_BYTES_MAX - 1);
-        let schema = json!({"type": "string", "pattern": pattern});
-        all.push(json!({"name": "keyspace", "in": "path", "required": true, "schema": schema, "example": "default"}));
-    }
+    let mut all = Vec::from_iter(keyspace_parameter(endpoint.path));
     if endpoint.has_key_in_path() {
         all.push(describe(Param::Key, "path", ""));
     }
@@ -156,6 +236,10 @@ fn success(operation: Operation, schemas: &mut SchemaGenerator) -> (u16, Value) 
         Operation::Keyspace => schemas.subschema_for::<Keyspace>(),
         Operation::Status => schemas.subschema_for::<Status>(),
     };
+    json_success(schema.into())
+}
+
+fn json_success(schema: Value) -> (u16, Value) {
     (200, json!({"description": "Success.", "content": {JSON: {"schema": schema}}}))
 }
 

@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::json::Value;
+use crate::console::RouteError;
 use crate::login::LoginError;
 use crate::memory::Exhausted;
 
@@ -45,6 +46,8 @@ codes! {
     SessionTooLarge = "session-too-large", BAD_REQUEST;
     Unauthenticated = "unauthenticated", UNAUTHORIZED;
     Denied = "denied", FORBIDDEN;
+    CrossSite = "cross-site", FORBIDDEN;
+    UnknownHost = "unknown-host", FORBIDDEN;
     KeyNotFound = "key-not-found", NOT_FOUND;
     KeyspaceNotFound = "keyspace-not-found", NOT_FOUND;
     RouteNotFound = "route-not-found", NOT_FOUND;
@@ -56,6 +59,7 @@ codes! {
     LevelImpossible = "level-impossible", CONFLICT;
     NotAnInteger = "not-an-integer", CONFLICT;
     OutOfBounds = "out-of-bounds", CONFLICT;
+    StalePlan = "stale-plan", CONFLICT;
     ConditionFailed = "condition-failed", PRECONDITION_FAILED;
     TooLarge = "too-large", PAYLOAD_TOO_LARGE;
     UnsupportedEncoding = "unsupported-encoding", UNSUPPORTED_MEDIA_TYPE;
@@ -152,6 +156,19 @@ impl From<LoginError> for Problem {
                 Code::Unavailable,
                 "this node is starting and knows no passwords yet; retry, or use another node",
             ),
+        }
+    }
+}
+
+impl From<RouteError> for Problem {
+    fn from(error: RouteError) -> Self {
+        match error {
+            RouteError::Client(error) => error.into(),
+            RouteError::Invalid(detail) => Self::invalid(detail),
+            RouteError::StalePlan(detail) => Self::new(Code::StalePlan, detail),
+            RouteError::Incomplete(detail) => {
+                Self { may_have_applied: true, ..Self::new(Code::OutcomeUnknown, detail) }
+            }
         }
     }
 }

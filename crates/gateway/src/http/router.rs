@@ -3,8 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use atoll_client::{Client, Name};
-use atoll_node::server::node::GatewayHost;
-use atoll_node::telemetry::protocols::GatewayMeter;
+use atoll_node::runtime::tasks::Tasks;
 use atoll_protocol::time::MonoTime;
 use axum::Router;
 use axum::body::{Body, HttpBody};
@@ -12,46 +11,30 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use axum::routing::{MethodFilter, get, on};
 use bytes::Bytes;
-use hyper::header::{AUTHORIZATION, CONNECTION};
 use hyper::http::request::Parts;
-use hyper::{HeaderMap, Version};
 
+use super::api::{Api, Peer, REQUEST_BYTES, has_http1_body};
 use super::endpoints::{ENDPOINTS, Endpoint, Operation};
 use super::params::{Options, Param, percent_decode};
 use super::problem::{Code, Problem};
 use super::reply::{JSON, Reply};
-use super::{batch, body, cluster, json, keys, openapi, preconditions, scan};
-use crate::connections::Slot;
-use crate::login::{Caller, LoginError, Logins};
-use crate::memory::{Budget, Exhausted, Reservation};
+use super::{admin, batch, body, cluster, console, json, keys, openapi, preconditions, scan};
+use crate::console::WebConsole;
+use crate::memory::Reservation;
 
-/// Memory for the bodies of authenticated requests and their responses.
-const BUFFER_BYTES: usize = 128 << 20;
-
-/// Memory for refusals and the OpenAPI document. It is separate, so that anonymous clients cannot use up the other one.
-const PUBLIC_BUFFER_BYTES: usize = 8 << 20;
-
-/// Memory of a request without its bodies: task, headers and stream state.
-const REQUEST_BYTES: usize = 4 << 10;
-
-/// The connection that a request came on; an extension of every request.
-pub(super) struct Peer {
-    pub(super) caller: Caller,
-    pub(super) slot: Arc<Slot>,
-}
-
-struct Api {
-    host: GatewayHost,
-    meter: Arc<GatewayMeter>,
-    logins: Logins,
-    buffers: Arc<Budget>,
-    public_buffers: Arc<Budget>,
-}
-
-pub(super) fn router(host: GatewayHost, meter: Arc<GatewayMeter>) -> Router {
-    let (buffers, public_buffers) = (Budget::new(BUFFER_BYTES), Budget::new(PUBLIC_BUFFER_BYTES));
-    let api = Api { logins: Logins::new(host.clone()), host, meter, buffers, public_buffers };
-    let mut router = Router::new().route("/v1/openapi.json", get(serve_document));
+pub(super) fn router(api: Api, web: &WebConsole, tasks: &Tasks) -> Router {
+    let routes = web.routes.clone();
+    let document =
+        Arc::new(LazyLock::new(move || Bytes::from(json::encode(&openapi::document(&routes)))));
+    let serve_document = move |State(api): State<Arc<Api>>| {
+        let started = api.host.env().mono();
+        let reply = api.public(JSON, Bytes::clone(&document));
+        std::future::ready(api.finish("openapi", started, reply))
+    };
+    let mut router = Router::new()
+        .route("/v1/openapi.json", get(serve_document))
+        .merge(console::router(web))
+        .merge(admin::router(&web.routes, tasks));
     for endpoint in ENDPOINTS {
         let method =
             MethodFilter::try_from(endpoint.operation.method()).expect("a standard method");
@@ -72,24 +55,6 @@ pub(super) fn router(host: GatewayHost, meter: Arc<GatewayMeter>) -> Router {
         .with_state(Arc::new(api))
 }
 
-async fn serve_document(State(api): State<Arc<Api>>) -> Response {
-    static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| json::encode(&openapi::document()).into());
-    let started = api.host.env().mono();
-    let reply = match api.public_buffers.reserve(REQUEST_BYTES) {
-        Ok(memory) => Reply::ok(JSON, memory.attach(DOCUMENT.clone())),
-        Err(Exhausted) => api.refusal(Exhausted.into(), None),
-    };
-    api.finish("openapi", started, reply)
-}
-
-/// Marks an HTTP/1 request with a body. If it is refused, the body may be unread, and the connection cannot be reused.
-#[derive(Clone, Copy)]
-struct Http1Body;
-
-fn has_http1_body(request: &Request) -> Option<Http1Body> {
-    (request.version() < Version::HTTP_2 && !request.body().is_end_stream()).then_some(Http1Body)
-}
-
 impl Api {
     async fn serve(self: Arc<Self>, endpoint: Endpoint, request: Request) -> Response {
         let (started, unread) = (self.host.env().mono(), has_http1_body(&request));
@@ -106,9 +71,7 @@ impl Api {
         body: Body,
         now: MonoTime,
     ) -> Result<Reply, Problem> {
-        let peer = head.extensions.get::<Arc<Peer>>().expect("the connection adds it");
-        let role = self.logins.authenticate(&peer.caller, bearer_token(&head.headers)?, now)?;
-        peer.slot.authenticated();
+        let (peer, role) = (Peer::of(head), self.authenticate(head, now)?);
         let (keyspace, mut options) = parse(endpoint, head)?;
         let (operation, mut memory) = (endpoint.operation, self.buffers.reserve(REQUEST_BYTES)?);
         let body = match body.is_end_stream() {
@@ -155,30 +118,6 @@ impl Api {
             Operation::Keyspace => Box::pin(cluster::keyspace(client, keyspace)).await,
             Operation::Status => Box::pin(cluster::status(client, self.host.cluster())).await,
         }
-    }
-
-    /// The response for `problem`. If too many refusals are still unread, it has only headers.
-    fn refusal(&self, problem: Problem, unread: Option<Http1Body>) -> Reply {
-        let mut reply = Reply::from(problem).with(CONNECTION, unread.map(|_| "close".to_owned()));
-        let memory = self.public_buffers.reserve(REQUEST_BYTES);
-        reply.body = memory.map(|memory| memory.attach(reply.body)).unwrap_or_default();
-        reply
-    }
-
-    fn finish(&self, operation: &'static str, started: MonoTime, reply: Reply) -> Response {
-        self.meter.record(operation, reply.result, self.host.env().mono().since(started));
-        reply.into_response()
-    }
-}
-
-fn bearer_token(headers: &HeaderMap) -> Result<Option<&[u8]>, LoginError> {
-    const SCHEME: &[u8] = b"Bearer ";
-    let Some(value) = headers.get(AUTHORIZATION) else { return Ok(None) };
-    match value.as_bytes().split_at_checked(SCHEME.len()) {
-        Some((scheme, token)) if scheme.eq_ignore_ascii_case(SCHEME) => {
-            Ok(Some(token.trim_ascii()))
-        }
-        _ => Err(LoginError::NoCredentials),
     }
 }
 

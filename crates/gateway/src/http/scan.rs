@@ -37,7 +37,8 @@ struct PageItem {
 }
 
 pub(super) async fn serve(keyspace: Keyspace, options: &Options) -> Result<Reply, Problem> {
-    let ScanOptions { prefix, from, to, limit, cursor, is_keys_only } = &options.scan;
+    let ScanOptions { prefix, from, to, limit, cursor, is_keys_only, values_min } = &options.scan;
+    let is_keys_only = *is_keys_only && *values_min == 0;
     let mut scan = keyspace.scan().prefix(prefix).from(from).to(to);
     if let Some(level) = options.level {
         scan = scan.level(level);
@@ -51,7 +52,7 @@ pub(super) async fn serve(keyspace: Keyspace, options: &Options) -> Result<Reply
     if let Some(cursor) = cursor {
         scan = scan.after(cursor.clone());
     }
-    if *is_keys_only {
+    if is_keys_only {
         scan = scan.keys_only();
     }
     let page = scan.page().await.map_err(problem_of)?;
@@ -66,7 +67,12 @@ pub(super) async fn serve(keyspace: Keyspace, options: &Options) -> Result<Reply
         }
     };
     Ok(Reply::json(&Page {
-        items: page.items().iter().map(item).collect(),
+        items: page
+            .items()
+            .iter()
+            .filter(|item| item.versions().values().len() >= *values_min)
+            .map(item)
+            .collect(),
         cursor: page.cursor().map(ToString::to_string),
     }))
 }

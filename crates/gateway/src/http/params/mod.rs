@@ -51,6 +51,7 @@ pub(super) enum Param {
     Limit,
     Cursor,
     KeysOnly,
+    SiblingsOnly,
     By,
     Min,
     Max,
@@ -82,6 +83,8 @@ pub(super) struct ScanOptions {
     pub(super) limit: Option<u32>,
     pub(super) cursor: Option<Cursor>,
     pub(super) is_keys_only: bool,
+    /// Keys with fewer values are omitted.
+    pub(super) values_min: usize,
 }
 
 /// The values that a write replaces.
@@ -116,6 +119,7 @@ impl Param {
             Self::Limit => "limit",
             Self::Cursor => "cursor",
             Self::KeysOnly => "keys_only",
+            Self::SiblingsOnly => "siblings_only",
             Self::By => "by",
             Self::Min => "min",
             Self::Max => "max",
@@ -149,6 +153,9 @@ impl Param {
             Self::Limit => "The most keys in the page. Default: 1000.",
             Self::Cursor => "The cursor of the previous page. Repeat its prefix and range.",
             Self::KeysOnly => "Omit values and contexts.",
+            Self::SiblingsOnly => {
+                "Omit the keys of the page that have no siblings. Overrides `keys_only`."
+            }
             Self::By => "The amount to add; it may be negative. Default: 1.",
             Self::Min => "The lowest permitted sum (inclusive).",
             Self::Max => "The highest permitted sum (inclusive).",
@@ -168,7 +175,7 @@ impl Param {
             Self::Context => matching(&format!("none|{TOKEN_PATTERN}")),
             Self::Session => matching(&format!("new|{TOKEN_PATTERN}")),
             Self::Cursor => matching(TOKEN_PATTERN),
-            Self::Sloppy | Self::KeysOnly => json!({"type": "boolean"}),
+            Self::Sloppy | Self::KeysOnly | Self::SiblingsOnly => json!({"type": "boolean"}),
             Self::Prefix | Self::From | Self::To => {
                 json!({"type": "string", "maxLength": KEY_BYTES_MAX})
             }
@@ -283,6 +290,7 @@ impl Options {
             Param::Min => self.at_least = integer()?,
             Param::Max => self.at_most = integer()?,
             Param::KeysOnly => self.scan.is_keys_only = flag()?,
+            Param::SiblingsOnly => self.scan.values_min = if flag()? { 2 } else { 0 },
         }
         Ok(())
     }
