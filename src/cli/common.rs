@@ -5,6 +5,7 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use atoll_node::runtime::env::RealEnv;
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_NAME;
 use atoll_protocol::units::parse_positive_span;
@@ -96,4 +97,11 @@ pub(super) fn all_told<'a>(
 /// A key as its bytes.
 pub(super) fn key_bytes(key: OsString) -> Vec<u8> {
     key.into_vec()
+}
+
+/// Runs a long computation without holding up other tasks: admin routes share their threads with a node's requests.
+pub(super) async fn on_blocking_thread<T: Send + 'static>(
+    job: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    RealEnv::create().blocking(job).await
 }

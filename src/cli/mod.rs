@@ -21,6 +21,7 @@ mod backup;
 mod cert;
 mod common;
 mod config;
+mod console;
 mod context;
 mod data;
 mod demo;
@@ -136,6 +137,7 @@ fn execute(command: Command, console: &mut Console) -> Result<(), Error> {
             Command::Load(args) => load::load(args, &RealEnv::create(), console).await,
             Command::Backup(args) => backup::backup(args, console).await,
             Command::Status(args) => status::status(args, console).await,
+            Command::Console(args) => console::console(args, console).await,
             Command::Ring(args) => ring::ring(args, console).await,
             Command::Topology(args) => topology::topology(args, console).await,
             Command::Explain(args) => explain::explain(args, console).await,

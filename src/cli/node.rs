@@ -119,8 +119,9 @@ pub(super) async fn node(args: NodeArgs) -> Result<(), Error> {
     let gateway = BoundGateway::bind(&gateway).map_err(Error::Gateway)?;
     let node = node::start(env, &config, options).await?;
     node.install_script_engine(engine);
+    let console = super::console::web_console(&node.gateway_host(), args.dev_dir.as_deref());
     let gateway = gateway
-        .map(|bound| bound.serve(node.gateway_host()))
+        .map(|bound| bound.with_console(console).serve(node.gateway_host()))
         .transpose()
         .map_err(Error::Gateway)?;
     let reason = loop {

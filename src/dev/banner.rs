@@ -100,6 +100,7 @@ fn examples(topology: &Topology, faults: FaultPolicy) -> Vec<String> {
         "atoll set hello world".to_owned(),
         "atoll get hello".to_owned(),
         "atoll status".to_owned(),
+        "atoll console".to_owned(),
     ];
     // The last datacenter, since the first is the profile's own.
     if let [first, .., last] = topology.dcs() {

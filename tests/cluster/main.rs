@@ -15,6 +15,7 @@
 //! | `altered` | keyspaces are altered, dropped and restored, and stay so |
 //! | `grants` | a client without a grant gets nothing of a keyspace, not even its name |
 //! | `gateway` | the HTTP API, its logins and its limits |
+//! | `console` | the web console shows nothing without a login, obeys grants, and follows faults |
 //! | `redis` | the Redis and memcached gateways answer as the real servers do, or refuse with the reason |
 //! | `languages` | the Python package works, and the examples survive the loss of a datacenter |
 //! | `manual` | the commands of the tutorials work as written |
@@ -92,6 +93,7 @@ mod altered;
 mod grants;
 mod serial;
 
+mod console;
 mod gateway;
 mod redis;
 mod languages;

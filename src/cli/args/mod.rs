@@ -9,8 +9,8 @@
 use clap::{ColorChoice, Parser, Subcommand};
 
 use super::{
-    backup, cert, config, data, demo, dev, explain, fault, hints, keyspace, load, manual, node,
-    password, redis, repair, ring, scale, sim, status, storage, tombstones, topology,
+    backup, cert, config, console, data, demo, dev, explain, fault, hints, keyspace, load, manual,
+    node, password, redis, repair, ring, scale, sim, status, storage, tombstones, topology,
 };
 
 /// Exit codes, for the end of the help.
@@ -56,6 +56,8 @@ pub(super) enum Command {
     Backup(backup::BackupArgs),
     /// Show the status of every node
     Status(status::StatusArgs),
+    /// Open the web console with a login link that works once; needs the profile's admin certificate
+    Console(console::ConsoleArgs),
     /// Show partition ownership, or the replicas of one key
     Ring(ring::RingArgs),
     /// Show and change the cluster topology

@@ -79,6 +79,11 @@ pub(super) async fn explain(args: ExplainArgs, console: &mut Console) -> Result<
     }
 }
 
+/// The JSON document of `explained`.
+pub(super) fn document(explained: &Explanation) -> serde_json::Value {
+    serde_json::json!(json::ExplainJson::of(explained, &Findings::of(explained)))
+}
+
 impl<'a> Findings<'a> {
     fn of(explained: &'a Explanation) -> Self {
         let mut groups: BTreeMap<Held, Vec<&Name>> = BTreeMap::new();

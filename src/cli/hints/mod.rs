@@ -147,9 +147,11 @@ fn note(waiting: &HintsWaiting, bytes_max: u64) -> &'static str {
     if is_near { "near its bound; what comes beyond is compared instead" } else { "" }
 }
 
-fn document(reports: &[HintsReport]) -> Vec<NodeJson<'_, FactsJson<'_>>> {
+pub(super) fn document(reports: &[HintsReport]) -> impl Serialize {
     let nodes = reports.iter();
-    nodes.map(|report| NodeJson::new(&report.node, &report.dc, &report.told, facts)).collect()
+    nodes
+        .map(|report| NodeJson::new(&report.node, &report.dc, &report.told, facts))
+        .collect::<Vec<_>>()
 }
 
 fn facts(status: &HintsStatus) -> FactsJson<'_> {

@@ -32,6 +32,7 @@ use drop::{DropArgs, EraseArgs, RestoreArgs};
 pub(super) use output::print;
 use output::{list, print_report, report_json};
 use usage::UsageArgs;
+pub(super) use usage::estimate;
 
 /// Create, show, change and drop keyspaces, and say who may use them
 #[derive(Debug, Args)]

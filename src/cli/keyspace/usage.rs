@@ -130,6 +130,14 @@ pub(super) async fn usage(args: UsageArgs, console: &mut Console) -> Result<(), 
     Ok(())
 }
 
+/// The usage of one keyspace from a tenth of the usual sample, with a standard error of 1 %.
+pub(in crate::cli) async fn estimate(
+    client: &Client,
+    name: &Name,
+) -> Result<impl Serialize + use<>, Error> {
+    count(client, &find(client, name).await?.definition, SAMPLE_GROUPS / 10).await
+}
+
 async fn count(
     client: &Client,
     keyspace: &KeyspaceDefinition,

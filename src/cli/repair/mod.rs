@@ -126,9 +126,11 @@ fn note(status: &RepairStatus) -> String {
     }
 }
 
-fn document(reports: &[RepairReport]) -> Vec<NodeJson<'_, FactsJson>> {
+pub(super) fn document(reports: &[RepairReport]) -> impl Serialize {
     let nodes = reports.iter();
-    nodes.map(|report| NodeJson::new(&report.node, &report.dc, &report.told, facts)).collect()
+    nodes
+        .map(|report| NodeJson::new(&report.node, &report.dc, &report.told, facts))
+        .collect::<Vec<_>>()
 }
 
 fn facts(status: &RepairStatus) -> FactsJson {

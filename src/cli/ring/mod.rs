@@ -23,8 +23,11 @@ use super::context::connect_for;
 use super::exit::Error;
 use super::output::{Align, Columns, Console, NOTHING, ReportFormat, brief};
 
+mod owners;
 #[cfg(test)]
 mod tests;
+
+pub(super) use owners::ownership;
 
 /// Show which partitions each node owns, or where one key lives
 #[derive(Debug, Args)]

@@ -23,6 +23,8 @@ mod outlook;
 mod status;
 mod when;
 
+pub(super) use status::document;
+
 use when::parse_moment;
 
 /// How long announced traffic lasts, if nothing else is said.

@@ -19,7 +19,7 @@ use crate::cli::output::{
 const EVENTS_SHOWN: usize = 8;
 
 #[derive(Debug, Serialize)]
-struct DcJson {
+pub(in crate::cli) struct DcJson {
     dc: Name,
     objective_ms: u128,
     per_rack_min: u16,
@@ -78,14 +78,18 @@ struct ChangeJson {
     why: String,
 }
 
+pub(in crate::cli) fn document(scaling: &Scaling, status: &[ScalingStatus]) -> Vec<DcJson> {
+    let of = |(dc, agreed)| DcJson::of(dc, agreed, status.iter().find(|status| status.dc == *dc));
+    scaling.dcs().map(of).collect()
+}
+
 pub(super) fn print(
     scaling: &Scaling,
     status: &[ScalingStatus],
     output: ReportFormat,
     console: &mut Console,
 ) -> Result<(), Error> {
-    let of = |(dc, agreed)| DcJson::of(dc, agreed, status.iter().find(|status| status.dc == *dc));
-    let dcs: Vec<DcJson> = scaling.dcs().map(of).collect();
+    let dcs = document(scaling, status);
     if output == ReportFormat::Json {
         return console.json(&dcs);
     }

@@ -36,6 +36,7 @@ use super::topology::{PendingFactors, pending_factors};
 use conditions::NodeCondition;
 use health::{DcHealth, Health};
 use listeners::Listeners;
+pub(super) use storage::document as storage_document;
 
 #[cfg(test)]
 mod tests;

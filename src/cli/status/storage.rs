@@ -261,7 +261,7 @@ struct SpansJson {
 }
 
 /// The document of `status --storage`.
-pub(super) fn document(reports: &[StorageReport]) -> ToldJson<'_, UpJson> {
+pub(in crate::cli) fn document(reports: &[StorageReport]) -> impl Serialize {
     let told =
         reports.iter().map(|report| (&report.node, &report.dc, report.told.as_ref().map(up)));
     ToldJson::of(told)

@@ -103,9 +103,11 @@ fn cells(obstacle: &PurgeObstacle) -> [String; 3] {
     [obstacle.node.to_string(), obstacle.keys.to_string(), span(obstacle.since)]
 }
 
-fn document(reports: &[TombstonesReport]) -> Vec<NodeJson<'_, FactsJson<'_>>> {
+pub(super) fn document(reports: &[TombstonesReport]) -> impl Serialize {
     let nodes = reports.iter();
-    nodes.map(|report| NodeJson::new(&report.node, &report.dc, &report.told, facts)).collect()
+    nodes
+        .map(|report| NodeJson::new(&report.node, &report.dc, &report.told, facts))
+        .collect::<Vec<_>>()
 }
 
 fn facts(status: &TombstonesStatus) -> FactsJson<'_> {

@@ -30,7 +30,9 @@ use factor::FactorArgs;
 pub(super) use factor::alter;
 pub(super) use pending::{PendingFactors, pending_factors};
 use plan::{Changes, PlanArgs, Purpose};
+pub(super) use plan::{Proposal, TopologyChanges};
 use show::Shown;
+pub(super) use show::document;
 
 /// Show and change which nodes the cluster has
 #[derive(Debug, Args)]

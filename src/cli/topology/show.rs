@@ -109,6 +109,16 @@ impl Shown {
     }
 }
 
+/// The JSON document of `atoll topology show`.
+pub(in crate::cli) async fn document(client: &Client, topology: &Topology) -> serde_json::Value {
+    let factor_changes = &pending_factors(client, topology).await;
+    serde_json::json!(ShownJson {
+        topology: &TopologyJson::of(topology),
+        factor_changes,
+        actions: &[]
+    })
+}
+
 fn table(document: &TopologyJson) -> Columns {
     let mut table = Columns::new(&[
         ("DC", Align::Left),

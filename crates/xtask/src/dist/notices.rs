@@ -40,7 +40,9 @@ pub(super) struct Crate {
 pub(super) fn collect(root: &Path, target: &str) -> io::Result<Vec<Entry>> {
     let entry = |name: &str, bytes| Entry { path: name.to_owned(), mode: FILE, bytes };
     let (crates, lua_header) = linked_crates(root, target)?;
-    let text = render(root, &crates)? + &lua_notice(&lua_header)?;
+    let mut text = render(root, &crates)? + &lua_notice(&lua_header)?;
+    text += "\n\nThe web console contains the npm packages below.\n\n";
+    text += &String::from_utf8_lossy(&contents::read(root, "crates/console/dist/NOTICES.txt")?);
     let mut entries = vec![entry("THIRD-PARTY-NOTICES", text.into_bytes())];
     let toolchain = stdout_of(Command::new("rustc").args(["--print", "sysroot"]))?;
     match contents::read(Path::new(toolchain.trim()), "share/doc/rust/COPYRIGHT-library.html") {

@@ -8,6 +8,7 @@
 //! Made in one decision, changes move data once: a node that comes takes what a node that goes had.
 
 mod nodes;
+mod proposal;
 mod report;
 mod rows;
 
@@ -18,7 +19,7 @@ use atoll_protocol::ids::{Epoch, Name};
 use clap::{ArgAction, Args};
 
 use super::{Place, factor, parse_capacity, parse_place};
-use crate::cli::common::ReachArgs;
+use crate::cli::common::{ReachArgs, on_blocking_thread};
 use crate::cli::context::{connect, connect_for_reports};
 use crate::cli::exit::Error;
 use crate::cli::flags::flag;
@@ -27,6 +28,7 @@ use crate::cli::meter::Meter;
 use crate::cli::output::Console;
 use crate::operator;
 
+pub(in crate::cli) use proposal::{Proposal, TopologyChanges};
 use report::{Plan, print};
 
 /// Show what changes would move; with --apply, make them. That needs the profile's admin certificate
@@ -46,6 +48,17 @@ pub(super) struct PlanArgs {
 /// Data moves once for all of them. Shows the plan first, and waits for nodes that are removed.
 #[derive(Debug, Args)]
 pub(super) struct Changes {
+    #[command(flatten)]
+    options: EditArgs,
+    /// Price per GiB of cross-datacenter traffic, used to estimate the cost of the changes
+    #[arg(long, value_name = "PRICE", value_parser = parse_price)]
+    price: Option<f64>,
+    #[command(flatten)]
+    reach: ReachArgs,
+}
+
+#[derive(Debug, Args)]
+struct EditArgs {
     /// Add a datacenter
     #[arg(long, value_name = "DC")]
     add_dc: Vec<Name>,
@@ -64,11 +77,6 @@ pub(super) struct Changes {
     /// Revert node weights to those of this epoch
     #[arg(long, value_name = "EPOCH")]
     revert: Option<u64>,
-    /// Price per GiB of cross-datacenter traffic, used to estimate the cost of the changes
-    #[arg(long, value_name = "PRICE", value_parser = parse_price)]
-    price: Option<f64>,
-    #[command(flatten)]
-    reach: ReachArgs,
 }
 
 /// What a plan is for.
@@ -88,7 +96,7 @@ pub(super) async fn plan(
         Purpose::Apply => connect(&args.reach.connect, Role::Admin).await?,
         Purpose::Show => connect_for_reports(&args.reach.connect).await?,
     };
-    let edits = edits(&client, &args).await?;
+    let edits = edits(&client, &args.options).await?;
     if edits.is_empty() {
         return Err(Error::usage(
             "no change is named",
@@ -101,7 +109,7 @@ pub(super) async fn plan(
         plan.refuse_full_disks().map_err(Error::change)?;
         operator::send(&client, &Change::Edits(edits)).await.map_err(Error::change)?;
         let mut meter = Meter::new(console, args.reach.output.output);
-        for node in &args.remove {
+        for node in &args.options.remove {
             operator::complete(&client, &operator::removal_of(node), &mut |news| meter.tell(news))
                 .await?;
         }
@@ -123,14 +131,15 @@ async fn compute(client: &Client, edits: &[TopologyEdit]) -> Result<Plan, Client
     let refused = |refusal: atoll_protocol::topology::Refusal| Invalid::Message {
         detail: refusal.to_string(),
     };
-    let next = topology.after_proposal(edits).map_err(refused)?;
-    let view = client.cluster().await?;
-    Ok(Plan::compute((&topology, &next), &view, &nodes::measure(client).await?))
+    let (before, edits) = (topology.clone(), edits.to_vec());
+    let next = on_blocking_thread(move || before.after_proposal(&edits)).await.map_err(refused)?;
+    let (view, measured) = (client.cluster().await?, nodes::measure(client).await?);
+    Ok(on_blocking_thread(move || Plan::compute((&topology, &next), &view, &measured)).await)
 }
 
 /// The changes that are named, in an order in which each is possible.
-async fn edits(client: &Client, args: &Changes) -> Result<Vec<TopologyEdit>, Error> {
-    let Changes { add_dc, add, weigh, remove, factor, revert, .. } = args;
+async fn edits(client: &Client, args: &EditArgs) -> Result<Vec<TopologyEdit>, Error> {
+    let EditArgs { add_dc, add, weigh, remove, factor, revert } = args;
     let mut edits: Vec<TopologyEdit> =
         revert.iter().map(|epoch| TopologyEdit::Revert { to: Epoch(*epoch) }).collect();
     edits.extend(add_dc.iter().map(|dc| TopologyEdit::AddDc { dc: dc.clone() }));

@@ -1,0 +1,95 @@
+//! Overviews of made-up samples.
+
+use std::time::Duration;
+
+use atoll_client::Name;
+use atoll_node::request::service::SummaryAnswer;
+use atoll_protocol::time::WallTime;
+use atoll_protocol::topology::{Addresses, TopologyFile};
+use atoll_protocol::wire::{DcLinks, NodeSummary, RequestCounts};
+use serde_json::{Value, json};
+
+use super::document;
+use super::rates::Rates;
+use super::sample::{NodeSample, Sample};
+
+const DCS: [&str; 3] = ["eu", "us", "ap"];
+
+fn name(text: &str) -> Name {
+    Name::new(text).unwrap()
+}
+
+/// Each second has 90 reads below 50 µs, 10 below 100 µs, and one that fails.
+fn summary(seconds: u64) -> NodeSummary {
+    let link = |dc| DcLinks {
+        dc: name(dc),
+        reachable: 100,
+        rtt: None,
+        lag: None,
+        sent_bytes: 7 * seconds,
+    };
+    NodeSummary {
+        uptime: Duration::from_secs(seconds),
+        reads: RequestCounts { by_latency: vec![90 * seconds, 10 * seconds], failed: seconds },
+        links: DCS.map(link).into(),
+        ..NodeSummary::default()
+    }
+}
+
+/// The overview of 300 nodes, after `change` was applied to each.
+fn overview(change: impl Fn(usize, &mut SummaryAnswer)) -> Value {
+    let file = TopologyFile::parse(include_str!("../../../../topology/three-dcs.toml")).unwrap();
+    let node = |index: usize| {
+        let mut answer = SummaryAnswer::Summary(summary(12).into());
+        change(index, &mut answer);
+        let rates = Rates::between(&summary(10), &summary(12));
+        NodeSample {
+            node: name(&format!("n{index}")),
+            dc: name(DCS[index / 100]),
+            rack: name("a"),
+            answer,
+            rates,
+        }
+    };
+    let sample = Sample {
+        at: WallTime::default(),
+        taken_by: name("n0"),
+        topology: file.check(Addresses::Optional).unwrap().into(),
+        availability: Vec::new(),
+        nodes: (0..300).map(node).collect(),
+    };
+    json!(document::of(&sample, &|_| {}))
+}
+
+#[test]
+fn a_large_cluster_is_summed_up_by_datacenter() {
+    let all = overview(|_, _| {});
+    assert!(all.to_string().len() < 50_000);
+    assert_eq!((&all["health"], &all["interval_ms"]), (&json!("ok"), &json!(6_000)));
+    let reads = json!({"per_second": 30_300.0, "errors_per_second": 300.0, "p50_us": 28.0, "p95_us": 75.0, "p99_us": 95.0});
+    assert_eq!(all["requests"]["reads"], reads);
+    assert_eq!(all["requests"]["writes"]["p50_us"], Value::Null);
+    assert_eq!(all["links"].as_array().unwrap().len(), 6);
+    assert_eq!(all["links"][0]["bytes_per_second"], 700.0);
+}
+
+#[test]
+fn problems_are_bounded_and_the_worst_come_first() {
+    let all = overview(|index, answer| match (index, answer) {
+        (1..60, answer) => *answer = SummaryAnswer::Unsupported,
+        (100, SummaryAnswer::Summary(summary)) => summary.links[0].reachable = 1,
+        (101, answer) => *answer = SummaryAnswer::Silent,
+        (199.., answer) => *answer = SummaryAnswer::Down(None),
+        _ => {}
+    });
+    let codes = [0, 1, 2, 3, 4].map(|index| all["problems"][index]["code"].as_str().unwrap());
+    assert_eq!(codes, ["dc-down", "link-down", "node-silent", "node-down", "older-release"]);
+    assert_eq!(all["problems_omitted"], 13);
+}
+
+#[test]
+fn there_is_no_rate_across_a_restart_or_a_long_pause() {
+    for after in [NodeSummary { boot: 1, ..summary(11) }, summary(10), summary(1_000)] {
+        assert!(Rates::between(&summary(10), &after).is_none());
+    }
+}
