@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import { visit } from "../scripts/lib/browser.js";
-import { button, card, cluster, confirm, go, inspect, settled, shop, withPage } from "./fixture.js";
+import { asVisitor, button, card, cluster, confirm, go, inspect, settled, shop } from "./fixture.js";
 
 async function logIn(page, password) {
   await page.getByLabel("client password").fill(password);
@@ -10,27 +10,28 @@ async function logIn(page, password) {
 
 export function access() {
   it("shows nothing without a login, and accepts a link once", () =>
-    withPage({ anonymous: true, expected: /401/ }, async (page, link) => {
+    asVisitor(async (page) => {
       await go(page, "map");
       await logIn(page, "wrong");
       await page.getByText("This password is wrong").waitFor();
       await inspect(page, "login");
       assert.doesNotMatch(await page.content(), /demo|eu-1|<nav/);
       assert.equal(await page.evaluate(async () => (await fetch("/v1/admin/overview")).status), 401);
+      const link = await cluster.loginLink();
       await page.goto(link);
       await button(page, "Log out").click();
       assert.doesNotMatch(page.url(), /login/);
       await page.goto(link);
       await page.getByText("This link was already used").waitFor();
-    }));
+    }, /status of 401/));
 
   it("changes nothing with a read grant", () =>
-    withPage({ anonymous: true, expected: /403/ }, async (page) => {
+    asVisitor(async (page) => {
       const { password } = JSON.parse(await cluster.atoll("password", "create", "reader", "-o", "json"));
       const before = await shop("get", "cart/ada", "-o", "context");
       await cluster.atoll("keyspace", "grant", "shop", "reader", "read");
       await logIn(page, password);
-      for (const name of ["Overview", "Map", "Maintenance", "Hints"]) {
+      for (const name of ["Overview", "Map", "Topology", "Maintenance", "Hints"]) {
         await visit(page, name);
         await settled(page);
         assert.equal(await page.getByRole("button", { name: /Kill|Cut|load|Add|Pause|now/ }).count(), 0);
@@ -46,5 +47,5 @@ export function access() {
       await page.getByRole("dialog").getByRole("alert").waitFor();
       await cluster.atoll("keyspace", "open", "shop");
       assert.equal(await shop("get", "cart/ada", "-o", "context"), before);
-    }));
+    }, /status of 403/));
 }

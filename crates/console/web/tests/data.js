@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
-import { button, card, confirm, go, inspect, MARKUP, shop, siblings, withPage } from "./fixture.js";
+import { asAdmin, button, card, confirm, go, inspect, MARKUP, shop, siblings } from "./fixture.js";
 
 const SHOP = { keyspace: "shop", level: "ALL" };
 
 export function data() {
   it("resolves a conflict by clicks alone, and keeps its expiry", () =>
-    withPage({}, async (page) => {
+    asAdmin(async (page) => {
       await siblings("choose", "--ttl", "1h");
       await go(page, "conflicts", SHOP);
       const conflict = card(page, "choose");
@@ -19,7 +19,7 @@ export function data() {
     }));
 
   it("merges without losing a write that arrives meanwhile", () =>
-    withPage({}, async (page) => {
+    asAdmin(async (page) => {
       await siblings("merge");
       await go(page, "conflicts", { ...SHOP, prefix: "merge" });
       await button(page, "Merge").click();
@@ -32,7 +32,7 @@ export function data() {
     }));
 
   it("shows markup in keys and values as text", () =>
-    withPage({}, async (page) => {
+    asAdmin(async (page) => {
       for (const name of ["conflicts", "data"]) {
         await go(page, name, SHOP);
         if (name === "data") await page.getByRole("link", { name: MARKUP }).click();
@@ -42,10 +42,10 @@ export function data() {
     }));
 
   it("lists keys in pages, and deletes a binary key by its name", () =>
-    withPage({}, async (page, link) => {
+    asAdmin(async (page) => {
       const operations = Array.from({ length: 110 }, (_, index) => ({ op: "put", key: `many/${index}`, value: "" }));
       operations.push({ op: "put", key_base64: btoa("many/\xff\0+"), value_base64: btoa("\xfe\x01") });
-      const written = await page.request.post(new URL("/v1/keyspaces/default/batch?timeout=60s", link).href, {
+      const written = await page.request.post(new URL("/v1/keyspaces/default/batch?timeout=60s", page.url()).href, {
         headers: { Authorization: `Bearer ${await page.evaluate(() => sessionStorage.getItem("atoll-session"))}` },
         data: { operations },
       });

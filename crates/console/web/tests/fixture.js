@@ -2,13 +2,14 @@
 
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import { launch, newPage } from "../scripts/lib/browser.js";
+import { DESKTOP, launch, newPage } from "../scripts/lib/browser.js";
 import { startCluster } from "../scripts/lib/cluster.js";
 
 export const MARKUP = "<script>alert(1)</script><img src=x onerror=alert(2)>";
 
 export let cluster;
 let browser;
+let admin;
 
 export const shop = (...words) => cluster.atoll(...words, "--keyspace", "shop", "--level", "ALL");
 
@@ -20,6 +21,9 @@ export async function siblings(key, ...options) {
 export async function start() {
   cluster = await startCluster(process.env.ATOLL_BINARY);
   browser = await launch();
+  admin = await openTab();
+  await admin.page.goto(await cluster.loginLink());
+  await button(admin.page, "Log out").waitFor();
   await cluster.atoll("keyspace", "create", "shop");
   await cluster.atoll("scale", "set", "eu", "--max", "1");
   await Promise.all([siblings("cart/ada"), shop("put", MARKUP, MARKUP), shop("put", MARKUP, "x".repeat(500))]);
@@ -30,17 +34,13 @@ export async function stop() {
   await cluster?.stop();
 }
 
-/**
- * Runs `steps` on a new page, which is logged in as administrator unless `anonymous`. Fails on requests to other
- * origins, on alerts, and on errors in the browser's console that do not match `expected`.
- */
-export async function withPage({ anonymous, expected, ...options }, steps) {
-  const page = await newPage(browser, options);
+/** Opens the login page, and records console errors, alerts and requests to other origins. */
+async function openTab() {
+  const page = await newPage(browser);
   const link = await cluster.loginLink();
   const faults = [];
   page.on("console", (message) => {
-    if (message.type() === "error" && !expected?.test(message.text()))
-      faults.push(`${message.text()} ${message.location().url}`);
+    if (message.type() === "error") faults.push(`${message.text()} ${message.location().url}`);
   });
   page.on("pageerror", (error) => faults.push(error.stack));
   page.on("dialog", (dialog) => {
@@ -50,17 +50,39 @@ export async function withPage({ anonymous, expected, ...options }, steps) {
   page.on("request", (request) => {
     if (new URL(request.url()).origin !== new URL(link).origin) faults.push(`foreign request: ${request.url()}`);
   });
+  await page.goto(link.split("#")[0]);
+  await button(page, "Log in").waitFor();
+  return { page, faults };
+}
+
+/** Runs `steps`, and fails on any fault that does not match `expected`. */
+async function check({ page, faults }, steps, expected) {
   try {
-    await page.goto(anonymous ? link.split("#")[0] : link);
-    await button(page, anonymous ? "Log in" : "Log out").waitFor();
-    await steps(page, link);
-    assert.deepEqual(faults, []);
+    await steps(page);
+    assert.deepEqual(
+      faults.filter((fault) => !expected?.test(fault)),
+      [],
+    );
   } catch (error) {
     console.log(faults, (await page.locator("body").innerText()).replace(/\s+/g, " "));
     throw error;
   } finally {
-    await page.close();
+    faults.length = 0;
   }
+}
+
+/** Starts on the overview of a tab that is logged in. Tests share it, because new tabs are slow. */
+export async function asAdmin(steps, expected) {
+  await admin.page.setViewportSize(DESKTOP);
+  await go(admin.page, "overview");
+  await card(admin.page, "Requests").waitFor();
+  await check(admin, steps, expected);
+}
+
+/** Starts on the login page of a new tab. */
+export async function asVisitor(steps, expected) {
+  const tab = await openTab();
+  await check(tab, steps, expected).finally(() => tab.page.close());
 }
 
 export const button = (within, name) => within.getByRole("button", { name, exact: true });

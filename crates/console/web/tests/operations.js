@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import { visit } from "../scripts/lib/browser.js";
-import { button, card, cluster, confirm, inspect, settled, withPage } from "./fixture.js";
+import { asAdmin, button, card, cluster, confirm, inspect, settled } from "./fixture.js";
 
 const servingNode = async (page) => (await page.locator("footer").innerText()).match(/seen from (\S+)/)[1];
 
@@ -12,7 +12,7 @@ async function weightOf(name) {
 
 export function operations() {
   it("shows a plan before it applies it", () =>
-    withPage({}, async (page) => {
+    asAdmin(async (page) => {
       await visit(page, "Topology");
       await page.getByLabel("Node", { exact: true }).selectOption("us-1");
       await page.getByRole("textbox", { name: "Weight" }).fill("2");
@@ -29,7 +29,7 @@ export function operations() {
     }));
 
   it("pauses and starts repair", () =>
-    withPage({}, async (page) => {
+    asAdmin(async (page) => {
       await visit(page, "Maintenance");
       await button(page, "Pause").click();
       await page.getByRole("cell", { name: "paused" }).first().waitFor();
@@ -38,7 +38,7 @@ export function operations() {
     }));
 
   it("shows a datacenter as down after its button kills it", (test) =>
-    withPage({}, async (page) => {
+    asAdmin(async (page) => {
       await visit(page, "Map");
       await button(page, "Start a light load").click();
       const dc = await page.getByLabel("Datacenter or node").inputValue();
@@ -64,8 +64,20 @@ export function operations() {
       await settled(page);
     }));
 
+  it("adds a node, and shows its moves", () =>
+    asAdmin(async (page) => {
+      await cluster.atoll("topology", "pause");
+      await visit(page, "Map");
+      await button(page, "Add a node").click();
+      await card(page, "Nodes").getByRole("cell", { name: /-4$/ }).waitFor();
+      await settled(page);
+      await visit(page, "Topology");
+      await page.getByRole("progressbar").waitFor();
+      await inspect(page, "moves");
+    }));
+
   it("says when it has lost its node, and asks for a login after the restart", () =>
-    withPage({ expected: /net::ERR_|401|503/ }, async (page) => {
+    asAdmin(async (page) => {
       await card(page, "Requests").waitFor();
       const node = await servingNode(page);
       await cluster.atoll("dev", "kill", node);
@@ -73,5 +85,5 @@ export function operations() {
       await inspect(page, "lost");
       await cluster.atoll("dev", "start", node);
       await page.getByText("Log in again").waitFor();
-    }));
+    }, /net::ERR_|status of (401|503)/));
 }

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import { visit } from "../scripts/lib/browser.js";
-import { button, card, go, inspect, settled, withPage } from "./fixture.js";
+import { asAdmin, asVisitor, button, card, cluster, go, inspect, settled } from "./fixture.js";
 
 const LOOKS = {
   light: { colorScheme: "light" },
@@ -24,9 +24,11 @@ const VIEWS = {
 };
 
 export function pages() {
-  for (const [look, options] of Object.entries(LOOKS)) {
+  for (const [look, { colorScheme = "light", viewport }] of Object.entries(LOOKS)) {
     it(`shows every page: ${look}`, () =>
-      withPage(options, async (page) => {
+      asAdmin(async (page) => {
+        await page.emulateMedia({ colorScheme });
+        if (viewport) await page.setViewportSize(viewport);
         await go(page, "overview", { keyspace: "shop" });
         for (const [name, text] of Object.entries(VIEWS)) {
           await visit(page, name);
@@ -38,7 +40,8 @@ export function pages() {
   }
 
   it("loads under 300 KB for the first view", (test) =>
-    withPage({}, async (page) => {
+    asAdmin(async (page) => {
+      await page.reload();
       await card(page, "Requests").waitFor();
       const sizes = await page.evaluate(() =>
         performance.getEntries().map((entry) => [entry.name, entry.decodedBodySize ?? 0]),
@@ -49,8 +52,9 @@ export function pages() {
     }));
 
   it("works by keyboard, and remembers the theme", () =>
-    withPage({}, async (page) => {
-      for (const key of ["Tab", "Tab", "Enter"]) await page.keyboard.press(key);
+    asAdmin(async (page) => {
+      await page.getByRole("link", { name: "Overview" }).focus();
+      for (const key of ["Tab", "Enter"]) await page.keyboard.press(key);
       const kill = page.getByRole("button", { name: /^Kill / });
       await kill.press("Enter");
       await page.locator("dialog input:focus").waitFor();
@@ -60,16 +64,17 @@ export function pages() {
       await button(page, "Theme").press("Space");
       await page.reload();
       assert.equal(await page.evaluate(() => getComputedStyle(document.body).colorScheme), "dark");
+      await button(page, "Theme").press("Space");
     }));
 
   it("does not poll in a hidden tab", () =>
-    withPage({ anonymous: true }, async (page, link) => {
+    asVisitor(async (page) => {
       const setHidden = (value) => {
         Object.defineProperty(document, "hidden", { value, configurable: true });
         document.dispatchEvent(new Event("visibilitychange"));
       };
       await page.clock.install();
-      await page.goto(link);
+      await page.goto(await cluster.loginLink());
       await card(page, "Requests").waitFor();
       await settled(page);
       await page.evaluate(setHidden, true);

@@ -1,11 +1,13 @@
 // Headless Chromium from PATH.
 
-import { existsSync, readFileSync } from "node:fs";
-import { basename, delimiter, join } from "node:path";
+import { existsSync } from "node:fs";
+import { delimiter, join } from "node:path";
 import { chromium } from "playwright-core";
 
 /** Enough for an unoptimized binary on a busy machine. */
 const PATIENCE_MS = Number(process.env.ATOLL_CONSOLE_PATIENCE_MS ?? 120_000);
+
+export const DESKTOP = { width: 1360, height: 860 };
 
 export const executablePath = (process.env.PATH ?? "")
   .split(delimiter)
@@ -23,13 +25,14 @@ export function launch() {
  * @param {import("playwright-core").BrowserContextOptions} options
  */
 export async function newPage(browser, options = {}) {
-  const page = await browser.newPage({ viewport: { width: 1360, height: 860 }, ...options });
+  const page = await browser.newPage({ viewport: DESKTOP, ...options });
   page.setDefaultTimeout(PATIENCE_MS);
   if (process.env.ATOLL_CONSOLE_FRESH) {
-    await page.route(/\/console\/app\.(js|css)$/, (route) => {
-      const name = basename(route.request().url());
-      const body = readFileSync(join(import.meta.dirname, "../../../dist", name));
-      return route.fulfill({ body, contentType: name === "app.js" ? "text/javascript" : "text/css" });
+    await page.route(/\/console\/(app\.js|app\.css)?$/, async (route) => {
+      const name = route.request().url().split("/").at(-1) || "index.html";
+      const path = join(import.meta.dirname, "../../../dist", name);
+      const policy = (await route.fetch()).headers()["content-security-policy"] ?? "";
+      await route.fulfill({ path, headers: { "content-security-policy": policy } });
     });
   }
   return page;

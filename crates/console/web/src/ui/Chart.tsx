@@ -15,7 +15,7 @@ interface Props {
   history: Sample[];
   series: Series[];
   format: Format;
-  /** Shown while there are no values. */
+  /** Shown while all values are missing or zero. */
   empty: string;
 }
 
@@ -28,7 +28,7 @@ export function Chart(props: Props) {
   const plot = useRef<uPlot | null>(null);
   const [pointed, setPointed] = useState(-1);
   const lines = series.map(({ value }) => history.map((sample) => value(sample) ?? null));
-  const blank = lines.every((line) => line.every((value) => value === null));
+  const blank = lines.every((line) => line.every((value) => !value));
 
   useLayoutEffect(() => {
     if (!ref.current || width === 0) return;

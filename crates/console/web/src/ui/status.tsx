@@ -11,7 +11,7 @@ export const TONES = { up: "good", silent: "warn", partial: "warn", down: "bad",
 export const HEALTH = {
   ok: { tone: "good", label: "Healthy" },
   degraded: { tone: "warn", label: "Degraded" },
-  unavailable: { tone: "bad", label: "Unavailable" },
+  unavailable: { tone: "bad", label: "Outage" },
   unknown: { tone: "neutral", label: "Unknown" },
 } as const;
 

@@ -5,6 +5,7 @@ import { operate, type Scope } from "../../client";
 import { secondsUntil } from "../../format";
 import { useAction } from "../../hooks/useAction";
 import { href } from "../../hooks/useRoute";
+import { oldestFirst } from "../../lists";
 import { Card } from "../../ui/Card";
 import { Button } from "../../ui/controls";
 import { Outcome } from "../../ui/feedback";
@@ -23,7 +24,7 @@ export function Conflict({ scope, item }: { scope: Scope; item: Page["items"][nu
   const [draft, setDraft] = useState<Value | string | null>(null);
   const action = useAction();
   const key = keyOnly(item);
-  const values = (read.values ?? []).toSorted((a, b) => Date.parse(a.written_at) - Date.parse(b.written_at));
+  const values = oldestFirst(read.values ?? []);
   const open = values.length > 1;
   const merging = typeof draft === "string";
 

@@ -4,6 +4,7 @@ import { keyBytes, keyName } from "../../bytes";
 import { call, operate, type Scope } from "../../client";
 import { useResource } from "../../hooks/useResource";
 import { href } from "../../hooks/useRoute";
+import { oldestFirst } from "../../lists";
 import { Card } from "../../ui/Card";
 import { Confirm } from "../../ui/Confirm";
 import { Button } from "../../ui/controls";
@@ -62,7 +63,7 @@ export function KeyDetail({ scope, item, onDeleted }: { scope: Scope; item: Key;
                   <a href={href("conflicts", { ...scope, prefix: item.key })}>Resolve the conflict</a>
                 </p>
               )}
-              {values.map((value) => (
+              {oldestFirst(values).map((value) => (
                 <ValueView key={value} value={value} />
               ))}
             </>

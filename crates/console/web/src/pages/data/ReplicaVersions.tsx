@@ -1,13 +1,13 @@
 import type { Replica, Replicas } from "../../api";
 import { bytes, timestamp } from "../../format";
+import { oldestFirst } from "../../lists";
 import { Badge } from "../../ui/status";
 import { Table } from "../../ui/Table";
 
 /** Numbers the distinct versions by age, so that differences between replicas stand out. */
 export function ReplicaVersions({ replicas, partition }: Replicas) {
   const held = replicas.flatMap((replica) => (replica.state === "present" ? replica.versions : []));
-  const versions = [...new Map(held.map((version) => [version.dot, version])).values()];
-  versions.sort((a, b) => Date.parse(a.written_at) - Date.parse(b.written_at));
+  const versions = oldestFirst(new Map(held.map((version) => [version.dot, version])).values());
   const answered = replicas.filter(({ state }) => state !== "unreachable");
   const differ = new Set(answered.map((replica) => replica.state === "present" && replica.digest)).size > 1;
 

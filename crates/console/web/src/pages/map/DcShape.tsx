@@ -3,21 +3,29 @@ import { short } from "../../format";
 import { TONES, toneOfShare } from "../../ui/status";
 import { onCircle, RADIUS } from "./layout";
 
+interface Props {
+  dc: Dc;
+  nodes: NodeOverview[];
+  /** Shows less text, in larger letters. */
+  small: boolean;
+}
+
 /** A datacenter as a ring of nodes, which have labels if those fit. */
-export function DcShape({ dc: { dc, up, requests }, nodes }: { dc: Dc; nodes: NodeOverview[] }) {
-  const labelled = nodes.length <= 6 && nodes.every(({ node }) => node.length <= 6);
+export function DcShape({ dc: { dc, up, requests }, nodes, small }: Props) {
+  const labelled = !small && nodes.length <= 6 && nodes.every(({ node }) => node.length <= 6);
   const dot = Math.min(9, (2.6 * RADIUS) / nodes.length);
+  const answering = nodes.filter(({ state }) => state === "up").length;
   const down = up === 0 && nodes.length > 0;
   return (
-    <g class={`dc ${nodes.length > 0 ? toneOfShare(up / nodes.length) : "neutral"}`} data-dc={dc}>
+    <g class={`dc ${nodes.length > 0 ? toneOfShare(answering / nodes.length) : "neutral"}`} data-dc={dc}>
       <circle class="dc-ring" r={RADIUS} />
-      <text class="dc-name" y="-22" font-size={Math.min(26, 170 / dc.length)}>
+      <text class="dc-name" y={small ? -16 : -22} font-size={Math.min(small ? 32 : 26, 170 / dc.length)}>
         {dc}
       </text>
-      <text class="dc-state" y="4">
-        {down ? "down" : `${up} of ${nodes.length} up`}
+      <text class="dc-state" y={small ? 16 : 4} font-size={small ? 19 : 14}>
+        {down ? "down" : `${answering} of ${nodes.length} up`}
       </text>
-      {requests && (
+      {!small && requests && (
         <text class="faint" y="22">
           {short(requests.reads.per_second + requests.writes.per_second)} req/s
         </text>

@@ -37,7 +37,7 @@ export function Diagram({ overview: { dcs, links, nodes } }: { overview: Overvie
         )}
         {placed.map((dc) => (
           <g key={dc.dc} transform={`translate(${dc.at.x} ${dc.at.y}) scale(${layout.scale})`}>
-            <DcShape dc={dc} nodes={nodes.filter((node) => node.dc === dc.dc)} />
+            <DcShape small={layout.scale < 1} dc={dc} nodes={nodes.filter((node) => node.dc === dc.dc)} />
           </g>
         ))}
       </svg>

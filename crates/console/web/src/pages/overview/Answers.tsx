@@ -21,7 +21,7 @@ export function Answers({ overview }: { overview: Overview }) {
       <Stat
         label="Slowest node"
         value={slowest?.node ?? "–"}
-        note={slowest ? `${micros(slowest.p99_us)} at p99` : "no requests right now"}
+        note={slowest ? `${micros(slowest.p99_us)} at p99` : "no requests"}
       />
       <Lag {...overview} />
     </div>
@@ -37,12 +37,18 @@ function Writable({ dcs }: Overview) {
 }
 
 function Lag({ links, dcs }: Overview) {
-  const label = "Replication lag";
+  const label = "Worst replication lag";
   const broken = links.find(({ state }) => state === "down");
   if (broken)
-    return <Stat label={label} value="Interrupted" tone="bad" note={`${broken.from} cannot reach ${broken.to}`} />;
+    return (
+      <Stat
+        label={label}
+        value={broken.lag_ms ? millis(broken.lag_ms) : "Interrupted"}
+        tone="bad"
+        note={`${broken.from} cannot reach ${broken.to}`}
+      />
+    );
   const worst = highest(links, (link) => link.lag_ms);
-  if (!worst?.lag_ms)
-    return <Stat label={label} value={worst ? "None" : "–"} note={plural(dcs.length, "datacenter")} />;
-  return <Stat label={label} value={millis(worst.lag_ms)} note={`at most: ${worst.to} behind ${worst.from}`} />;
+  if (!worst) return <Stat label={label} value="–" note={plural(dcs.length, "datacenter")} />;
+  return <Stat label={label} value={millis(worst.lag_ms)} note={`${worst.to} behind ${worst.from}`} />;
 }

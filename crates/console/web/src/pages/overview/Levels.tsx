@@ -27,10 +27,10 @@ export function Levels({ dcs }: { dcs: Dc[] }) {
               </span>
             ),
           },
-          ...dcs.map(({ dc, levels }) => ({
+          ...dcs.map(({ dc, up, levels }) => ({
             title: dc,
             cell: (row: { level: Level }) => (
-              <Share share={levels.find(({ level }) => level === row.level)?.share ?? null} />
+              <Share down={up === 0} share={levels.find(({ level }) => level === row.level)?.share ?? null} />
             ),
           })),
         ]}
@@ -39,8 +39,9 @@ export function Levels({ dcs }: { dcs: Dc[] }) {
   );
 }
 
-function Share({ share }: { share: number | null }) {
+function Share({ share, down }: { share: number | null; down: boolean }) {
   if (share === null) return <span class="muted">too few replicas</span>;
   if (share > 0 && share < 1) return <Badge tone="warn">{percent(share)} of keys</Badge>;
+  if (down && share > 0) return <small>via another datacenter</small>;
   return <Badge tone={toneOfShare(share)}>{share > 0 ? "Yes" : "No"}</Badge>;
 }

@@ -41,15 +41,15 @@ export function Traffic({ overview, history, session }: PageProps) {
       <div class="columns">
         <div>
           <h3>Per second</h3>
-          <Chart history={history} series={rates} format={short} empty="No measurements yet" />
+          <Chart history={history} series={rates} format={short} empty="No recent requests" />
         </div>
         <div>
           <h3>Read latency</h3>
-          <Chart history={history} series={latency("reads")} format={micros} empty="No reads yet" />
+          <Chart history={history} series={latency("reads")} format={micros} empty="No recent reads" />
         </div>
         <div>
           <h3>Write latency</h3>
-          <Chart history={history} series={latency("writes")} format={micros} empty="No writes yet" />
+          <Chart history={history} series={latency("writes")} format={micros} empty="No recent writes" />
         </div>
       </div>
     </Card>

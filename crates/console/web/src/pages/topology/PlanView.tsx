@@ -12,12 +12,11 @@ import { type Change, combine } from "./changes";
 interface Props {
   staged: Change[];
   topology: Topology;
-  admin: boolean;
   onApplied: () => void;
 }
 
 /** The plan is never refreshed by itself, so what is applied is what was reviewed. */
-export function PlanView({ staged, topology, admin, onApplied }: Props) {
+export function PlanView({ staged, topology, onApplied }: Props) {
   const changes = combine(staged);
   const plan = useResource(() => call("POST /v1/admin/topology/plan", { body: changes }));
   return (
@@ -31,22 +30,17 @@ export function PlanView({ staged, topology, admin, onApplied }: Props) {
                 The topology has changed since this plan.<Button onClick={plan.reload}>Plan again</Button>
               </>
             )}
-            {admin ? (
-              <Confirm
-                verb="Apply"
-                title={`Apply the plan to ${topology.cluster}`}
-                name={topology.cluster}
-                disabled={data.epoch < topology.epoch}
-                consequence={`${staged.map(({ text }) => text).join(". ")}. This moves about ${bytes(data.bytes)}.`}
-                onConfirm={(confirm) =>
-                  call("POST /v1/admin/topology/apply", { body: { changes, epoch: data.epoch, confirm } }).then(
-                    onApplied,
-                  )
-                }
-              />
-            ) : (
-              <span class="muted">Only an administrator can apply a plan.</span>
-            )}
+
+            <Confirm
+              verb="Apply"
+              title={`Apply the plan to ${topology.cluster}`}
+              name={topology.cluster}
+              disabled={data.epoch < topology.epoch}
+              consequence={`${staged.map(({ text }) => text).join(". ")}. This moves about ${bytes(data.bytes)}.`}
+              onConfirm={(confirm) =>
+                call("POST /v1/admin/topology/apply", { body: { changes, epoch: data.epoch, confirm } }).then(onApplied)
+              }
+            />
           </div>
         </>
       )}
@@ -57,6 +51,8 @@ export function PlanView({ staged, topology, admin, onApplied }: Props) {
 const transition = (now: string, after: string) => (now === after ? now : `${now} → ${after}`);
 
 function Effects({ plan }: { plan: Plan }) {
+  const alike = Map.groupBy(plan.survives, ({ now, after }) => JSON.stringify([now, after]));
+  const involved = new Set(plan.links.flatMap(({ from, to }) => [from, to]));
   const shift = (node: Plan["nodes"][number]) => Math.abs(node.partitions_after - node.partitions);
   return (
     <>
@@ -77,11 +73,11 @@ function Effects({ plan }: { plan: Plan }) {
           note={plan.speed_is_known ? "at the speed of earlier moves" : "at an assumed speed"}
         />
       </div>
-      {plan.survives.map((row) => (
-        <Tolerance key={row.dc} {...row} />
+      {[...alike].map(([key, rows]) => (
+        <Tolerance key={key} rows={rows} />
       ))}
       <Table
-        rows={plan.nodes.toSorted((a, b) => shift(b) - shift(a))}
+        rows={plan.nodes.filter((row) => shift(row) > 0 || involved.has(row.node)).sort((a, b) => shift(b) - shift(a))}
         id={(row) => row.node}
         columns={[
           { title: "Node", cell: (row) => row.node },
@@ -96,7 +92,10 @@ function Effects({ plan }: { plan: Plan }) {
   );
 }
 
-function Tolerance({ dc, now, after }: Plan["survives"][number]) {
+/** For datacenters that are affected in the same way. */
+function Tolerance({ rows }: { rows: Plan["survives"] }) {
+  const { now = null, after = null } = rows[0] ?? {};
+  const dcs = new Intl.ListFormat("en-GB").format(rows.map(({ dc }) => dc));
   const describe = (losses: Survives | null) =>
     losses
       ? `survives the loss of ${plural(losses.nodes, "node")} or ${plural(losses.racks, "rack")}`
@@ -104,7 +103,7 @@ function Tolerance({ dc, now, after }: Plan["survives"][number]) {
   const worse = now && (!after || after.nodes < now.nodes || after.racks < now.racks);
   return (
     <p class={worse ? "note warn" : undefined}>
-      Afterwards, LOCAL_QUORUM in {dc} {describe(after)}
+      Afterwards, LOCAL_QUORUM in {dcs} {describe(after)}
       {describe(now) === describe(after) ? ", as now." : `. Now it ${describe(now)}.`}
     </p>
   );

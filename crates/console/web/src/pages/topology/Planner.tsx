@@ -5,7 +5,7 @@ import { Button, Form, Select } from "../../ui/controls";
 import { type Change, KINDS, stage } from "./changes";
 import { PlanView } from "./PlanView";
 
-export function Planner({ topology, admin }: { topology: Topology; admin: boolean }) {
+export function Planner({ topology }: { topology: Topology }) {
   const [staged, setStaged] = useState<Change[]>([]);
   const [applied, setApplied] = useState(false);
   const voters = topology.nodes.filter(({ voter }) => voter).map(({ node }) => node);
@@ -37,7 +37,7 @@ export function Planner({ topology, admin }: { topology: Topology; admin: boolea
         </div>
       ))}
       {staged.length > 0 && (
-        <PlanView key={JSON.stringify(staged)} staged={staged} topology={topology} admin={admin} onApplied={finish} />
+        <PlanView key={JSON.stringify(staged)} staged={staged} topology={topology} onApplied={finish} />
       )}
     </Card>
   );

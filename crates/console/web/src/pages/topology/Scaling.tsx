@@ -28,12 +28,12 @@ export function Scaling() {
 }
 
 function Decisions(scaling: DcScaling) {
-  const { demand, capacity } = scaling;
+  const { demand, capacity, per_rack_min: min, per_rack_max: max } = scaling;
   return (
     <div class="stack">
       <p>
-        <strong>{scaling.dc}</strong> keeps {scaling.per_rack_min} to {scaling.per_rack_max} servers per rack, for a p99
-        of {millis(scaling.objective_ms)}.
+        <strong>{scaling.dc}</strong> keeps {min < max && `${min} to `}
+        {plural(max, "server")} per rack, for a p99 of {millis(scaling.objective_ms)}.
         {demand !== null &&
           capacity !== null &&
           ` Requests use ${short(demand / 1000)} of ${short(capacity / 1000)} servers.`}
@@ -81,7 +81,7 @@ function Decisions(scaling: DcScaling) {
           { title: "Utilisation", measure: (row) => row.load, format: perMille },
           { title: "Requests/s", measure: (row) => row.requests_per_second },
           { title: "Refused/s", measure: (row) => row.refused_per_second },
-          { title: "p99", measure: (row) => row.p99_us, format: micros },
+          { title: "p99", measure: (row) => row.p99_us || null, format: micros },
           { title: "Disk used", measure: (row) => row.disk_used, format: perMille },
         ]}
       />
