@@ -7,6 +7,11 @@ import { startCluster } from "./lib/cluster.js";
 const NODES = 300;
 const UPDATES = 30;
 
+function randomRate() {
+  const base = 1000 * (1 + Math.random());
+  return { per_second: base, errors_per_second: 0, p50_us: base, p95_us: 2 * base, p99_us: 4 * base };
+}
+
 /**
  * Every figure of every node changes in each answer.
  * @param {import("../src/api").Overview} overview
@@ -16,6 +21,7 @@ function enlarge(overview) {
   const each = NODES / overview.dcs.length;
   return {
     ...overview,
+    requests: { reads: randomRate(), writes: randomRate() },
     interval_ms: 300,
     sampled_at_ms: Date.now(),
     dcs: overview.dcs.map((dc) => ({ ...dc, nodes: each, up: each })),
@@ -71,12 +77,10 @@ try {
     route.fulfill({ json: enlarge(await (await route.fetch()).json()) }),
   );
   await page.goto(await cluster.loginLink());
-  await page.getByRole("button", { name: "Start a light load" }).click();
+  await visit(page, "Overview");
   await measure("Overview");
   await visit(page, "Map");
   await measure("Map");
-  await page.getByRole("button", { name: `Show all ${NODES}` }).click();
-  await measure("Map with all rows");
 } finally {
   await page.unrouteAll({ behavior: "ignoreErrors" });
   await browser.close();

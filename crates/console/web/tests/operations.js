@@ -37,6 +37,18 @@ export function operations() {
       await page.getByText("Started on").waitFor();
     }));
 
+  it("tells a cut link from an outage, and heals it", () =>
+    asAdmin(async (page) => {
+      await visit(page, "Map");
+      await page.getByLabel("Between").selectOption((await servingNode(page)).split("-")[0]);
+      await button(page, "Cut").click();
+      await page.getByText("a link is probably broken").waitFor();
+      await inspect(page, "cut");
+      await button(page, "Heal all").click();
+      await page.getByText("Healthy").waitFor();
+      await settled(page);
+    }));
+
   it("shows a datacenter as down after its button kills it", (test) =>
     asAdmin(async (page) => {
       await visit(page, "Map");

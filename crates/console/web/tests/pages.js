@@ -51,6 +51,27 @@ export function pages() {
       assert.ok(total > 0 && total < 300_000);
     }));
 
+  it("pages, sorts and filters a long table", () =>
+    asAdmin(async (page) => {
+      const json = Array.from({ length: 40 }, (_, waiting) => ({
+        node: `n-${waiting}`,
+        error: null,
+        obstacles: [],
+        waiting,
+      }));
+      const firstRow = (node) => page.locator("tbody tr").first().getByText(node, { exact: true }).waitFor();
+      await page.route("**/v1/admin/tombstones", (route) => route.fulfill({ json }));
+      await go(page, "maintenance", { topic: "tombstones" });
+      await button(page, "Next").click();
+      await firstRow("n-15");
+      await button(page, "Waiting").click();
+      await firstRow("n-39");
+      await page.getByRole("searchbox").fill("n-2");
+      await firstRow("n-29");
+      await inspect(page, "paged");
+      await page.unroute("**/v1/admin/tombstones");
+    }));
+
   it("works by keyboard, and remembers the theme", () =>
     asAdmin(async (page) => {
       await page.getByRole("link", { name: "Overview" }).focus();

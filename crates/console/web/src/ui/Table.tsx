@@ -14,19 +14,25 @@ export interface Column<Row> {
 interface Props<Row> {
   rows: Row[];
   columns: Column<NoInfer<Row>>[];
+  /** Unique. The filter searches it. */
   id: (row: Row) => string;
   empty?: string;
 }
 
-const ROWS_AT_FIRST = 12;
+/** Keeps updates fast in a large cluster. */
+const ROWS_PER_PAGE = 15;
 
 /** On a phone, a table of more than four columns shows each row as a block. */
 export function Table<Row>({ rows, columns, id, empty }: Props<Row>) {
-  const [sortedBy, setSortedBy] = useState("");
-  const [all, setAll] = useState(false);
+  const [view, setView] = useState({ sortedBy: "", filter: "", page: 0 });
+  const { sortedBy, filter } = view;
   if (rows.length === 0) return empty ? <p class="empty">{empty}</p> : null;
+  const paged = rows.length > ROWS_PER_PAGE || filter !== "";
+  const matching = rows.filter((row) => id(row).includes(filter));
+  const lastPage = Math.max(0, Math.ceil(matching.length / ROWS_PER_PAGE) - 1);
+  const page = Math.min(view.page, lastPage);
   const order = columns.find(({ title }) => title === sortedBy)?.measure;
-  const sorted = order ? rows.toSorted((a, b) => (order(b) ?? -1) - (order(a) ?? -1)) : rows;
+  const sorted = order ? matching.toSorted((a, b) => (order(b) ?? -1) - (order(a) ?? -1)) : matching;
   return (
     <div class="scroll">
       <table class={columns.length > 4 ? "wide" : undefined}>
@@ -40,7 +46,11 @@ export function Table<Row>({ rows, columns, id, empty }: Props<Row>) {
                 aria-sort={title === sortedBy ? "descending" : undefined}
               >
                 {measure ? (
-                  <button type="button" class="sort" onClick={() => setSortedBy(title === sortedBy ? "" : title)}>
+                  <button
+                    type="button"
+                    class="sort"
+                    onClick={() => setView({ filter, sortedBy: title === sortedBy ? "" : title, page: 0 })}
+                  >
                     {title}
                   </button>
                 ) : (
@@ -51,7 +61,7 @@ export function Table<Row>({ rows, columns, id, empty }: Props<Row>) {
           </tr>
         </thead>
         <tbody>
-          {(all ? sorted : sorted.slice(0, ROWS_AT_FIRST)).map((row) => (
+          {sorted.slice(page * ROWS_PER_PAGE, (page + 1) * ROWS_PER_PAGE).map((row) => (
             <tr key={id(row)}>
               {columns.map(({ title, measure, format = count, cell }) => (
                 <td key={title} class={measure && "number"} data-title={title}>
@@ -62,10 +72,27 @@ export function Table<Row>({ rows, columns, id, empty }: Props<Row>) {
           ))}
         </tbody>
       </table>
-      {rows.length > ROWS_AT_FIRST && (
-        <Button kind="quiet" onClick={() => setAll(!all)}>
-          {all ? "Show fewer" : `Show all ${count(rows.length)}`}
-        </Button>
+      {paged && (
+        <div class="heading pager">
+          <input
+            type="search"
+            aria-label="Filter by name"
+            placeholder="Filter by name"
+            value={filter}
+            onInput={(event) => setView({ sortedBy, filter: event.currentTarget.value, page: 0 })}
+          />
+          <div class="row">
+            <small>
+              Page {page + 1} of {lastPage + 1}
+            </small>
+            <Button disabled={page === 0} onClick={() => setView({ ...view, page: page - 1 })}>
+              Previous
+            </Button>
+            <Button disabled={page === lastPage} onClick={() => setView({ ...view, page: page + 1 })}>
+              Next
+            </Button>
+          </div>
+        </div>
       )}
     </div>
   );

@@ -23,6 +23,8 @@ export function DevControls({ overview, session }: PageProps) {
   const action = useAction();
   const run: Props["run"] = (request) => action.run(async () => (await request()).message);
   const targets = [...overview.dcs.map(({ dc }) => dc), ...overview.nodes.map(({ node }) => node)];
+  // A cut between two other datacenters is the clearer default, because both stay visible from here.
+  const ownLast = [...targets.filter((target) => target !== session.dc), session.dc];
   const others = targets.filter((target) => target !== session.dc && target !== session.node);
   return (
     <Card
@@ -40,7 +42,7 @@ export function DevControls({ overview, session }: PageProps) {
       </fieldset>
       <fieldset aria-busy={action.busy}>
         <legend>Network</legend>
-        <Network targets={targets} run={run} />
+        <Network targets={ownLast} run={run} />
       </fieldset>
       <fieldset aria-busy={action.busy}>
         <legend>Cluster</legend>
