@@ -90,6 +90,9 @@ fn collect(folder: &Path, prefix: &str, files: &mut Vec<File>) -> io::Result<()>
         let kind = entry.file_type()?;
         if kind.is_dir() {
             collect(&entry.path(), &path, files)?;
+        } else if name.ends_with(".png") {
+            // Listed without content, so that links to images are checked.
+            files.push(File { path, text: String::new() });
         } else if kind.is_file()
             && entry.metadata()?.len() <= TEXT_BYTES_MAX
             && let Ok(text) = String::from_utf8(fs::read(entry.path())?)

@@ -127,7 +127,7 @@ export interface Overview {
 
 /** Commands in `detail` and `remedy` are in backticks. */
 export interface ClusterProblem {
-  /** `dc-down`, `node-down`, `node-silent`, `link-down`, `moves-paused`, `older-release`, or the code of a node's condition. */
+  /** `dc-down`, `dc-cut-off`, `node-down`, `node-silent`, `link-down`, `moves-paused`, `older-release`, or the code of a node's condition. */
   code: string;
   severity: "degraded" | "notice";
   /** The node, datacenter, link or cluster. */

@@ -96,9 +96,12 @@ pub(super) fn of<'a>(sample: &'a Sample, redact: Redact<'_>) -> Overview<'a> {
 
 /// The health, and one sentence about it.
 fn verdict(sample: &Sample, dcs: &[DcSample<'_>], problems: &[Problem]) -> (&'static str, String) {
-    let (mut serving, mut failing) = (Vec::new(), Vec::new());
+    let (mut serving, mut failing, mut cut_off) = (Vec::new(), Vec::new(), Vec::new());
     for of in sample.availability.iter().filter(|of| of.level == Level::LocalQuorum) {
         match of.share {
+            Some(_) if problems.iter().any(|problem| problem.cuts_off(&of.dc)) => {
+                cut_off.push(of.dc.as_str())
+            }
             Some(share) if share < 1.0 => failing.push(of.dc.as_str()),
             Some(_) => serving.push(of.dc.as_str()),
             None => {}
@@ -126,6 +129,10 @@ fn verdict(sample: &Sample, dcs: &[DcSample<'_>], problems: &[Problem]) -> (&'st
             "unavailable",
             format!("{nodes}: LOCAL_QUORUM fails in {}{rest}.", listed(&failing)),
         );
+    }
+    if !cut_off.is_empty() {
+        let (own, others) = (&sample.taken_by, listed(&cut_off));
+        return ("degraded", format!("{nodes}: {own} cannot reach {others}, but other nodes can."));
     }
     match problems.iter().filter(|problem| problem.severity == Urgency::Degraded).count() {
         0 => ("ok", format!("{nodes}, and every key can be read and written.")),

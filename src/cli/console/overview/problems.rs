@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use atoll_client::{Condition, Severity};
+use atoll_client::{Condition, Name, Severity};
 use atoll_node::request::service::SummaryAnswer;
 use serde::Serialize;
 
@@ -12,6 +12,8 @@ use crate::cli::output::millis;
 
 /// Twice the time in which nodes mark a dead one down. Until then, those that still count it as up may only be late.
 const DETECTION_MAX: Duration = Duration::from_secs(10);
+
+const DC_CUT_OFF: &str = "dc-cut-off";
 
 const CHECK_NETWORK: &str =
     "Check routes and firewalls for UDP. `atoll fault heal` clears injected faults.";
@@ -47,6 +49,11 @@ impl Problem {
             remedy: Some(remedy.to_owned()),
             since_ms: None,
         }
+    }
+
+    /// Whether it says that only other nodes reach `dc`. This node then cannot tell which levels work there.
+    pub(super) fn cuts_off(&self, dc: &Name) -> bool {
+        self.code == DC_CUT_OFF && self.subject == dc.as_str()
     }
 
     fn notice(self) -> Self {
@@ -96,7 +103,7 @@ fn of_unreachable_dc(sample: &Sample, dc: &DcSample<'_>, all: &[DcSample<'_>]) -
                 "Datacenter {name} is cut off from {here}, but nodes in {} still reach it.",
                 other.name
             );
-            Problem::new("dc-down", name, detail, CHECK_NETWORK)
+            Problem::new(DC_CUT_OFF, name, detail, CHECK_NETWORK)
         }
         None => {
             let remedy = "Start its nodes, or restore the network. They catch up by themselves.";

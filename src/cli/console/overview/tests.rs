@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use atoll_client::Name;
-use atoll_node::request::service::SummaryAnswer;
+use atoll_client::{Level, Name};
+use atoll_node::request::service::{Availability, SummaryAnswer};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::{Addresses, TopologyFile};
 use atoll_protocol::wire::{DcLinks, NodeSummary, RequestCounts};
@@ -51,12 +51,18 @@ fn overview(change: impl Fn(usize, &mut SummaryAnswer)) -> Value {
             rates,
         }
     };
+    let nodes: Vec<NodeSample> = (0..300).map(node).collect();
+    let available = |dc: &[NodeSample]| Availability {
+        dc: dc[0].dc.clone(),
+        level: Level::LocalQuorum,
+        share: Some(dc.iter().any(|node| node.summary().is_some()).into()),
+    };
     let sample = Sample {
         at: WallTime::default(),
         taken_by: name("n0"),
         topology: file.check(Addresses::Optional).unwrap().into(),
-        availability: Vec::new(),
-        nodes: (0..300).map(node).collect(),
+        availability: nodes.chunks(100).map(available).collect(),
+        nodes,
     };
     json!(document::of(&sample, &|_| {}))
 }
@@ -83,8 +89,19 @@ fn problems_are_bounded_and_the_worst_come_first() {
         _ => {}
     });
     let codes = [0, 1, 2, 3, 4].map(|index| all["problems"][index]["code"].as_str().unwrap());
-    assert_eq!(codes, ["dc-down", "link-down", "node-silent", "node-down", "older-release"]);
+    assert_eq!(codes, ["dc-cut-off", "link-down", "node-silent", "node-down", "older-release"]);
     assert_eq!(all["problems_omitted"], 13);
+}
+
+#[test]
+fn a_datacenter_that_others_reach_is_not_reported_as_failed() {
+    for (reachable, expected) in [(100, "n0 cannot reach ap"), (0, "LOCAL_QUORUM fails in ap")] {
+        let all = overview(|index, answer| match (index, answer) {
+            (..200, SummaryAnswer::Summary(summary)) => summary.links[2].reachable = reachable,
+            (_, answer) => *answer = SummaryAnswer::Down(None),
+        });
+        assert!(all["summary"].as_str().unwrap().contains(expected), "{}", all["summary"]);
+    }
 }
 
 #[test]

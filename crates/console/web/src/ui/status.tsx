@@ -24,19 +24,17 @@ export function Badge({ tone, children }: { tone: Tone; children: ComponentChild
   return <span class={`badge ${tone}`}>{children}</span>;
 }
 
-export function Health({ overview: { health, summary, node, dcs, links } }: { overview: Overview }) {
-  const cutOff = dcs
-    .filter(({ up }) => up === 0)
-    .flatMap(({ dc }) => links.find(({ to, state }) => to === dc && state === "up") ?? []);
+export function Health({ overview: { health, summary, node, problems } }: { overview: Overview }) {
+  const cutOff = problems.filter(({ code }) => code === "dc-cut-off");
   return (
     <>
       <p class={`health ${HEALTH[health].tone}`} role="status">
         <Prose text={summary} />
       </p>
-      {cutOff.map(({ from, to }) => (
-        <p key={to} class="note warn">
-          This is the view from {node}. {from} still reaches {to}, so a link is probably broken, and {to} may be serving
-          its own clients.
+      {cutOff.map(({ subject }) => (
+        <p key={subject} class="note warn">
+          This is the view from {node}. Other nodes reach {subject}, so a link is probably broken, and {subject} may be
+          serving its own clients.
         </p>
       ))}
     </>
