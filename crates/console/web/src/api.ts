@@ -336,6 +336,7 @@ export type Replica = { dc: string; node: string; rack: string; serves_local_quo
 );
 
 export interface ScanQuery {
+  timeout?: string;
   prefix?: string;
   limit?: number;
   cursor?: string;

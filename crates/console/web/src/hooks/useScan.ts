@@ -14,7 +14,7 @@ export function useScan({ keyspace, level }: Scope, query: ScanQuery, wanted: nu
     for (let pages = 0; pages < PAGES_MAX && cursor !== null && items.length < goal; pages++) {
       const page: Page = await call("GET /v1/keyspaces/{keyspace}/scan", {
         keyspace,
-        query: { ...query, level, cursor },
+        query: { ...query, level, cursor, timeout: "60s" },
       });
       items.push(...page.items);
       cursor = page.cursor;
