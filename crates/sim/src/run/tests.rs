@@ -146,7 +146,9 @@ fn lost_machines_are_replaced_while_clients_write() {
     plan.workload.lost_machines = 2;
     plan.safety_ms = 20_000;
     // With seed 18 they are lost while a keyspace is joint, and the survivor is about to drop its replica.
-    for seed in [3, 18] {
+    // The long round trip keeps that change from finishing first, which would leave no replica.
+    for (seed, rtt_ms) in [(3, 80), (18, 160)] {
+        plan.shape.rtt_ms = rtt_ms;
         let report = run(&Plan { seed, ..plan.clone() }, Trace::Hash);
         assert!(report.violations.is_empty(), "{:?}", report.violations);
         for situation in ["voters replaced by force", "lost machine replaced"] {
