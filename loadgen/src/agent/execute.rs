@@ -72,6 +72,8 @@ impl Executor {
     pub(crate) fn new(plan: &Plan, agent: u64, spaces: Vec<Keyspace>, timeline: Timeline) -> Self {
         let watched = plan.workload.check == Check::Values && !plan.deletes();
         let process = u16::try_from(agent).unwrap_or(u16::MAX);
+        // Only puts and deletes use the contexts of earlier answers.
+        let has_writes = plan.workload.mix.has(Op::Put) || plan.deletes();
         Self {
             spaces,
             values: crate::draws::values(plan, agent),
@@ -84,7 +86,7 @@ impl Executor {
             sequence: AtomicU64::new(1),
             writer: Writer { run: plan.run, process },
             check: plan.workload.check,
-            writes: plan.workload.writes,
+            writes: if has_writes { plan.workload.writes } else { Writes::Blind },
             staleness: if watched { Staleness::Watched } else { Staleness::Unknowable },
         }
     }
@@ -124,7 +126,8 @@ impl Executor {
         let at = (request.level, request.client);
         let is_watched = self.staleness == Staleness::Watched;
         let to_see = is_watched.then(|| self.memory.to_see(request.key, at));
-        let writes = self.memory.writes(request.key);
+        let writes =
+            if self.writes == Writes::Informed { self.memory.writes(request.key) } else { 0 };
         let found = space.get(&state.key).level(request.level).await?;
         self.note_read(state, found.values());
         self.note_seen(request.key, &found, writes);
