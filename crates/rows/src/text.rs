@@ -228,10 +228,11 @@ fn utf8_signs(mut bytes: impl Read) -> io::Result<Utf8Signs> {
                 }
             };
             if signs.sound.is_none() && !valid.is_ascii() {
-                let before = valid.bytes().take_while(u8::is_ascii);
+                let before =
+                    valid.as_bytes().split(|byte| !byte.is_ascii()).next().unwrap_or_default();
                 signs.sound = Some(line + newlines(before));
             }
-            line += newlines(valid.bytes());
+            line += newlines(valid.as_bytes());
             match next {
                 None => break 0,
                 Some((broken, 0)) => break broken.len(),
@@ -248,8 +249,8 @@ fn utf8_signs(mut bytes: impl Read) -> io::Result<Utf8Signs> {
     }
 }
 
-fn newlines(bytes: impl Iterator<Item = u8>) -> u64 {
-    u64::try_from(bytes.filter(|byte| *byte == b'\n').count()).unwrap_or(u64::MAX)
+fn newlines(bytes: &[u8]) -> u64 {
+    memchr::memchr_iter(b'\n', bytes).count() as u64
 }
 
 /// The most likely encoding of text that is no UTF-8.
@@ -339,7 +340,7 @@ impl<R: Read> Decoded<R> {
             self.pending.start += read;
             self.ready = 0..written;
             let text = self.text.get(..written).unwrap_or_default();
-            self.line += newlines(text.iter().copied());
+            self.line += newlines(text);
             if let DecoderResult::Malformed(..) = result {
                 self.broken = Some(self.line);
                 return Err(io::Error::new(io::ErrorKind::InvalidData, "malformed text"));

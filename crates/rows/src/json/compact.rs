@@ -47,7 +47,7 @@ pub(super) fn compact(text: &[u8]) -> Cow<'_, [u8]> {
 /// Refuses nesting beyond [`DEPTH_MAX`]. serde_json applies no limit to values that it leaves unparsed.
 pub(super) fn check_depth(text: &[u8]) -> Result<(), String> {
     // Counting is much faster than tracking strings, and is enough for most rows.
-    if text.iter().filter(|byte| matches!(byte, b'{' | b'[')).count() <= DEPTH_MAX {
+    if memchr::memchr2_iter(b'{', b'[', text).nth(DEPTH_MAX).is_none() {
         return Ok(());
     }
     let mut depth = 0;
