@@ -29,6 +29,7 @@ mod release;
 mod seal;
 mod cleanup;
 mod take_over;
+mod step_size;
 #[cfg(test)]
 mod tests;
 mod voters;

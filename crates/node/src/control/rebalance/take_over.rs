@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 use super::Moves;
 use super::plan::{Copied, Incoming, by_source, incoming, near_first, next_copies};
+use super::step_size::StepSize;
 use crate::cluster::state::Cluster;
 use crate::deps::Deps;
 use crate::healing::repair::{MerkleTreeId, Urgency};
@@ -20,13 +21,6 @@ use crate::runtime::workers::{Next, Report, Worker};
 
 /// Between two looks.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Partitions copied from one node before there is another look at the topology. Moves grow to four times as many.
-pub(super) const COPIED_AT_ONCE: usize = 16;
-
-/// Steps that take longer copy fewer partitions. What one step has copied becomes joint together, and must catch up with what was
-/// written meanwhile.
-const STEP_MAX: Duration = Duration::from_secs(2);
 
 /// How long a partition is joint before its old owner refuses older requests: most coordinators have heard of it by then, and
 /// what they planned before has ended.
@@ -85,15 +79,14 @@ fn is_complete(
 /// Copies partitions that count for nothing yet.
 pub(super) struct Copier {
     moves: Moves,
-    /// Partitions that the next step copies from each node.
-    at_once: usize,
+    size: StepSize,
     /// The epoch at the start of the last step.
     epoch: Epoch,
 }
 
 impl Copier {
     pub(super) fn new(moves: Moves) -> Self {
-        Self { moves, at_once: 1, epoch: Epoch(0) }
+        Self { moves, size: StepSize::MOVES, epoch: Epoch(0) }
     }
 }
 
@@ -117,19 +110,18 @@ impl Worker for Copier {
         }
         let is_here = |node| view.topology.node(node).is_some_and(|node| node.dc == dc);
         near_first(&mut left, |node| is_here(node) && self.moves.inner.deps.lives(node));
-        let copies = next_copies(left, self.at_once, |node| self.moves.inner.deps.lives(node))
-            .into_iter()
-            .map(async |(from, trees)| (from, self.moves.copy(from, trees, Urgency::Paced).await));
+        let copies =
+            next_copies(left, self.size.partitions, |node| self.moves.inner.deps.lives(node))
+                .into_iter()
+                .map(async |(from, trees)| {
+                    (from, self.moves.copy(from, trees, Urgency::Paced).await)
+                });
         let (mut has_copied, began) = (false, inner.deps.env.mono());
         for (from, trees) in self.moves.measured(join_all(copies)).await {
             has_copied |= !trees.is_empty();
             inner.taken_over.copied.lock().extend(trees.into_iter().map(|tree| (tree, from)));
         }
-        self.at_once = match inner.deps.env.mono().since(began) {
-            took if !has_copied || took >= STEP_MAX => self.at_once.div_ceil(2),
-            took if took < STEP_MAX / 8 => (4 * COPIED_AT_ONCE).min(self.at_once * 8),
-            _ => (4 * COPIED_AT_ONCE).min(self.at_once * 2),
-        };
+        self.size.adapt(has_copied.then(|| inner.deps.env.mono().since(began)));
         if has_copied { Next::Step } else { Next::Wait(POLL_INTERVAL) }
     }
 }

@@ -33,7 +33,8 @@ use parking_lot::Mutex;
 
 use super::Moves;
 use super::plan::Copied;
-use super::take_over::{COPIED_AT_ONCE, POLL_INTERVAL, SEAL_MAX, SPREAD};
+use super::step_size::StepSize;
+use super::take_over::{POLL_INTERVAL, SEAL_MAX, SPREAD};
 use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::healing::repair::{MerkleTreeId, Urgency};
@@ -59,6 +60,7 @@ struct KeyspaceCopy {
     /// What this pass has copied.
     trees: BTreeSet<MerkleTreeId>,
     pass: Pass,
+    step: StepSize,
     /// The joint epoch since which this node has compared itself with all replicas.
     complete: Option<Epoch>,
 }
@@ -142,9 +144,14 @@ impl KeyspaceCopies {
                 factors: next.factors.clone(),
                 trees: BTreeSet::new(),
                 pass: Pass::first(now),
+                step: StepSize::FACTORS,
                 complete: None,
             });
         }
+    }
+
+    fn step_size(&self, keyspace: KeyspaceId) -> StepSize {
+        self.0.lock().get(&keyspace).map_or(StepSize::FACTORS, |copy| copy.step)
     }
 
     fn is_complete(&self, keyspace: KeyspaceId, since: Epoch) -> bool {
@@ -267,14 +274,19 @@ impl Moves {
                 by_source.entry(source).or_default().push(share.tree);
             }
         }
+        let (env, step) = (&self.inner.deps.env, self.inner.keyspace_copies.step_size(keyspace));
+        let began = env.mono();
         let copies = by_source.into_iter().map(async |(from, mut trees)| {
-            trees.truncate(COPIED_AT_ONCE);
+            trees.truncate(step.partitions);
             self.copy(from, trees, Urgency::Paced).await
         });
         let copied: Vec<Vec<MerkleTreeId>> = self.measured(join_all(copies)).await;
         let copied: Vec<MerkleTreeId> = copied.into_iter().flatten().collect();
         let has_copied = !copied.is_empty();
-        self.inner.keyspace_copies.note(keyspace, |copy| copy.trees.extend(copied));
+        self.inner.keyspace_copies.note(keyspace, |copy| {
+            copy.trees.extend(copied);
+            copy.step.adapt(has_copied.then(|| env.mono().since(began)));
+        });
         has_copied
     }
 

@@ -1,0 +1,49 @@
+//! How many partitions a copy takes from each source before it reads the topology again.
+//!
+//! Each step ends its ingestions, so small steps create many small tables and cause many compactions.
+
+use std::time::Duration;
+
+/// Steps that take longer copy fewer partitions. What one step of a move has copied becomes joint together, and must catch up with what
+/// was written meanwhile.
+const STEP_MAX: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Copy)]
+pub(super) struct StepSize {
+    pub(super) partitions: usize,
+    min: usize,
+    max: usize,
+}
+
+impl StepSize {
+    /// For moves. Four sources can fill the limit of joint partitions.
+    pub(super) const MOVES: Self = Self { partitions: 1, min: 1, max: 64 };
+
+    /// For factor changes: at most one comparison of 64 partitions in each of three streams.
+    pub(super) const FACTORS: Self = Self { partitions: 16, min: 16, max: 192 };
+
+    /// Adapts to the duration of the last step, which is `None` if it copied nothing.
+    pub(super) fn adapt(&mut self, took: Option<Duration>) {
+        let partitions = match took {
+            Some(took) if took < STEP_MAX / 8 => self.partitions * 8,
+            Some(took) if took < STEP_MAX => self.partitions * 2,
+            _ => self.partitions.div_ceil(2),
+        };
+        self.partitions = partitions.clamp(self.min, self.max);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fast_steps_grow_and_slow_or_failed_steps_shrink() {
+        let mut size = StepSize::FACTORS;
+        let sizes = [None, Some(1_000), Some(100), Some(2_000), None].map(|millis| {
+            size.adapt(millis.map(Duration::from_millis));
+            size.partitions
+        });
+        assert_eq!(sizes, [16, 32, 192, 96, 48]);
+    }
+}
