@@ -66,7 +66,7 @@ impl SlotState {
 impl Peers {
     /// Whether the process `boot` is the only one at the other end of open links of the peer. Costs a lock.
     pub fn is_alone(&self, link: &PeerLink, boot: u64) -> bool {
-        let mut state = self.slots[link.peer].state.lock();
+        let mut state = self.slots[link.peer].state.write();
         let has_other = state.older_process(link.id, boot).is_some();
         let Some(own) = state.links.iter_mut().find(|open| open.id == link.id) else { return true };
         own.trial = match own.trial {
@@ -93,7 +93,7 @@ impl Peers {
     }
 
     fn contest(&self, link: &PeerLink, boot: u64) -> Contest {
-        let mut state = self.slots[link.peer].state.lock();
+        let mut state = self.slots[link.peer].state.write();
         let other = state.older_process(link.id, boot).cloned();
         let Some(own) = state.links.iter_mut().find(|open| open.id == link.id) else {
             return Contest::None;
@@ -117,7 +117,7 @@ impl Peers {
         let deadline = self.env.mono().after(REPLY_TIMEOUT);
         let lives = self.ask_on(older, &PeerRequest::Status, deadline).await.is_ok();
         let slot = &self.slots[newer.peer];
-        let mut state = slot.state.lock();
+        let mut state = slot.state.write();
         if lives {
             if let Some(own) = state.links.iter_mut().find(|open| open.id == newer.id) {
                 own.trial = Trial::Open;

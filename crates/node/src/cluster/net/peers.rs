@@ -23,7 +23,7 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{self, Envelope, PeerNotice};
 use atoll_quic::PathStatistics;
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::RwLock;
 use tokio::sync::Notify;
 
 use super::health::{AtomicPeerHealth, Greeting, PeerHealth};
@@ -52,7 +52,7 @@ pub struct Peers {
 }
 
 pub(super) struct Slot {
-    pub(super) state: Mutex<SlotState>,
+    pub(super) state: RwLock<SlotState>,
     /// Told whenever a link is adopted or dropped.
     changed: Notify,
     /// When the last frame or datagram came, in nanoseconds of `MonoTime`.
@@ -146,7 +146,7 @@ impl Peers {
     ) -> Self {
         let clock = env.clone();
         let slot = move |_| Slot {
-            state: Mutex::new(SlotState {
+            state: RwLock::new(SlotState {
                 links: Vec::new(),
                 next_id: 0,
                 since: clock.mono(),
@@ -184,7 +184,7 @@ impl Peers {
     /// The state of `peer`'s connection.
     pub fn state(&self, peer: NodeIndex) -> PeerState {
         let (liveness, newest) = (self.liveness(peer), self.newest(peer));
-        let state = self.slots[peer].state.lock();
+        let state = self.slots[peer].state.read();
         // Of two links each end may send on another one.
         let paths = state.links.iter().filter(|open| !open.link.is_closed());
         PeerState {
@@ -244,7 +244,7 @@ impl Peers {
     /// Takes a new link to `peer` into use.
     pub fn adopt(&self, peer: NodeIndex, link: Arc<dyn Link>) -> LinkId {
         let slot = &self.slots[peer];
-        let mut state = slot.state.lock();
+        let mut state = slot.state.write();
         state.next_id += 1;
         // Ids are unique among all slots: the node index is their low half.
         let id = LinkId((state.next_id << 16) | u64::from(peer.0));
@@ -265,7 +265,7 @@ impl Peers {
     /// Notes which boot of `peer` is at the other end of `link`. A peer that speaks there for the first time is up.
     pub fn learn_boot(&self, peer: NodeIndex, link: LinkId, boot: u64) -> Greeting {
         let slot = &self.slots[peer];
-        let mut state = slot.state.lock();
+        let mut state = slot.state.write();
         let mut greeting = Greeting::Another;
         if let Some(open) = state.links.iter_mut().find(|open| open.id == link)
             && open.boot.replace(boot).is_none()
@@ -279,7 +279,7 @@ impl Peers {
     /// Forgets a broken link and fails the calls on it.
     pub fn drop_link(&self, peer: NodeIndex, id: LinkId, why: &str) -> AfterDrop {
         let slot = &self.slots[peer];
-        let mut state = slot.state.lock();
+        let mut state = slot.state.write();
         // Nothing is sent on a link before its other end has identified itself and won any contest.
         let is_unused = state.links.iter().any(|open| open.id == id && open.trial != Trial::Over);
         state.links.retain(|open| open.id != id);
@@ -309,7 +309,7 @@ impl Peers {
 
     /// Notes why connecting to `peer` failed; true if that is news.
     pub fn note_trouble(&self, peer: NodeIndex, detail: &str) -> bool {
-        let mut state = self.slots[peer].state.lock();
+        let mut state = self.slots[peer].state.write();
         state.was_tried = true;
         let is_news = state.trouble != detail;
         detail.clone_into(&mut state.trouble);
@@ -318,7 +318,7 @@ impl Peers {
 
     /// Whether an attempt to connect to `peer` has ended, either way.
     pub fn was_tried(&self, peer: NodeIndex) -> bool {
-        self.slots[peer].state.lock().was_tried
+        self.slots[peer].state.read().was_tried
     }
 
     /// Resolves when a link of `peer` is adopted or dropped after this call.
@@ -335,7 +335,7 @@ impl Peers {
 
     /// Closes the links of one peer.
     pub fn close(&self, peer: NodeIndex, reason: &LinkClose) {
-        let links: Vec<_> = self.slots[peer].state.lock().links.clone();
+        let links: Vec<_> = self.slots[peer].state.read().links.clone();
         for open in links {
             open.link.close(reason.clone());
         }
@@ -361,7 +361,7 @@ impl Peers {
         peer: NodeIndex,
         look: impl FnOnce(&OpenLink) -> T,
     ) -> Option<T> {
-        let state = self.slots[peer].state.lock();
+        let state = self.slots[peer].state.read();
         let is_usable = |open: &&OpenLink| open.trial == Trial::Over && !open.link.is_closed();
         state.links.iter().rev().find(is_usable).map(look)
     }

@@ -110,9 +110,9 @@ impl Default for State {
 }
 
 impl BackgroundThrottle {
-    /// A request took `took` and ended at `now`.
+    /// A request took `took` and ended at `now`. Under contention the sample is dropped, so that no request waits here.
     pub fn note(&self, now: MonoTime, took: Duration) {
-        let mut state = self.state.lock();
+        let Some(mut state) = self.state.try_lock() else { return };
         state.turn(now);
         let bucket = bucket_of(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
         if let Some(count) = state.counts.get_mut(bucket) {

@@ -4,7 +4,7 @@
 //! that what is older counts less: with 100 reads a second the last few seconds decide.
 //!
 //! Invariants
-//! - Memory is constant, and the lock is held for one sample or one look.
+//! - Memory is constant, and a sample is dropped rather than waiting for the lock.
 //! - A read that was called off counts with the time that it had taken by then: it was at least so slow.
 //! - A peer that is not read is not slow for ever: what it took longer than its round trip is halved every
 //!   [`FORGET_AFTER`].
@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use atoll_protocol::burst::Burst;
 use atoll_protocol::time::MonoTime;
-use parking_lot::Mutex;
+use parking_lot::RwLock;
 
 /// Buckets per doubling of the latency: what is read from them is at most a quarter too long.
 const BUCKETS_PER_DOUBLING: usize = 4;
@@ -41,7 +41,7 @@ const FORGET_AFTER: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct ReadLatency {
     under_way: AtomicU32,
-    state: Mutex<State>,
+    state: RwLock<State>,
 }
 
 #[derive(Debug)]
@@ -59,12 +59,14 @@ impl ReadLatency {
         let counts = [0; BUCKETS_PER_DOUBLING * DOUBLINGS];
         let burst = Burst::default();
         let state = State { counts, total: 0, smoothed: None, last: MonoTime::ZERO, burst };
-        Self { under_way: AtomicU32::new(0), state: Mutex::new(state) }
+        Self { under_way: AtomicU32::new(0), state: RwLock::new(state) }
     }
 
     /// A read is sent.
     pub(super) fn begin(&self, now: MonoTime) {
-        self.state.lock().burst.add(now);
+        if let Some(mut state) = self.state.try_write() {
+            state.burst.add(now);
+        }
         self.under_way.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -81,7 +83,7 @@ impl ReadLatency {
 
     /// It took so long, or at least so long.
     pub(super) fn took(&self, latency: Duration, now: MonoTime) {
-        let mut state = self.state.lock();
+        let Some(mut state) = self.state.try_write() else { return };
         let old = state.smoothed.unwrap_or(latency);
         state.smoothed = Some(old - old / 8 + latency / 8);
         state.last = now;
@@ -97,7 +99,7 @@ impl ReadLatency {
 
     /// Of a hundred reads one takes longer; `None` while too few are known.
     pub(super) fn p99(&self) -> Option<Duration> {
-        let state = self.state.lock();
+        let state = self.state.read();
         if state.total < SAMPLES_MIN {
             return None;
         }
@@ -115,7 +117,7 @@ impl ReadLatency {
     /// What another read would cost: the smoothed latency, times the reads that would be under way then. Those of an open
     /// burst do not count, so that the peer that got its first read gets the others, too.
     pub(super) fn cost(&self, rtt: Duration, now: MonoTime) -> Duration {
-        let state = self.state.lock();
+        let state = self.state.read();
         let age = now.since(state.last).as_nanos() / FORGET_AFTER.as_nanos();
         let excess = state.smoothed.unwrap_or_default().saturating_sub(rtt);
         let burst = u32::try_from(state.burst.open_requests(now)).unwrap_or(0);

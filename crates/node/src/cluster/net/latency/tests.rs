@@ -46,7 +46,7 @@ fn what_is_old_counts_less() {
         needed += 1;
     }
     assert!(needed < 8 * SAMPLES_MAX, "{needed} reads until the past is forgotten");
-    assert!(reads.state.lock().total <= SAMPLES_MAX);
+    assert!(reads.state.read().total <= SAMPLES_MAX);
 }
 
 #[test]

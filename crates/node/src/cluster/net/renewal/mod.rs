@@ -27,7 +27,7 @@ const SILENCE: Duration = Duration::from_secs(6);
 impl Peers {
     /// Notes that the peer was heard on a link that is outdated.
     pub(super) fn heard_on_outdated(&self, from: &PeerLink) {
-        let mut state = self.slots[from.peer].state.lock();
+        let mut state = self.slots[from.peer].state.write();
         if let Some(open) = state.links.iter_mut().find(|open| open.id == from.id) {
             open.used = Some(self.env.mono());
         }
@@ -35,7 +35,7 @@ impl Peers {
 
     /// Whether `peer` is connected, and needs another link to see the certificate that this node has by now.
     pub fn needs_renewal(&self, peer: NodeIndex) -> bool {
-        let state = self.slots[peer].state.lock();
+        let state = self.slots[peer].state.read();
         let open = || state.links.iter().filter(|open| !open.link.is_closed());
         let Some(newest) = open().next_back() else { return false };
         let switched = newest.adopted.after(SWITCH);
@@ -45,7 +45,7 @@ impl Peers {
 
     /// Closes outdated links of `peer` that another one has replaced for long enough.
     pub fn close_outdated(&self, peer: NodeIndex) {
-        let (state, now) = (self.slots[peer].state.lock(), self.env.mono());
+        let (state, now) = (self.slots[peer].state.read(), self.env.mono());
         // Since the newest was made, the others are outdated, and it is noted where the peer is heard.
         let newest = state.links.iter().rfind(|open| open.is_used_for(Duration::ZERO, now));
         let is_settled =
