@@ -27,6 +27,7 @@ mod hasher;
 mod tests;
 
 use std::hash::{BuildHasher, BuildHasherDefault};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
@@ -143,6 +144,8 @@ impl CacheKey {
 enum Cached {
     /// Checked bytes of a file, or the result of a join.
     Bytes(Bytes),
+    /// A row, in one allocation with its reference count, so that a hit touches fewer cache lines.
+    Row(Arc<[u8]>),
     /// The result of a join is the newest operand as it is. Its bytes are cached where the operand lies, and only there.
     NewestOperand,
 }
@@ -241,7 +244,7 @@ impl Cache {
         match self.find(CacheKey::of_join(losses, sequence)) {
             Some(Cached::NewestOperand) => load().map(Some),
             Some(Cached::Bytes(value)) => Ok(Some(value)),
-            None => Ok(None),
+            Some(Cached::Row(_)) | None => Ok(None),
         }
     }
 
@@ -284,7 +287,9 @@ impl Cache {
     fn find_bytes(&self, file_id: u64, offset: u64) -> Option<Bytes> {
         match self.find(CacheKey::of_file(file_id, offset))? {
             Cached::Bytes(bytes) => Some(bytes),
-            Cached::NewestOperand => unreachable!("only joins are kept without their bytes"),
+            Cached::NewestOperand | Cached::Row(_) => {
+                unreachable!("joins and rows have their own keys")
+            }
         }
     }
 
@@ -318,6 +323,7 @@ impl Weighter<CacheKey, Cached> for Weigh {
 fn weight_of(cached: &Cached) -> u64 {
     let bytes = match cached {
         Cached::Bytes(bytes) => bytes.len() as u64,
+        Cached::Row(row) => row.len() as u64,
         Cached::NewestOperand => 0,
     };
     bytes + OVERHEAD_BYTES

@@ -58,9 +58,10 @@ impl Cache {
     pub(crate) fn row(&self, key: &[u8]) -> Option<Bytes> {
         let hash = xxh3_64(key);
         let written = self.rows.slot(hash).load(Ordering::Acquire);
-        let Cached::Bytes(mut row) = self.find(CacheKey { file_id: ROWS, offset: hash })? else {
+        let Cached::Row(row) = self.find(CacheKey { file_id: ROWS, offset: hash })? else {
             return None;
         };
+        let mut row = Bytes::from_owner(row);
         let [generation, sequence, key_bytes] =
             [row.get_u64_ne(), row.get_u64_ne(), row.get_u64_ne()];
         let is_current = generation == self.rows.generation.load(Ordering::Acquire)
@@ -83,7 +84,7 @@ impl Cache {
         if value.len() <= VALUE_BYTES_MAX {
             let head = [stamp.generation, stamp.sequence, key.len() as u64].map(u64::to_ne_bytes);
             self.offer_cached(CacheKey { file_id: ROWS, offset: xxh3_64(key) }, || {
-                Cached::Bytes([head.as_flattened(), key, value].concat().into())
+                Cached::Row([head.as_flattened(), key, value].concat().into())
             });
         }
     }
