@@ -227,7 +227,13 @@ impl<'a, P: Protocol> Exchange<'a, P> {
             && let Some((response, began, bytes)) = self.responses.front_mut()
             && let Poll::Ready(reply) = response.reply.poll_unpin(cx)
         {
-            self.output.reserve(reply.size());
+            // The replies to a pipeline share one allocation.
+            let starts_pipeline = self.output.is_empty() && !self.input.is_empty();
+            self.output.reserve(reply.size().max(if starts_pipeline {
+                OUTPUT_BYTES / 2
+            } else {
+                0
+            }));
             P::encode(&response.format, &reply, &mut self.output);
             backend.meter.record(
                 response.name,
