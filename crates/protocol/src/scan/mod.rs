@@ -43,7 +43,10 @@ impl KeyFilter {
     /// Whether `key` is one of them.
     pub fn takes(&self, key: &[u8]) -> bool {
         let is_before_end = self.to.is_empty() || key < &self.to[..];
-        key.starts_with(&self.prefix) && key >= &self.from[..] && is_before_end
+        // `memcmp` is slow on the dangling pointer of an empty slice.
+        (self.prefix.is_empty() || key.starts_with(&self.prefix))
+            && (self.from.is_empty() || key >= &self.from[..])
+            && is_before_end
     }
 
     /// No key is less.
