@@ -12,8 +12,8 @@ use atoll_protocol::ids::Name;
 /// Less than that tells nothing of how fast a node copies.
 const COPIED_MIN: u64 = 4 * 1_024 * 1_024;
 
-/// What a node with few requests copies in a second, if none has copied anything yet.
-const RATE_GUESSED: u64 = 20 * 1_024 * 1_024;
+/// What a node with few requests copies in a second, if none has copied anything yet. Source: `wire run joins`.
+const RATE_GUESSED: u64 = 48 * 1_024 * 1_024;
 
 /// Which side rests for requests while a node copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
