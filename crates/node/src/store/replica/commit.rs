@@ -1,7 +1,7 @@
 //! The committer: what the stripes have drafted meanwhile is written as one.
 //!
 //! A write that has to be waited for costs a thread that is woken, a sync, and a task that is woken again, however small it
-//! is. A group of stripes therefore hands its batches to one task, which has at most one write under way:
+//! is. A group of stripes therefore hands its batches to one task, which has at most one write in flight:
 //!
 //! 1. It waits for a batch, and lets whatever else is ready run once: stripes that have work hand theirs over, too.
 //! 2. It takes what is there, up to [`GROUP_BYTES_MAX`], and writes it with one call.

@@ -227,14 +227,11 @@ impl LocalReplica {
     /// Each piece takes a round trip, so distant peers need large ones. Small ones delay requests less, and fit the CPU's cache.
     fn piece_bytes_max(&self, rtt: Option<Duration>) -> u32 {
         let micros = u32::try_from(rtt.unwrap_or_default().as_micros()).unwrap_or(u32::MAX);
-        let limit = match self.replica.is_busy() {
-            true => micros
-                .saturating_mul(BUSY_BYTES_PER_MICRO)
-                .clamp(PIECE_BYTES_MIN, PIECE_BYTES_MAX / 4),
-            false => micros
-                .saturating_mul(8 * BUSY_BYTES_PER_MICRO)
-                .clamp(PIECE_BYTES_MAX / 4, PIECE_BYTES_MAX),
+        let (rate, least, most) = match self.replica.is_busy() {
+            true => (BUSY_BYTES_PER_MICRO, PIECE_BYTES_MIN, PIECE_BYTES_MAX / 4),
+            false => (8 * BUSY_BYTES_PER_MICRO, PIECE_BYTES_MAX / 4, PIECE_BYTES_MAX),
         };
+        let limit = micros.saturating_mul(rate).clamp(least, most);
         u32::try_from(self.replica.memtable_bytes() / 8).unwrap_or(limit).clamp(1, limit)
     }
 }
