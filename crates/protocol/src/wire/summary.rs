@@ -47,7 +47,7 @@ pub struct DcLinks {
     pub dc: Name,
     /// The nodes there that it considers up, which may include itself.
     pub reachable: u32,
-    /// The round-trip time to the nearest of the others.
+    /// The mean round-trip time to the others.
     pub rtt: Option<Duration>,
     /// The replication lag.
     pub lag: Option<Duration>,

@@ -89,12 +89,15 @@ impl Reports {
                 lag,
                 sent_bytes: 0,
             };
+            let mut rtts = Vec::new();
             for node in view.topology.nodes_in(dc).filter(|node| deps.lives(*node)) {
                 let state = deps.peers.state(node);
                 links.reachable += 1;
-                links.rtt = links.rtt.into_iter().chain(state.rtt).min();
+                rtts.extend(state.rtt);
                 links.sent_bytes += state.path.map_or(0, |path| path.sent_bytes);
             }
+            // Unlike the minimum, the mean rises with the first delayed packet.
+            links.rtt = rtts.iter().sum::<Duration>().checked_div(u32::try_from(rtts.len()).ok()?);
             Some(links)
         };
         view.topology.dc_indices().filter_map(links_to).collect()
