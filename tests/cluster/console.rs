@@ -253,6 +253,9 @@ async fn a_reader_changes_nothing_and_sees_no_hidden_keyspace() {
         }
     }
     reader.send("PUT /v1/keyspaces/default/keys/k").await.refused(403, "denied");
+    for (browser, writable) in [(&reader, false), (&admin, true)] {
+        assert_eq!(browser.get("keyspaces/default").await["writable"], writable);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -298,6 +298,7 @@ export interface Keyspace {
   ttl_seconds: number | null;
   record_bytes_max: number;
   grouping: string | null;
+writable: boolean;
 }
 
 export interface Ring {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import { visit } from "../scripts/lib/browser.js";
-import { asVisitor, button, card, cluster, confirm, go, inspect, settled, shop } from "./fixture.js";
+import { asVisitor, button, card, cluster, go, inspect, settled, shop } from "./fixture.js";
 
 async function logIn(page, password) {
   await page.getByLabel("client password").fill(password);
@@ -37,15 +37,14 @@ export function access() {
         assert.equal(await page.getByRole("button", { name: /Kill|Cut|load|Add|Pause|now/ }).count(), 0);
       }
       await go(page, "conflicts", { keyspace: "shop", prefix: "cart/ada" });
-      await button(page, "Keep value 1").click();
-      await button(page, "Save").click();
-      await card(page, "cart/ada").getByRole("alert").waitFor();
-      await inspect(page, "denied");
+      await card(page, "cart/ada").getByText("needs a write grant").waitFor();
+      assert.equal(await card(page, "cart/ada").getByRole("button").count(), 0);
+      await inspect(page, "read-only");
       await page.getByRole("link", { name: "Replicas" }).click();
-      await button(page, "Delete this key").click();
-      await confirm(page, "Delete", "cart/ada");
-      await page.getByRole("dialog").getByRole("alert").waitFor();
+      await page.getByRole("link", { name: "Compare them" }).waitFor();
+      assert.equal(await button(page, "Delete this key").count(), 0);
       await cluster.atoll("keyspace", "open", "shop");
+      await button(page, "Delete this key").waitFor();
       assert.equal(await shop("get", "cart/ada", "-o", "context"), before);
-    }, /status of 403/));
+    }));
 }

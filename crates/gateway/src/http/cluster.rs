@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use atoll_client::admin::{Grouping, NodeReport, NodeState, Severity};
 use atoll_client::{Client, Error, Invalid, KeyspaceDefinition, Name};
+use atoll_node::server::node::GatewayHost;
+use atoll_protocol::identity::Role;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -30,6 +32,8 @@ pub(super) struct Keyspace {
     record_bytes_max: u32,
     /// How keys are grouped, such as `before /`; null if they are not.
     grouping: Option<String>,
+    /// Whether the caller has the right to write.
+    writable: bool,
 }
 
 /// The cluster as the answering node sees it.
@@ -68,13 +72,25 @@ struct Condition {
     detail: String,
 }
 
-pub(super) async fn keyspaces(client: &Client) -> Result<Reply, Problem> {
-    Ok(Reply::json(&Keyspaces { keyspaces: visible_keyspaces(client).await? }))
+pub(super) async fn keyspaces(
+    host: &GatewayHost,
+    client: &Client,
+    role: &Role,
+) -> Result<Reply, Problem> {
+    Ok(Reply::json(&Keyspaces { keyspaces: visible_keyspaces(host, client, role).await? }))
 }
 
-pub(super) async fn keyspace(client: &Client, name: &str) -> Result<Reply, Problem> {
+pub(super) async fn keyspace(
+    host: &GatewayHost,
+    client: &Client,
+    role: &Role,
+    name: &str,
+) -> Result<Reply, Problem> {
     let name = Name::new(name).map_err(|error| Problem::invalid(error.to_string()))?;
-    let found = visible_keyspaces(client).await?.into_iter().find(|of| of.name == name.as_str());
+    let found = visible_keyspaces(host, client, role)
+        .await?
+        .into_iter()
+        .find(|of| of.name == name.as_str());
     Ok(Reply::json(&found.ok_or(Error::Invalid(Invalid::UnknownKeyspace { name }))?))
 }
 
@@ -122,7 +138,11 @@ pub(super) async fn status(client: &Client, cluster: Name) -> Result<Reply, Prob
     }))
 }
 
-async fn visible_keyspaces(client: &Client) -> Result<Vec<Keyspace>, Error> {
+async fn visible_keyspaces(
+    host: &GatewayHost,
+    client: &Client,
+    role: &Role,
+) -> Result<Vec<Keyspace>, Error> {
     let describe = |of: KeyspaceDefinition| Keyspace {
         name: of.name.to_string(),
         conflict: of.conflict_name(),
@@ -139,6 +159,7 @@ async fn visible_keyspaces(client: &Client) -> Result<Vec<Keyspace>, Error> {
             .ok()
             .filter(|rule| *rule != Grouping::WholeKey)
             .map(|rule| rule.to_string()),
+        writable: host.may_write(role, of.id),
     };
     let in_use =
         client.keyspace_reports().await?.into_iter().filter(|of| of.dropped_until.is_none());

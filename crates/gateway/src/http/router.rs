@@ -4,6 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use atoll_client::{Client, Name};
 use atoll_node::runtime::tasks::Tasks;
+use atoll_protocol::identity::Role;
 use atoll_protocol::time::MonoTime;
 use axum::Router;
 use axum::body::{Body, HttpBody};
@@ -55,6 +56,12 @@ pub(super) fn router(api: Api, web: &WebConsole, tasks: &Tasks) -> Router {
         .with_state(Arc::new(api))
 }
 
+/// An authenticated caller, and a client with its rights.
+struct Login {
+    client: Client,
+    role: Role,
+}
+
 impl Api {
     async fn serve(self: Arc<Self>, endpoint: Endpoint, request: Request) -> Response {
         let (started, unread) = (self.host.env().mono(), has_http1_body(&request));
@@ -79,9 +86,9 @@ impl Api {
             false => Box::pin(body::read(body, operation.body_bytes_max(), &mut memory)).await?,
         };
         let _executing = peer.slot.execute();
-        let client = self.logins.client(role).await?;
+        let login = Login { client: self.logins.client(role.clone()).await?, role };
         let mut reply =
-            self.execute(operation, &client, keyspace, &mut options, body, &mut memory).await?;
+            self.execute(operation, &login, keyspace, &mut options, body, &mut memory).await?;
         // The result of a write is never dropped: a batch has reserved its own, and the others are short.
         if !matches!(
             operation,
@@ -97,7 +104,7 @@ impl Api {
     async fn execute(
         &self,
         operation: Operation,
-        client: &Client,
+        Login { client, role }: &Login,
         keyspace: &str,
         options: &mut Options,
         body: Bytes,
@@ -114,8 +121,10 @@ impl Api {
                     .await
             }
             Operation::Scan => Box::pin(scan::serve(client.keyspace(keyspace), options)).await,
-            Operation::Keyspaces => Box::pin(cluster::keyspaces(client)).await,
-            Operation::Keyspace => Box::pin(cluster::keyspace(client, keyspace)).await,
+            Operation::Keyspaces => Box::pin(cluster::keyspaces(&self.host, client, role)).await,
+            Operation::Keyspace => {
+                Box::pin(cluster::keyspace(&self.host, client, role, keyspace)).await
+            }
             Operation::Status => Box::pin(cluster::status(client, self.host.cluster())).await,
         }
     }

@@ -103,3 +103,28 @@ pub(super) fn without_names(conditions: &mut Vec<Condition>) {
 pub(super) fn visible_to(topology: &Topology, identity: &Identity) -> Topology {
     topology.without_factors_of(|keyspace| right_to(topology, keyspace, identity).is_none())
 }
+
+#[cfg(test)]
+mod tests {
+    use atoll_protocol::wire::Severity;
+
+    use super::*;
+
+    #[test]
+    fn redacted_conditions_name_no_keyspace() {
+        let kinds = [
+            ConditionKind::KeyspaceDefinedTwice,
+            ConditionKind::DataLost,
+            ConditionKind::KeyspaceIdShared,
+        ];
+        let mut conditions = Vec::from(kinds.map(|kind| Condition {
+            code: kind.code().to_owned(),
+            severity: Severity::Degraded,
+            detail: "keyspace `payroll`".to_owned(),
+            since: Default::default(),
+        }));
+        without_names(&mut conditions);
+        assert_eq!(conditions.len(), 2);
+        assert!(conditions.iter().all(|condition| !condition.detail.contains("payroll")));
+    }
+}

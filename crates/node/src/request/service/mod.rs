@@ -39,8 +39,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Identity;
-use atoll_protocol::ids::{Epoch, Name, NodeIndex};
+use atoll_protocol::ids::{Epoch, KeyspaceId, Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::Right;
 use atoll_protocol::wire::Condition;
 use bytes::Bytes;
 
@@ -103,6 +104,11 @@ impl Service {
 
     pub(crate) async fn summaries(&self, deadline: MonoTime) -> Vec<(Name, SummaryAnswer)> {
         self.reports.summaries(deadline).await
+    }
+
+    pub(crate) fn may_write(&self, caller: &Identity, keyspace: KeyspaceId) -> bool {
+        grants::right_to(&self.parts.deps.cluster.view().topology, keyspace, caller)
+            >= Some(Right::Write)
     }
 
     pub(crate) fn redact_conditions(&self, caller: &Identity, conditions: &mut Vec<Condition>) {

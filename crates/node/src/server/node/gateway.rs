@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::identity::{Identity, Role};
-use atoll_protocol::ids::{Epoch, Name, NodeIndex};
+use atoll_protocol::ids::{Epoch, KeyspaceId, Name, NodeIndex};
 use atoll_protocol::redis::ScriptEngine;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::{PasswordHash, Topology};
@@ -94,6 +94,12 @@ impl GatewayHost {
     pub fn redact_conditions(&self, caller: &Role, conditions: &mut Vec<Condition>) {
         let caller = Identity { cluster: self.cluster(), role: caller.clone() };
         self.service.redact_conditions(&caller, conditions);
+    }
+
+    /// Whether `caller` has the right to write to `keyspace`.
+    pub fn may_write(&self, caller: &Role, keyspace: KeyspaceId) -> bool {
+        self.service
+            .may_write(&Identity { cluster: self.cluster(), role: caller.clone() }, keyspace)
     }
 
     /// Uses up the console link with this token; returns the certificate chain of the admin who created it.

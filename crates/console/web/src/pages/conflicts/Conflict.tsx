@@ -18,7 +18,13 @@ function remainingTtl(sources: Value[]): number | undefined {
   return Number.isFinite(longest) ? Math.max(1, Math.ceil(longest)) : undefined;
 }
 
-export function Conflict({ scope, item }: { scope: Scope; item: Page["items"][number] }) {
+interface Props {
+  scope: Scope;
+  item: Page["items"][number];
+  writable: boolean;
+}
+
+export function Conflict({ scope, item, writable }: Props) {
   const [read, setRead] = useState<OperationResult>(item);
   /** A chosen sibling, or merged text. */
   const [draft, setDraft] = useState<Value | string | null>(null);
@@ -66,9 +72,11 @@ export function Conflict({ scope, item }: { scope: Scope; item: Page["items"][nu
                   Value {index + 1}
                   {index === values.length - 1 && <span class="muted"> · newest</span>}
                 </h3>
-                <Button label={`Keep value ${index + 1}`} pressed={value === draft} onClick={() => setDraft(value)}>
-                  Keep
-                </Button>
+                {writable && (
+                  <Button label={`Keep value ${index + 1}`} pressed={value === draft} onClick={() => setDraft(value)}>
+                    Keep
+                  </Button>
+                )}
               </div>
             )}
             <ValueView value={value} />
@@ -86,7 +94,8 @@ export function Conflict({ scope, item }: { scope: Scope; item: Page["items"][nu
           />
         </label>
       )}
-      {open && (
+      {open && !writable && <p class="muted">Resolving needs a write grant for {scope.keyspace}.</p>}
+      {open && writable && (
         <div class="row end">
           {draft !== null && <span class="muted">This replaces the {values.length} siblings.</span>}
           {values.every(({ value }) => value !== undefined) && (

@@ -37,7 +37,12 @@ export function ConflictsPage({ session }: PageProps) {
             </Form>
           </Card>
           {choice.chosen.conflict === "siblings" ? (
-            <Results key={JSON.stringify([choice.scope, prefix, searches])} scope={choice.scope} prefix={prefix} />
+            <Results
+              key={JSON.stringify([choice.scope, prefix, searches])}
+              scope={choice.scope}
+              prefix={prefix}
+              writable={choice.chosen.writable}
+            />
           ) : (
             <p class="card empty">
               {choice.chosen.name} never has siblings: its conflict mode is {choice.chosen.conflict}.
@@ -49,7 +54,7 @@ export function ConflictsPage({ session }: PageProps) {
   );
 }
 
-function Results({ scope, prefix }: { scope: Scope; prefix: string }) {
+function Results({ scope, prefix, writable }: { scope: Scope; prefix: string; writable: boolean }) {
   const scan = useScan(scope, { prefix, siblings_only: true }, CONFLICTS_PER_PAGE);
   const [shown, setShown] = useState(CONFLICTS_PER_PAGE);
   function more(found: number) {
@@ -68,7 +73,7 @@ function Results({ scope, prefix }: { scope: Scope; prefix: string }) {
             </p>
           )}
           {items.slice(0, shown).map((item) => (
-            <Conflict key={keyId(item)} scope={scope} item={item} />
+            <Conflict key={keyId(item)} scope={scope} item={item} writable={writable} />
           ))}
           {(cursor || items.length > shown) && (
             <Button busy={scan.reloading} onClick={() => more(items.length)}>

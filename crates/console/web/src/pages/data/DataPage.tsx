@@ -21,7 +21,7 @@ export function DataPage({ session }: PageProps) {
   const rescan = () => setVersion(version + 1);
   return (
     <WithKeyspace dc={session.dc}>
-      {({ all, scope }) => (
+      {({ all, chosen, scope }) => (
         <>
           <Keyspaces all={all} chosen={scope.keyspace} />
           <div class="browser">
@@ -31,6 +31,7 @@ export function DataPage({ session }: PageProps) {
                 key={JSON.stringify(scope) + keyId(selected)}
                 scope={scope}
                 item={selected}
+                writable={chosen.writable}
                 onDeleted={rescan}
               />
             ) : (

@@ -12,7 +12,14 @@ import { Loaded } from "../../ui/feedback";
 import { ValueView } from "../../ui/ValueView";
 import { ReplicaVersions } from "./ReplicaVersions";
 
-export function KeyDetail({ scope, item, onDeleted }: { scope: Scope; item: Key; onDeleted: () => void }) {
+interface Props {
+  scope: Scope;
+  item: Key;
+  writable: boolean;
+  onDeleted: () => void;
+}
+
+export function KeyDetail({ scope, item, writable, onDeleted }: Props) {
   const [version, setVersion] = useState(0);
   const panel = useRef<HTMLDivElement | null>(null);
   const name = keyName(item);
@@ -42,14 +49,16 @@ export function KeyDetail({ scope, item, onDeleted }: { scope: Scope; item: Key;
         actions={
           <>
             <Button onClick={refresh}>Refresh</Button>
-            <Confirm
-              verb="Delete"
-              title="Delete this key"
-              name={name}
-              disabled={!read.data?.values?.length}
-              consequence="The values shown here are deleted on all replicas. This cannot be undone."
-              onConfirm={remove}
-            />
+            {writable && (
+              <Confirm
+                verb="Delete"
+                title="Delete this key"
+                name={name}
+                disabled={!read.data?.values?.length}
+                consequence="The values shown here are deleted on all replicas. This cannot be undone."
+                onConfirm={remove}
+              />
+            )}
           </>
         }
       >
@@ -60,7 +69,9 @@ export function KeyDetail({ scope, item, onDeleted }: { scope: Scope; item: Key;
               {values.length > 1 && (
                 <p class="note warn">
                   This key has {values.length} concurrent values.{" "}
-                  <a href={href("conflicts", { ...scope, prefix: item.key })}>Resolve the conflict</a>
+                  <a href={href("conflicts", { ...scope, prefix: item.key })}>
+                    {writable ? "Resolve the conflict" : "Compare them"}
+                  </a>
                 </p>
               )}
               {oldestFirst(values).map((value) => (
