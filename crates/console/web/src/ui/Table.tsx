@@ -17,13 +17,14 @@ interface Props<Row> {
   /** Unique. The filter searches it. */
   id: (row: Row) => string;
   empty?: string;
+  caption?: string;
 }
 
 /** Keeps updates fast in a large cluster. */
 const ROWS_PER_PAGE = 15;
 
 /** On a phone, a table of more than four columns shows each row as a block. */
-export function Table<Row>({ rows, columns, id, empty }: Props<Row>) {
+export function Table<Row>({ rows, columns, id, empty, caption }: Props<Row>) {
   const [view, setView] = useState({ sortedBy: "", filter: "", page: 0 });
   const { sortedBy, filter } = view;
   if (rows.length === 0) return empty ? <p class="empty">{empty}</p> : null;
@@ -36,6 +37,7 @@ export function Table<Row>({ rows, columns, id, empty }: Props<Row>) {
   return (
     <div class="scroll">
       <table class={columns.length > 4 ? "wide" : undefined}>
+        {caption && <caption>{caption}</caption>}
         <thead>
           <tr>
             {columns.map(({ title, measure }) => (

@@ -65,8 +65,8 @@ export function Hints({ admin, everyMs }: TopicProps) {
                 ...(admin ? [dropColumn] : []),
               ]}
             />
-            <h3>Since each node started</h3>
             <Table
+              caption="Since each node started"
               rows={rows}
               id={(row) => row.node}
               columns={[

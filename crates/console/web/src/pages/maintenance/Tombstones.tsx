@@ -19,6 +19,7 @@ export function Tombstones({ everyMs }: TopicProps) {
         {(rows) => (
           <>
             <Table
+              caption="Blocked purges"
               rows={rows.flatMap(({ node, obstacles }) => obstacles.map((obstacle) => ({ ...obstacle, holder: node })))}
               id={(row) => `${row.holder} ${row.node} ${row.reason}`}
               empty="Nothing blocks the purge."
@@ -31,6 +32,7 @@ export function Tombstones({ everyMs }: TopicProps) {
               ]}
             />
             <Table
+              caption="Tombstones by node"
               rows={rows}
               id={(row) => row.node}
               columns={[

@@ -45,7 +45,14 @@ function DcOwnership({ ring, dc }: { ring: Ring; dc: Ring["dcs"][number] }) {
         rows={nodes}
         id={(row) => row.node}
         columns={[
-          { title: "Node", cell: (row) => <span class={`swatch ${hueOf(nodes.indexOf(row))}`}>{row.node}</span> },
+          {
+            title: "Node",
+            cell: (row) => (
+              <span class="swatch" style={hueOf(nodes.indexOf(row))}>
+                {row.node}
+              </span>
+            ),
+          },
           { title: "Rack", cell: (row) => row.rack },
           { title: "Weight", measure: (row) => row.share, format: short },
           { title: "Owns", measure: (row) => row.partitions / ring.partitions, format: percent },

@@ -53,6 +53,7 @@ function Decisions(scaling: DcScaling) {
         </p>
       ))}
       <Table
+        caption="Recent changes"
         rows={scaling.changes.toReversed()}
         id={(row) => row.at + row.change}
         columns={[
@@ -65,15 +66,17 @@ function Decisions(scaling: DcScaling) {
         ]}
       />
       <Table
+        caption="Servers added by autoscaling"
         rows={scaling.servers}
         id={(row) => String(row.request)}
         columns={[
-          { title: "Added server", cell: (row) => `${row.request}, in rack ${row.rack}` },
+          { title: "Server", cell: (row) => `${row.request}, in rack ${row.rack}` },
           { title: "Stage", cell: (row) => row.stage },
           { title: "Since", cell: (row) => timestamp(row.since) },
         ]}
       />
       <Table
+        caption="Current load"
         rows={scaling.nodes}
         id={(row) => row.node}
         columns={[
