@@ -102,7 +102,7 @@ fn time_follows_from_the_speed_of_earlier_changes() {
     // It gets half of the data of the node in its rack.
     assert_eq!(seconds(Some(1 << 20)), 128 + switch);
     assert_eq!(seconds(Some(32 << 20)), 4 + switch);
-    assert_eq!(seconds(None), 6 + switch, "it is guessed");
+    assert_eq!(seconds(None), 2 + switch, "the default is 48 MiB per second");
 }
 
 #[test]
