@@ -4,11 +4,11 @@
 //!
 //! 1. Collect the 32 bytes of a header and decode it, which checks version, flags and lengths.
 //! 2. Stop at [`Assembled::Announced`]: the caller obtains room for the body before anything is allocated.
-//! 3. Collect exactly the announced bytes into one allocation of exactly that size, and give out the frame.
+//! 3. If the chunk has the whole body, copy only the payload. Otherwise collect the body in one allocation of exactly its size.
 //!
 //! Invariants
 //! - No allocation before its length was checked against the caps of `limits` and the caller made room.
-//! - A frame owns its bytes: it never keeps the (larger) packets alive from which it was cut.
+//! - A payload never keeps a packet alive, because applications store values. The meta part may: it is dropped once it is decoded.
 //! - Never panics, whatever the bytes are.
 
 use atoll_protocol::frame::{Frame, FrameError, FrameHeader, HEADER_BYTES};
@@ -49,6 +49,11 @@ impl Assembler {
     pub(crate) fn advance(&mut self, chunk: &mut Bytes) -> Result<Assembled, FrameError> {
         match std::mem::take(&mut self.state) {
             State::Header(begun) => self.advance_header(begun, chunk),
+            State::Announced(header) if header.body_length() <= chunk.len() => {
+                let mut frame = Frame::from_parts(header, chunk.split_to(header.body_length()));
+                frame.payload = Bytes::copy_from_slice(&frame.payload);
+                Ok(Assembled::Complete(frame))
+            }
             State::Announced(header) => {
                 let body = Vec::with_capacity(header.body_length());
                 Ok(self.advance_body(header, body, chunk))

@@ -95,12 +95,17 @@ fn lengths_are_refused_before_anything_is_announced() {
 }
 
 #[test]
-fn a_frame_keeps_no_packet_alive() {
+fn a_payload_keeps_no_packet_alive() {
     let mut bytes = BytesMut::new();
     frame(1, 4, 4).encode_into(&mut bytes);
-    let packet = bytes.freeze();
-    let frames = cut(&packet, packet.len());
-    let body = frames[0].payload.as_ptr() as usize;
-    let range = packet.as_ptr() as usize..packet.as_ptr() as usize + packet.len();
-    assert!(!range.contains(&body));
+    let (packet, mut assembler) = (bytes.freeze(), Assembler::default());
+    let mut chunk = packet.clone();
+    assembler.advance(&mut chunk).unwrap();
+    let Ok(Assembled::Complete(Frame { meta, payload, .. })) = assembler.advance(&mut chunk) else {
+        panic!("the frame is complete");
+    };
+    assert!(packet.as_ptr_range().contains(&meta.as_ptr()), "the meta part is not copied");
+    drop((chunk, meta));
+    assert!(packet.is_unique());
+    assert_eq!(payload, [2; 4][..]);
 }
