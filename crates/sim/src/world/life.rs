@@ -28,6 +28,7 @@ impl World {
             self.boot_after(number, Duration::from_millis(50 * number as u64));
         }
         self.watch_verdicts();
+        self.watch_moves();
     }
 
     pub(super) fn boot_after(&mut self, number: usize, delay: Duration) {

@@ -85,6 +85,8 @@ enum Command {
     End(usize),
     /// Look at what the failure detectors say.
     Look,
+    /// Check whether a move has reached a step at which a fault should begin.
+    CheckMoves,
     /// Start a node that was added to the topology.
     Join(ProcessId),
     /// A node's machine ends.
@@ -346,6 +348,7 @@ impl World {
             Command::Begin(fault) => self.begin(fault),
             Command::End(fault) => self.end(fault),
             Command::Look => self.look(),
+            Command::CheckMoves => self.strike_moves(),
             Command::Join(process) => self.on_join(process),
             Command::Retire(process) => self.on_retire(process),
             Command::Lose { node, how } => self.on_lose(node, how),

@@ -1,18 +1,27 @@
-//! Faults that strike while partitions have old and new owners: seconds that a fault of the plan hardly ever meets by chance.
+//! Faults that strike while partitions have old and new owners, a period too short for the plan's faults to hit by chance.
 //!
 //! Each time that partitions become joint, one of the plan's own faults begins again. So does one during the first bulk transfers.
 
-use std::sync::Arc;
+use std::time::Duration;
 
 use atoll_protocol::ids::Epoch;
-use atoll_protocol::topology::Topology;
 
-use super::World;
+use super::{Command, World};
 use crate::plan::FaultKind;
 
+/// The shortest time for which a partition is joint before it is sealed.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
 impl World {
-    /// Has a fault begin if partitions have become joint since the last look.
-    pub(super) fn strike_moves(&mut self, topologies: &[Arc<Topology>]) {
+    /// Schedules the next check.
+    pub(super) fn watch_moves(&self) {
+        self.later(CHECK_INTERVAL, Command::CheckMoves);
+    }
+
+    /// Begins a fault if partitions have become joint since the last check.
+    pub(super) fn strike_moves(&mut self) {
+        self.watch_moves();
+        let topologies = self.topologies();
         let newest = topologies.iter().max_by_key(|topology| topology.epoch());
         let transfers =
             self.recorder.state().situations.get("bulk transfer sent").copied().unwrap_or(0);

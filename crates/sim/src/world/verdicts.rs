@@ -64,7 +64,6 @@ impl World {
             self.recorder.state().epochs_had.extend(had);
         }
         self.sample_outages(LOOK);
-        self.strike_moves(&topologies);
         self.watch_verdicts();
     }
 

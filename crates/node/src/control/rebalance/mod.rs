@@ -10,7 +10,7 @@
 //! 1. The topology lists the partitions that change owners (`protocol::topology::owners`). Each new owner copies its partitions
 //!    from the owner that it replaces, and does not count towards quorums yet.
 //! 2. One voter, the *mover*, polls the progress of the new owners and proposes each partition's next step to the voters.
-//! 3. The partition is *joint* for a few seconds: requests go to both the old and the new owner. The new owner asks the old one
+//! 3. The partition is briefly *joint*: requests go to both the old and the new owner. The new owner asks the old one
 //!    to *seal* it, that is, to reject requests planned under an earlier epoch. After one more comparison it has all the data.
 //! 4. The old owner drops its copy once no request in flight needs it.
 //!

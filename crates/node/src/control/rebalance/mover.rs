@@ -133,6 +133,6 @@ impl Worker for Mover {
                 .iter()
                 .all(|node| told.get(node).is_some_and(|of| of.copied.contains(&place.1)))
         };
-        Next::Wait(POLL_INTERVAL / if topology.moves().all(is_copied) { 10 } else { 2 })
+        Next::Wait(POLL_INTERVAL / if topology.moves().all(is_copied) { 10 } else { 4 })
     }
 }

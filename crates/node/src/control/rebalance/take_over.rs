@@ -22,9 +22,15 @@ use crate::runtime::workers::{Next, Report, Worker};
 /// Between two looks.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a partition is joint before its old owner refuses older requests: most coordinators have heard of it by then, and
-/// what they planned before has ended.
+/// The longest time that a partition is joint before its old owner refuses older requests. By then most coordinators know the
+/// epoch, and their earlier requests have ended. Safety does not depend on it: a refused request is planned again.
 pub(super) const SPREAD: Duration = Duration::from_secs(1);
+
+/// The part of that time that does not depend on distance: coordinators sync the new topology, and replicas their puts.
+const SPREAD_MIN: Duration = Duration::from_millis(100);
+
+/// The rest, in round trips: one to hear of the epoch, one to fetch the topology, and two for a forwarded put.
+const SPREAD_ROUND_TRIPS: u32 = 4;
 
 /// Longest wait for an old owner: it syncs first.
 pub(super) const SEAL_MAX: Duration = Duration::from_secs(5);
@@ -131,33 +137,56 @@ pub(super) struct Finisher {
     moves: Moves,
     /// When this node heard that each became joint.
     heard: BTreeMap<(Partition, Epoch), MonoTime>,
+    /// The epoch at the start of the last step.
+    epoch: Epoch,
 }
 
 impl Finisher {
     pub(super) fn new(moves: Moves) -> Self {
-        Self { moves, heard: BTreeMap::new() }
+        Self { moves, heard: BTreeMap::new(), epoch: Epoch(0) }
     }
 }
 
+/// How long a partition is joint before it is sealed, given the round-trip times to the connected peers.
+fn seal_delay(rtts: impl Iterator<Item = Duration>) -> Duration {
+    (SPREAD_MIN + rtts.max().unwrap_or(SPREAD) * SPREAD_ROUND_TRIPS).min(SPREAD)
+}
+
 impl Worker for Finisher {
+    async fn woken(&mut self) -> Duration {
+        self.moves.inner.deps.cluster.later_epoch(self.epoch).await;
+        Duration::ZERO
+    }
+
     async fn step(&mut self, _report: &Report) -> Next {
-        let Deps { env, cluster, .. } = &self.moves.inner.deps;
+        let Deps { env, cluster, peers, .. } = &self.moves.inner.deps;
+        let topology = cluster.view().topology.clone();
+        self.epoch = topology.epoch();
         let mut joint = incoming(cluster);
         joint.retain(|of| of.joint.is_some());
         let names: BTreeSet<_> =
             joint.iter().filter_map(|of| Some((of.partition, of.joint?))).collect();
         self.heard.retain(|name, _| names.contains(name));
-        let now = env.mono();
+        if joint.is_empty() {
+            return Next::Wait(POLL_INTERVAL);
+        }
+        let (now, delay) =
+            (env.mono(), seal_delay(topology.node_indices().filter_map(|node| peers.rtt(node))));
+        let mut wait = POLL_INTERVAL / 10;
         let complete = self.moves.inner.taken_over.complete.lock().clone();
         joint.retain(|of| {
             let Some(since) = of.joint else { return false };
             let heard = *self.heard.entry((of.partition, since)).or_insert(now);
-            !is_complete(of, &complete) && now.since(heard) >= SPREAD
+            let left = delay.saturating_sub(now.since(heard));
+            if !left.is_zero() {
+                wait = wait.min(left);
+            }
+            left.is_zero() && !is_complete(of, &complete)
         });
         if !joint.is_empty() {
             self.moves.finish(joint).await;
         }
-        Next::Wait(POLL_INTERVAL / if names.is_empty() { 4 } else { 10 })
+        Next::Wait(wait)
     }
 }
 
@@ -230,5 +259,17 @@ impl Moves {
             return Ok(());
         }
         self.inner.deps.renew_incarnation().await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_seal_waits_for_the_farthest_peer_but_at_most_a_second() {
+        let delay = |rtts: &[u64]| seal_delay(rtts.iter().map(|rtt| Duration::from_millis(*rtt)));
+        let delays = [delay(&[1, 1]), delay(&[1, 80, 30]), delay(&[300]), delay(&[])];
+        assert_eq!(delays, [104, 420, 1_000, 1_000].map(Duration::from_millis));
     }
 }
