@@ -79,6 +79,15 @@ impl Ingest {
         Ok(())
     }
 
+    /// Syncs the values written so far, at most once per 256 KiB. Calling it often keeps each sync short, and with it the time that
+    /// a sync of the log waits for the device. It makes nothing visible or durable.
+    ///
+    /// # Errors
+    /// [`Error::Disk`], [`Error::Poisoned`]. The ingestion must then be dropped.
+    pub fn write_back(&mut self) -> Result<(), Error> {
+        self.store.health.settle(self.values.as_mut().map_or(Ok(()), ValueWriter::sync_records))
+    }
+
     /// Whether it should be committed: it has the size of a log segment, or the memory of a quarter of a memtable.
     pub fn is_full(&self) -> bool {
         self.bytes >= self.store.options.wal_segment_bytes_max

@@ -86,6 +86,15 @@ impl ValueWriter {
         Ok(pointer)
     }
 
+    /// Syncs the records that were written since the last sync, if there are any.
+    pub(crate) fn sync_records(&mut self) -> Result<(), Error> {
+        if self.written > 0 && self.end > self.synced {
+            self.file.sync()?;
+            self.synced = self.end;
+        }
+        Ok(())
+    }
+
     /// The file's id.
     pub(crate) fn file_id(&self) -> u64 {
         self.file_id
@@ -122,8 +131,7 @@ impl ValueWriter {
         self.record.clear();
         self.operations = 0;
         if self.end - self.synced >= SYNC_BYTES {
-            self.file.sync()?;
-            self.synced = self.end;
+            self.sync_records()?;
         }
         Ok(())
     }

@@ -68,3 +68,23 @@ fn level_0_and_free_space_stay_within_their_limits() {
             .unwrap();
     assert!(matches!(full.ingest().add(b"a", &LONG.into()), Err(Error::Overloaded { .. })));
 }
+
+#[test]
+fn write_back_syncs_each_record_once_and_commits_nothing() {
+    let disk = MemDisk::default();
+    let engine = open(&disk);
+    let (mut ingest, value) = (engine.ingest(), "v".repeat(1_024));
+    ingest.write_back().unwrap();
+    let before = disk.syncs();
+    for number in 0..600 {
+        ingest.add(format!("k{number:03}").as_bytes(), &value.clone().into()).unwrap();
+        ingest.write_back().unwrap();
+    }
+    assert_eq!(disk.syncs() - before, 2, "600 KiB fill two records");
+    let crashed = disk.crash(Loss::Nothing);
+    assert_eq!(get(&open(&crashed), "k000"), None);
+    assert!(crashed.named("vlog").is_empty());
+    assert!(engine.commit_ingest(engine.prepare_ingest(ingest).unwrap()).unwrap());
+    let engine = open(&disk.crash(Loss::Everything));
+    assert_eq!(["k000", "k599"].map(|key| get(&engine, key).unwrap()), [value.clone(), value]);
+}

@@ -8,6 +8,7 @@
 mod rate;
 mod requests;
 mod traffic;
+mod transfer;
 mod work;
 
 pub use rate::RateLimit;

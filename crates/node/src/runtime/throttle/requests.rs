@@ -8,7 +8,8 @@
 //!    load the factor starts at 8 and falls each second to a minimum of 3. While the p99 exceeds 1.3 times the baseline, it rises
 //!    to a maximum of 32.
 //!
-//! Concurrent work for several peers shares one budget ([`BackgroundThrottle::rest_in_turn`]).
+//! Concurrent work for several peers shares one budget ([`BackgroundThrottle::rest_in_turn`]). Bulk transfers follow the same
+//! measurements with a factor of their own (`transfer.rs`).
 //!
 //! The slow start matters. At full speed a node catches up on a minute of missed writes in five seconds, before the measurements
 //! can slow it down, and the p99 reaches 2.0 times the baseline.
@@ -22,6 +23,8 @@ use std::time::Duration;
 
 use atoll_protocol::time::MonoTime;
 use parking_lot::Mutex;
+
+use super::transfer::{Latency, TransferPace};
 
 /// Length of a window.
 const WINDOW: Duration = Duration::from_secs(1);
@@ -73,6 +76,7 @@ struct State {
     last_total: u32,
     /// When the rests end that are one after the other.
     rested: MonoTime,
+    transfers: TransferPace,
 }
 
 /// The 99th percentile of calm windows, in microseconds.
@@ -105,6 +109,7 @@ impl Default for State {
             factor: FACTOR.0,
             last_total: 0,
             rested: MonoTime::ZERO,
+            transfers: TransferPace::default(),
         }
     }
 }
@@ -146,17 +151,29 @@ impl BackgroundThrottle {
         state.rested = state.rested.max(now).after(rest);
         state.rested.since(now).min(REST_IN_TURN_MAX)
     }
+
+    /// How long a bulk transfer pauses after the work on a piece from `began` until `now`.
+    pub(crate) fn transfer_pause(&self, began: MonoTime, now: MonoTime) -> Duration {
+        let mut state = self.state.lock();
+        state.begin_work(now);
+        state.transfers.pause(began, now)
+    }
 }
 
 impl State {
     fn rest(&mut self, now: MonoTime, took: Duration) -> Duration {
+        self.begin_work(now);
+        let factor = u32::try_from(self.factor).unwrap_or(u32::MAX);
+        (took * factor / 4).min(REST_MAX)
+    }
+
+    /// Notes that background work runs in this window.
+    fn begin_work(&mut self, now: MonoTime) {
         self.turn(now);
         if self.background == Background::Idle && self.last_total >= SAMPLES_MIN {
             self.factor = self.factor.max(FACTOR_FIRST);
         }
         self.background = Background::Works;
-        let factor = u32::try_from(self.factor).unwrap_or(u32::MAX);
-        (took * factor / 4).min(REST_MAX)
     }
 
     /// Begins a new window, if it is time.
@@ -170,7 +187,13 @@ impl State {
             let is_strained = now_micros * 100 > self.calm.micros() * STRAINED_PERCENT;
             let factor = if is_strained { self.factor * 2 } else { self.factor * 3 / 4 };
             self.factor = factor.clamp(FACTOR_BESIDE, FACTOR.1);
+            self.transfers.adapt(match self.background {
+                Background::Idle => Latency::Baseline,
+                _ if is_strained => Latency::High,
+                Background::Was | Background::Works => Latency::Normal,
+            });
         } else {
+            self.transfers.adapt(Latency::Unmeasured);
             self.factor = (self.factor * 3 / 4).max(FACTOR.0);
         }
         self.background = match self.background {

@@ -89,6 +89,17 @@ impl Replica {
         self.inner.env.sleep(self.rest_after(took)).await;
     }
 
+    /// Pauses a bulk transfer that has worked on a piece since `began`. An idle node does not pause.
+    pub(crate) async fn pace_transfer(&self, began: MonoTime) {
+        if !self.is_busy() {
+            return;
+        }
+        let pause = self.inner.throttle.transfer_pause(began, self.inner.env.mono());
+        if !pause.is_zero() {
+            self.inner.env.sleep(pause).await;
+        }
+    }
+
     /// Whether there are so many requests now that background work rests for them.
     pub fn has_requests(&self) -> bool {
         self.inner.throttle.has_requests(self.inner.env.mono())

@@ -193,6 +193,9 @@ impl Initiator {
         piece: Piece,
     ) -> Result<RecordIngest, RepairError> {
         let (topology, began) = (self.cluster.view().topology.clone(), self.env.mono());
+        // Small pieces come from a peer that serves requests, and whose log may be on the same device.
+        let is_busy =
+            self.local.replica.is_busy() || piece.payload.len() < PIECE_BYTES_FIRST as usize;
         let write = move || {
             let damaged =
                 || RepairError::Failed("a piece of a bulk transfer is damaged".to_owned());
@@ -205,10 +208,13 @@ impl Initiator {
                     ingest.add(&key, &record)?;
                 }
             }
+            if is_busy {
+                ingest.write_back()?;
+            }
             Ok::<_, RepairError>(ingest)
         };
         let ingest = self.env.background(write).await?;
-        self.local.rest_for_requests(began).await;
+        self.local.replica.pace_transfer(began).await;
         if !ingest.is_full() {
             return Ok(ingest);
         }

@@ -39,7 +39,7 @@ impl Responder {
             read_piece(&replica, &ranges, &start, bytes, &|key| sets_of(&view, key) == Some(group))
         };
         let piece = self.local.env.background(read).await;
-        self.local.rest_for_requests(began).await;
+        self.local.replica.pace_transfer(began).await;
         piece.map_err(|error| failure(error.into()))
     }
 }

@@ -55,6 +55,11 @@ impl RecordIngest {
         Ok(())
     }
 
+    /// Syncs what was added now, so that puts do not wait for one long sync later. Blocks on disk.
+    pub(crate) fn write_back(&mut self) -> Result<(), ReplicaError> {
+        self.files.write_back().map_err(|error| self.inner.ingest_failed(&error))
+    }
+
     /// Whether it should be committed.
     pub(crate) fn is_full(&self) -> bool {
         self.files.is_full()
