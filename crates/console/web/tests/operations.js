@@ -85,6 +85,7 @@ export function operations() {
       await settled(page);
       await visit(page, "Topology");
       await page.getByRole("progressbar").waitFor();
+      await page.getByText(/Not listed: \d+ partitions/).waitFor();
       await inspect(page, "moves");
     }));
 

@@ -93,11 +93,17 @@ function appearance({ series, format }: Props, style: CSSStyleDeclaration): Omit
     ],
     series: [
       {},
-      ...series.map(({ hue }) => ({
-        stroke: style.getPropertyValue(`--hue-${hue}`),
-        width: 2,
-        points: { show: false },
-      })),
+      ...series.map(({ hue }) => {
+        const stroke = style.getPropertyValue(`--hue-${hue}`);
+        return { stroke, width: 2, points: { show: false, filter: isolated, size: 5, fill: stroke } };
+      }),
     ],
   };
+}
+
+/** The samples without a neighbour. No line passes through them, so they are drawn as points. */
+function isolated({ data }: uPlot, series: number): number[] {
+  const values = Array.from(data[series] ?? []);
+  const has = (index: number) => typeof values[index] === "number";
+  return [...values.keys()].filter((index) => has(index) && !has(index - 1) && !has(index + 1));
 }

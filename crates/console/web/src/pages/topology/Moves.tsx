@@ -19,7 +19,8 @@ export function Moves({ overview, movingPeak, session }: PageProps) {
     },
     { version: overview.epoch, everyMs: (last) => (last?.remaining ? 2000 : 10_000) },
   );
-  const { paused = false, remaining = 0 } = moves.data ?? {};
+  const { paused = false, remaining = 0, transfers = [] } = moves.data ?? {};
+  const unlisted = transfers.reduce((left, { copying, switching }) => left - copying - switching, remaining);
   const toggle = () => call(paused ? "POST /v1/admin/moves/resume" : "POST /v1/admin/moves/pause").then(moves.reload);
   return (
     <Card
@@ -35,7 +36,7 @@ export function Moves({ overview, movingPeak, session }: PageProps) {
     >
       <Failure text={action.error} />
       <Loaded from={moves}>
-        {({ peak, obstacle, transfers }) =>
+        {({ peak, obstacle }) =>
           remaining === 0 ? (
             <p class="muted">No data is moving.</p>
           ) : (
@@ -59,6 +60,12 @@ export function Moves({ overview, movingPeak, session }: PageProps) {
                   { title: "Switching owners", measure: (row) => row.switching },
                 ]}
               />
+              {unlisted > 0 && (
+                <p class="muted">
+                  Not listed: {plural(unlisted, "partition")} with no data to copy, or with a changing replication
+                  factor.
+                </p>
+              )}
             </>
           )
         }
