@@ -255,6 +255,15 @@ impl Runs {
         self
     }
 
+    /// More than half of the runs reached a situation that depends on chance.
+    #[track_caller]
+    pub(crate) fn most_had(&self, name: &str) -> &Self {
+        let had = self.reports.iter().filter(|(_, report)| report.situations.contains_key(name));
+        let (had, all) = (had.count(), self.reports.len());
+        assert!(2 * had > all, "only {had} of {all} runs had {name}");
+        self
+    }
+
     /// No run reached the situation.
     #[track_caller]
     pub(crate) fn none_had(&self, name: &str) -> &Self {
