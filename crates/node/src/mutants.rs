@@ -287,6 +287,11 @@ atoll_seeded_bug::mutants! {
     HintsForgottenInPurge = "hints-forgotten-in-purge", "B5 CASSANDRA-4905", "P6", Cluster,
         "deletions are purged while a hint for an owner waits";
 
+    /// A round asks only the nodes with data for their hints (`healing/purge/round`).
+    /// Circumstance: a node is drained before it has delivered its hints.
+    DrainedHintsForgotten = "drained-hints-forgotten", "Atoll 2026-12", "P6", Tests("scenarios", "a_drained_node"),
+        "deletions are purged while a drained node has a hint for an owner";
+
     /// A hint ends although its target did not answer (`healing/handoff/deliver`).
     /// Circumstance: a put that misses a replica, and a target that is lost, busy or slow as its hints are delivered.
     HintRemovedUnacked = "hint-removed-unacked", "C1 scylla#4122", "P7", Tests("atoll_node", "healing::handoff::"),

@@ -39,6 +39,12 @@ impl Scenario {
         Self::dcs(&[nodes])
     }
 
+    /// A plan that the simulator has drawn, with its own seed.
+    pub(crate) fn drawn(json: &str) -> Self {
+        let plan: Plan = serde_json::from_str(json).unwrap();
+        Self { seeds: plan.seed..=plan.seed, plan }
+    }
+
     /// Datacenters of so many nodes, at most three each, each key on all of them.
     pub(crate) fn dcs(nodes: &[u8]) -> Self {
         let dc = |&nodes: &u8| DcShape { nodes: nodes.into(), racks: 1, replication_factor: nodes };
@@ -252,15 +258,6 @@ impl Runs {
                 assert!(had, "seed {seed} had no {name}: {faults:?} {situations:?}");
             }
         }
-        self
-    }
-
-    /// More than half of the runs reached a situation that depends on chance.
-    #[track_caller]
-    pub(crate) fn most_had(&self, name: &str) -> &Self {
-        let had = self.reports.iter().filter(|(_, report)| report.situations.contains_key(name));
-        let (had, all) = (had.count(), self.reports.len());
-        assert!(2 * had > all, "only {had} of {all} runs had {name}");
         self
     }
 

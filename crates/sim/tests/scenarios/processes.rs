@@ -148,14 +148,12 @@ fn an_owner_that_is_wiped_while_nodes_join_loses_no_write() {
 /// A node whose disk stalls cannot store the next topology, and asks the old owners of partitions. They must refuse.
 #[test]
 fn a_scan_at_a_node_that_missed_a_move_leaves_no_key_out() {
-    for from_ms in [1_000, 3_500] {
+    for from_ms in [200, 10_000] {
         Scenario::nodes(4)
             .scans_while_nodes_join()
             .lasting(30_000)
             .during(from_ms..30_000, disk_stall(3, 30_000))
             .run()
-            .all_had(&["disk stall"])
-            // A scan gives up if it asks the stalled node too often.
-            .most_had("keyspace scanned under faults");
+            .all_had(&["disk stall", "node that joined answered a scan"]);
     }
 }

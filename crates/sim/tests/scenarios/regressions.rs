@@ -117,3 +117,13 @@ fn a_write_that_failed_with_a_compaction_is_tried_again() {
         .run()
         .all_had(&["disk read error"]);
 }
+
+/// A node had handed over all its data, and still had a hint. Purges asked only the nodes with data for their hints.
+/// Promise: I8; no hint is outstanding at a purge.
+/// Fix: `crates/node/src/healing/purge/round.rs` also asks live nodes without data.
+#[test]
+fn the_hints_of_a_drained_node_delay_a_purge() {
+    Scenario::drawn(include_str!("drained_node.json"))
+        .run()
+        .all_had(&["key moved to other owners", "owners agree on a purge frontier"]);
+}

@@ -4,7 +4,7 @@
 //! 2. Each owner reports a *cut*: its last minted counter and its clock. Its later writes have higher counters and later
 //!    timestamps.
 //! 3. No node may hold hints for an owner. This is checked after the cuts, because until then an owner could crash and lose a
-//!    write that only its fallback still has.
+//!    write that only its fallback still has. A drained node is asked only while it is up, as it is before its removal.
 //! 4. The leader repairs with every owner twice. After the first pass the leader has all writes up to the cuts, and after the
 //!    second every owner has them.
 //! 5. The leader computes the frontier, a counter per incarnation. Each owner's current incarnation gets the counter of its cut.
@@ -131,8 +131,8 @@ impl Purge {
         });
     }
 
-    /// Nothing is agreed while data moves, a node that holds data is away, or repair is paused. Nodes without data keep no hints, and
-    /// end their gets in time.
+    /// Nothing is agreed while data moves, a node that holds data is away, or repair is paused. Nodes without data are not waited
+    /// for: they get no new hints, and end their gets in time.
     fn wait_for_none(&self, round: &mut Round<'_>) {
         let (peers, own) = (&self.deps().peers, self.deps().cluster.own());
         if self.inner.repair.is_paused() {
@@ -193,7 +193,13 @@ impl Purge {
         if round.left.is_empty() || seeded_bug(Mutant::HintsForgottenInPurge) {
             return;
         }
-        let asked = round.view.topology.holders().map(async |holder| {
+        let topology = &round.view.topology;
+        // A drained node keeps the hints that it stored while it had data.
+        let may_be_drained = topology.has_moved() && !seeded_bug(Mutant::DrainedHintsForgotten);
+        let holders = topology.node_indices().filter(|node| {
+            topology.holds_data(*node) || may_be_drained && self.deps().lives(*node)
+        });
+        let asked = holders.map(async |holder| {
             (holder, self.inner.handoff.waiting_at(holder, CALL_DEADLINE).await)
         });
         for (holder, waiting) in join_all(asked).await {
