@@ -215,7 +215,8 @@ impl World {
         self.exec.notes().note("fault over", [number as u64, 0, 0, 0], String::new);
         match fault.kind {
             FaultKind::Pause { node } => {
-                self.quietly(node, |world, process| world.exec.resume(process))
+                self.quietly(node, |world, process| world.exec.resume(process));
+                self.forget_short_pause(node);
             }
             FaultKind::Slow { node, .. } => {
                 self.quietly(node, |world, process| world.exec.set_slowness(process, 1))

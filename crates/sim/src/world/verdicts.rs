@@ -67,6 +67,15 @@ impl World {
         self.watch_verdicts();
     }
 
+    /// Called when a pause ends. Two short pauses with a gap between two looks must not count as one long pause.
+    pub(super) fn forget_short_pause(&mut self, node: u16) {
+        let Some(member) = self.nodes.get(usize::from(node)) else { return };
+        let (own, now) = (member.own.0, self.exec.now());
+        self.observations
+            .paused
+            .retain(|node, began| *node != own || now.since(*began) >= PAUSE_SURE);
+    }
+
     /// Which nodes suspect which, in words; nothing if no node suspects another one.
     pub fn describe_distrust(&self) -> Option<String> {
         let mut distrust = Vec::new();
