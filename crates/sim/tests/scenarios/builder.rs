@@ -41,7 +41,7 @@ impl Scenario {
 
     /// A plan that the simulator has drawn, with its own seed.
     pub(crate) fn drawn(json: &str) -> Self {
-        let plan: Plan = serde_json::from_str(json).unwrap();
+        let plan: Plan = serde_json::from_str(json).expect("the file is a plan");
         Self { seeds: plan.seed..=plan.seed, plan }
     }
 
