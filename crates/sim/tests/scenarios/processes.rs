@@ -148,12 +148,19 @@ fn an_owner_that_is_wiped_while_nodes_join_loses_no_write() {
 /// A node whose disk stalls cannot store the next topology, and asks the old owners of partitions. They must refuse.
 #[test]
 fn a_scan_at_a_node_that_missed_a_move_leaves_no_key_out() {
-    for from_ms in [200, 10_000] {
+    let stalled_from = |from_ms| {
         Scenario::nodes(4)
             .scans_while_nodes_join()
             .lasting(30_000)
             .during(from_ms..30_000, disk_stall(3, 30_000))
-            .run()
-            .all_had(&["disk stall", "node that joined answered a scan"]);
+    };
+    // A scan gives up after a few failed pages. With some seeds, such as 7, none ends before the faults do.
+    for from_ms in [1_000, 3_500] {
+        let runs = stalled_from(from_ms).seeds(1..=6).run();
+        runs.all_had(&["disk stall", "keyspace scanned under faults"]);
+    }
+    // These schedules find `given-away-is-empty`.
+    for from_ms in [200, 10_000] {
+        stalled_from(from_ms).run().all_had(&["disk stall", "node that joined answered a scan"]);
     }
 }
