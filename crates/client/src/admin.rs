@@ -1,5 +1,7 @@
-//! What operators ask of a cluster, and what it answers: the types of [`Client::status`](crate::Client::status) and its
-//! neighbours. Applications that read and write data need none of them.
+//! Types for cluster administration, used by [`Client::status`](crate::Client::status) and related
+//! methods.
+//!
+//! Applications that only read and write data do not need this module.
 
 pub use atoll_protocol::change::{
     Action, Change, NewNode, Reason as RejectionReason, Rejection, Removal,

@@ -1,4 +1,4 @@
-//! The connection that a client sends its requests over.
+//! The transport between a client and a node.
 //!
 //! [`ClientBuilder::connect`](crate::ClientBuilder::connect) uses QUIC. A program that hosts a node can implement [`Connection`] and
 //! pass it to [`ClientBuilder::connect_over`](crate::ClientBuilder::connect_over). Applications do not need this module.
@@ -18,19 +18,20 @@ const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// An authenticated connection to one node. Frames may be reordered, but are not lost while it is open.
 pub trait Connection: Debug + Send + Sync + 'static {
-    /// The node at the other end.
+    /// Returns the identity of the remote node.
     fn node(&self) -> &Identity;
 
     /// Queues a frame without blocking.
     ///
     /// # Errors
-    /// The frame was not sent, and will not be.
+    /// Fails if the frame cannot be queued, in which case it is never sent.
     fn send(&self, frame: Frame) -> Result<(), SendError>;
 
     /// Waits for frames, and appends at most `limit` of them to `frames`.
     ///
     /// # Errors
-    /// The reason why the connection has ended, once all its frames have been received.
+    /// Returns the close reason once the connection is closed and all its frames have been
+    /// received.
     fn receive(
         &self,
         frames: &mut Vec<Frame>,
@@ -39,23 +40,24 @@ pub trait Connection: Debug + Send + Sync + 'static {
     where
         Self: Sized;
 
-    /// Whether the connection has ended.
+    /// Returns `true` if the connection is closed.
     fn is_closed(&self) -> bool;
 
-    /// Ends the connection.
+    /// Closes the connection without waiting.
     fn close(&self);
 
-    /// Ends the connection, and waits until the node has been notified.
+    /// Closes the connection and waits until the node has been notified. The default implementation
+    /// only calls [`close`](Self::close).
     fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async { self.close() })
     }
 
-    /// The estimated round-trip time.
+    /// Returns the estimated round-trip time. Defaults to zero.
     fn rtt(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// When the first of its certificates expires, if it has any.
+    /// Returns the earliest expiry time of the connection's certificates. Defaults to `None`.
     fn expires_at(&self) -> Option<WallTime> {
         None
     }

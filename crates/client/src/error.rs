@@ -1,18 +1,9 @@
-//! What can go wrong, by what the caller can conclude and do.
+//! Error types and their classification.
 //!
-//! One enum for the whole SDK, rich inside; [`Error::kind`] is the small outside. The most important bit of a failed
-//! write is [`Error::may_have_applied`] (promise P11), and it is decided here, once.
-//!
-//! | what happened to a write | `may_have_applied` |
-//! |---|---|
-//! | it was never sent | no |
-//! | a node answered that nothing was written | no |
-//! | it was sent and there is no answer: connection broke, deadline passed | yes |
-//! | a node answered that it does not know | yes |
-//!
-//! Invariants
-//! - A read never "may have applied".
-//! - Texts of the node, of TLS and of the system are kept word for word.
+//! [`Error`] carries the details and [`Error::kind`] gives the category.
+//! [`Error::may_have_applied`] reports whether a failed write may have taken effect (promise P11),
+//! and is always false for a read. Messages from the node, TLS and the operating system are
+//! preserved verbatim.
 
 use std::fmt;
 use std::sync::Arc;
@@ -25,193 +16,200 @@ use atoll_protocol::session::SessionFull;
 use atoll_protocol::wire::{Failure, Invalid};
 use atoll_quic::{BindError, ConnectError, CredentialsError};
 
-/// Whether an operation can change anything.
+/// Whether a request is a read or a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// It cannot.
+    /// A request that does not modify data.
     Read,
-    /// It can: put, delete, and changes to the cluster.
+    /// A put, a delete or a change to the cluster.
     Write,
 }
 
-/// What is known about a write that failed.
+/// The outcome of a failed write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It did not happen and will not.
+    /// The write was not applied and never will be.
     NotApplied,
-    /// It may have happened, or may still.
+    /// The write may have been applied, or may be applied later.
     Unknown,
 }
 
-/// What to do about an [`Error`], coarsely.
+/// The category of an [`Error`], returned by [`Error::kind`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// The request or the configuration is wrong: fix it.
+    /// The request or the client configuration is invalid.
     Invalid,
-    /// The certificate does not allow it: use another one.
+    /// The client certificate lacks the required permission.
     Denied,
-    /// TLS, certificates or identities do not fit: fix them.
+    /// Authentication failed. Check the certificates and the identities in them.
     Auth,
-    /// Too few replicas are alive, or the node does not serve: wait, or ask for a lower level.
+    /// Too few replicas are up, or the node is not serving requests. Retry later or use a lower
+    /// consistency level.
     Unavailable,
-    /// No node answered at all: check the network and the seeds.
+    /// No node responded. Check the network and the seed addresses.
     Unreachable,
-    /// The write may or may not have been applied: read before writing again.
+    /// The write may or may not have been applied. Read the key before retrying.
     Unknown,
-    /// It took too long, and nothing was changed.
+    /// The request timed out without changing anything.
     Deadline,
-    /// Refused before it began: slow down.
+    /// The request was rejected before execution because of load. Back off and retry.
     Overloaded,
-    /// Concurrent values stand in the way: read, merge, and put with the context.
+    /// The key has unresolved siblings. Read and merge them, then put the result with the context
+    /// of the read.
     Conflict,
-    /// The nodes that answered hold less than the session has seen: wait, or ask where it was seen.
+    /// The replicas that responded are behind the session. Retry later, or in the datacenter where
+    /// the session saw the data.
     SessionBehind,
     /// A node could not read its storage.
     Storage,
-    /// A defect, here or in a node.
+    /// A bug in the client or a node, or a failure to open the local socket.
     Internal,
     /// The client was closed.
     Closed,
-    /// A condition or bound does not hold for the key, and nothing was written.
+    /// A precondition or counter bound was not met, or a lease is held. Nothing was written.
     ConditionFailed,
 }
 
-/// A node or address that could not be reached, and why.
+/// A failed connection attempt, listed in [`Error::Unreachable`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tried {
-    /// Name or address.
+    /// The node's name or address.
     pub node: String,
-    /// Why.
+    /// Why the attempt failed.
     pub reason: String,
 }
 
-/// Why a request or a connection failed. Cheap to clone.
+/// An error from connecting or from a request. Cheap to clone.
+///
+/// Match on [`kind`](Self::kind) to handle errors by category. Before retrying a write, check both
+/// [`is_retryable`](Self::is_retryable) and [`may_have_applied`](Self::may_have_applied).
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The request is wrong, and was not sent.
+    /// The request is invalid and was not sent.
     #[error(transparent)]
     Invalid(#[from] Invalid),
-    /// The client's configuration is wrong; every problem is listed.
+    /// The client configuration is invalid.
     #[error("the client is not configured correctly: {}", problems.join("; "))]
     Configuration {
-        /// The problems, each with its fix.
+        /// Every problem found, with a suggested fix.
         problems: Vec<String>,
     },
-    /// The certificate files cannot be used.
+    /// The certificate or key files are unreadable or invalid.
     #[error(transparent)]
     Credentials(Arc<CredentialsError>),
-    /// No socket could be opened.
+    /// The local UDP socket could not be opened.
     #[error(transparent)]
     Socket(Arc<BindError>),
-    /// The two sides do not accept each other.
+    /// The TLS handshake or the identity check failed on either side.
     #[error("TLS: {0}; compare the certificates with `atoll cert show`")]
     Auth(Box<ConnectError>),
     /// No node could be reached. Nothing was sent.
     #[error("no node could be reached{}: {}", hint.as_deref().unwrap_or_default(), list(tried))]
     Unreachable {
-        /// Why no other node was asked, if that was a choice.
+        /// Why other nodes were not tried, if the failover policy excluded them.
         hint: Option<String>,
         /// Every node that was tried.
         tried: Vec<Tried>,
     },
-    /// A node answered that it failed.
+    /// A node returned an error.
     #[error("{failure} (answered by {node}){}", unwritten(*operation, failure))]
     Failed {
-        /// The node.
+        /// The node that replied.
         node: Name,
-        /// What was asked.
+        /// Whether the request was a read or a write.
         operation: Operation,
-        /// Its answer.
+        /// The error that the node returned.
         failure: Failure,
     },
-    /// The request was sent and has no answer: the connection broke, or the node took too long.
+    /// The request was sent, but the connection was lost or the attempt timed out.
     #[error("no answer from {node}: {reason}{}", unknown(*operation))]
     Lost {
-        /// The node.
+        /// The node that the request was sent to.
         node: Name,
-        /// What was asked.
+        /// Whether the request was a read or a write.
         operation: Operation,
-        /// What happened instead.
+        /// Why no reply was received.
         reason: String,
     },
-    /// The deadline passed.
+    /// The request's deadline expired.
     #[error(
         "no answer within {allowed:?} after {attempts} attempt(s){}{}",
         match outcome { Outcome::Unknown => "; the write may have been applied", Outcome::NotApplied => "" },
         last.as_ref().map(|last| format!("; before that: {last}")).unwrap_or_default()
     )]
     Deadline {
-        /// How long the request was allowed to take.
+        /// The total time allowed for the request.
         allowed: Duration,
-        /// How often it was sent.
+        /// The number of attempts made.
         attempts: u32,
-        /// What became of it.
+        /// Whether the request may have been applied.
         outcome: Outcome,
-        /// The error before the deadline, if there was one.
+        /// The last error before the deadline, if any.
         last: Option<Box<Error>>,
     },
-    /// Too much waits on the connection already. Nothing was sent.
+    /// The request was not sent because the connection's send queue is full or the connection is
+    /// closing.
     #[error("not sent to {node}: {reason}")]
     Backlog {
-        /// The node.
+        /// The node that the request was routed to.
         node: Name,
-        /// Which bound was reached.
+        /// Why the request could not be queued.
         reason: String,
     },
-    /// An update was written, each time beside a value that it had not seen. Nothing is lost: a client that reads the key
-    /// next finds the siblings.
+    /// An update was written, but every round raced with a concurrent write. No data is lost: the
+    /// next read returns the siblings.
     #[error(
         "the update was written in {rounds} round(s), other writers overtook each, and siblings remain{}",
         last.as_ref().map(|last| format!("; then: {last}")).unwrap_or_default()
     )]
     Conflict {
-        /// Rounds of get, resolve and put that were written.
+        /// The number of read-modify-write rounds whose write succeeded.
         rounds: u32,
-        /// What kept it from going on; `None` if it gave up.
+        /// The error that stopped the update, or `None` if it gave up retrying.
         last: Option<Box<Error>>,
     },
-    /// A node's answer makes no sense.
+    /// A reply could not be decoded or did not match the request.
     #[error("{node} sent an answer that cannot be understood ({detail}){}", unknown(*operation))]
     Malformed {
-        /// The node.
+        /// The node that replied.
         node: Name,
-        /// What was asked.
+        /// Whether the request was a read or a write.
         operation: Operation,
-        /// What is wrong with it.
+        /// What is wrong with the reply.
         detail: String,
     },
-    /// The session cannot know another key. Nothing was sent.
+    /// The session has reached its key limit. The request was not sent.
     #[error(transparent)]
     SessionFull(#[from] SessionFull),
-    /// A node has rejected an operator's command.
+    /// A node rejected an administrative command.
     #[error(transparent)]
     Rejected(Rejection),
     /// The client was closed.
     #[error("the client is closed")]
     Closed,
-    /// The condition of a write does not hold.
+    /// The precondition of a write was not met. Nothing was written.
     #[error(
         "the condition failed: the key has {}; nothing was written",
         current.map_or_else(|| "no value".to_owned(), |version| format!("version {version}"))
     )]
     ConditionFailed {
-        /// The version of the key's value; `None` if it has none.
+        /// The key's current version, or `None` if it has no value.
         current: Option<Version>,
     },
-    /// The sum of an addition would overflow, or leave its bounds.
+    /// An addition would overflow the counter or exceed its bounds. Nothing was written.
     #[error("the sum would be out of bounds: the counter is {current}; nothing was written")]
     OutOfBounds {
-        /// The value of the counter.
+        /// The counter's current value.
         current: i64,
     },
-    /// The key of an addition has another kind of value.
+    /// An addition found a value that is not a decimal 64-bit integer. Nothing was written.
     #[error(
         "the value is not a 64-bit integer in decimal; nothing was written. Set it to a number, or delete it"
     )]
     NotAnInteger,
-    /// A lease was not free within the time to wait.
+    /// A lease did not become available within the wait time.
     #[error("the lease is held by `{}`", holder.escape_debug())]
     LeaseHeld {
         /// The label of its holder.
@@ -220,7 +218,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// What to do about it, coarsely.
+    /// Returns the category of this error.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Invalid(invalid) => kind_of_invalid(invalid),
@@ -244,7 +242,15 @@ impl Error {
         }
     }
 
-    /// True if the write may have been applied, now or later (promise P11). Never true for a read.
+    /// Returns `true` if the failed write may have been applied, or may be applied later. Always
+    /// `false` for a read.
+    ///
+    /// | What happened to the write | Result |
+    /// |---|---|
+    /// | It was never sent | `false` |
+    /// | The node replied that nothing was written | `false` |
+    /// | It was sent, then the connection was lost or the deadline expired | `true` |
+    /// | The node replied that the outcome is unknown | `true` |
     pub fn may_have_applied(&self) -> bool {
         match self {
             Self::Failed { operation, failure, .. } => {
@@ -272,20 +278,22 @@ impl Error {
         }
     }
 
-    /// True if the node that answered runs an older release, which does not know the request. Nothing was written.
+    /// Returns `true` if the node runs an older release that does not support the request. Nothing
+    /// was written.
     pub fn is_not_understood(&self) -> bool {
         let Some(Failure::Invalid(invalid)) = self.failure() else { return false };
-        // With these words every release refuses what it cannot decode.
+        // Every release uses this prefix for a message that it cannot decode.
         invalid.to_string().starts_with("malformed message")
     }
 
-    /// True if a read met a Redis collection. [`Get::with_types`](crate::Get::with_types) reads it.
+    /// Returns `true` if a read failed because the key holds a Redis collection. Use
+    /// [`Get::with_types`](crate::Get::with_types) to read it.
     pub fn is_typed_value(&self) -> bool {
         self.failure().is_some_and(Failure::is_typed_value)
     }
 
-    /// True if repeating the same request, perhaps later, can succeed without a change to it. Ask
-    /// [`Self::may_have_applied`] as well before repeating a write.
+    /// Returns `true` if the same request may succeed when retried. Before retrying a write, also
+    /// check [`Self::may_have_applied`].
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Failed { failure, .. } => failure.is_retryable(),
@@ -312,7 +320,7 @@ impl Error {
         }
     }
 
-    /// How long the node asks to wait before the request is repeated.
+    /// Returns the retry delay requested by an overloaded node, if any.
     pub fn retry_after(&self) -> Option<Duration> {
         match self.failure() {
             Some(Failure::Overloaded { retry_after, .. }) => Some(*retry_after),
@@ -320,7 +328,7 @@ impl Error {
         }
     }
 
-    /// The node's own words, if a node answered.
+    /// Returns the error that a node reported, if any.
     pub fn failure(&self) -> Option<&Failure> {
         match self {
             Self::Failed { failure, .. } => Some(failure),
@@ -329,7 +337,7 @@ impl Error {
         }
     }
 
-    /// A text that cannot be a name, or a request that cannot be framed.
+    /// An error for an invalid name or a request that cannot be encoded.
     pub(crate) fn message(problem: &impl fmt::Display) -> Self {
         Self::Invalid(Invalid::Message { detail: problem.to_string() })
     }
@@ -352,7 +360,7 @@ impl Error {
         Self::Unreachable { hint: None, tried }
     }
 
-    /// Puts failed dials together: a refusal says most, because it will not go away by itself.
+    /// Combines dial errors. An authentication error takes precedence because it is not transient.
     pub(crate) fn from_dials(errors: Vec<Self>, hint: Option<String>) -> Self {
         let mut all = Vec::new();
         for error in errors {
@@ -403,7 +411,7 @@ fn list(tried: &[Tried]) -> String {
     lines.join("; ")
 }
 
-/// The end of the text of a write that a node has refused before it began.
+/// The message suffix for a write that was rejected before execution.
 fn unwritten(operation: Operation, failure: &Failure) -> &'static str {
     use Failure::{NotServing, Overloaded, SessionBehind, Unavailable};
     let is_refused = matches!(

@@ -1,4 +1,7 @@
-//! The Atoll client: reads and writes a geo-replicated key-value store.
+//! An asynchronous client for Atoll, a geo-replicated key-value store.
+//!
+//! Connect a [`Client`], then read and write through a [`Keyspace`] handle. Each request is a
+//! builder that is sent when you await it.
 //!
 //! ```no_run
 //! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
@@ -17,24 +20,29 @@
 //! # }
 //! ```
 //!
-//! What it does for you
-//! - asks a replica of the key in your own datacenter, over one connection per node, dialled on demand;
-//! - repeats what is safe to repeat, within a deadline and a budget; never a write that may have been applied;
-//! - carries contexts inside the values that it returns, so that a write supersedes what its author saw, and nothing
-//!   else;
-//! - keeps a [`Session`]'s promises at any level and in any datacenter, or says that it cannot;
-//! - says of every failed write whether it may have been applied ([`Error::may_have_applied`]).
+//! # Routing and retries
+//! The client prefers a replica of the key in the local datacenter. It keeps one connection per
+//! node, opened on demand. By default a request uses `LOCAL_QUORUM`, has a deadline of 1 s and is
+//! attempted at most 3 times, within a client-wide retry budget. See [`ClientBuilder`].
 //!
-//! Invariants
-//! - Every future may be dropped at any time: the request is then forgotten here, and finished or not by its node.
-//! - Nothing that a node sends can panic; nothing here waits without a limit.
-//! - It runs on the application's tokio runtime; its tasks end with the last handle of a client.
+//! A write that may have been applied is never retried automatically. Check
+//! [`Error::may_have_applied`] before you retry one yourself.
 //!
-//! Modules are in layer order: a module uses only modules listed below itself.
+//! # Consistency
+//! Reads return a causal [`Context`] with their values. A write that passes this context replaces
+//! exactly the versions that were read. A [`Session`] adds guarantees such as read-your-writes at
+//! any consistency level and in any datacenter; a request that cannot meet them fails.
+//!
+//! # Runtime and cancellation
+//! The client runs on the application's Tokio runtime. Its background tasks stop when the last
+//! handle is dropped. Every wait has a timeout, and malformed replies cause errors, not panics.
+//!
+//! Any future can be dropped at any time. A node may still execute a request that was already sent.
 
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
+// Modules are in layer order: a module uses only modules listed below itself.
 pub mod admin;
 mod client;
 mod request;

@@ -1,7 +1,7 @@
-//! What operators ask: keyspaces, the state of nodes and keys, faults.
+//! Administrative requests: keyspaces, topology, node status and fault injection.
 //!
-//! Any node answers for the cluster, except that a fault command goes to exactly the node whose links it is about.
-//! Requests that read are repeated elsewhere like a get; those that change something are not once they were sent.
+//! Any node can coordinate these requests, except those that name a specific node. Reads are
+//! retried on another node like a get. Changes are not retried if they may have been applied.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,20 +23,22 @@ use crate::dispatch::{Aim, Job};
 use crate::error::{Error, Operation};
 
 impl Client {
-    /// Creates a keyspace and returns how many nodes know it already. Needs an admin certificate.
+    /// Creates a keyspace and returns the number of nodes that already have its definition.
+    /// Requires an admin certificate.
     ///
     /// # Errors
-    /// [`ErrorKind::Denied`](crate::ErrorKind::Denied) without that certificate;
-    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if it does not fit the topology or the name is taken.
+    /// - [`ErrorKind::Denied`](crate::ErrorKind::Denied) without an admin certificate.
+    /// - [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if the name is taken or the definition
+    ///   is incompatible with the topology.
     pub async fn create_keyspace(&self, request: KeyspaceRequest) -> Result<u16, Error> {
         self.create(Request::CreateKeyspace(request)).await
     }
 
-    /// The same where keys lie in groups: those that share the part that `grouping` names lie together, in order. All nodes must run
-    /// this version or a later one.
+    /// Creates a keyspace with grouped keys. Keys that share the prefix selected by `grouping` are
+    /// stored together, in key order. All nodes must support grouped keyspaces.
     ///
     /// # Errors
-    /// As [`create_keyspace`](Self::create_keyspace).
+    /// See [`create_keyspace`](Self::create_keyspace).
     pub async fn create_grouped_keyspace(
         &self,
         request: KeyspaceRequest,
@@ -45,10 +47,11 @@ impl Client {
         self.create(Request::CreateGroupedKeyspace(request, grouping)).await
     }
 
-    /// The same for a serial keyspace, whatever the conflict mode of `request`. All nodes must run this version or a later one.
+    /// Creates a serial keyspace, ignoring the conflict mode in `request`. All nodes must support
+    /// serial keyspaces.
     ///
     /// # Errors
-    /// As [`create_keyspace`](Self::create_keyspace).
+    /// See [`create_keyspace`](Self::create_keyspace).
     pub async fn create_serial_keyspace(
         &self,
         request: KeyspaceRequest,
@@ -63,26 +66,28 @@ impl Client {
         let Reply::KeyspaceCreated { known_by } = answer.reply else {
             return Err(answer.unexpected());
         };
-        // It stands whether this client has seen it or not; the first request to it would ask again.
+        // The keyspace exists even if this refresh fails; its first request refreshes again.
         if let Err(error) = self.dispatcher.refresh().await {
             tracing::debug!(%error, "cannot fetch the new keyspace");
         }
         Ok(known_by)
     }
 
-    /// All keyspaces, as the node that is asked knows them.
+    /// Returns the keyspace definitions known to the coordinator.
     ///
     /// # Errors
-    /// Those of any read.
+    /// Fails if no node can be reached, or the request is rejected or times out.
     pub async fn keyspaces(&self) -> Result<Vec<Arc<KeyspaceDefinition>>, Error> {
         Ok(self.cluster().await?.keyspaces.into())
     }
 
-    /// The keyspaces that this client may see, with who else may use them; for admins also those that were dropped and can be restored.
-    /// Nodes of a version without grants tell the definitions alone.
+    /// Lists the keyspaces visible to this client, with their grants.
+    ///
+    /// Admins also see dropped keyspaces that can still be restored. Nodes that predate grants
+    /// return only the definitions.
     ///
     /// # Errors
-    /// Those of any read.
+    /// Fails if no node can be reached, or the request is rejected or times out.
     pub async fn keyspace_reports(&self) -> Result<Vec<KeyspaceReport>, Error> {
         let job = self.control(Request::Keyspaces, Operation::Read);
         let answer = match self.dispatcher.run(&job).await {
@@ -101,11 +106,13 @@ impl Client {
         }
     }
 
-    /// Changes a keyspace, or restores a dropped one with [`KeyspaceEdit::Name`]; returns it as it is then. A repeated change changes
-    /// nothing. Needs an admin certificate, or a grant to administer it.
+    /// Alters a keyspace, or restores a dropped one with [`KeyspaceEdit::Name`], and returns its
+    /// new state.
+    ///
+    /// Idempotent. Requires an admin certificate or an admin grant on the keyspace.
     ///
     /// # Errors
-    /// As [`change_topology`](Self::change_topology).
+    /// See [`change_topology`](Self::change_topology).
     pub async fn change_keyspace(
         &self,
         keyspace: &str,
@@ -115,11 +122,13 @@ impl Client {
         self.changed_keyspace(Request::ChangeKeyspace { keyspace, edit }).await
     }
 
-    /// Takes a keyspace away from all clients. For `keep` it can be restored with its data; dropped once more, only that time changes.
-    /// Needs an admin certificate, or a grant to administer it.
+    /// Drops a keyspace. It can be restored with its data during the retention period `keep`.
+    ///
+    /// Dropping it again only changes that period. Requires an admin certificate or an admin grant
+    /// on the keyspace.
     ///
     /// # Errors
-    /// As [`change_keyspace`](Self::change_keyspace).
+    /// See [`change_keyspace`](Self::change_keyspace).
     pub async fn drop_keyspace(
         &self,
         keyspace: &str,
@@ -140,18 +149,20 @@ impl Client {
         }
     }
 
-    /// Topology and keyspaces, as the node that is asked knows them.
+    /// Fetches the coordinator's view of the topology and keyspaces.
     ///
     /// # Errors
-    /// Those of any read.
+    /// Fails if no node can be reached, or the request is rejected or times out.
     pub async fn cluster(&self) -> Result<ClusterView, Error> {
         self.dispatcher.refresh().await
     }
 
-    /// How datacenters scale with their traffic, as the nodes tell that decide. Datacenters without one are left out.
+    /// Returns each datacenter's autoscaling status, as reported by the node that makes its scaling
+    /// decisions. Datacenters without such a node are omitted.
     ///
     /// # Errors
-    /// Those of any read; [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) where the asked node is of a version that does not scale.
+    /// Fails if no node can be reached, or the request is rejected or times out. Returns
+    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if the coordinator predates autoscaling.
     pub async fn scaling(&self) -> Result<Vec<ScalingStatus>, Error> {
         let answer = self.dispatcher.run(&self.control(Request::Scaling, Operation::Read)).await?;
         match answer.reply {
@@ -160,42 +171,47 @@ impl Client {
         }
     }
 
-    /// The whole topology, with nodes that hold no data and those that were removed.
+    /// Returns the full topology, including removed nodes and nodes that hold no data.
     ///
     /// # Errors
-    /// Those of any read; [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) where the asked node is of a version whose topology never
+    /// Fails if no node can be reached, or the request is rejected or times out. Returns
+    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if the coordinator predates topology
     /// changes.
     pub async fn topology(&self) -> Result<Topology, Error> {
         self.topology_after(Vec::new(), Request::Topology, Operation::Read).await
     }
 
-    /// Makes `edits` to the topology, all or none; returns the one that has them. Repeated edits change nothing. Needs an admin
-    /// certificate.
+    /// Applies `edits` atomically and returns the resulting topology.
+    ///
+    /// Idempotent. Requires an admin certificate.
     ///
     /// # Errors
-    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if one cannot be made;
-    /// [`ErrorKind::Denied`](crate::ErrorKind::Denied) without that certificate;
-    /// [`ErrorKind::Unknown`](crate::ErrorKind::Unknown) if too few voters have answered: they may still be made.
+    /// - [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if an edit cannot be applied.
+    /// - [`ErrorKind::Denied`](crate::ErrorKind::Denied) without an admin certificate.
+    /// - [`ErrorKind::Unknown`](crate::ErrorKind::Unknown) if too few voters responded. The edits
+    ///   may still be applied.
     pub async fn change_topology(&self, edits: Vec<TopologyEdit>) -> Result<Topology, Error> {
         let older = Request::ChangeTopology(edits.clone());
         self.topology_after(edits, older, Operation::Write).await
     }
 
-    /// Has other nodes vote on changes of the topology in place of `lost` ones, without asking those. For when a majority of the voters
-    /// is gone for good. Needs an admin certificate.
+    /// Replaces the `lost` topology voters with other nodes, without contacting the lost ones.
+    ///
+    /// Use this when a majority of the voters is permanently lost. Requires an admin certificate.
     ///
     /// # Errors
-    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if a node that is not named cannot be reached;
-    /// [`ErrorKind::Denied`](crate::ErrorKind::Denied) without that certificate.
+    /// - [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if a node not listed in `lost` is
+    ///   unreachable.
+    /// - [`ErrorKind::Denied`](crate::ErrorKind::Denied) without an admin certificate.
     pub async fn replace_voters(&self, lost: Vec<Name>) -> Result<Topology, Error> {
         let replace = self.control(Request::ReplaceVoters { lost }, Operation::Write);
         let nodes = self.topology_of(replace).await?;
-        // The answer has the nodes alone, and another node may not have heard of the change yet.
+        // The reply lists only the nodes, and another node may not have the change yet.
         let whole = self.topology().await.ok();
         Ok(whole.filter(|whole| whole.epoch() >= nodes.epoch()).unwrap_or(nodes))
     }
 
-    /// The topology once it has `edits`. Nodes that do not know this request are asked the `older` one.
+    /// Applies `edits` and returns the topology. Falls back to `older` on older nodes.
     async fn topology_after(
         &self,
         edits: Vec<TopologyEdit>,
@@ -222,10 +238,10 @@ impl Client {
         }
     }
 
-    /// One report for each node, gathered by the node that is asked.
+    /// Returns a status report for each node.
     ///
     /// # Errors
-    /// Those of any read.
+    /// Fails if no node can be reached, or the request is rejected or times out.
     pub async fn status(&self) -> Result<Vec<NodeReport>, Error> {
         let answer = self.dispatcher.run(&self.control(Request::Status, Operation::Read)).await?;
         match answer.reply {
@@ -234,10 +250,10 @@ impl Client {
         }
     }
 
-    /// One report on the storage engine of each node, gathered by the node that is asked.
+    /// Returns a storage engine report for each node.
     ///
     /// # Errors
-    /// Those of any read.
+    /// Fails if no node can be reached, or the request is rejected or times out.
     pub async fn storage(&self) -> Result<Vec<StorageReport>, Error> {
         let answer = self.dispatcher.run(&self.control(Request::Storage, Operation::Read)).await?;
         match answer.reply {
@@ -246,11 +262,13 @@ impl Client {
         }
     }
 
-    /// Has every node carry out a command on its anti-entropy, through the node that is asked; one report for each. All but
-    /// [`RepairCommand::Status`] need an admin certificate, and may be repeated: a second time they change nothing.
+    /// Runs an anti-entropy repair command on every node and returns one report per node.
+    ///
+    /// Commands are idempotent. All except [`RepairCommand::Status`] require an admin certificate.
     ///
     /// # Errors
-    /// Those of any read, and [`ErrorKind::Denied`](crate::ErrorKind::Denied) without that certificate.
+    /// Fails if no node can be reached, or the request is rejected or times out. Returns
+    /// [`ErrorKind::Denied`](crate::ErrorKind::Denied) without the required certificate.
     pub async fn repair(&self, command: RepairCommand) -> Result<Vec<RepairReport>, Error> {
         let job = self.control(Request::Repair(command), Operation::Read);
         let answer = self.dispatcher.run(&job).await?;
@@ -260,11 +278,13 @@ impl Client {
         }
     }
 
-    /// Has every node carry out a command on the hints that it holds, through the node that is asked; one report for each. All
-    /// but [`HintsCommand::List`] need an admin certificate, and may be repeated.
+    /// Runs a hinted handoff command on every node and returns one report per node.
+    ///
+    /// Commands are safe to retry. All except [`HintsCommand::List`] require an admin certificate.
     ///
     /// # Errors
-    /// Those of any read, and [`ErrorKind::Denied`](crate::ErrorKind::Denied) without that certificate.
+    /// Fails if no node can be reached, or the request is rejected or times out. Returns
+    /// [`ErrorKind::Denied`](crate::ErrorKind::Denied) without the required certificate.
     pub async fn hints(&self, command: HintsCommand) -> Result<Vec<HintsReport>, Error> {
         let job = self.control(Request::Hints(command), Operation::Read);
         let answer = self.dispatcher.run(&job).await?;
@@ -274,11 +294,10 @@ impl Client {
         }
     }
 
-    /// The deletions and expired values that wait to be purged, by the node that looks after them, gathered by the node that is
-    /// asked; one report for each node.
+    /// Reports, for each node, the tombstones and expired values that it has yet to purge.
     ///
     /// # Errors
-    /// Those of any read.
+    /// Fails if no node can be reached, or the request is rejected or times out.
     pub async fn tombstones(&self) -> Result<Vec<TombstonesReport>, Error> {
         let job = self.control(Request::Tombstones, Operation::Read);
         let answer = self.dispatcher.run(&job).await?;
@@ -288,11 +307,12 @@ impl Client {
         }
     }
 
-    /// What is not as it should be, by node, gathered by the node that is asked. Nodes of a version that does not tell
-    /// are told of with the reason; where the asked node is one, that is [`ErrorKind::Invalid`](crate::ErrorKind::Invalid).
+    /// Returns each node's health conditions. If a node is too old to report them, its entry gives
+    /// that reason.
     ///
     /// # Errors
-    /// Those of any read.
+    /// Fails if no node can be reached, or the request is rejected or times out. Returns
+    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if the coordinator predates this request.
     pub async fn conditions(&self) -> Result<Vec<ConditionsReport>, Error> {
         let job = self.control(Request::Conditions, Operation::Read);
         let answer = self.dispatcher.run(&job).await?;
@@ -302,12 +322,12 @@ impl Client {
         }
     }
 
-    /// What every node does in the background and what it has counted, gathered by the node that is asked. Nodes of a version that
-    /// does not tell are told of with the reason; where the asked node is one, that is
-    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid).
+    /// Returns each node's background activity and counters. If a node is too old to report them,
+    /// its entry gives that reason.
     ///
     /// # Errors
-    /// Those of any read.
+    /// Fails if no node can be reached, or the request is rejected or times out. Returns
+    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if the coordinator predates this request.
     pub async fn activity(&self) -> Result<Vec<ActivityReport>, Error> {
         let job = self.control(Request::Activity, Operation::Read);
         let answer = self.dispatcher.run(&job).await?;
@@ -317,11 +337,11 @@ impl Client {
         }
     }
 
-    /// Where every node listens beside its QUIC socket, gathered by the node that is asked: its admin port, for one. Where the
-    /// asked node is of a version that does not tell, that is [`ErrorKind::Invalid`](crate::ErrorKind::Invalid).
+    /// Returns each node's listeners other than QUIC, such as its admin port.
     ///
     /// # Errors
-    /// Those of any read.
+    /// Fails if no node can be reached, or the request is rejected or times out. Returns
+    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if the coordinator predates this request.
     pub async fn listeners(&self) -> Result<Vec<ListenersReport>, Error> {
         let job = self.control(Request::Listeners, Operation::Read);
         let answer = self.dispatcher.run(&job).await?;
@@ -331,12 +351,16 @@ impl Client {
         }
     }
 
-    /// Has all nodes refuse the certificates on signed `lists`, in PEM, beside those that they refuse already; says which these are,
-    /// and which nodes have been told. Others learn it when they are back. Needs an admin certificate, unless `lists` is empty.
+    /// Adds signed, PEM-encoded certificate revocation lists to those on every node.
+    ///
+    /// Returns the revoked certificates and the nodes that were updated. Other nodes catch up when
+    /// they return. Requires an admin certificate unless `lists` is empty.
     ///
     /// # Errors
-    /// Those of any read; [`ErrorKind::Denied`](crate::ErrorKind::Denied) without that certificate;
-    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if the lists are none, or the asked node is of a version without them.
+    /// Fails if no node can be reached, or the request is rejected or times out. Returns
+    /// [`ErrorKind::Denied`](crate::ErrorKind::Denied) without the required certificate, and
+    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if `lists` is invalid or the coordinator
+    /// predates revocation.
     pub async fn revoke(&self, lists: String) -> Result<Revocations, Error> {
         let job = self.control(Request::Revocations { lists }, Operation::Read);
         let answer = self.dispatcher.run(&job).await?;
@@ -346,10 +370,10 @@ impl Client {
         }
     }
 
-    /// The state of one key at each of its replicas.
+    /// Returns the state of a key on each of its replicas.
     ///
     /// # Errors
-    /// Those of any read.
+    /// Fails if no node can be reached, or the request is rejected or times out.
     pub async fn explain(
         &self,
         keyspace: &str,
@@ -365,7 +389,8 @@ impl Client {
         }
     }
 
-    /// Changes or shows the emulated faults of exactly one node. Needs an admin certificate.
+    /// Sets, clears or lists the injected network faults of one node. Requires an admin
+    /// certificate.
     ///
     /// # Errors
     /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if the cluster has no such node.
@@ -384,8 +409,8 @@ impl Client {
         }
     }
 
-    /// Makes `node` accept the token with this hash for one login to its web console; returns how long it is valid. Not a stable
-    /// interface.
+    /// Registers the hash of a single-use login token for the web console of `node`, and returns
+    /// the token's lifetime. Not a stable interface.
     ///
     /// # Errors
     /// [`ErrorKind::Denied`](crate::ErrorKind::Denied) without an admin certificate.
@@ -404,7 +429,7 @@ impl Client {
         Job::control(request, operation, &self.profile)
     }
 
-    /// Refreshes if `name` is not known, and refuses it if it still is not.
+    /// Checks that the node exists, refreshing the topology if it is unknown.
     async fn check_node(&self, name: &Name) -> Result<(), Error> {
         if self.dispatcher.snapshot().peer_by_name(name).is_none() {
             self.dispatcher.refresh().await?;

@@ -1,8 +1,8 @@
-//! From settings to a connected client.
+//! Client configuration and startup.
 //!
-//! 1. Check all settings and report every problem at once.
-//! 2. Load the certificates; the cluster is the one that they name.
-//! 3. Open a socket, reach a seed, learn the cluster (`dispatch`).
+//! 1. Validate the settings and report all problems together.
+//! 2. Load the certificates, which determine the cluster name.
+//! 3. Open a socket, connect to a seed and fetch the topology (`dispatch`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,10 +24,10 @@ use crate::runtime;
 /// load of a cluster that is in trouble.
 const RETRY_BUDGET_PERCENT: u32 = 10;
 
-/// Time to connect in: twice what a seed gets that does not answer, which leaves as much again for its name.
+/// Default connect timeout: twice the timeout of an unresponsive seed, to allow for DNS resolution.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Settings of a client. Seeds and credentials are required.
+/// Configures and connects a [`Client`]. Seeds and credentials are required.
 ///
 /// ```no_run
 /// # async fn run() -> Result<(), atoll_client::Error> {
@@ -77,10 +77,10 @@ impl ClientBuilder {
         }
     }
 
-    /// Takes over everything that `file` says, with the certificate of `role`.
+    /// Applies the settings in `file`, using the certificate for `role`.
     ///
     /// # Errors
-    /// [`ProfileError::NoAdmin`] if the admin is asked for and the file has none.
+    /// Returns [`ProfileError::NoAdmin`] if `role` is admin and the file has no admin certificate.
     pub fn from_profile(mut self, file: &ProfileFile, role: Role) -> Result<Self, ProfileError> {
         self.credentials = Some(file.credentials(role)?);
         self.seeds.clone_from(&file.seeds);
@@ -95,103 +95,118 @@ impl ClientBuilder {
         Ok(self)
     }
 
-    /// Nodes to begin with, as `host:port`. Any that answers is enough; the others are learned from it.
+    /// Sets the seed nodes, as `host:port`. One reachable seed is enough to discover the cluster.
     pub fn seeds<S: Into<String>>(mut self, seeds: impl IntoIterator<Item = S>) -> Self {
         self.seeds = seeds.into_iter().map(Into::into).collect();
         self
     }
 
-    /// The cluster that the certificate must be for. Without it, it is the one that the certificate names.
+    /// Sets the expected cluster name, which must match the client certificate. Defaults to the
+    /// name in the certificate.
     pub fn cluster(mut self, name: impl Into<String>) -> Self {
         self.cluster = Some(name.into());
         self
     }
 
-    /// The files with the own certificate and key, and with the CA that is trusted.
+    /// Sets the paths of the client certificate, its private key and the trusted CA certificate.
+    /// Changed files are reloaded before a new connection is opened.
     pub fn credentials(mut self, paths: CredentialPaths) -> Self {
         self.credentials = Some(paths);
         self
     }
 
-    /// The datacenter that `LOCAL` means. Without it, it is the one of the seed that answers fastest.
+    /// Sets the local datacenter, used by the `LOCAL_*` levels. Defaults to the datacenter of the
+    /// seed with the lowest round-trip time.
     pub fn dc(mut self, name: impl Into<String>) -> Self {
         self.dc = Some(name.into());
         self
     }
 
-    /// Levels, limits and failover in one.
+    /// Replaces the consistency levels, request limits and failover policy with those of `profile`.
     pub fn profile(mut self, profile: Profile) -> Self {
         self.profile = profile;
         self
     }
 
-    /// Level of reads and writes; `LOCAL_QUORUM` by default.
+    /// Sets the consistency level of reads and writes. Defaults to `LOCAL_QUORUM`.
     pub fn level(mut self, level: Level) -> Self {
         self.profile = self.profile.level(level);
         self
     }
 
-    /// Level of reads.
+    /// Sets the consistency level of reads. Defaults to `LOCAL_QUORUM`.
     pub fn read_level(mut self, level: Level) -> Self {
         self.profile = self.profile.read_level(level);
         self
     }
 
-    /// Level of writes.
+    /// Sets the consistency level of writes. Defaults to `LOCAL_QUORUM`.
     pub fn write_level(mut self, level: Level) -> Self {
         self.profile = self.profile.write_level(level);
         self
     }
 
-    /// Time that a request may take in all; 1 s by default.
+    /// Sets the total time allowed for a request, including retries. Defaults to 1 s and must not
+    /// be zero. Administrative requests get at least 5 s.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.profile = self.profile.deadline(deadline);
         self
     }
 
-    /// Time that [`connect`](Self::connect) may take, lookups of names included; 10 s by default.
+    /// Sets the timeout of [`connect`](Self::connect), including DNS resolution. Defaults to 10 s.
     pub fn connect_timeout(mut self, connect_timeout: Duration) -> Self {
         self.connect_timeout = connect_timeout;
         self
     }
 
-    /// Time that one node gets to answer a read before another is asked; 400 ms by default.
+    /// Sets how long to wait for a read reply or a new connection before trying another node.
+    /// Defaults to 400 ms.
+    ///
+    /// Writes, and the last attempt of a read, wait for their reply until the deadline.
     pub fn attempt_timeout(mut self, attempt_timeout: Duration) -> Self {
         self.profile = self.profile.attempt_timeout(attempt_timeout);
         self
     }
 
-    /// How often one request is sent at most; 3 by default.
+    /// Sets the maximum number of attempts per request, including the first. Defaults to 3.
     pub fn attempts_max(mut self, attempts_max: u32) -> Self {
         self.profile = self.profile.attempts_max(attempts_max);
         self
     }
 
-    /// Retries for every 100 requests, beyond a burst of 10; 10 by default, 0 for no retries at all. Gets that were under way
-    /// at a node that died do not count.
+    /// Sets the retries allowed per 100 requests, beyond a burst of 10. Defaults to 10.
+    ///
+    /// Reads in flight on a node that dies do not consume the budget. Zero disables retries, except
+    /// after a node replies that it is not serving.
     pub fn retry_budget_percent(mut self, percent: u32) -> Self {
         self.retry_budget_percent = percent;
         self
     }
 
-    /// Share of requests that begin a trace, from 0, the default, to 1. The nodes export their spans, if they are configured to.
-    /// Requests with a [`trace`](crate::Get::trace) of their own go by that.
+    /// Sets the fraction of requests that start a trace, from 0 (the default) to 1.
+    ///
+    /// Nodes export the spans if they are configured to. A request's own
+    /// [`trace`](crate::Get::trace) takes precedence.
     pub fn trace_share(mut self, share: f64) -> Self {
         self.trace_share = share;
         self
     }
 
-    /// Whether another datacenter may serve requests at `LOCAL_*` levels; `Never` by default.
+    /// Sets whether `LOCAL_*` requests may fail over to another datacenter. Defaults to
+    /// [`DcFailover::Never`].
     pub fn dc_failover(mut self, dc_failover: DcFailover) -> Self {
         self.profile = self.profile.dc_failover(dc_failover);
         self
     }
 
-    /// Connects: returns once a seed has been reached and the cluster is known. Must be called in a tokio runtime.
+    /// Connects to a seed and fetches the cluster topology. Must be called within a Tokio runtime.
     ///
     /// # Errors
-    /// [`Error::Configuration`] with all that is wrong with the settings; [`Error::Credentials`] with the file and the
-    /// fix; [`Error::Auth`] if a seed refuses us or we refuse it; [`Error::Unreachable`] with every seed and the reason.
+    /// - [`Error::Configuration`] lists the invalid settings.
+    /// - [`Error::Credentials`] names the file that cannot be used.
+    /// - [`Error::Socket`] if the local socket cannot be opened.
+    /// - [`Error::Auth`] if either side rejects the other's certificate.
+    /// - [`Error::Unreachable`] lists each seed and why it could not be reached.
     pub async fn connect(self) -> Result<Client, Error> {
         let (paths, cluster, dc) = self.check()?;
         let stamp = Stamp::of(&paths);
@@ -210,11 +225,14 @@ impl ClientBuilder {
         self.start(Dialer::Quic(dialer), dc).await
     }
 
-    /// Connects over an existing connection, and sends every request to its node. `LOCAL` means the datacenter of that node. Seeds,
-    /// credentials, cluster and datacenter are ignored. The client does not reconnect.
+    /// Creates a client that sends every request over an existing connection.
+    ///
+    /// The local datacenter is that of the remote node. The seeds, credentials, cluster and
+    /// datacenter settings are ignored. The client does not reconnect.
     ///
     /// # Errors
-    /// [`Error::Configuration`] for invalid settings, or if the other end is not a node; [`Error::Unreachable`] if it does not answer.
+    /// - [`Error::Configuration`] if a setting is invalid or the peer is not a node.
+    /// - [`Error::Unreachable`] if the node does not respond.
     pub async fn connect_over(self, connection: impl Connection) -> Result<Client, Error> {
         let mut problems = self.request_problems();
         match Link::start(connection) {
@@ -249,7 +267,7 @@ impl ClientBuilder {
         Ok(Client { dispatcher, profile: Arc::new(profile) })
     }
 
-    /// What is wrong with the settings that do not depend on the kind of connection.
+    /// Validates the settings that apply to every transport.
     fn request_problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         if !(0.0..=1.0).contains(&self.trace_share) {

@@ -1,4 +1,4 @@
-//! Operator commands that a node checks as a whole and carries out as one decision.
+//! Administrative commands that a node validates and applies atomically.
 
 use atoll_protocol::change::Change;
 use atoll_protocol::ids::Name;
@@ -12,13 +12,17 @@ use crate::password::Password;
 use crate::runtime;
 
 impl Client {
-    /// Makes `change` completely or not at all; returns what it has done, and the topology afterwards. It is safe to repeat. A removal
-    /// continues after this returns, and is complete when a repeated call reports no [departing](ChangeReport::departing) node.
+    /// Applies `change` atomically and returns a report and the resulting topology.
     ///
-    /// Needs an admin certificate, or for the settings of a keyspace a grant to administer it.
+    /// Safe to retry. A removal continues in the background, and is complete when a repeated call
+    /// reports no [departing](ChangeReport::departing) node.
+    ///
+    /// Requires an admin certificate. For keyspace settings, an admin grant on the keyspace is
+    /// sufficient.
     ///
     /// # Errors
-    /// [`Error::Rejected`] with the reason; [`Error::is_not_understood`] if the node runs release `4bece52` or an older one.
+    /// Returns [`Error::Rejected`] with the reason if the change is rejected.
+    /// [`Error::is_not_understood`] is true if the node runs release `4bece52` or older.
     pub async fn change(&self, change: Change) -> Result<(ChangeReport, Topology), Error> {
         let job = Job::control(Request::Change(change), Operation::Write, &self.profile);
         let answer = self.dispatcher.run(&job).await?;
@@ -33,20 +37,22 @@ impl Client {
         }
     }
 
-    /// Lets gateways accept `password` for the client `name`. Only its hash is sent. It is safe to retry with the same password.
-    /// To revoke it, use [`change`](Self::change). Needs an admin certificate.
+    /// Registers a gateway password for the client `name`. Only the password's hash is sent.
+    ///
+    /// Safe to retry with the same password. Use [`change`](Self::change) to revoke it. Requires an
+    /// admin certificate.
     ///
     /// # Errors
-    /// As [`change`](Self::change).
+    /// See [`change`](Self::change).
     pub async fn create_password(&self, name: Name, password: &Password) -> Result<(), Error> {
         let edit = PasswordEdit::Create { name, hash: password.hash(), created: runtime::wall() };
         self.change(Change::Password(edit)).await.map(drop)
     }
 
-    /// Lists the gateway passwords, without their secrets. Needs an admin certificate.
+    /// Lists the gateway passwords, without their secrets. Requires an admin certificate.
     ///
     /// # Errors
-    /// Those of any read.
+    /// Fails if no node can be reached, or the request is rejected or times out.
     pub async fn passwords(&self) -> Result<Vec<PasswordReport>, Error> {
         let job = Job::control(Request::Passwords, Operation::Read, &self.profile);
         let answer = self.dispatcher.run(&job).await?;
@@ -56,10 +62,11 @@ impl Client {
         }
     }
 
-    /// Lists the Redis databases that this client has a right to. [`change`](Self::change) creates and removes them.
+    /// Lists the Redis databases that this client can access. Use [`change`](Self::change) to
+    /// create and remove them.
     ///
     /// # Errors
-    /// Those of any read.
+    /// Fails if no node can be reached, or the request is rejected or times out.
     pub async fn databases(&self) -> Result<Vec<DatabaseReport>, Error> {
         let answer = match self
             .dispatcher

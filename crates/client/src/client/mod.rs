@@ -1,6 +1,6 @@
-//! The client: the handle that an application keeps.
+//! The [`Client`] handle.
 //!
-//! `builder.rs` makes one, `admin.rs` has the operators' verbs. Everything else happens below.
+//! `builder.rs` creates it and `admin.rs` adds the administrative methods.
 
 use std::fmt;
 use std::sync::Arc;
@@ -22,7 +22,9 @@ mod session;
 pub use builder::ClientBuilder;
 pub use session::Session;
 
-/// A client of one cluster. Cheap to clone; the last handle closes its connections.
+/// A client for one Atoll cluster.
+///
+/// Clones are cheap and share their connections, which close when the last handle is dropped.
 ///
 /// ```no_run
 /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
@@ -44,35 +46,37 @@ pub struct Client {
 }
 
 impl Client {
-    /// Begins to configure a client.
+    /// Returns a builder with the default settings.
     pub fn builder() -> ClientBuilder {
         ClientBuilder::new()
     }
 
-    /// A builder with everything that `file` says, and the certificate of `role`.
+    /// Returns a builder with the settings in `file` and the certificate for `role`.
     ///
     /// # Errors
-    /// [`ProfileError::NoAdmin`] if the admin is asked for and the file has none.
+    /// Returns [`ProfileError::NoAdmin`] if `role` is admin and the file has no admin certificate.
     pub fn from_profile(file: &ProfileFile, role: Role) -> Result<ClientBuilder, ProfileError> {
         ClientBuilder::new().from_profile(file, role)
     }
 
-    /// A handle to the keyspace called `name`; whether there is one turns out with the first request.
+    /// Returns a handle to the keyspace `name`. An invalid or unknown name is reported by the first
+    /// request.
     pub fn keyspace(&self, name: &str) -> Keyspace {
         Keyspace::new(Arc::clone(&self.dispatcher), name, Arc::clone(&self.profile))
     }
 
-    /// The datacenter that `LOCAL` means: the configured one, or the one of the nearest seed.
+    /// Returns the local datacenter: the configured one, or that of the nearest seed.
     pub fn dc(&self) -> &Name {
         self.dispatcher.own_dc()
     }
 
-    /// The number of nodes that hold data, as far as this client knows. Sends no request.
+    /// Returns the number of data nodes in the cached topology. Sends no request.
     pub fn node_count(&self) -> usize {
         self.dispatcher.snapshot().nodes().count()
     }
 
-    /// What all handles of this client have done since it was made. Costs a few loads, and never goes back.
+    /// Returns the cumulative request counters, shared by all handles of this client. Cheap to
+    /// call.
     ///
     /// ```no_run
     /// # fn show(client: &atoll_client::Client) {
@@ -84,7 +88,7 @@ impl Client {
         self.dispatcher.counters()
     }
 
-    /// A new trace, for one request or for several that belong together.
+    /// Creates a trace context for one request or several related requests.
     ///
     /// ```no_run
     /// # async fn show(client: atoll_client::Client) -> Result<(), atoll_client::Error> {
@@ -98,8 +102,10 @@ impl Client {
         runtime::new_trace()
     }
 
-    /// Closes all connections and waits until the nodes have been told. Requests that are under way fail as if the
-    /// connection had broken; later ones fail with [`Error::Closed`](crate::Error::Closed). For all handles alike.
+    /// Closes the connections of all handles, waiting up to 100 ms to notify the nodes.
+    ///
+    /// Requests in flight fail as if the connection were lost. Later requests fail with
+    /// [`Error::Closed`](crate::Error::Closed).
     pub async fn close(&self) {
         self.dispatcher.close().await;
     }

@@ -18,7 +18,7 @@ impl Client {
     /// Sends `request` to a suitable node, and returns the reply with its payload. Not a stable interface.
     ///
     /// # Errors
-    /// Those of any request.
+    /// Fails if no node can be reached, or the request is rejected or times out.
     #[doc(hidden)]
     pub fn send_raw(
         &self,

@@ -1,4 +1,4 @@
-//! Sessions: requests that see each other's past, wherever they go.
+//! Sessions: per-key consistency guarantees across requests and datacenters (promise P4).
 
 use std::fmt;
 
@@ -9,17 +9,21 @@ use super::Client;
 use crate::request::Keyspace;
 use crate::session::{Past, SessionToken};
 
-/// A session (promise P4): of each key, its requests see at least what earlier ones have seen or written, and its writes
-/// stand above that: read-your-writes, monotonic reads, monotonic writes, writes follow reads. At any level and in any
-/// datacenter, or the request fails with [`ErrorKind::SessionBehind`](crate::ErrorKind::SessionBehind) and nothing older
-/// is returned. Cheap to clone; the clones are one session.
+/// A sequence of requests with per-key session guarantees: read-your-writes, monotonic reads,
+/// monotonic writes and writes-follow-reads.
 ///
-/// A request asks as many replicas as its level needs, and others only if those have seen less than the session: a
-/// `LOCAL` level may then read in another datacenter. Requests of one session that run at the same time do not see each
-/// other. A write without an acknowledgement is not part of the past.
+/// The guarantees hold at any consistency level and in any datacenter. A request that cannot meet
+/// them fails with [`ErrorKind::SessionBehind`](crate::ErrorKind::SessionBehind) instead of
+/// returning stale data. They do not cover concurrent requests or unacknowledged writes. Clones are
+/// cheap and share one session.
 ///
-/// A session knows [10 000 keys](atoll_protocol::limits::SESSION_KEYS_MAX). A request for a further one fails with
-/// [`Error::SessionFull`](crate::Error::SessionFull) and is not sent; what the session knows is never dropped silently.
+/// A request contacts more replicas than its level requires only if those are behind the session. A
+/// `LOCAL_*` request may then read from another datacenter.
+///
+/// A session tracks up to [10,000 keys](atoll_protocol::limits::SESSION_KEYS_MAX) and never evicts
+/// one. A request for an additional key fails with
+/// [`Error::SessionFull`](crate::Error::SessionFull) without being sent. Use
+/// [`forget`](Self::forget) to make room.
 ///
 /// ```no_run
 /// # async fn show(client: atoll_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -43,34 +47,35 @@ pub struct Session {
 }
 
 impl Client {
-    /// Begins a session that has seen nothing.
+    /// Starts an empty session.
     pub fn session(&self) -> Session {
         Session { client: self.clone(), past: Past::default() }
     }
 
-    /// Goes on with a session of this cluster from where `token` was taken.
+    /// Resumes a session from a token that was created for this cluster.
     pub fn session_from(&self, token: SessionToken) -> Session {
         Session { client: self.clone(), past: Past::new(token) }
     }
 }
 
 impl Session {
-    /// A handle to the keyspace called `name` whose requests belong to this session.
+    /// Returns a handle to the keyspace `name` whose requests belong to this session.
     pub fn keyspace(&self, name: &str) -> Keyspace {
         self.client.keyspace(name).within(self.past.clone())
     }
 
-    /// What the session has seen until now, to go on elsewhere. Both go on independently.
+    /// Exports the session's state for [`Client::session_from`]. The original and the resumed
+    /// session continue independently.
     pub fn token(&self) -> SessionToken {
         self.past.token()
     }
 
-    /// Keys of which something was seen.
+    /// Returns the number of keys that the session tracks.
     pub fn keys(&self) -> usize {
         self.past.keys()
     }
 
-    /// Forgets what was seen of a key: makes room, and promises nothing about it any more.
+    /// Stops tracking a key, which frees its slot and discards its session guarantees.
     pub fn forget(&self, keyspace: &str, key: impl AsRef<[u8]>) {
         if let Ok(name) = Name::new(keyspace) {
             self.past.forget(&name, &Bytes::copy_from_slice(key.as_ref()));

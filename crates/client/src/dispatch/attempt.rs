@@ -1,8 +1,8 @@
-//! One attempt: one request to one node over its link, until an answer or a point in time.
+//! A single attempt: sends a request to one node and waits for the reply or a timeout.
 //!
 //! Invariants
-//! - The node is told a budget that ends before ours, so that its own account of a deadline arrives in time.
-//! - `NotSent` means that this node has not got the request and will not.
+//! - The node's time budget expires before the client's, so that its timeout error arrives in time.
+//! - `NotSent` means that the node has not received the request and never will.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ use crate::error::Error;
 use crate::link::{CallError, Link, Silence};
 use crate::runtime;
 
-/// What came of an attempt.
+/// The result of an attempt.
 #[derive(Debug)]
 #[expect(
     clippy::large_enum_variant,
@@ -65,7 +65,7 @@ pub(super) async fn attempt(
     }
 }
 
-/// The time that the node may take: what is left without the way back and a twentieth for everything else.
+/// The node's time budget: the remaining time less one round trip and 5%, but at least half.
 fn budget_for(left: Duration, rtt: Duration) -> Duration {
     left.saturating_sub(rtt).saturating_sub(left / 20).max(left / 2)
 }

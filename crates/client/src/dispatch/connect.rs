@@ -1,4 +1,4 @@
-//! Makes a dispatcher: the first contact with a cluster.
+//! Bootstraps a dispatcher from the seed nodes.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -17,7 +17,7 @@ use crate::profile::Profile;
 use crate::retry::RetryBudget;
 use crate::runtime;
 
-/// What a client is made of.
+/// The dependencies and settings of a dispatcher.
 #[derive(Debug)]
 pub(crate) struct Deps {
     pub(crate) dialer: Dialer,
@@ -25,7 +25,7 @@ pub(crate) struct Deps {
     /// The datacenter that was configured.
     pub(crate) dc: Option<Name>,
     pub(crate) budget_percent: u32,
-    /// Of 2^64 requests, so many begin a trace.
+    /// Trace sampling probability, scaled to 2^64.
     pub(crate) trace_share: u64,
 }
 

@@ -1,4 +1,4 @@
-//! A job: one request with everything that its dispatch needs to know.
+//! A job: one request with its routing target and limits.
 
 use std::time::{Duration, Instant};
 
@@ -14,8 +14,8 @@ use crate::profile::Profile;
 use crate::routing::Reach;
 use crate::runtime;
 
-/// Time that an operator's request may take at least: the node asks all others for some of them, and waits for those
-/// that do not answer.
+/// Minimum deadline of administrative requests. Some fan out to all nodes and wait for unresponsive
+/// ones.
 const CONTROL_DEADLINE_MIN: Duration = Duration::from_secs(5);
 
 /// One request on its way.
@@ -33,7 +33,7 @@ pub(crate) struct Job {
 /// Which nodes may answer.
 #[derive(Clone, Debug)]
 pub(crate) enum Aim {
-    /// Best a replica of the key, or of the token if there is one.
+    /// Prefer a replica of the token, if given, or else of the key.
     Key { keyspace: Name, key: Bytes, token: Option<Token>, reach: Reach },
     /// Any node.
     Anyone,
@@ -41,7 +41,7 @@ pub(crate) enum Aim {
     Node(Name),
 }
 
-/// How long and how often.
+/// The timeouts and attempt limit of a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     /// When it ends.
@@ -52,7 +52,7 @@ pub(crate) struct Limits {
     pub(crate) attempt_timeout: Duration,
     /// Time that is waited for a connection before another node is asked.
     pub(crate) dial_timeout: Duration,
-    /// Times that it is sent at most.
+    /// Maximum number of attempts.
     pub(crate) attempts_max: u32,
 }
 
@@ -68,7 +68,7 @@ pub(crate) struct Answer {
 impl Limits {
     /// The limits of a data request that begins now.
     pub(crate) fn begin(profile: &Profile, allowed: Duration) -> Self {
-        // A century is for ever, and `Instant` can add it.
+        // Cap the deadline so that `Instant` cannot overflow.
         let century = Duration::from_secs(3_153_600_000);
         let deadline = runtime::now() + allowed.min(century);
         let Profile { attempt_timeout, attempts_max, .. } = *profile;
@@ -106,7 +106,7 @@ impl Aim {
         }
     }
 
-    /// How far it may go.
+    /// The datacenters that may serve the request.
     pub(crate) fn reach(&self) -> Reach {
         match self {
             Self::Key { reach, .. } => *reach,

@@ -1,7 +1,7 @@
-//! From a request to its answer: the shared state of a client, and what happens around a dispatch.
+//! Request dispatch and the state shared by a client's handles.
 //!
-//! `job.rs` is a request, `run.rs` takes it from node to node, `attempt.rs` asks one node, `refresh.rs` keeps the
-//! snapshot fresh, `connect.rs` makes the first contact, through a seed (`seeds.rs`).
+//! `job.rs` describes a request, `run.rs` is the retry loop, `attempt.rs` sends to one node and
+//! `refresh.rs` updates the snapshot. `connect.rs` bootstraps from a seed (`seeds.rs`).
 //!
 //! ```text
 //!   job ─► run: take snapshot ─► choose node (routing) ─► its link ─► attempt ─► answer
@@ -41,7 +41,7 @@ mod job;
 pub(crate) use connect::Deps;
 pub(crate) use job::{Aim, Answer, Job, Limits};
 
-/// Longest wait at a close: a goodbye is one packet that is sent at once.
+/// Maximum wait on close. The close frame is one packet, sent immediately.
 const CLOSE_MAX: Duration = Duration::from_millis(100);
 
 /// What all handles of a client share.
@@ -54,7 +54,7 @@ pub(crate) struct Dispatcher {
     budget: RetryBudget,
     counts: Counts,
     prng: SplitMix64,
-    /// Of 2^64 requests, so many begin a trace.
+    /// Trace sampling probability, scaled to 2^64.
     trace_share: u64,
     /// Asks for a refresh; the refresher holds the other end.
     stale: Arc<Notify>,
@@ -70,14 +70,15 @@ struct Counts {
     retries: AtomicU64,
 }
 
-/// What a client has done since it was made: see [`Client::counters`](crate::Client::counters).
+/// Cumulative request statistics, returned by [`Client::counters`](crate::Client::counters).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Counters {
-    /// Requests that were begun, the client's own among them (it asks for the topology now and then). An update is at
-    /// least two, and so are a set and a delete without a context.
+    /// Requests started, including internal ones such as topology refreshes. An operation that
+    /// reads before it writes (an update, or a set or delete that must fetch a context) counts at
+    /// least twice.
     pub requests: u64,
-    /// Times that a request was sent again, after a node had failed to answer it.
+    /// Retries after a failed attempt.
     pub retries: u64,
 }
 
@@ -87,7 +88,7 @@ impl Dispatcher {
         self.snapshot.load_full()
     }
 
-    /// What was done until now.
+    /// Returns the current counters.
     pub(crate) fn counters(&self) -> Counters {
         let Counts { requests, retries } = &self.counts;
         let (requests, retries) =
@@ -112,7 +113,7 @@ impl Dispatcher {
         self.snapshot().conflict(keyspace)
     }
 
-    /// Pays for sending again what a request sent before; false if the budget of retries is spent.
+    /// Charges one retry to the budget. Returns false if the budget is exhausted.
     pub(crate) fn take_retry(&self) -> bool {
         self.budget.spend() && {
             self.counts.retries.fetch_add(1, Ordering::Relaxed);
@@ -136,7 +137,7 @@ impl Dispatcher {
         let peers = snapshot.nodes().filter_map(|node| snapshot.peer(node));
         let links: Vec<_> = peers.filter_map(|peer| peer.open_link()).collect();
         let goodbyes = join_all(links.iter().map(|link| link.close()));
-        // A socket that takes nothing for so long takes no goodbye, either.
+        // Give up on the close frames if the socket is blocked.
         let _ = tokio::time::timeout(CLOSE_MAX, goodbyes).await;
         self.dialer.close();
     }

@@ -1,4 +1,4 @@
-//! Keeps the snapshot fresh.
+//! Refreshes the cluster snapshot in the background.
 //!
 //! 1. Every [`REFRESH_INTERVAL`], and whenever a request met a newer epoch, an unknown keyspace or a node that does not
 //!    serve, ask any node for its view of the cluster.

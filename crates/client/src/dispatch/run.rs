@@ -1,18 +1,22 @@
-//! Takes a job from node to node until it is answered, hopeless or late.
+//! The retry loop: runs a job until it succeeds, fails permanently or times out.
 //!
-//! 1. Choose the best node that was not asked yet, get its link and a place on it, attempt.
-//! 2. A node that cannot be connected costs nothing: nothing was sent, the next one is asked.
-//! 3. Any other trouble goes to [`retry::decide`]; a retry needs an attempt, and a token of the budget unless its node is gone.
-//! 4. When every node was asked and a retry is still due, pause (as long as an overloaded node asks for) and begin anew.
+//! 1. Choose the best untried node, reserve capacity on its link and send the request.
+//! 2. If the dial fails, try the next node. Nothing was sent, so this is not an attempt.
+//! 3. [`retry::decide`] handles other failures. A retry uses an attempt, and a budget token unless
+//!    the node is dead.
+//! 4. After trying every node, back off (for as long as an overloaded node requests) and start
+//!    over.
 //!
 //! Invariants
 //! - A write that may have been applied ends the run.
-//! - Every pass over the nodes makes an attempt or ends the run, so the run ends even before its deadline.
+//! - Every pass over the nodes makes an attempt or ends the run, so the run is bounded even without
+//!   its deadline.
 //!
-//! What few requests wait for is boxed: the future of every request is as large as its largest branch, and is allocated and copied.
+//! Rare branches are boxed, because every request allocates and copies a future as large as its
+//! largest branch.
 //!
 //! # Cancellation
-//! Dropping the future forgets the request; a node that has it finishes it.
+//! Dropping the future abandons the request. A node that has received it still executes it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -34,7 +38,7 @@ use crate::runtime;
 /// Pause before all nodes are asked again; doubles each time.
 const PAUSE_FIRST: Duration = Duration::from_millis(10);
 
-/// Where a job stands.
+/// The retry state of a job.
 struct Run<'a> {
     dispatcher: &'a Dispatcher,
     job: &'a Job,
@@ -302,7 +306,8 @@ impl Run<'_> {
         snapshot.topology().node(node).is_some_and(|node| self.asked.contains(&node.name))
     }
 
-    /// The error for a deadline that passed; a node's own refusal, or that no node could be reached, says more.
+    /// The error for an expired deadline. A node's error or a dial failure is preferred as more
+    /// specific.
     fn late(&mut self, outcome: Outcome) -> Error {
         if outcome == Outcome::NotApplied && matches!(self.last, Some(Error::Failed { .. })) {
             return self.last.take().unwrap_or(Error::Closed);

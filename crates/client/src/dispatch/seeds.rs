@@ -1,10 +1,8 @@
-//! The first contact: reach some node through the seeds, and learn the cluster from it.
+//! Connects to the seeds, at startup and whenever no node in the topology is reachable.
 //!
-//! Used when a client connects, and again when no node of the topology can be reached any more.
-//!
-//! 1. Dial all seeds at once.
-//! 2. [`Choice::First`] takes the first that answers. [`Choice::Nearest`] waits as long again for others and sorts by
-//!    round-trip time: what needs twice as long to shake hands is not the nearest.
+//! All seeds are dialled concurrently. [`Choice::First`] takes the first to respond.
+//! [`Choice::Nearest`] waits as long again for the others and sorts by round-trip time: a seed
+//! whose handshake takes twice as long is not the nearest.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,8 @@
-//! Requests that are part of a trace.
+//! Trace context propagation.
 //!
-//! Released nodes refuse the messages that carry one. So a node is asked what it understands before the first traced request of
-//! its connection, and gets the plain request if it does not know traces or does not say so in time.
+//! Older nodes reject traced messages, so the client fetches a node's features before the first
+//! traced request on a connection. It sends the request untraced if the node lacks support or does
+//! not reply in time.
 
 use std::time::Instant;
 

@@ -1,7 +1,6 @@
-//! From an address to a link: resolve, dial all that it resolves to, verify.
+//! Opens links: resolves a host name, dials all its addresses and verifies the peer.
 //!
-//! Invariants
-//! - A refusal (TLS, another identity) is told apart from silence; of several addresses the refusal is reported.
+//! Authentication errors are distinct from timeouts, and take precedence if several addresses fail.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,15 +1,17 @@
 //! Links: one connection per node, dialled on demand and shared by all requests.
 //!
-//! `peer.rs` holds the state of one node's link, `dial.rs` makes connections, `pending.rs` matches replies to requests.
-//! Here is the link itself.
+//! `peer.rs` tracks a node's connection state, `dial.rs` opens connections and `pending.rs` matches
+//! replies to requests.
 //!
-//! 1. [`Link::place`] waits until the node takes one more request of this connection: a burst waits here, not refused there.
+//! 1. [`Link::slot`] waits for capacity, so that a burst queues in the client instead of being
+//!    rejected by the node.
 //! 2. [`Link::call`] registers the request, queues its frame and waits for the reply.
-//! 3. One reader task per link gives each reply to its request; when the connection ends it fails the rest.
+//! 3. One reader task per link delivers replies, and fails pending requests when the connection
+//!    closes.
 //!
 //! Invariants
 //! - `NotSent` means that no byte of the request has left or will leave this process.
-//! - Dropping the last handle of a link closes its connection, which ends its reader.
+//! - Dropping the last handle of a link closes its connection, which stops its reader.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -48,14 +50,14 @@ const BATCH_FRAMES: usize = 64;
 /// idle time-out, so that a dead link has closed before a request relies on it again.
 const SUSPICION: Duration = IDLE_TIMEOUT.saturating_add(Duration::from_secs(1));
 
-/// Why no request is sent to a node that has said so.
+/// The error text for a node that has announced its shutdown.
 const STOPPING: &str = "it is stopping";
 
-/// Requests under way on one connection: two thirds of what a node takes, so that those that were given up here and are still
-/// under way there do not make it refuse others.
+/// Maximum requests in flight per connection: two thirds of the node's limit, leaving room for
+/// cancelled requests that it is still executing.
 const REQUESTS_MAX: usize = CONNECTION_REQUESTS_MAX / 3 * 2;
 
-/// Bytes of values in them, by the same measure.
+/// Maximum value bytes in flight, with the same margin.
 const REQUEST_BYTES_MAX: u32 = 10 * 1_024 * 1_024;
 
 const _: () = assert!(REQUEST_BYTES_MAX as usize <= CONNECTION_REQUEST_BYTES_MAX / 3 * 2);
@@ -67,22 +69,22 @@ pub(crate) struct Link {
     dc: Name,
     connection: Arc<dyn Connection>,
     shared: Arc<Shared>,
-    /// When a request timed out, and how much had been heard by then.
+    /// The time of the last timeout, and the reply batch count at that time.
     timed_out: Mutex<Option<(Instant, u64)>>,
     /// Requests that may still be sent.
     requests: Semaphore,
-    /// Bytes of values that they may have.
+    /// Value bytes that may still be sent.
     bytes: Semaphore,
-    /// What the node understands, once it was asked.
+    /// The node's supported features, fetched on first use.
     features: OnceCell<Features>,
-    /// When another one takes its place, before a certificate ends.
+    /// When to replace the link, ahead of certificate expiry.
     replace_at: Option<Instant>,
     /// When it was made: the times of `burst` count from here.
     started: Instant,
     burst: Mutex<Burst>,
 }
 
-/// The slot of a request under way; given back when it is dropped.
+/// Capacity held by a request in flight, released on drop.
 #[derive(Debug)]
 pub(crate) struct RequestSlot<'a> {
     _request: SemaphorePermit<'a>,
@@ -97,7 +99,7 @@ struct Shared {
     ended: OnceLock<String>,
     /// Batches of replies that have come.
     heard: AtomicU64,
-    /// The node has said that it stops: it refuses what comes from now on.
+    /// The node has announced its shutdown and rejects new requests.
     is_stopping: AtomicBool,
 }
 
@@ -152,10 +154,11 @@ impl Link {
         }))
     }
 
-    /// A place for a request with a value of `length` bytes; `None` if there is none by `until`. A wait updates `now`.
+    /// Reserves capacity for a request with `length` value bytes, or returns `None` at `until`.
+    /// Updates `now` after waiting.
     ///
     /// # Cancellation
-    /// Dropping the future takes nothing.
+    /// Dropping the future reserves nothing.
     pub(crate) async fn slot(
         &self,
         length: usize,
@@ -171,7 +174,7 @@ impl Link {
         }
     }
 
-    /// A semaphore has nothing free while a request waits for it, so that this overtakes none.
+    /// Reserves without waiting. The semaphores are fair, so this cannot overtake a waiter.
     fn free_slot(&self, wanted: u32) -> Option<RequestSlot<'_>> {
         let request = self.requests.try_acquire().ok()?;
         let bytes = (wanted > 0).then(|| self.bytes.try_acquire_many(wanted)).transpose().ok()?;
@@ -220,7 +223,7 @@ impl Link {
         &self.dc
     }
 
-    /// What the node understands. It is asked only for what needs that.
+    /// The node's supported features, fetched on first use.
     pub(crate) fn features(&self) -> &OnceCell<Features> {
         &self.features
     }
@@ -250,20 +253,20 @@ impl Link {
         self.connection.is_closed()
     }
 
-    /// True once the node has said that it stops. Requests under way are still answered.
+    /// True once the node has announced its shutdown. Requests in flight still complete.
     pub(super) fn is_stopping(&self) -> bool {
         self.shared.is_stopping.load(Ordering::Relaxed)
     }
 
-    /// Closes the connection, and returns when the node has been sent the goodbye: without one it would take the connection for alive
-    /// until QUIC's idle time-out.
+    /// Closes the connection and waits until the close frame is sent. Otherwise the node would keep
+    /// the connection until QUIC's idle timeout.
     pub(crate) async fn close(&self) {
         if !self.is_closed() {
             self.connection.shutdown().await;
         }
     }
 
-    /// True once another link is to be used, because a certificate ends soon.
+    /// True once the link should be replaced because a certificate expires soon.
     pub(super) fn is_due(&self, now: Instant) -> bool {
         self.replace_at.is_some_and(|at| now >= at)
     }

@@ -1,4 +1,4 @@
-//! One node as this client sees it: its link, or why there is none.
+//! The connection state of one node.
 //!
 //! Part of the snapshot, which is immutable; the link in it is not. Routing reads [`Peer::condition`], dispatch asks
 //! for [`Peer::link`].
@@ -10,8 +10,10 @@
 //! ```
 //!
 //! Invariants
-//! - At most one dial of a node is under way; it is a task of its own, so a request that is dropped leaves it be.
-//! - While a node is `Down` and its backoff runs, asking for it fails at once with the error of the last dial.
+//! - At most one dial per node is in flight. It runs in its own task and survives request
+//!   cancellation.
+//! - During the backoff of a `Down` node, requests for its link fail immediately with the last dial
+//!   error.
 //!
 //! No lock is held across an await.
 
@@ -79,11 +81,11 @@ pub(crate) enum Condition {
     },
     /// Connected, and a request timed out a moment ago.
     Suspect,
-    /// A dial is under way.
+    /// A dial is in progress.
     Dialing,
     /// No request has asked for it, or its backoff is over.
     Idle,
-    /// Its connection broke, and there is no other one yet: it may be gone for good.
+    /// The connection was lost and is not yet restored. The node may be permanently down.
     Away,
     /// The last dial failed a moment ago.
     Down,
@@ -111,7 +113,7 @@ impl Peer {
         }
     }
 
-    /// How it is.
+    /// Returns the connection state for routing.
     pub(crate) fn condition(&self, now: Instant) -> Condition {
         let mut slot = self.slot.lock();
         slot.settle(now);
@@ -158,7 +160,7 @@ impl Peer {
 
     /// Starts a dial if the node is idle; does not wait.
     pub(crate) fn warm(self: &Arc<Self>, dialer: &Dialer) {
-        // Whatever comes of it, no request has asked yet.
+        // No request is waiting for the result.
         let _ = self.link_or_dial(dialer);
     }
 
@@ -179,7 +181,7 @@ impl Peer {
     }
 }
 
-/// What stands between a caller and a link.
+/// Why no link is available.
 enum Waiting {
     For(watch::Receiver<Dialed>),
     InVain(Error),
@@ -193,10 +195,10 @@ impl Slot {
         }
     }
 
-    /// Takes note of what time and the network did meanwhile.
+    /// Applies the state transitions caused by timers and closed connections.
     fn settle(&mut self, now: Instant) {
         match &self.phase {
-            // Requests under way keep the link until they are answered.
+            // Requests in flight keep the link until they complete.
             Phase::Up(link) if link.is_stopping() => {
                 let error = Error::unreachable(link.node().as_str(), &STOPPING);
                 self.fail(now, error);
@@ -204,7 +206,7 @@ impl Slot {
             Phase::Up(link) if link.is_closed() && link.was_heard() => {
                 *self = Self { phase: Phase::Idle, failures: 0, last: Last::Broken };
             }
-            // What is under way holds the link, and ends there.
+            // Requests in flight complete on the old link.
             Phase::Up(link) if !link.is_closed() && link.is_due(now) => {
                 *self = Self { phase: Phase::Idle, failures: 0, last: Last::Fine };
             }

@@ -1,10 +1,9 @@
-//! Whether anything listens at an address.
+//! Detects closed UDP ports.
 //!
-//! If a machine is up and nothing has the port, the system says so at once. QUIC does not listen to that, because anyone could
-//! send it, and waits for its time-out. A client that looks for a first node listens: otherwise a command is silent for
-//! seconds if the cluster does not run.
+//! QUIC ignores ICMP "port unreachable" messages because they can be forged, and waits for its
+//! timeout. Seed dials use them to fail fast when the cluster is not running.
 //!
-//! Invariant: a wrong word costs a client one attempt to connect, and never a connection.
+//! Invariant: a forged message can fail a connection attempt, but never an established connection.
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -13,7 +12,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::net::UdpSocket;
 
-/// Pause before it asks: a node that runs has mostly answered by then.
+/// Delay before probing. A running node has usually responded by then.
 const ASK_AFTER: Duration = Duration::from_millis(50);
 
 /// Resolves when nothing listens at any of `addresses`; never if that is not known.
@@ -29,7 +28,7 @@ async fn refused(address: SocketAddr) {
     }
 }
 
-/// Sends an empty datagram, which is no packet of QUIC, and waits for what the system makes of it.
+/// Sends an empty datagram, which QUIC ignores, and waits for a socket error.
 async fn ask(address: SocketAddr) -> io::Result<usize> {
     let any = match address {
         SocketAddr::V4(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),

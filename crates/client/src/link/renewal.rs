@@ -1,10 +1,10 @@
-//! Certificates that are renewed while the client runs.
+//! Reloads renewed certificates while the client runs.
 //!
-//! 1. Before a node is dialled, the files are looked at, and loaded if they have changed ([`Renewal::look`]).
-//! 2. A link is replaced shortly before the first of its certificates ends ([`replace_at`]). Requests that are under way keep the
-//!    old one.
+//! 1. Before each dial, the files are reloaded if they have changed ([`Renewal::look`]).
+//! 2. A link is replaced shortly before its earliest certificate expiry ([`replace_at`]). Requests
+//!    in flight keep the old link.
 //!
-//! Invariant: files that cannot be used change nothing.
+//! Invariant: invalid files leave the current credentials in place.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use crate::runtime;
 
-/// Time before the end of a certificate in which its links are replaced: longer than any request, also with a clock that is off.
+/// How long before certificate expiry a link is replaced. Covers a request plus clock skew.
 const BEFORE: Duration = Duration::from_secs(30);
 
 /// The files of the client's own certificate. Cheap to clone.
@@ -27,12 +27,12 @@ pub(crate) struct Renewal {
 }
 
 impl Renewal {
-    /// Files that were as in `stamp` before they were read.
+    /// Watches `paths`. `stamp` must be taken before the files are read.
     pub(crate) fn new(paths: CredentialPaths, stamp: Stamp) -> Self {
         Self { paths: Arc::new(paths), read: Arc::new(Mutex::new(stamp)) }
     }
 
-    /// Has `endpoint` use the files if they have changed.
+    /// Reloads the credentials of `endpoint` if the files have changed.
     pub(super) fn look(&self, endpoint: &Endpoint) {
         let stamp = Stamp::of(&self.paths);
         if std::mem::replace(&mut *self.read.lock(), stamp.clone()) == stamp {
@@ -50,11 +50,11 @@ impl Renewal {
     }
 }
 
-/// Shortest time for which a link is kept, whatever a clock says of its certificates.
+/// Minimum lifetime of a link, regardless of certificate expiry.
 const KEPT_MIN: Duration = Duration::from_secs(1);
 
-/// When to replace a link whose first certificate ends at `end`. If the next one shows the same, it is replaced after half of the
-/// time that is left.
+/// When to replace a link whose earliest certificate expires at `end`. Close to expiry, this is
+/// after half the remaining time.
 pub(super) fn replace_at(end: WallTime) -> Instant {
     let left = end.as_micros().saturating_sub(runtime::wall().as_micros());
     let left = Duration::from_micros(left);
