@@ -1,4 +1,4 @@
-//! Connect, write, read, delete.
+//! Connects to a cluster, then writes, reads and deletes a key.
 //!
 //! ```text
 //! atoll dev                                                   # in one terminal

@@ -1,4 +1,4 @@
-//! Two writers that do not know of each other, and a reader who merges what they wrote.
+//! Creates siblings with two blind writes, then reads and merges them.
 //!
 //! `cargo run -p atoll-client --example siblings [PROFILE]`
 
@@ -18,7 +18,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let carts = client.keyspace("default");
     carts.delete("cart:7").await?;
 
-    // Neither has seen the other, so neither may overwrite the other.
+    // Neither put has a context, so both values are kept as siblings.
     carts.put("cart:7", "coral,shell").blind().await?;
     carts.put("cart:7", "pearl,shell").blind().await?;
 

@@ -1,4 +1,4 @@
-//! Read, merge, write in one call, by several tasks at once, without losing an entry.
+//! Runs concurrent read-modify-write updates on one key without losing an entry.
 //!
 //! `cargo run -p atoll-client --example update [PROFILE]`
 
@@ -39,7 +39,7 @@ async fn add(guests: &Keyspace, name: &'static str) -> Result<u32, atoll_client:
     let updated = guests.update("guests", insert).deadline(Duration::from_secs(5)).await;
     match updated {
         Ok(updated) => Ok(updated.rounds()),
-        // Written in every round, and overtaken in every round: the siblings wait for the next reader.
+        // The update was written, but siblings remain for the next reader to merge.
         Err(error) if error.kind() == ErrorKind::Conflict => Ok(u32::MAX),
         Err(error) => Err(error),
     }

@@ -1,16 +1,18 @@
-//! The cluster as this client knows it: an immutable snapshot for routing.
+//! An immutable snapshot of the cluster, used for routing.
 //!
-//! Made from a node's [`ClusterView`], published behind an `ArcSwap`; a request takes one at the top of each attempt.
+//! It is built from a node's [`ClusterView`] and published through an `ArcSwap`. Each attempt loads
+//! the current one.
 //!
-//! 1. Join what a node says with what is known: the newer topology, and all keyspaces of both.
+//! 1. Merge the view with the previous snapshot: the newer topology and the keyspaces of both.
 //! 2. Compute the placement for the (datacenter, replication factor) pairs in use.
-//! 3. Keep the peers, and with them the connections, of nodes that stand where they stood.
+//! 3. Reuse the peers and connections of unchanged nodes.
 //!
 //! Invariants
-//! - A snapshot never goes back: its epoch never decreases and it never forgets the name of a keyspace.
+//! - The epoch never decreases, and keyspace names are never removed.
 //! - `peers[i]` is the node at index `i` of the topology.
 //!
-//! While data moves, the snapshot may name a node that is no replica any more; that node forwards, which costs one hop.
+//! During rebalancing, a request may reach a former replica, which forwards it at the cost of one
+//! hop.
 
 use std::sync::Arc;
 
@@ -37,15 +39,15 @@ pub(crate) struct Snapshot {
 pub(crate) struct Key<'a> {
     pub(crate) keyspace: &'a Name,
     pub(crate) key: &'a [u8],
-    /// Where a scan goes on; it counts instead of the token of `key`.
+    /// A scan's resume position, which overrides the token of `key`.
     pub(crate) token: Option<Token>,
 }
 
 impl Snapshot {
-    /// Joins `view` into `previous`; `own` is the datacenter that this client belongs to.
+    /// Merges `view` into `previous`. `own` is the local datacenter.
     ///
-    /// Cost: for each (datacenter, replication factor) pair that `previous` does not have, a millisecond with a few
-    /// nodes and 1 024 partitions, and a second with hundreds and 65 536: not for a task that others wait for.
+    /// Run this on a blocking thread. Each new (datacenter, replication factor) pair costs about 1
+    /// ms with a few nodes and 1,024 partitions, and 1 s with hundreds of nodes and 65,536.
     pub(crate) fn new(view: ClusterView, previous: Option<&Self>, own: &Name) -> Self {
         let ClusterView { mut topology, mut keyspaces, .. } = view;
         if let Some(known) = previous {

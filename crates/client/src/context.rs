@@ -1,11 +1,7 @@
-//! The context: what a client has seen of one key, opaque.
+//! Causal contexts and their text encoding.
 //!
-//! Every get and every put returns one; a put that carries it supersedes what it covers and leaves alone what its
-//! holder never saw. It may be kept as text for as long as one likes, and used by another process.
-//!
-//! Invariants
-//! - The bytes travel unchanged; this side checks their checksum and nothing else. That a context belongs to its key is
-//!   for the node to check.
+//! Invariant: the client passes the bytes through unchanged and checks only their integrity. The
+//! node checks that a context belongs to its key.
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,13 +13,18 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 
-/// Longest context, in bytes: 16 for each incarnation and 23 around them.
+/// Maximum context size in bytes: 16 per incarnation plus 23 of overhead.
 const CONTEXT_BYTES_MAX: usize = 16 * VERSION_ENTRIES_MAX + 23;
 
-/// Longest context as text: base64 makes 4 characters of 3 bytes.
+/// Maximum length as text: base64 encodes 3 bytes as 4 characters.
 const CONTEXT_TEXT_MAX: usize = CONTEXT_BYTES_MAX.div_ceil(3) * 4;
 
-/// What was seen of one key. Cheap to clone.
+/// An opaque causal context that identifies the versions of one key that a client has seen. Cheap
+/// to clone.
+///
+/// Every get and put returns a context. A write that passes it to [`Put::after`](crate::Put::after)
+/// replaces those versions and preserves concurrent ones. A context does not expire, and can be
+/// stored as text and used by another process.
 ///
 /// ```
 /// use atoll_client::Context;
@@ -39,44 +40,47 @@ const CONTEXT_TEXT_MAX: usize = CONTEXT_BYTES_MAX.div_ceil(3) * 4;
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Context(Bytes);
 
-/// Why a text is not a [`Context`].
+/// An error from parsing a [`Context`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ContextParseError {
-    /// It is longer than any context.
+    /// The input exceeds the maximum length of a context.
     #[error("the context has {got} characters, the longest has {CONTEXT_TEXT_MAX}")]
     TooLong {
-        /// Its length.
+        /// The input length in bytes.
         got: usize,
     },
-    /// It is not base64url.
+    /// The input is not unpadded base64url.
     #[error(
         "the context is not base64url without padding ({detail}); pass it exactly as it was printed"
     )]
     Text {
-        /// What the decoder says.
+        /// The base64 decoder's error message.
         detail: String,
     },
-    /// The bytes in it were altered or cut.
+    /// The decoded context is corrupt or truncated.
     #[error(transparent)]
     Damaged(ContextError),
 }
 
 impl Context {
-    /// The version of the last write that it covers, which may be a delete. `None` unless the keyspace is serial.
+    /// Returns the version of the latest write covered, which may be a delete. Returns `None`
+    /// unless the keyspace is serial.
     pub fn version(&self) -> Option<Version> {
         let context = version::Context::decode_any(&self.0).ok()?;
         context.is_serial().then(|| Version(context.timestamp().0))
     }
 
-    /// The context as text of `[A-Za-z0-9_-]`, for URLs, command lines and columns.
+    /// Encodes the context as unpadded base64url (`[A-Za-z0-9_-]`), for use in URLs, command lines
+    /// and text columns.
     pub fn to_base64url(&self) -> String {
         URL_SAFE_NO_PAD.encode(&self.0)
     }
 
-    /// Reads [`Self::to_base64url`] back.
+    /// Parses the output of [`Self::to_base64url`].
     ///
     /// # Errors
-    /// [`ContextParseError`] for anything else. A context of another key passes here and is refused by the node.
+    /// Returns [`ContextParseError`] if `text` is not a valid context. A context for a different
+    /// key parses successfully, but the node rejects it.
     pub fn from_base64url(text: &str) -> Result<Self, ContextParseError> {
         if text.len() > CONTEXT_TEXT_MAX {
             return Err(ContextParseError::TooLong { got: text.len() });

@@ -7,35 +7,36 @@ use atoll_protocol::topology::PasswordHash;
 /// Marks the text as an Atoll password for people and secret scanners.
 const PREFIX: &str = "atoll_";
 
-/// A gateway password. `Debug` does not show it.
+/// A gateway password. The `Debug` output omits the secret.
 #[derive(Clone)]
 pub struct Password(String);
 
 impl Password {
-    /// A new password with 256 random bits. It needs no quoting in URLs or shells.
+    /// Generates a password with 256 random bits. It needs no quoting in URLs or shells.
     pub fn generate() -> Self {
         let digits = atoll_quic::random_secret().map(|byte| format!("{byte:02x}"));
         Self(format!("{PREFIX}{}", digits.concat()))
     }
 
-    /// The hash that the cluster stores for the password `text`.
+    /// Returns the hash that the cluster stores for the password `text`.
     pub fn hash_of(text: &[u8]) -> PasswordHash {
         PasswordHash(atoll_quic::fingerprint(text))
     }
 
-    /// The hash of this password.
+    /// Returns the hash of this password.
     pub fn hash(&self) -> PasswordHash {
         Self::hash_of(self.0.as_bytes())
     }
 
-    /// The password itself.
+    /// Returns the password in plain text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
 impl From<String> for Password {
-    /// A password that was [generated](Self::generate) earlier. The hash is too fast to protect one that a person has chosen.
+    /// Wraps a previously [generated](Self::generate) password. Do not use a human-chosen password:
+    /// the hash is too fast to resist guessing.
     fn from(text: String) -> Self {
         Self(text)
     }

@@ -1,24 +1,27 @@
-//! Whether to ask again: a pure decision, and a budget that keeps decisions from becoming a storm.
+//! The retry policy, and the budget that prevents retry storms.
 //!
-//! | trouble | read | write |
+//! | Failure | Read | Write |
 //! |---|---|---|
-//! | not sent: outbox full | another node | another node |
-//! | sent, connection broke or no answer in time | another node | stop: unknown |
-//! | answered: not serving, overloaded, storage | another node | another node: nothing was written |
-//! | answered: unavailable, session behind | another datacenter, if one may serve | the same |
-//! | answered: deadline or unknown | another node | stop |
-//! | answered: keyspace unknown, and this client knows it | another node | another node |
-//! | answered: invalid, denied, internal | stop | stop |
+//! | not sent: send queue full | another node | another node |
+//! | sent: connection lost or timeout | another node | stop: outcome unknown |
+//! | reply: not serving, overloaded, storage | another node | another node: nothing was written |
+//! | reply: unavailable, session behind | another datacenter, if allowed | the same |
+//! | reply: deadline or unknown | another node | stop |
+//! | reply: unknown keyspace that this client knows | another node | another node |
+//! | reply: invalid, denied, internal | stop | stop |
 //!
-//! A node that cannot be connected to is not in the table: nothing was sent, so the next one is asked and nothing is
-//! paid for it. Nor is anything for one that is not serving, because it stops or has just started.
+//! A failed dial sends nothing, so trying the next node costs no budget. Neither does a retry after
+//! a node that is starting or stopping replies that it is not serving.
 //!
-//! A node that dies takes all requests under way with it, however many. Their retries add no load, so they are free while the budget
-//! is not spent: after a broken connection, and after a timeout if nothing was heard since the timeout before.
+//! A dead node fails all its requests in flight. Retrying them adds no load, so it is free unless
+//! the budget is exhausted. This applies after a lost connection, and after consecutive timeouts
+//! with no reply in between.
 //!
 //! Invariants
-//! - A write whose outcome is unknown is never repeated: a second blind put would add a sibling.
-//! - Beyond a burst of [`BURST`], retries after a node's refusal are at most the budget's share of requests.
+//! - This policy never retries a write with an unknown outcome: a second blind put would add a
+//!   sibling.
+//! - Beyond a burst of [`BURST`], retries after a rejection stay within the budget's share of
+//!   requests.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -26,13 +29,13 @@ use atoll_protocol::wire::{Failure, Invalid};
 
 use crate::error::Operation;
 
-/// A retry in thousandths.
+/// The cost of one retry, in thousandths.
 const RETRY_COST: u64 = 1_000;
 
-/// Retries that can be saved up: few enough that a cluster in trouble sees the difference only for a moment.
+/// Maximum accumulated retries. Small, so that a struggling cluster sees only a brief spike.
 const BURST: u64 = 10;
 
-/// What came of one attempt, if not an answer.
+/// Why an attempt failed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum AttemptError<'a> {
     /// It was not sent.
@@ -53,7 +56,7 @@ pub(crate) enum KeyspaceHere {
 /// What to do next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Tell the caller.
+    /// Return the error.
     Stop,
     /// Ask another node.
     OtherNode,
@@ -122,14 +125,14 @@ pub(crate) enum Asked {
 }
 
 impl RetryBudget {
-    /// A budget of `percent` retries for every 100 requests, and a full purse to start with. 0 allows none.
+    /// A budget of `percent` retries per 100 requests, initially full. 0 allows none.
     pub(crate) fn new(percent: u32) -> Self {
         let cap = if percent == 0 { 0 } else { BURST * RETRY_COST };
         let earned = u64::from(percent) * RETRY_COST / 100;
         Self { earned, cap, saved: AtomicU64::new(cap) }
     }
 
-    /// Notes a request.
+    /// Credits the budget for one request.
     pub(crate) fn earn(&self) {
         let more = |saved: u64| (saved < self.cap).then(|| self.cap.min(saved + self.earned));
         // A full budget is only read, so that threads do not contend for it.

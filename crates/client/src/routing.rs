@@ -1,9 +1,11 @@
-//! Which node to ask: a pure choice among candidates.
+//! Node selection, as a pure function of the candidates.
 //!
-//! 1. Sort by health, then by place, then by readiness; only the best class remains.
-//! 2. A request joins an open burst (`atoll_protocol::burst`), unless its node is the busiest one even without that burst.
-//! 3. Of two members drawn by chance take the one with the lower round-trip time × requests under way (power of two
-//!    choices): load spreads, and not all clients choose the same node.
+//! 1. Rank by health, then place, then readiness, and keep the best class.
+//! 2. Join an open burst (`atoll_protocol::burst`), unless its node is the busiest even without
+//!    that burst.
+//! 3. Otherwise pick two candidates at random and take the one with the lower round-trip time ×
+//!    requests in flight (power of two choices). This spreads load and keeps clients from
+//!    converging on one node.
 //!
 //! ```text
 //! health     connected, dialling or idle  <  let a request time out just now, or was lost  <  last dial failed
@@ -12,8 +14,8 @@
 //! ```
 //!
 //! Invariants
-//! - A node of another datacenter is never chosen unless the request allows it.
-//! - Another datacenter is chosen only if the own one has no healthy node.
+//! - A remote datacenter is chosen only if the request allows it.
+//! - A remote datacenter is chosen only if the local one has no healthy node.
 //!
 //! Source: Mitzenmacher, "The Power of Two Choices in Randomized Load Balancing", 2001.
 
@@ -33,22 +35,22 @@ const UNKNOWN_DISTANCE: Duration = Duration::from_secs(3_600);
 /// Whether other datacenters may serve a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reach {
-    /// Only the own one.
+    /// Only the local datacenter.
     OwnDc,
-    /// Any.
+    /// Any datacenter.
     AllDcs,
 }
 
-/// Where a candidate stands; the lesser is preferred.
+/// A candidate's location. Lower is preferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Location {
-    /// In the own datacenter.
+    /// In the local datacenter.
     Own(Holds),
-    /// In another one, so far away.
+    /// In a remote datacenter, with its round-trip time.
     Other(Duration, Holds),
 }
 
-/// Whether a candidate holds the key; the lesser is preferred.
+/// Whether a candidate holds the key. Lower is preferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Holds {
     /// It is a replica.
@@ -65,7 +67,7 @@ pub(crate) struct Candidate {
     pub(crate) condition: Condition,
 }
 
-/// Whether a request at `level` may leave the own datacenter.
+/// Whether a request at `level` may leave the local datacenter.
 pub(crate) fn reach(level: Level, failover: DcFailover) -> Reach {
     let counts_local = level.is_local() || matches!(level, Level::LocalQuorumPlus(_));
     match failover {
@@ -92,7 +94,7 @@ pub(crate) fn choose(candidates: &[Candidate], random: u64) -> Option<NodeIndex>
     Some(if score(second) < score(first) { second.node } else { first.node })
 }
 
-/// The replicas of `key` in the own datacenter.
+/// The replicas of `key` in the local datacenter.
 pub(crate) fn own_replicas(
     snapshot: &Snapshot,
     key: Key<'_>,
@@ -134,7 +136,7 @@ pub(crate) fn everyone(
     conditions.iter().map(candidate).collect()
 }
 
-/// How far away `dc` is: what was measured, or else what the topology says of the link.
+/// The round-trip time to `dc`: measured if possible, otherwise from the topology.
 fn distance(
     snapshot: &Snapshot,
     dc: DcIndex,
@@ -162,7 +164,7 @@ fn join_burst(members: &[&Candidate]) -> Option<NodeIndex> {
     members.iter().any(is_no_better).then_some(open.node)
 }
 
-/// Health, place, readiness; the lesser is better.
+/// The rank by health, place and readiness. Lower is better.
 fn class(candidate: &Candidate) -> (u8, Location, u8) {
     let (health, readiness) = match candidate.condition {
         Condition::Up { .. } => (0, 0),
@@ -175,7 +177,7 @@ fn class(candidate: &Candidate) -> (u8, Location, u8) {
     (health, candidate.location, readiness)
 }
 
-/// How busy a candidate is without its open burst; the lesser is better.
+/// A candidate's load, excluding its open burst. Lower is better.
 fn score(candidate: &Candidate) -> u128 {
     match candidate.condition {
         Condition::Up { rtt, inflight, burst } => {

@@ -1,11 +1,11 @@
-//! The SDK's environment: tasks, clocks and random numbers, each in one function.
+//! Task spawning, clocks and randomness.
 //!
-//! Sits below everything. The SDK runs on its application's tokio runtime, so it has no `Env`; this file is what it
-//! has instead, and nothing else in the crate spawns, reads a clock or draws a number.
+//! The SDK runs on the application's Tokio runtime and has no `Env`. No other module spawns tasks,
+//! reads a clock or seeds a generator.
 //!
 //! Invariants
-//! - Every task ends by itself once its client has been dropped or closed.
-//! - Random numbers only spread load; no answer depends on it.
+//! - Every task exits once its client is dropped or closed.
+//! - Randomness in routing only spreads load and never affects a result.
 
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
@@ -17,13 +17,13 @@ use atoll_protocol::time::WallTime;
 use atoll_protocol::trace::{TraceContext, TraceId};
 use atoll_quic::Spawner;
 
-/// The present, for deadlines.
+/// The current monotonic time, for deadlines.
 #[expect(clippy::disallowed_methods, reason = "the SDK runs on its application's clock")]
 pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
-/// The present, for the validity of certificates.
+/// The current wall-clock time, for certificate validity.
 #[expect(clippy::disallowed_methods, reason = "the SDK runs on its application's clock")]
 pub(crate) fn wall() -> WallTime {
     let since_epoch = std::time::SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -39,7 +39,7 @@ pub(crate) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
     tokio::spawn(task);
 }
 
-/// Runs a computation of many milliseconds where it delays no task.
+/// Runs a CPU-intensive job on the blocking thread pool.
 pub(crate) async fn compute<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> T {
     match tokio::runtime::Handle::current().spawn_blocking(job).await {
         Ok(result) => result,
@@ -51,13 +51,13 @@ pub(crate) async fn compute<T: Send + 'static>(job: impl FnOnce() -> T + Send + 
     }
 }
 
-/// [`spawn`] as the transport wants it.
+/// Adapts [`spawn`] for the transport.
 pub(crate) fn spawner() -> Spawner {
     Arc::new(|_name, task| spawn(task))
 }
 
-/// A trace that no other request has. The hash keys of the standard library come from the operating system once per thread, and
-/// differ from then on.
+/// Creates a trace with a unique id. The standard library seeds its hash keys from the operating
+/// system once per thread and varies them on each use.
 pub(crate) fn new_trace() -> TraceContext {
     let half = || u128::from(RandomState::new().build_hasher().finish());
     TraceContext::begin(TraceId((half() << 64 | half()).max(1)))

@@ -1,7 +1,7 @@
-//! What a session has seen, shared by its requests, and the token that carries it elsewhere.
+//! The state shared by a session's requests, and its serialized token.
 //!
 //! Invariants
-//! - A request that ended is noted before its caller hears of it.
+//! - A result is recorded in the session before it is returned to the caller.
 //! - No lock is held across an await.
 
 use std::fmt;
@@ -19,7 +19,10 @@ use parking_lot::Mutex;
 
 use crate::context::Context;
 
-/// A session as text: everything that it has seen, for another process or another datacenter.
+/// A snapshot of a [`Session`](crate::Session), for resuming it in another process or datacenter
+/// with [`Client::session_from`](crate::Client::session_from).
+///
+/// `Display` and `FromStr` convert it to and from unpadded base64url.
 ///
 /// ```
 /// use atoll_client::SessionToken;
@@ -32,23 +35,23 @@ use crate::context::Context;
 #[derive(Clone, PartialEq, Eq)]
 pub struct SessionToken(SessionPast);
 
-/// Why a text is not a [`SessionToken`].
+/// An error from parsing a [`SessionToken`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SessionParseError {
-    /// It is not base64url.
+    /// The input is not unpadded base64url.
     #[error(
         "the session token is not base64url without padding ({detail}); pass it exactly as it was given out"
     )]
     Text {
-        /// What the decoder says.
+        /// The base64 decoder's error message.
         detail: String,
     },
-    /// The bytes in it were altered or cut.
+    /// The decoded token is corrupt or truncated.
     #[error(transparent)]
     Damaged(#[from] SessionTokenError),
 }
 
-/// What a session has seen; the clones share it.
+/// The contexts that a session has observed. Shared between clones.
 #[derive(Clone, Default)]
 pub(crate) struct Past(Arc<Mutex<SessionPast>>);
 
@@ -69,7 +72,7 @@ impl Past {
         self.0.lock().forget(keyspace, key);
     }
 
-    /// What a request of the key must be answered with at least.
+    /// The minimum context that a reply for the key must cover.
     pub(crate) fn at_least(
         &self,
         keyspace: &Name,
@@ -80,8 +83,8 @@ impl Past {
         Ok(past.of(keyspace, key).map(version::Context::encode))
     }
 
-    /// Notes the context of an answer. `conflict` is the keyspace's mode as far as it is known: without it everything
-    /// that was seen is asked for, which is never too little.
+    /// Records the context of a reply. If the keyspace's `conflict` mode is unknown, later requests
+    /// conservatively require every version seen.
     pub(crate) fn note(
         &self,
         (keyspace, key): (&Name, &Bytes),

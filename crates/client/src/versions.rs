@@ -1,9 +1,9 @@
-//! What a get returns: no value, one value, or several that were written concurrently.
+//! The results of reads and writes.
 //!
-//! The context stands inside, so that a put can say `.resolves(&versions)` and the caller need not carry it along.
+//! Results include their context, so a put can use `.resolves(&versions)`.
 //!
 //! Invariants
-//! - `Many` has at least two values, in order of their dots; the node decides what is visible.
+//! - `Many` has at least two values, ordered by dot. The node decides which are visible.
 //! - Values are slices of the reply, not copies.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -18,7 +18,7 @@ use smallvec::SmallVec;
 
 use crate::context::Context;
 
-/// What is stored under a key, with the context of having seen it.
+/// The result of a read: a key's values and their causal [`Context`].
 ///
 /// ```no_run
 /// # async fn show(users: atoll_client::Keyspace) -> Result<(), atoll_client::Error> {
@@ -38,30 +38,30 @@ use crate::context::Context;
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Versions {
-    /// Nothing, or only deletions.
+    /// The key has no value: it was never written, was deleted or has expired.
     None {
-        /// Covers the deletions that were seen.
+        /// The context, which covers any tombstones that were read.
         context: Context,
     },
-    /// One value.
+    /// The key has exactly one value.
     One {
         /// The value.
         value: Value,
-        /// Covers it.
+        /// The context that covers the value.
         context: Context,
     },
-    /// Values that were written without knowledge of each other.
+    /// The key has siblings: values that were written concurrently.
     #[doc(alias = "siblings")]
     #[doc(alias = "conflict")]
     Many {
         /// The values, at least two.
         values: Vec<Value>,
-        /// Covers all of them.
+        /// The context that covers all of these values.
         context: Context,
     },
 }
 
-/// One value with the facts of its write.
+/// A value and its metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Value {
     bytes: Bytes,
@@ -69,17 +69,17 @@ pub struct Value {
     value_type: ValueType,
 }
 
-/// A key has siblings where one value was asked for.
+/// The error returned by [`Versions::single`] when a key has concurrent values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the key has {count} values that were written concurrently; merge them, and put the result with the context"
 )]
 pub struct Siblings {
-    /// How many values there are.
+    /// The number of values.
     pub count: usize,
 }
 
-/// A put that reached its level.
+/// The result of a write that met its consistency level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written {
     context: Context,
@@ -88,20 +88,20 @@ pub struct Written {
     held: u16,
 }
 
-/// What a delete did.
+/// The result of a successful [`Delete`](crate::Delete).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Deleted {
-    /// There was no value, so nothing was written.
+    /// The key had no value, so nothing was written.
     Nothing {
         /// The context of the read that found nothing.
         context: Context,
     },
-    /// A tombstone reached its level.
+    /// A tombstone was written at the requested consistency level.
     Marked(Written),
 }
 
 impl Versions {
-    /// Takes the tags off the values of a typed read.
+    /// Strips the type tags from the values of a typed read.
     pub(crate) fn untagged(mut self) -> Option<Self> {
         let values = match &mut self {
             Self::None { .. } => &mut [],
@@ -114,7 +114,8 @@ impl Versions {
         Some(self)
     }
 
-    /// The version of the value, for a conditional write. `None` if there is no value, or the keyspace is not serial.
+    /// Returns the value's version, for a conditional write. Returns `None` if the key has no value
+    /// or the keyspace is not serial.
     pub fn version(&self) -> Option<Version> {
         self.context().version().filter(|_| !self.is_none())
     }
@@ -148,7 +149,7 @@ impl Versions {
         })
     }
 
-    /// The context: a put that carries it supersedes everything seen here.
+    /// Returns the causal context. A put with this context replaces all of these values.
     pub fn context(&self) -> &Context {
         match self {
             Self::None { context } | Self::One { context, .. } | Self::Many { context, .. } => {
@@ -157,7 +158,7 @@ impl Versions {
         }
     }
 
-    /// All values; more than one are siblings.
+    /// Returns all values: none, one, or several siblings.
     pub fn values(&self) -> &[Value] {
         match self {
             Self::None { .. } => &[],
@@ -166,7 +167,7 @@ impl Versions {
         }
     }
 
-    /// The value, `None` if there is none, or an error if there are siblings.
+    /// Returns the key's only value, or `None` if it has no value.
     ///
     /// ```no_run
     /// # async fn show(users: atoll_client::Keyspace) -> Result<(), Box<dyn std::error::Error>> {
@@ -179,8 +180,8 @@ impl Versions {
     /// ```
     ///
     /// # Errors
-    /// [`Siblings`] if several values were written concurrently: read [`values`](Self::values), merge them, and put the
-    /// result with the context.
+    /// Returns [`Siblings`] if the key has concurrent values. Merge [`values`](Self::values) and
+    /// put the result with the context.
     pub fn single(&self) -> Result<Option<&Value>, Siblings> {
         match self {
             Self::None { .. } => Ok(None),
@@ -189,8 +190,10 @@ impl Versions {
         }
     }
 
-    /// The bytes of the only value. It is `None` for siblings, too, so it cannot tell whether the key has a value: ask
-    /// [`single`](Self::single).
+    /// Returns the bytes of the key's only value.
+    ///
+    /// Returns `None` both for a missing key and for siblings. Use [`single`](Self::single) to
+    /// distinguish them.
     pub fn bytes(&self) -> Option<&Bytes> {
         match self {
             Self::One { value, .. } => Some(value.bytes()),
@@ -198,67 +201,69 @@ impl Versions {
         }
     }
 
-    /// True if there may be more siblings than these: those that outgrow an answer come in several. Each context covers what came
-    /// with it.
+    /// Returns `true` if the key may have more siblings than fit in this reply.
+    ///
+    /// The context covers only the returned values. Resolve them and read again to get the rest.
     pub fn may_have_more(&self) -> bool {
         let bytes: usize = self.values().iter().map(|value| value.bytes().len()).sum();
         bytes >= PIECE_BYTES_MIN / 2
     }
 
-    /// True if there is no value.
+    /// Returns `true` if the key has no value.
     pub fn is_none(&self) -> bool {
         matches!(self, Self::None { .. })
     }
 
-    /// True if there are siblings.
+    /// Returns `true` if the key has siblings.
     pub fn is_conflict(&self) -> bool {
         matches!(self, Self::Many { .. })
     }
 }
 
 impl Value {
-    /// Its type, after a read `with_types`. Other reads return only strings, without their flags.
+    /// Returns the value's type. Always [`ValueType::PLAIN`], a string without flags, unless the
+    /// read used [`with_types`](crate::Get::with_types).
     pub fn value_type(&self) -> ValueType {
         self.value_type
     }
 
-    /// The value itself.
+    /// Returns the value's bytes.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// The value as text.
+    /// Returns the value as a string slice.
     ///
     /// # Errors
-    /// The value is not UTF-8.
+    /// Fails if the value is not valid UTF-8.
     pub fn as_str(&self) -> Result<&str, std::str::Utf8Error> {
         std::str::from_utf8(&self.bytes)
     }
 
-    /// The value itself, taken out.
+    /// Consumes the value and returns its bytes.
     pub fn into_bytes(self) -> Bytes {
         self.bytes
     }
 
-    /// The write that made it; equal dots mean the same write.
+    /// Returns the dot, the unique identifier of the write that created this value.
     pub fn dot(&self) -> Dot {
         self.meta.dot
     }
 
-    /// When it was written, as its coordinator's clock said; only a hint.
+    /// Returns the approximate write time, according to the coordinator's clock.
     pub fn written_at(&self) -> SystemTime {
         let Timestamp(micros) = self.meta.timestamp;
         system_time(micros)
     }
 
-    /// When it expires.
+    /// Returns the expiry time, or `None` if the value has no TTL.
     pub fn expires_at(&self) -> Option<SystemTime> {
         self.meta.expires_at.map(WallTime::as_micros).map(system_time)
     }
 }
 
 impl Written {
-    /// The version of this write. `None` unless the keyspace is serial.
+    /// Returns the version of this write, or `None` unless the keyspace is serial.
     pub fn version(&self) -> Option<Version> {
         self.context.version()
     }
@@ -268,31 +273,36 @@ impl Written {
         Self { context: Context::new(context), siblings, acked, held }
     }
 
-    /// Covers this write and what the write's own context covered: pass it to the write that follows. Siblings that were
-    /// not read are not covered, and stay.
+    /// Returns the context to pass to the next write.
+    ///
+    /// It covers this write and the versions that it replaced. It does not cover unread siblings,
+    /// so the next write preserves them.
     pub fn context(&self) -> &Context {
         &self.context
     }
 
-    /// Different values of the key at the coordinator, this write included; above 1 there are siblings. Nodes of the
-    /// first release count deletions and equal values, too.
+    /// Returns the number of distinct values of the key on the coordinator, including this write.
+    /// More than 1 means that the key has siblings.
+    ///
+    /// Nodes of the first release also count tombstones and duplicate values.
     pub fn siblings(&self) -> u16 {
         self.siblings
     }
 
-    /// Replicas that hold the write durably.
+    /// Returns the number of replicas that acknowledged the write as durable.
     pub fn acked(&self) -> u16 {
         self.acked
     }
 
-    /// Fallbacks that hold it durably for replicas that do not; 0 unless the write was sloppy.
+    /// Returns the number of fallback nodes that stored the write durably in place of a replica.
+    /// Always 0 unless the write was [sloppy](crate::Put::sloppy).
     pub fn held(&self) -> u16 {
         self.held
     }
 }
 
 impl Deleted {
-    /// Covers the deletion, or the read that found nothing.
+    /// Returns the context of the tombstone, or of the read if the key had no value.
     pub fn context(&self) -> &Context {
         match self {
             Self::Nothing { context } => context,

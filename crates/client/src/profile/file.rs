@@ -1,11 +1,11 @@
-//! The profile file `client.toml`: how to reach a cluster, and with which certificate.
+//! Parses and writes `client.toml`.
 //!
-//! Written by `atoll dev`, read by the CLI and by applications. Text to TOML to [`ProfileFile`]: unknown keys and wrong
-//! types are TOML's errors with their line; everything else is checked here, all problems at once.
+//! The TOML parser reports unknown keys and wrong types with their line. All other problems are
+//! collected here and reported together.
 //!
 //! Invariants
-//! - [`ProfileFile::parse`] of [`ProfileFile::to_toml`] gives the same value.
-//! - Paths are relative to the file until [`ProfileFile::load`] has read it; then they can be opened from anywhere.
+//! - [`ProfileFile::to_toml`] and [`ProfileFile::parse`] round-trip.
+//! - Paths are relative to the file. [`ProfileFile::load`] makes them absolute.
 
 use std::fmt;
 use std::io;
@@ -18,16 +18,18 @@ use atoll_protocol::units::{expand_home, is_host_and_port, parse_positive_span};
 use atoll_quic::{CredentialPaths, read_config_file};
 use serde::{Deserialize, Serialize};
 
-/// Which of a profile's certificates to show.
+/// Selects which certificate of a [`ProfileFile`] to authenticate with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Reads and writes data.
+    /// The client certificate, for reading and writing data.
     Client,
-    /// May also change the cluster.
+    /// The admin certificate, which also permits changes to the cluster.
     Admin,
 }
 
-/// How to reach a cluster, and with which certificate.
+/// The connection settings in a `client.toml` file.
+///
+/// `atoll dev` writes this file, and the CLI and applications read it.
 ///
 /// ```
 /// use atoll_client::{Level, ProfileFile};
@@ -48,76 +50,76 @@ pub enum Role {
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProfileFile {
-    /// Name of the cluster.
+    /// The cluster name.
     pub cluster: Name,
-    /// Some of its nodes as `host:port`; two in different racks are enough.
+    /// Seed nodes, as `host:port`. Two in different racks are enough.
     pub seeds: Vec<String>,
-    /// The nearest datacenter; `None` takes the one of the seed that answers fastest.
+    /// The local datacenter. Defaults to that of the seed with the lowest round-trip time.
     pub dc: Option<Name>,
-    /// PEM file with the trusted roots.
+    /// Path of the trusted CA certificates (PEM).
     pub ca: PathBuf,
-    /// PEM file with the client certificate.
+    /// Path of the client certificate (PEM).
     pub certificate: PathBuf,
-    /// PEM file with its key.
+    /// Path of the client's private key (PEM).
     pub key: PathBuf,
-    /// The admin certificate, on machines of operators.
+    /// Optional admin credentials, from the `admin_certificate` and `admin_key` settings.
     pub admin: Option<AdminFiles>,
-    /// Level of reads and writes; `None` takes `LOCAL_QUORUM`.
+    /// The consistency level of reads and writes. Defaults to `LOCAL_QUORUM`.
     pub level: Option<Level>,
-    /// Time that a request may take; `None` takes 1 s.
+    /// The total time allowed per request. Defaults to 1 s.
     pub deadline: Option<Duration>,
 }
 
-/// The files of an admin certificate.
+/// The paths of an admin certificate and its private key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdminFiles {
-    /// PEM file with the certificate.
+    /// Path of the certificate (PEM).
     pub certificate: PathBuf,
-    /// PEM file with its key.
+    /// Path of the private key (PEM).
     pub key: PathBuf,
 }
 
-/// One thing that is wrong with a profile.
+/// A validation error in a profile file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProfileProblem {
-    /// The key, or the line.
+    /// The name of the setting, or the line of a TOML error.
     pub key: String,
-    /// What stands there.
+    /// The invalid value or a description of the problem.
     pub found: String,
-    /// What to write instead.
+    /// The suggested fix.
     pub fix: String,
 }
 
-/// Why there is no usable profile.
+/// An error from finding, reading or validating a profile file.
 #[derive(Debug, thiserror::Error)]
 pub enum ProfileError {
-    /// No file at any of the usual places.
+    /// No profile exists in any default location.
     #[error(
         "no profile found; tried {}. `atoll dev` makes a cluster and its profile; for another cluster write one \
          (cluster, seeds, ca, certificate, key) and name it with ATOLL_PROFILE",
         tried.join(", ")
     )]
     NotFound {
-        /// Where it could have been, with the reason to look there.
+        /// The locations that were searched, each with its origin.
         tried: Vec<String>,
     },
-    /// The file that was asked for cannot be read.
+    /// The file could not be read.
     #[error("cannot read the profile {}: {source}; `atoll dev` makes one", path.display())]
     Read {
-        /// Where it should be.
+        /// The path of the file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The file has mistakes.
+    /// The file's contents are invalid.
     #[error("the profile{} is not usable: {}", at(path.as_deref()), list(problems))]
     Content {
-        /// Where it is; `None` for a text that is no file.
+        /// The path of the file, or `None` when parsing a string.
         path: Option<PathBuf>,
-        /// Everything that is wrong.
+        /// Every problem found.
         problems: Vec<ProfileProblem>,
     },
-    /// It has no admin certificate.
+    /// [`Role::Admin`] was requested, but the profile has no admin certificate.
     #[error(
         "the profile has no `admin_certificate` and `admin_key`, and this needs an admin: issue one with \
          `atoll cert` and add both"
@@ -125,7 +127,7 @@ pub enum ProfileError {
     NoAdmin,
 }
 
-/// The file as it is written.
+/// The file's contents before validation.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RawProfile {
@@ -147,10 +149,12 @@ struct RawProfile {
 }
 
 impl ProfileFile {
-    /// Reads the file at `path` and makes its paths independent of the working directory's changes.
+    /// Reads and validates the profile at `path`. Relative paths in it are made absolute, based on
+    /// the file's directory.
     ///
     /// # Errors
-    /// [`ProfileError`] with the path, the keys and what to write instead.
+    /// Returns [`ProfileError::Read`] if the file is unreadable, or [`ProfileError::Content`] if it
+    /// is invalid.
     pub fn load(path: &Path) -> Result<Self, ProfileError> {
         let unreadable = |source| ProfileError::Read { path: path.to_owned(), source };
         let text = read_config_file(path).map_err(unreadable)?;
@@ -161,18 +165,19 @@ impl ProfileFile {
         Ok(file)
     }
 
-    /// Reads TOML; paths stay as they are written.
+    /// Parses a profile from TOML, leaving its paths unchanged.
     ///
     /// # Errors
-    /// [`ProfileError::Content`] with every problem.
+    /// Returns [`ProfileError::Content`] with the problems found.
     pub fn parse(text: &str) -> Result<Self, ProfileError> {
         check(text).map_err(|problems| ProfileError::Content { path: None, problems })
     }
 
-    /// Writes TOML that [`Self::parse`] reads back.
+    /// Serializes the profile as TOML that [`Self::parse`] accepts. Paths that are not UTF-8 are
+    /// converted lossily.
     ///
     /// # Panics
-    /// Never: the shape is fixed. A path that is not UTF-8 is written as well as it can be.
+    /// Never: every field can be represented in TOML.
     pub fn to_toml(&self) -> String {
         let utf8 = |path: &Path| PathBuf::from(path.to_string_lossy().into_owned());
         let raw = RawProfile {
@@ -192,10 +197,11 @@ impl ProfileFile {
         toml::to_string(&raw).expect("strings and lists of strings are always TOML")
     }
 
-    /// The files of `role`.
+    /// Returns the CA, certificate and key paths for `role`.
     ///
     /// # Errors
-    /// [`ProfileError::NoAdmin`] when an admin is asked for and the profile has none.
+    /// Returns [`ProfileError::NoAdmin`] if `role` is admin and the profile has no admin
+    /// certificate.
     pub fn credentials(&self, role: Role) -> Result<CredentialPaths, ProfileError> {
         let (certificate, key) = match role {
             Role::Client => (&self.certificate, &self.key),

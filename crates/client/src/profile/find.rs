@@ -1,12 +1,7 @@
-//! Where the profile lies: a choice among four paths, in order.
+//! Locates the profile file.
 //!
-//! 1. The path that the caller was given (`--profile`).
-//! 2. `ATOLL_PROFILE`.
-//! 3. `./.atoll/client.toml`: `atoll dev` in this directory.
-//! 4. `$XDG_CONFIG_HOME/atoll/client.toml`, or `~/.config/atoll/client.toml`.
-//!
-//! Invariants
-//! - What was asked for by name (1, 2) is taken or is an error; another file never stands in for it.
+//! Invariant: a path given explicitly (`--profile` or `ATOLL_PROFILE`) never falls back to another
+//! file.
 
 use std::ffi::OsString;
 use std::io;
@@ -23,15 +18,21 @@ const VARIABLE: &str = "ATOLL_PROFILE";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SearchPath {
     pub(crate) path: PathBuf,
-    /// Why it is looked at.
+    /// The origin of the path, for error messages.
     pub(crate) source: &'static str,
 }
 
-/// Finds the profile: `explicit`, `ATOLL_PROFILE`, `./.atoll/client.toml`, `~/.config/atoll/client.toml`.
+/// Returns the path of the profile file, using the first of:
+///
+/// 1. `explicit`, if given.
+/// 2. The `ATOLL_PROFILE` environment variable, if set and not empty.
+/// 3. `./.atoll/client.toml`, which `atoll dev` writes.
+/// 4. `$XDG_CONFIG_HOME/atoll/client.toml`, or `$HOME/.config/atoll/client.toml` if that variable
+///    is unset.
 ///
 /// # Errors
-/// [`ProfileError::Read`] when the file that was asked for is not there; [`ProfileError::NotFound`] lists every path
-/// that was tried and says how to make a profile.
+/// - [`ProfileError::Read`] if the path from step 1 or 2 is not an existing file.
+/// - [`ProfileError::NotFound`], listing the searched paths, if no default location has a profile.
 pub fn find_profile(explicit: Option<&Path>) -> Result<PathBuf, ProfileError> {
     let variable = std::env::var_os(VARIABLE).filter(|value| !value.is_empty());
     if let Some(path) = explicit.map(Path::to_path_buf).or(variable.map(PathBuf::from)) {
@@ -55,7 +56,7 @@ pub fn find_profile(explicit: Option<&Path>) -> Result<PathBuf, ProfileError> {
     Err(ProfileError::NotFound { tried: unset.chain(looked_at).collect() })
 }
 
-/// The usual paths, with the environment as an argument.
+/// The default locations for the given environment.
 pub(crate) fn search_paths(environment: impl Fn(&str) -> Option<OsString>) -> Vec<SearchPath> {
     let folder = |name| environment(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let here = PathBuf::from("./.atoll/client.toml");

@@ -1,11 +1,8 @@
-//! How requests behave by default, and the file that says so.
+//! Request defaults and the profile file.
 //!
-//! A [`Profile`] is plain data: a client has one, a keyspace handle may have its own, and every request can override
-//! levels and deadline. A [`ProfileFile`] is what `atoll dev` writes and the CLI reads (`file.rs`), and
-//! [`find_profile`] says where it lies (`find.rs`).
+//! [`Profile`] holds the defaults. `file.rs` parses a [`ProfileFile`], and `find.rs` locates it.
 //!
-//! Invariants
-//! - No default crosses datacenters: `LOCAL_QUORUM` both ways, no failover.
+//! Invariant: the defaults stay within one datacenter (`LOCAL_QUORUM`, no failover).
 
 use std::time::Duration;
 
@@ -19,28 +16,33 @@ pub use find::find_profile;
 #[cfg(test)]
 pub(crate) use find::search_paths;
 
-/// Longest time of a request by default: ten round trips around the world.
+/// Default request deadline: about ten intercontinental round trips.
 const DEADLINE_DEFAULT: Duration = Duration::from_secs(1);
 
-/// Time that one node gets to answer a read before another is asked: two tries fit in the default deadline, and a
-/// quorum across an ocean (300 ms) fits in each.
+/// Default timeout per read attempt. Two attempts fit in the default deadline, and each allows for
+/// an intercontinental quorum (300 ms).
 const ATTEMPT_TIMEOUT_DEFAULT: Duration = Duration::from_millis(400);
 
-/// Times that one request is sent at most: as many as a key has replicas in a datacenter.
+/// Default attempt limit: the usual number of replicas per datacenter.
 const ATTEMPTS_MAX_DEFAULT: u32 = 3;
 
-/// Whether requests at `LOCAL_*` levels may be served by another datacenter when their own does not answer.
+/// Whether `LOCAL_*` requests may fail over to another datacenter when the local one is
+/// unavailable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DcFailover {
-    /// They fail. "Local" then always means the same datacenter, and a write is where the next read looks for it.
+    /// Fail the request (the default). Local reads and writes always use the same datacenter.
     #[default]
     Never,
-    /// The nearest other datacenter serves them, and "local" means that one: what was written at a local level in the
-    /// own datacenter a moment ago may not be visible there yet.
+    /// Use the nearest other datacenter, and apply the consistency level there. Recent `LOCAL_*`
+    /// writes to the original datacenter may not be visible yet.
     Allowed,
 }
 
-/// Levels, time limits and retries.
+/// Default consistency levels, timeouts and retry limits for requests.
+///
+/// Set it for a client with [`ClientBuilder::profile`](crate::ClientBuilder::profile), or for one
+/// handle with [`Keyspace::with`](crate::Keyspace::with). Individual requests can override the
+/// level and the deadline.
 ///
 /// ```
 /// use std::time::Duration;
@@ -60,7 +62,8 @@ pub struct Profile {
 }
 
 impl Profile {
-    /// The defaults: `LOCAL_QUORUM`, 1 s, 3 attempts of at most 400 ms, no failover.
+    /// Returns the defaults: `LOCAL_QUORUM`, a 1 s deadline, 3 attempts, a 400 ms attempt timeout
+    /// and no datacenter failover.
     pub fn new() -> Self {
         Self {
             read_level: Level::LocalQuorum,
@@ -72,44 +75,50 @@ impl Profile {
         }
     }
 
-    /// Level of reads and writes.
+    /// Sets the consistency level of reads and writes. Defaults to `LOCAL_QUORUM`.
     #[must_use]
     pub fn level(self, level: Level) -> Self {
         Self { read_level: level, write_level: level, ..self }
     }
 
-    /// Level of reads.
+    /// Sets the consistency level of reads. Defaults to `LOCAL_QUORUM`.
     #[must_use]
     pub fn read_level(self, level: Level) -> Self {
         Self { read_level: level, ..self }
     }
 
-    /// Level of writes.
+    /// Sets the consistency level of writes. Defaults to `LOCAL_QUORUM`.
     #[must_use]
     pub fn write_level(self, level: Level) -> Self {
         Self { write_level: level, ..self }
     }
 
-    /// Time that a request may take in all, retries included. Nodes stop working on it when it has passed.
+    /// Sets the total time allowed for a request, including retries. Defaults to 1 s. Nodes stop
+    /// working on a request when its deadline expires.
     #[must_use]
     pub fn deadline(self, deadline: Duration) -> Self {
         Self { deadline, ..self }
     }
 
-    /// Time that one node gets to answer a read before another is asked. Writes that were sent are waited for until
-    /// the deadline: asking another node could write twice.
+    /// Sets how long to wait for a read reply or a new connection before trying another node.
+    /// Defaults to 400 ms.
+    ///
+    /// The last attempt of a read waits until the deadline. So does a write, because sending it to
+    /// another node could apply it twice.
     #[must_use]
     pub fn attempt_timeout(self, attempt_timeout: Duration) -> Self {
         Self { attempt_timeout, ..self }
     }
 
-    /// How often one request is sent at most; at least once.
+    /// Sets the maximum number of attempts per request, including the first. Defaults to 3. Zero is
+    /// treated as 1.
     #[must_use]
     pub fn attempts_max(self, attempts_max: u32) -> Self {
         Self { attempts_max: attempts_max.max(1), ..self }
     }
 
-    /// Whether another datacenter may serve requests at `LOCAL_*` levels.
+    /// Sets whether `LOCAL_*` requests may fail over to another datacenter. Defaults to
+    /// [`DcFailover::Never`].
     #[must_use]
     pub fn dc_failover(self, dc_failover: DcFailover) -> Self {
         Self { dc_failover, ..self }

@@ -1,4 +1,4 @@
-//! Exact counters.
+//! Atomic counters.
 
 use std::time::Duration;
 
@@ -10,9 +10,11 @@ use super::{RequestFuture, Target};
 use crate::error::Error;
 use crate::versions::Written;
 
-/// An addition to a counter in a serial keyspace; await it to run it. Returns [`Added`].
+/// An atomic addition to a counter, created by [`Keyspace::add`](crate::Keyspace::add). Await it to
+/// get [`Added`].
 ///
-/// A counter is a 64-bit integer in decimal text. A missing key counts as 0.
+/// Requires a serial keyspace. A counter is a signed 64-bit integer stored as decimal text. A
+/// missing key counts as 0.
 ///
 /// ```no_run
 /// # async fn show(stock: atoll_client::Keyspace) -> Result<(), atoll_client::Error> {
@@ -22,8 +24,10 @@ use crate::versions::Written;
 /// ```
 ///
 /// # Errors
-/// [`Error::OutOfBounds`], [`Error::NotAnInteger`], and those of a put. If it [may have applied](Error::may_have_applied),
-/// repeating it may count twice.
+/// - [`Error::OutOfBounds`] if the sum would overflow or violate a bound.
+/// - [`Error::NotAnInteger`] if the key holds another kind of value.
+/// - Any error of a [`Put`](crate::Put). If [`Error::may_have_applied`] is true, a retry may count
+///   twice.
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Add {
@@ -31,7 +35,7 @@ pub struct Add {
     addition: Addition,
 }
 
-/// An addition that was applied.
+/// The result of a successful [`Add`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Added {
     sum: i64,
@@ -43,25 +47,27 @@ impl Add {
         Self { target, addition: Addition::of(amount) }
     }
 
-    /// Fails if the sum would be below `min`.
+    /// Sets an inclusive lower bound for the sum. Defaults to `i64::MIN`.
     pub fn at_least(mut self, min: i64) -> Self {
         self.addition.min = min;
         self
     }
 
-    /// Fails if the sum would be above `max`.
+    /// Sets an inclusive upper bound for the sum. Defaults to `i64::MAX`.
     pub fn at_most(mut self, max: i64) -> Self {
         self.addition.max = max;
         self
     }
 
-    /// The TTL if this creates the counter; the keyspace's default otherwise. An existing counter keeps its expiry.
+    /// Sets the TTL of a newly created counter. Defaults to the keyspace's default TTL. An existing
+    /// counter keeps its expiry time.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.addition.ttl = Some(ttl);
         self
     }
 
-    /// The consistency level, which is raised to at least `QUORUM`.
+    /// Sets the consistency level, which is raised to at least `QUORUM`. Defaults to the profile's
+    /// write level.
     pub fn level(mut self, level: Level) -> Self {
         self.target.level = level;
         self
@@ -71,12 +77,12 @@ impl Add {
 }
 
 impl Added {
-    /// The counter after this addition.
+    /// Returns the counter's value after this addition.
     pub fn sum(&self) -> i64 {
         self.sum
     }
 
-    /// The write, with its version.
+    /// Returns the details of the write, including its version.
     pub fn written(&self) -> &Written {
         &self.written
     }

@@ -1,8 +1,8 @@
-//! Many requests at once, with one result each.
+//! Batches of concurrent requests.
 //!
 //! Invariants
-//! - Each item is a request of its own: sent to a replica of its key, and repeated by itself where that is safe.
-//! - No more than [`UNDER_WAY_MAX`] of them are under way at once.
+//! - Each request is routed and retried independently.
+//! - At most [`UNDER_WAY_MAX`] requests are in flight.
 
 use std::fmt;
 use std::pin::Pin;
@@ -15,10 +15,13 @@ use super::{Delete, Get, Keyspace, Put, Set, Touch};
 use crate::error::Error;
 use crate::versions::{Deleted, Versions, Written};
 
-/// Requests of a batch that are under way at once.
+/// Maximum requests in flight per batch.
 const UNDER_WAY_MAX: usize = 256;
 
-/// Several requests that run at once; await it to run them. Returns [`BatchResults`].
+/// A group of concurrent requests, created by [`Keyspace::batch`]. Await it to get
+/// [`BatchResults`].
+///
+/// Up to 256 requests are in flight at a time, each with its own deadline and retries.
 ///
 /// ```no_run
 /// # async fn show(users: atoll_client::Keyspace) -> Result<(), atoll_client::BatchError> {
@@ -31,8 +34,8 @@ const UNDER_WAY_MAX: usize = 256;
 /// # }
 /// ```
 ///
-/// It is no transaction: some requests may succeed while others fail, and readers may see any part of it. Its requests have no order
-/// either; name each key once.
+/// A batch is neither atomic nor isolated: some requests may fail while others succeed, and readers
+/// may see partial results. Execution order is unspecified, so include each key only once.
 #[derive(Clone, Debug)]
 #[must_use = "a batch does nothing until it is awaited"]
 pub struct Batch {
@@ -40,7 +43,7 @@ pub struct Batch {
     requests: Vec<BatchRequest>,
 }
 
-/// A request in a [`Batch`]: any builder, with its own level and options.
+/// A request in a [`Batch`], with its own consistency level and options.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum BatchRequest {
@@ -52,25 +55,25 @@ pub enum BatchRequest {
     Put(Put),
     /// A delete.
     Delete(Delete),
-    /// A longer life.
+    /// A TTL extension.
     Touch(Touch),
 }
 
-/// What a request in a [`Batch`] came to.
+/// The result of a successful request in a [`Batch`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum BatchResult {
-    /// What a get has found.
+    /// The result of a get.
     Found(Versions),
-    /// What a set or put has written.
+    /// The result of a set or put.
     Written(Written),
-    /// What a delete has done.
+    /// The result of a delete.
     Deleted(Deleted),
-    /// A value lives longer.
+    /// The result of a touch.
     Touched(Versions),
 }
 
-/// One result for each request of a [`Batch`], in their order.
+/// The results of a [`Batch`], one per request, in request order.
 #[derive(Debug)]
 #[must_use = "some requests may have failed"]
 pub struct BatchResults {
@@ -78,10 +81,10 @@ pub struct BatchResults {
     batch: Batch,
 }
 
-/// Some requests of a [`Batch`] failed; the others were carried out.
+/// The error returned when some requests of a [`Batch`] failed. All other requests succeeded.
 #[derive(Debug)]
 pub struct BatchError {
-    /// The place of each failed request in the batch, and why it failed.
+    /// The index and error of each failed request.
     errors: Vec<(usize, Error)>,
     count: usize,
     again: Batch,
@@ -92,42 +95,42 @@ impl Batch {
         Self { keyspace, requests: Vec::new() }
     }
 
-    /// Adds a request with options of its own, such as `users.put(key, value).resolves(&found)`.
+    /// Adds a configured request, such as `users.put(key, value).resolves(&found)`.
     pub fn with(mut self, request: impl Into<BatchRequest>) -> Self {
         self.requests.push(request.into());
         self
     }
 
-    /// Adds a get.
+    /// Adds a [`Get`] with default options.
     pub fn get(self, key: impl AsRef<[u8]>) -> Self {
         let get = self.keyspace.get(key);
         self.with(get)
     }
 
-    /// Adds a set.
+    /// Adds a [`Set`] with default options.
     pub fn set(self, key: impl AsRef<[u8]>, value: impl Into<Bytes>) -> Self {
         let set = self.keyspace.set(key, value);
         self.with(set)
     }
 
-    /// Adds a put.
+    /// Adds a blind [`Put`] with default options.
     pub fn put(self, key: impl AsRef<[u8]>, value: impl Into<Bytes>) -> Self {
         let put = self.keyspace.put(key, value);
         self.with(put)
     }
 
-    /// Adds a delete.
+    /// Adds a [`Delete`] with default options.
     pub fn delete(self, key: impl AsRef<[u8]>) -> Self {
         let delete = self.keyspace.delete(key);
         self.with(delete)
     }
 
-    /// How many requests it has.
+    /// Returns the number of requests in the batch.
     pub fn len(&self) -> usize {
         self.requests.len()
     }
 
-    /// True if it has none.
+    /// Returns `true` if the batch contains no requests.
     pub fn is_empty(&self) -> bool {
         self.requests.is_empty()
     }
@@ -161,15 +164,16 @@ impl IntoFuture for Batch {
 }
 
 impl BatchResults {
-    /// The results, in the order of the requests.
+    /// Iterates over the results in request order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Result<BatchResult, Error>> {
         self.results.iter()
     }
 
-    /// All results, or an error that has those requests again which failed.
+    /// Returns all results if every request succeeded.
     ///
     /// # Errors
-    /// [`BatchError`] if any request failed.
+    /// Returns a [`BatchError`] with the failed requests otherwise. The successful results are then
+    /// discarded; use [`iter`](Self::iter) to inspect both.
     pub fn into_result(self) -> Result<Vec<BatchResult>, BatchError> {
         let Self { results, batch } = self;
         let count = results.len();
@@ -201,13 +205,15 @@ impl IntoIterator for BatchResults {
 }
 
 impl BatchError {
-    /// The place of each failed request in its batch, and why it failed.
+    /// Returns the batch index and error of each failed request.
     pub fn errors(&self) -> &[(usize, Error)] {
         &self.errors
     }
 
-    /// The requests that failed. Ask [`may_have_applied`](Error::may_have_applied) of their errors first: a repeated put without a
-    /// context may leave its value twice, and readers see equal values once.
+    /// Returns a new batch containing the failed requests, for a retry.
+    ///
+    /// Check [`Error::may_have_applied`] first: a retried blind put may store its value twice,
+    /// although reads deduplicate equal values.
     pub fn into_again(self) -> Batch {
         self.again
     }
@@ -238,7 +244,10 @@ macro_rules! batched {
 
 batched!(Get Set Put Delete Touch);
 
-/// Gets of several keys at once; await it to run them. Returns one result for each key, in their order.
+/// A concurrent read of several keys, created by [`Keyspace::get_many`]. Await it to get one result
+/// per key, in input order.
+///
+/// Up to 256 reads are in flight at a time. Each succeeds or fails independently.
 ///
 /// ```no_run
 /// # async fn show(users: atoll_client::Keyspace) -> Result<(), atoll_client::Error> {
@@ -258,7 +267,7 @@ impl GetMany {
         Self { gets }
     }
 
-    /// How many replicas must answer for each key; the profile's read level by default.
+    /// Sets the consistency level of every read. Defaults to the profile's read level.
     pub fn level(self, level: Level) -> Self {
         Self { gets: self.gets.into_iter().map(|get| get.level(level)).collect() }
     }

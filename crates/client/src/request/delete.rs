@@ -1,10 +1,9 @@
-//! Deleting a key.
+//! The delete request.
 //!
-//! A deletion is a write of a tombstone. In a `siblings` keyspace a tombstone without a context would delete nothing:
-//! like any blind put it stands beside the values that it has not seen, and readers go on seeing them. So a delete
-//! without a context reads first, at its own level, and deletes exactly what it saw: a value that another client writes
-//! meanwhile survives, which is what its writer was promised (P2). Where nothing is there nothing is written, because
-//! a lone tombstone would have to be kept, repaired and purged for no reader's benefit.
+//! A delete writes a tombstone. In a `siblings` keyspace, a tombstone without a context would only
+//! become a sibling of the existing values. Such a delete therefore reads first and deletes exactly
+//! what it read, so a concurrent write survives (promise P2). If the key has no value it writes
+//! nothing, which saves storing, repairing and purging a useless tombstone.
 //!
 //! In an `lww` keyspace the latest write wins, so a tombstone needs neither a context nor a read.
 
@@ -16,10 +15,12 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::versions::{Deleted, Versions};
 
-/// A delete; await it to run it. Returns [`Deleted`].
+/// A request to delete a key, created by [`Keyspace::delete`](crate::Keyspace::delete). Await it to
+/// get [`Deleted`].
 ///
-/// With a context it deletes what that context covers. Without one it reads the key first, at the same level, and
-/// deletes what it saw; if nothing is there it succeeds without writing. In an `lww` keyspace it never reads.
+/// With a context, it deletes the versions that the context covers. Without one, it reads the key
+/// and deletes the values that it found, or succeeds without writing if there are none. A delete in
+/// an `lww` keyspace, or with a precondition, skips the read.
 ///
 /// ```no_run
 /// # async fn show(users: atoll_client::Keyspace) -> Result<(), atoll_client::Error> {
@@ -29,7 +30,7 @@ use crate::versions::{Deleted, Versions};
 /// ```
 ///
 /// # Errors
-/// Like a put: see [`may_have_applied`](crate::Error::may_have_applied).
+/// The same as for [`Put`](crate::Put). Check [`Error::may_have_applied`] before retrying.
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Delete {
@@ -42,26 +43,25 @@ impl Delete {
         Self { target, write: Write::tombstone(None) }
     }
 
-    /// Deletes what was seen at `context`, without reading.
+    /// Deletes the versions covered by `context`, without reading first.
     pub fn after(mut self, context: &Context) -> Self {
         self.write.context = Some(context.clone());
         self
     }
 
-    /// Deletes all values in `versions`, without reading.
+    /// Deletes all values in `versions`, without reading first.
     pub fn resolves(self, versions: &Versions) -> Self {
         self.after(versions.context())
     }
 
-    /// Lets other nodes of a replica's datacenter keep the tombstone while the replica is away: see
-    /// [`Put::sloppy`](super::Put::sloppy).
+    /// Allows a sloppy quorum for the tombstone. See [`Put::sloppy`](crate::Put::sloppy).
     pub fn sloppy(mut self) -> Self {
         self.write.quorum = QuorumKind::Sloppy;
         self
     }
 
-    /// How many replicas must hold the tombstone durably, and how many must answer the read before it; the profile's
-    /// write level by default.
+    /// Sets the consistency level of the write and of any preceding read. Defaults to the profile's
+    /// write level.
     pub fn level(mut self, level: Level) -> Self {
         self.target.level = level;
         self
@@ -81,7 +81,7 @@ impl Delete {
         Ok(Deleted::Marked(written))
     }
 
-    /// Deletes what it reads. Siblings that outgrow a reply come in several, each of which is deleted.
+    /// Reads and deletes, repeating if the siblings do not fit in one reply.
     async fn read_and_delete(&self, limits: Limits) -> Result<Deleted, Error> {
         let mut deleted = None;
         loop {

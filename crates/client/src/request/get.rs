@@ -1,11 +1,14 @@
-//! Reading a key.
+//! The get request.
 
 use atoll_protocol::quorum::Level;
 
 use super::{RequestFuture, Target};
 use crate::versions::Versions;
 
-/// A get; await it to run it. Returns [`Versions`].
+/// A request to read a key, created by [`Keyspace::get`](crate::Keyspace::get). Await it to get
+/// [`Versions`].
+///
+/// A missing key is not an error: it returns [`Versions::None`].
 ///
 /// ```no_run
 /// # async fn show(users: atoll_client::Keyspace) -> Result<(), atoll_client::Error> {
@@ -20,8 +23,9 @@ use crate::versions::Versions;
 /// ```
 ///
 /// # Errors
-/// A get changes nothing, so it is repeated at other replicas within its deadline and the retry budget;
-/// [`may_have_applied`](crate::Error::may_have_applied) is always false.
+/// Fails if the request is invalid or denied, or the consistency level cannot be met in time.
+/// Transient failures are retried on other replicas, within the deadline and the retry budget.
+/// [`Error::may_have_applied`](crate::Error::may_have_applied) is always false.
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Get {
@@ -34,14 +38,15 @@ impl Get {
         Self { target, has_types: false }
     }
 
-    /// How many replicas must answer; the profile's read level by default.
+    /// Sets the consistency level. Defaults to the profile's read level.
     pub fn level(mut self, level: Level) -> Self {
         self.target.level = level;
         self
     }
 
-    /// Also returns Redis collections and memcached flags; see [`Value::value_type`](crate::Value::value_type). Without this, a
-    /// collection is an error.
+    /// Includes Redis collections and memcached flags in the result; see
+    /// [`Value::value_type`](crate::Value::value_type). By default, reading a collection is an
+    /// error.
     pub fn with_types(mut self) -> Self {
         self.has_types = true;
         self

@@ -20,7 +20,10 @@ const TTL: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_se
 /// Receives the result of a release.
 type Released = oneshot::Sender<Result<(), Error>>;
 
-/// The acquisition of a lease in a serial keyspace; await it to wait until the lease is free. Returns [`Lease`].
+/// A request to acquire a lease, created by [`Keyspace::lease`](crate::Keyspace::lease). Awaiting
+/// it waits until the lease is available and returns a [`Lease`].
+///
+/// Requires a serial keyspace.
 ///
 /// ```no_run
 /// # async fn deploy(fence: u64) {}
@@ -35,8 +38,9 @@ type Released = oneshot::Sender<Result<(), Error>>;
 /// ```
 ///
 /// # Errors
-/// [`Error::LeaseHeld`], or the last error, when the time to [`wait`](Self::wait) is over. Errors that a retry cannot fix end the
-/// wait at once.
+/// Returns [`Error::LeaseHeld`], or the last transient error, when the [`wait`](Self::wait) time
+/// expires. Non-retryable errors are returned immediately, including [`Error::Invalid`] if the TTL
+/// is outside 1 second to 7 days or the key holds a value that is not a lease.
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Acquire {
@@ -46,10 +50,10 @@ pub struct Acquire {
     label: String,
 }
 
-/// A lease that is renewed in the background. Dropping it releases it.
+/// An acquired lease. It is renewed in the background and released on drop.
 ///
-/// A paused process can act after its lease has ended. The resource should therefore refuse a [`fence`](Self::fence) below the
-/// highest that it has seen.
+/// A paused process can resume after its lease has expired. The protected resource should therefore
+/// reject any [fencing token](Self::fence) lower than the highest that it has seen.
 #[derive(Debug)]
 #[must_use = "dropping a lease releases it"]
 pub struct Lease {
@@ -69,13 +73,15 @@ impl Acquire {
         Self { target, ttl, wait: Duration::MAX, label: format!("process {}", std::process::id()) }
     }
 
-    /// How long to wait for another holder; without limit by default. Zero tries once.
+    /// Sets how long to wait for the lease to become available. Defaults to no limit. Zero tries
+    /// once.
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = wait;
         self
     }
 
-    /// The name of this holder that others are told, such as its host.
+    /// Sets the holder label that other clients see in [`Error::LeaseHeld`], such as a host name.
+    /// Defaults to `process <pid>`.
     pub fn label(mut self, label: impl Into<String>) -> Self {
         self.label = label.into();
         self
@@ -124,22 +130,24 @@ impl IntoFuture for Acquire {
 }
 
 impl Lease {
-    /// The fencing number, which is greater than that of every earlier holder.
+    /// Returns the fencing token, which is greater than that of every earlier holder.
     pub fn fence(&self) -> u64 {
         self.tenure.borrow().fence.0
     }
 
-    /// For how long it is held without a further renewal; zero once it is lost or released.
+    /// Returns the time until the lease expires unless renewed, or zero if it was lost or released.
     pub fn remaining(&self) -> Duration {
         self.tenure.borrow().until.since(now(self.origin))
     }
 
-    /// Resolves when it is no longer held.
+    /// Waits until the lease is lost or released.
     pub async fn lost(&self) {
         self.expiring(Duration::ZERO).await;
     }
 
-    /// Resolves when at most `margin` remains. A renewal is due when two thirds of the TTL remain.
+    /// Waits until at most `margin` remains on the lease.
+    ///
+    /// Renewal starts when two thirds of the TTL remain, so choose a smaller margin.
     pub async fn expiring(&self, margin: Duration) {
         let mut tenure = self.tenure.clone();
         while let Some(left) = self.remaining().checked_sub(margin).filter(|left| !left.is_zero()) {
@@ -150,10 +158,11 @@ impl Lease {
         }
     }
 
-    /// Frees it for the next holder. Does nothing if it is no longer held.
+    /// Releases the lease. Does nothing if it is no longer held.
     ///
     /// # Errors
-    /// Those of a delete. The lease is then free after its TTL.
+    /// The same as for [`Delete`](crate::Delete). After a failure, the lease becomes available when
+    /// its TTL expires.
     pub async fn release(&self) -> Result<(), Error> {
         let (released, result) = oneshot::channel();
         _ = self.release.send(released).await;

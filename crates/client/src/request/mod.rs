@@ -1,11 +1,12 @@
-//! Requests: a keyspace handle, and one builder per verb that runs when it is awaited.
+//! The keyspace handle and its request builders.
 //!
-//! Each verb has its builder in a file of its name; `batch.rs` runs many of them at once. Here is the handle, and what they share: the
-//! key with its level and deadline, and the requests on the wire that they are made of.
+//! Each operation has a builder in its own file, and `batch.rs` runs many concurrently. This file
+//! holds what they share: the target key, level and deadline, and the underlying wire requests.
 //!
 //! Invariants
-//! - Building a request does nothing; awaiting it runs it once.
-//! - A builder owns all that it needs: it can be moved to another task, and dropping its future forgets the request.
+//! - Building a request sends nothing. Awaiting it runs it once.
+//! - A builder owns its data and can move to another task. Dropping its future abandons the
+//!   request.
 
 use std::fmt;
 use std::pin::Pin;
@@ -31,17 +32,18 @@ use crate::routing;
 use crate::session::Past;
 use crate::versions::{Value, Versions, Written};
 
-/// The options that every request has.
+/// Options common to single-key requests.
 macro_rules! limits {
     () => {
-        /// How long it may take, all its parts and retries included.
+        /// Sets the total time allowed for the request, including all round trips and retries.
+        /// Defaults to the profile's deadline.
         pub fn deadline(mut self, deadline: std::time::Duration) -> Self {
             self.target.deadline = deadline;
             self
         }
 
-        /// Makes it a part of a trace, such as the one that came as `traceparent` with the request that the application
-        /// serves. Only a sampled one is recorded, and only by nodes of this version.
+        /// Attaches the request to a trace, for example one from an incoming `traceparent` header.
+        /// Spans are recorded only if the trace is sampled and the node supports tracing.
         pub fn trace(mut self, trace: atoll_protocol::trace::TraceContext) -> Self {
             self.target.trace = Some(trace);
             self
@@ -49,17 +51,21 @@ macro_rules! limits {
     };
 }
 
-/// The conditions that every write has.
+/// Preconditions common to put, set and delete.
 macro_rules! conditions {
     () => {
-        /// Writes only if `condition` holds, and fails with [`Error::ConditionFailed`](crate::Error::ConditionFailed) otherwise.
-        /// Needs a serial keyspace.
+        /// Writes only if `condition` holds, and fails with
+        /// [`Error::ConditionFailed`](crate::Error::ConditionFailed) otherwise. Requires a serial
+        /// keyspace.
         pub fn only_if(mut self, condition: crate::Precondition) -> Self {
             self.write.condition = condition;
             self
         }
 
-        /// Writes only if the key has this version. `None`, which a get of a missing key gives, means that it has no value.
+        /// Writes only if the key is at `version` (compare-and-set). Requires a serial keyspace.
+        ///
+        /// `None` requires the key to have no value, so the result of
+        /// [`Versions::version`](crate::Versions::version) can be passed directly.
         pub fn if_version(self, version: impl Into<Option<crate::Version>>) -> Self {
             self.only_if(crate::Precondition::unchanged(version.into()))
         }
@@ -91,10 +97,14 @@ pub use set::Set;
 pub use touch::Touch;
 pub use update::{Resolution, Update, Updated};
 
-/// What a builder becomes when it is awaited.
+/// The future that a request builder turns into when awaited.
 pub type RequestFuture<T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>;
 
-/// A handle to one keyspace. Cheap to clone.
+/// A handle for reading and writing one keyspace. Cheap to clone.
+///
+/// Obtain one from [`Client::keyspace`](crate::Client::keyspace) or
+/// [`Session::keyspace`](crate::Session::keyspace). Request methods return a builder, which sends
+/// nothing until it is awaited. A key must be non-empty and at most [`KEY_BYTES_MAX`] bytes long.
 #[derive(Clone)]
 pub struct Keyspace {
     dispatcher: Arc<Dispatcher>,
@@ -109,53 +119,54 @@ impl Keyspace {
         Self { dispatcher, name: Name::new(name), profile, past: None }
     }
 
-    /// The same keyspace, for requests of a session.
+    /// Binds the handle to a session.
     pub(crate) fn within(self, past: Past) -> Self {
         Self { past: Some(past), ..self }
     }
 
-    /// Reads a key.
+    /// Reads a key. See [`Get`].
     pub fn get(&self, key: impl AsRef<[u8]>) -> Get {
         Get::new(self.target(key.as_ref(), self.profile.read_level))
     }
 
-    /// Writes a value over whatever is there.
+    /// Writes a value, replacing the key's current values. See [`Set`].
     pub fn set(&self, key: impl AsRef<[u8]>, value: impl Into<Bytes>) -> Set {
         Set::new(self.target(key.as_ref(), self.profile.write_level), value.into())
     }
 
-    /// Writes a value beside what is there, or over what its context covers.
+    /// Writes a value without reading first. In a `siblings` keyspace it replaces only the versions
+    /// covered by its context. See [`Put`].
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl Into<Bytes>) -> Put {
         Put::new(self.target(key.as_ref(), self.profile.write_level), value.into())
     }
 
-    /// Reads several keys at once.
+    /// Reads several keys concurrently. See [`GetMany`].
     pub fn get_many<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> GetMany {
         GetMany::new(keys.into_iter().map(|key| self.get(key)).collect())
     }
 
-    /// Several requests that run at once.
+    /// Creates an empty batch of concurrent requests. See [`Batch`].
     pub fn batch(&self) -> Batch {
         Batch::new(self.clone())
     }
 
-    /// Lets what is there live for `ttl` from now on at least.
+    /// Extends a key's TTL to at least `ttl` from now. See [`Touch`].
     pub fn touch(&self, key: impl AsRef<[u8]>, ttl: Duration) -> Touch {
         Touch::new(self.target(key.as_ref(), self.profile.write_level), ttl)
     }
 
-    /// Finds keys.
+    /// Scans the keyspace, optionally by prefix or key range. See [`Scan`].
     pub fn scan(&self) -> Scan {
         Scan::new(self.clone(), self.profile.read_level)
     }
 
-    /// Deletes a key.
+    /// Deletes a key. See [`Delete`].
     pub fn delete(&self, key: impl AsRef<[u8]>) -> Delete {
         Delete::new(self.target(key.as_ref(), self.profile.write_level))
     }
 
-    /// Reads a key, lets `resolve` make one value of what is there, and writes it with the context of the read. See
-    /// [`Update`].
+    /// Performs a read-modify-write: passes the key's values to `resolve` and writes the result
+    /// with the context of the read. See [`Update`].
     pub fn update<R: Into<Resolution>>(
         &self,
         key: impl AsRef<[u8]>,
@@ -166,23 +177,26 @@ impl Keyspace {
         Update::new(target, self.profile.read_level, Box::new(resolve))
     }
 
-    /// Adds to a counter in a serial keyspace. See [`Add`].
+    /// Atomically adds `amount`, which may be negative, to a counter in a serial keyspace. See
+    /// [`Add`].
     pub fn add(&self, key: impl AsRef<[u8]>, amount: i64) -> Add {
         Add::new(self.target(key.as_ref(), self.profile.write_level), amount)
     }
 
-    /// Takes a lease in a serial keyspace. See [`Acquire`].
+    /// Acquires a lease in a serial keyspace. `ttl` must be between 1 second and 7 days, inclusive.
+    /// See [`Acquire`].
     pub fn lease(&self, key: impl AsRef<[u8]>, ttl: Duration) -> Acquire {
         Acquire::new(self.target(key.as_ref(), Level::Quorum), ttl)
     }
 
-    /// The same keyspace with other levels, limits and failover.
+    /// Returns a handle to the same keyspace that uses the consistency levels, limits and failover
+    /// policy of `profile`.
     #[must_use]
     pub fn with(&self, profile: Profile) -> Self {
         Self { profile: Arc::new(profile), ..self.clone() }
     }
 
-    /// Its name, as it was given.
+    /// Returns the name that this handle was created with.
     pub fn name(&self) -> &str {
         match &self.name {
             Ok(name) => name.as_str(),
@@ -234,7 +248,7 @@ impl Target {
         self.keyspace.name.clone().map_err(|error| Error::message(&error))
     }
 
-    /// Whether the last write of a key wins there, so that nothing has to be read before it.
+    /// Whether the keyspace is last-write-wins, so that a write needs no prior read.
     async fn is_last_write_winning(&self, limits: &Limits) -> Result<bool, Error> {
         let keyspace = self.name()?;
         let conflict = Box::pin(self.keyspace.dispatcher.conflict(&keyspace, limits)).await;
@@ -263,7 +277,7 @@ impl Target {
         }
     }
 
-    /// Runs what answers like a get.
+    /// Runs a request whose reply is `Reply::Get`.
     async fn find(
         &self,
         level: Level,
@@ -320,7 +334,7 @@ impl Target {
         Ok(written)
     }
 
-    /// What the session has seen of the key.
+    /// The minimum context that the session requires for the key.
     fn at_least(&self, keyspace: &Name) -> Result<Option<Bytes>, Error> {
         match &self.keyspace.past {
             Some(past) => Ok(past.at_least(keyspace, &self.key)?),
@@ -328,7 +342,7 @@ impl Target {
         }
     }
 
-    /// Tells the session of the context that `answer` brought.
+    /// Records the context of `answer` in the session.
     async fn note(&self, context: &Context, answer: &Answer, limits: &Limits) -> Result<(), Error> {
         if let (Some(past), Ok(name)) = (&self.keyspace.past, &self.keyspace.name) {
             let conflict = Box::pin(self.keyspace.dispatcher.conflict(name, limits)).await;
@@ -338,7 +352,7 @@ impl Target {
         Ok(())
     }
 
-    /// The job of a request about the key.
+    /// Validates the key and builds the job.
     fn job(
         &self,
         request: Request,

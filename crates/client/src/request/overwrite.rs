@@ -1,6 +1,7 @@
 //! Overwrites many keys with two messages per node, for `atoll load`.
 //!
-//! Contexts are read first and travel with the puts. A batch that arrives late can then not overwrite a later write.
+//! Contexts are read first and sent with the puts, so a delayed batch cannot overwrite a later
+//! write.
 
 use std::collections::BTreeMap;
 
@@ -14,22 +15,24 @@ use crate::context::Context;
 use crate::error::Operation;
 use crate::versions::Written;
 
-/// How far one overwrite of a batch got. Single requests can finish it, and report the error if there is one.
+/// The progress of one overwrite in a batch. The caller can finish it with single requests, which
+/// also report any error.
 #[derive(Clone, Debug)]
 pub enum Overwrite {
     /// Nothing was written.
     NotBegun,
     /// A put with this context may have been applied.
     Unknown(Context),
-    /// It is acknowledged.
+    /// The write was acknowledged.
     Written(Written),
 }
 
-/// A put, and the place of its result.
+/// A put and its result slot.
 type Item<'a> = (Target, Write, &'a mut Overwrite);
 
 impl Keyspace {
-    /// Runs each put over what its key has. They must have one level, and fit one message. Not a stable interface.
+    /// Overwrites the key of each put. The puts must share one level and fit in one message. Not a
+    /// stable interface.
     #[doc(hidden)]
     pub async fn overwrite_all(&self, puts: Vec<Put>) -> Vec<Overwrite> {
         let (snapshot, mut results) =

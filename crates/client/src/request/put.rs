@@ -1,4 +1,4 @@
-//! Writing a key.
+//! The put request.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -12,13 +12,16 @@ use super::{RequestFuture, Target, Write};
 use crate::context::Context;
 use crate::versions::{Versions, Written};
 
-/// A put; await it to run it. Returns [`Written`].
+/// A request to write a value, created by [`Keyspace::put`](crate::Keyspace::put). Await it to get
+/// [`Written`].
 ///
-/// With a context it supersedes what that context covers. Without one it knows nothing of what is there: in a
-/// `siblings` keyspace an existing value stays, and the key then has both. Say [`Put::blind`] where that is meant.
+/// A put replaces the versions covered by its context. Without a context it is a
+/// [blind](Put::blind) write: in a `siblings` keyspace, existing values remain as siblings. To
+/// overwrite them, use [`Keyspace::set`](crate::Keyspace::set).
 ///
-/// The context of [`Written`] covers the new value and what the put itself superseded. So a put after it replaces one's own
-/// last value, and keeps what other clients wrote meanwhile: `siblings()` says that there is something, a get says what.
+/// [`Written::context`] covers the new value and the versions that it replaced. Passing it to the
+/// next put replaces your previous value and preserves concurrent writes by other clients.
+/// [`Written::siblings`] shows whether there are any.
 ///
 /// ```no_run
 /// # async fn show(users: atoll_client::Keyspace) -> Result<(), atoll_client::Error> {
@@ -31,9 +34,13 @@ use crate::versions::{Versions, Written};
 /// ```
 ///
 /// # Errors
-/// A put that may have been applied is never repeated by itself, because a repeated blind put could add a sibling. Ask
-/// [`may_have_applied`](crate::Error::may_have_applied): if it is true, read the key before writing again, or repeat
-/// the put with the *same* context: at worst that makes a sibling of an equal value.
+/// Fails if the request is invalid or denied, a precondition is not met, or the consistency level
+/// cannot be met in time.
+///
+/// A put that may have been applied is never retried automatically, because the retry could add a
+/// sibling. If [`Error::may_have_applied`](crate::Error::may_have_applied) is true, either read the
+/// key before writing again or retry with the *same* context, which at worst creates a sibling with
+/// an equal value.
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Put {
@@ -47,57 +54,67 @@ impl Put {
         Self { target, write: Write::value(value, None), value_type: ValueType::PLAIN }
     }
 
-    /// Supersedes what was seen at `context`: of a get, of an earlier put, or kept as text.
+    /// Replaces the versions covered by `context`, which comes from an earlier read or write of
+    /// this key and may have been stored as text.
     pub fn after(mut self, context: &Context) -> Self {
         self.write.context = Some(context.clone());
         self
     }
 
-    /// Supersedes all values in `versions`.
+    /// Replaces all values in `versions`. Equivalent to `after(versions.context())`.
     pub fn resolves(self, versions: &Versions) -> Self {
         self.after(versions.context())
     }
 
-    /// Says in the code what a put without a context does anyway: it may create a sibling.
+    /// Writes without a context, which may create a sibling. This is the default; call it to make
+    /// the intent explicit.
     pub fn blind(mut self) -> Self {
         self.write.context = None;
         self
     }
 
-    /// Time until the value expires; the keyspace's default otherwise.
+    /// Sets the value's TTL. Defaults to the keyspace's default TTL.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.write.ttl = Some(ttl);
         self
     }
 
-    /// When the value expires, by the clocks of the nodes; it goes before [`ttl`](Self::ttl). While any node runs a version that does
-    /// not know this, the put fails as [`ErrorKind::Invalid`](crate::ErrorKind::Invalid).
+    /// Sets an absolute expiry time, evaluated against the nodes' clocks. Takes precedence over
+    /// [`ttl`](Self::ttl).
+    ///
+    /// The put fails with [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if any node predates
+    /// this option.
     pub fn expires_at(mut self, at: SystemTime) -> Self {
         let since_epoch = at.duration_since(UNIX_EPOCH).unwrap_or_default();
         self.write.body = PutBody::ValueUntil(WallTime::default().after(since_epoch));
         self
     }
 
-    /// Lets other nodes of a replica's datacenter keep the value while the replica is away, and acknowledge in its place:
-    /// [`Written::held`] says how many did. Such a write is durable, and handed over when the replica is back; until then
-    /// a read at any level may miss it.
+    /// Allows a sloppy quorum: while a replica is down, another node in its datacenter may store
+    /// the write as a hint and acknowledge it. Off by default.
+    ///
+    /// The write is durable and is handed off when the replica returns. Until then, a read at any
+    /// level may miss it. [`Written::held`] counts these acknowledgements. Cannot be combined with
+    /// a precondition.
     pub fn sloppy(mut self) -> Self {
         self.write.quorum = QuorumKind::Sloppy;
         self
     }
 
-    /// How many replicas must hold it durably; the profile's write level by default.
+    /// Sets the consistency level: how many replicas must store the write durably. Defaults to the
+    /// profile's write level.
     pub fn level(mut self, level: Level) -> Self {
         self.target.level = level;
         self
     }
 
-    /// Writes only if the key has no value. Needs a serial keyspace.
+    /// Writes only if the key has no value. Requires a serial keyspace.
     pub fn if_absent(self) -> Self {
         self.only_if(crate::Precondition::Absent)
     }
 
-    /// Writes the value with the type that a read [with types](crate::Get::with_types) has returned.
+    /// Sets the value's type, as returned by a read [with types](crate::Get::with_types). Defaults
+    /// to [`ValueType::PLAIN`].
     pub fn value_type(mut self, value_type: ValueType) -> Self {
         self.value_type = value_type;
         self

@@ -1,8 +1,8 @@
-//! Finding keys: pages, or items one after the other.
+//! Key scans, by page or by item.
 //!
 //! Invariants
-//! - A page may have no items although the scan goes on: what counts is its cursor.
-//! - A page that failed can be asked for again: nothing is left out, and nothing comes twice.
+//! - A page can be empty before the scan is complete. Only a missing cursor marks the end.
+//! - A failed page can be retried without skipping or repeating items.
 
 use std::fmt;
 use std::str::FromStr;
@@ -23,13 +23,15 @@ use crate::error::{Error, Operation};
 use crate::routing;
 use crate::versions::Versions;
 
-/// Longest wait for a page unless the scan says otherwise: it may look at many keys.
+/// Lower bound of the default page deadline, because a page may examine many keys.
 const DEADLINE_MIN: Duration = Duration::from_secs(10);
 
-/// A search for keys: all of a keyspace, or those that begin with a prefix or lie in a range.
+/// A scan of a keyspace, a key prefix or a key range, created by [`Keyspace::scan`]. Run it with
+/// [`items`](Self::items), [`stream`](Self::stream) or [`page`](Self::page).
 ///
-/// Keys of a group come in their order, and quickly: in a keyspace that was created with `--group-by /`, these are all keys with the
-/// same beginning before the first `/`. Everything else looks at the whole keyspace, in an order of its own.
+/// A scan within one group is efficient and returns keys in order. In a keyspace created with
+/// `--group-by /`, a group consists of the keys that share the prefix before the first `/`. Any
+/// other scan examines the whole keyspace and does not return keys in sorted order.
 ///
 /// ```no_run
 /// # async fn show(mail: atoll_client::Keyspace) -> Result<(), atoll_client::Error> {
@@ -41,8 +43,9 @@ const DEADLINE_MIN: Duration = Duration::from_secs(10);
 /// # }
 /// ```
 ///
-/// A scan is no snapshot: each page is of its own moment. It finds every key that has a value from before it begins until after it
-/// ends; each item is what a get at its level could have returned.
+/// A scan is not a snapshot: each page is read at a different time. It returns every key that has a
+/// value for the whole duration of the scan, and each item is a result that a get at the same level
+/// could have returned. Session guarantees do not apply to scans.
 #[derive(Clone, Debug)]
 #[must_use = "a scan does nothing until a page or an item is asked for"]
 pub struct Scan {
@@ -58,21 +61,24 @@ pub struct Scan {
     deadline: Duration,
 }
 
-/// The place where a scan goes on. It is good at every node, for as long as one likes, and as text.
+/// A position from which to resume a scan with [`Scan::after`].
+///
+/// A cursor is valid on every node and does not expire. `Display` and `FromStr` convert it to and
+/// from unpadded base64url.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Cursor(Bytes);
 
-/// A text that is not a [`Cursor`].
+/// An error from parsing a [`Cursor`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the cursor is not base64url without padding ({detail}); pass it exactly as it was printed"
 )]
 pub struct CursorParseError {
-    /// What the decoder says.
+    /// The base64 decoder's error message.
     pub detail: String,
 }
 
-/// Some keys with their values.
+/// One page of scan results, returned by [`Scan::page`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page {
     items: Vec<Item>,
@@ -80,7 +86,7 @@ pub struct Page {
     examined: u64,
 }
 
-/// A key with its values.
+/// A key and its values, returned by a scan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Item {
     key: Bytes,
@@ -88,10 +94,10 @@ pub struct Item {
     value_bytes: u32,
 }
 
-/// The items of a scan, one after the other.
+/// An asynchronous iterator over a scan, returned by [`Scan::items`].
 #[derive(Clone, Debug)]
 pub struct Items {
-    /// `None` at its end.
+    /// `None` after the last page.
     scan: Option<Scan>,
     page: std::vec::IntoIter<Item>,
 }
@@ -113,77 +119,83 @@ impl Scan {
         }
     }
 
-    /// Only keys that begin with this.
+    /// Restricts the scan to keys that start with `prefix`.
     pub fn prefix(mut self, prefix: impl AsRef<[u8]>) -> Self {
         self.keys.prefix = Bytes::copy_from_slice(prefix.as_ref());
         self
     }
 
-    /// Only this key and greater ones.
+    /// Sets the start key (inclusive). Unbounded by default.
     pub fn from(mut self, from: impl AsRef<[u8]>) -> Self {
         self.keys.from = Bytes::copy_from_slice(from.as_ref());
         self
     }
 
-    /// Only keys that are less than this.
+    /// Sets the end key (exclusive). Unbounded by default.
     pub fn to(mut self, to: impl AsRef<[u8]>) -> Self {
         self.keys.to = Bytes::copy_from_slice(to.as_ref());
         self
     }
 
-    /// Only one of several parts of equal size, from 0: so that several readers share the work.
+    /// Splits the scan into `of` equal segments and reads only segment `index` (zero-based). Use
+    /// this to scan in parallel.
     pub fn segment(mut self, index: u32, of: u32) -> Self {
         self.segment = Segment { index, of };
         self
     }
 
-    /// How many replicas must answer; the profile's read level by default.
+    /// Sets the consistency level. Defaults to the profile's read level.
     pub fn level(mut self, level: Level) -> Self {
         self.level = level;
         self
     }
 
-    /// No values: the items have no versions.
+    /// Omits the values, leaving [`Item::versions`] empty.
     pub fn keys_only(mut self) -> Self {
         self.wanted = Wanted::Keys;
         self
     }
 
-    /// Also returns Redis collections and memcached flags; see [`Value::value_type`](crate::Value::value_type). Without this, a
-    /// collection is an error.
+    /// Includes Redis collections and memcached flags in the results; see
+    /// [`Value::value_type`](crate::Value::value_type). By default, reading a collection is an
+    /// error.
     pub fn with_types(mut self) -> Self {
         self.has_types = true;
         self
     }
 
-    /// Does not let gets and puts go first, as a scan of more than a group otherwise does. They take longer meanwhile.
+    /// Disables throttling, at the cost of higher latency for other requests. By default, a scan
+    /// that spans more than one group yields to gets and puts.
     pub fn fast(mut self) -> Self {
         self.pace = Pace::Prompt;
         self
     }
 
-    /// Most items of a page: 1 000 by default, 10 000 at most.
+    /// Sets the maximum number of items per page. Defaults to 1,000; the limit is 10,000.
     pub fn page_size(mut self, items: u32) -> Self {
         self.items_max = items;
         self
     }
 
-    /// Begins where a page of the same scan has ended.
+    /// Resumes from the cursor of an earlier page of the same scan.
     pub fn after(mut self, cursor: Cursor) -> Self {
         self.cursor = Some(cursor);
         self
     }
 
-    /// How long a page may take, retries included.
+    /// Sets the time allowed per page, including retries. Defaults to 10 s or the profile's
+    /// deadline, whichever is longer.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
         self
     }
 
-    /// The next page. The one after it begins [`after`](Self::after) its cursor.
+    /// Fetches one page without advancing the scan. To get the next page, pass [`Page::cursor`] to
+    /// [`after`](Self::after).
     ///
     /// # Errors
-    /// Those of a get. Nodes of a version that has no scans refuse it as [`ErrorKind::Invalid`](crate::ErrorKind::Invalid).
+    /// The same as for [`Get`](crate::Get), and [`ErrorKind::Invalid`](crate::ErrorKind::Invalid)
+    /// if the node predates scans.
     pub async fn page(&self) -> Result<Page, Error> {
         let keyspace = self.keyspace.name.clone().map_err(|error| Error::message(&error))?;
         let profile = &self.keyspace.profile;
@@ -233,12 +245,12 @@ impl Scan {
         Ok(Page { items, cursor: cursor.clone().map(Cursor), examined: *examined })
     }
 
-    /// All items, one after the other.
+    /// Returns an asynchronous iterator that fetches pages on demand.
     pub fn items(self) -> Items {
         Items { scan: Some(self), page: Vec::new().into_iter() }
     }
 
-    /// All items as a [`Stream`]. It ends behind the first error.
+    /// Returns the items as a [`Stream`], which ends after the first error.
     pub fn stream(self) -> impl Stream<Item = Result<Item, Error>> + Send + Unpin + 'static {
         Box::pin(stream::try_unfold(self.items(), |mut items| async move {
             Ok(items.next().await?.map(|item| (item, items)))
@@ -247,22 +259,23 @@ impl Scan {
 }
 
 impl Page {
-    /// Its items, in the order of the scan. There may be none although the scan goes on.
+    /// Returns the items in scan order. A page can be empty before the scan is complete; check
+    /// [`cursor`](Self::cursor).
     pub fn items(&self) -> &[Item] {
         &self.items
     }
 
-    /// Its items, taken out.
+    /// Consumes the page and returns its items.
     pub fn into_items(self) -> Vec<Item> {
         self.items
     }
 
-    /// Where the scan goes on; `None` at its end.
+    /// Returns the cursor for the next page, or `None` if the scan is complete.
     pub fn cursor(&self) -> Option<&Cursor> {
         self.cursor.as_ref()
     }
 
-    /// Stored keys that were looked at for it, by the replica with the most.
+    /// Returns the number of stored keys examined for this page (the maximum across replicas).
     pub fn examined(&self) -> u64 {
         self.examined
     }
@@ -280,37 +293,37 @@ impl Item {
         Some(Self { key: item.key.clone(), versions, value_bytes: item.value_bytes })
     }
 
-    /// The key.
+    /// Returns the key.
     pub fn key(&self) -> &Bytes {
         &self.key
     }
 
-    /// What a get of the key would return: a put can say `.resolves(item.versions())`. There is nothing in it if only keys were
-    /// asked for.
+    /// Returns the key's values and context, as a get would. The result can be passed to
+    /// [`Put::resolves`](crate::Put::resolves). Empty in a [keys-only](Scan::keys_only) scan.
     pub fn versions(&self) -> &Versions {
         &self.versions
     }
 
-    /// Bytes of all its values, also if only keys were asked for. Of siblings with more than 16 MiB together,
-    /// [`versions`](Self::versions) has only a part.
+    /// Returns the total size of the key's values in bytes, even in a keys-only scan. If the
+    /// siblings exceed 16 MiB in total, [`versions`](Self::versions) contains only some of them.
     pub fn value_bytes(&self) -> u64 {
         self.value_bytes.into()
     }
 
-    /// Key and values, taken out.
+    /// Consumes the item and returns its key and versions.
     pub fn into_parts(self) -> (Bytes, Versions) {
         (self.key, self.versions)
     }
 }
 
 impl Items {
-    /// The next item; `None` at the end. After an error the next call asks again for the same page.
+    /// Returns the next item, or `None` when the scan is complete.
     ///
     /// # Errors
-    /// Those of a [page](Scan::page).
+    /// See [`Scan::page`]. After an error, the next call retries the same page.
     ///
     /// # Cancellation
-    /// Dropping the future loses no item.
+    /// This method is cancel safe: dropping the future loses no item.
     pub async fn next(&mut self) -> Result<Option<Item>, Error> {
         loop {
             if let Some(item) = self.page.next() {
@@ -328,7 +341,8 @@ impl Items {
 }
 
 impl Cursor {
-    /// The share of the keyspace that lies before it, from 0 to 1: how far a scan of everything is.
+    /// Returns the progress of a full scan, as the fraction of the token range before this cursor
+    /// (0 to 1).
     pub fn progress(&self) -> f64 {
         self.token().map_or(0.0, |token| token.0 as f64 / u64::MAX as f64)
     }

@@ -1,7 +1,7 @@
-//! Sends one change of a serial key.
+//! Writes to serial keyspaces.
 //!
-//! Invariant: a change with an unknown outcome is never sent again. An addition would count twice, and a failed condition would not
-//! say whether the first attempt had caused it.
+//! Invariant: a change with an unknown outcome is never retried. An addition could count twice, and
+//! a precondition could fail because of the first attempt.
 
 use atoll_protocol::serial::{Action, Change, Outcome};
 use atoll_protocol::wire::{Reply, Request, SerialRequest};
@@ -12,7 +12,7 @@ use crate::error::{Error, Operation};
 use crate::versions::Written;
 
 impl Target {
-    /// Runs `change`; the write, and the sum of an addition (0 for other changes).
+    /// Applies `change`. Returns the write and the sum of an addition (0 for other changes).
     pub(super) async fn change(
         &self,
         change: Change,

@@ -1,14 +1,8 @@
-//! Writing over whatever is there, as other stores do.
+//! The set request: a get at the write level, followed by a put with its context.
 //!
-//! 1. Get the key at the level of the write.
-//! 2. Put the value with the context of that get: it supersedes exactly what the get saw.
-//!
-//! So writers that follow each other leave one value, and a value that another client writes between the two steps stays as
-//! a sibling. In an `lww` keyspace the last write wins without a read.
-//!
-//! Invariant: every attempt of one set carries the context of its first get. An attempt that is repeated because its
-//! outcome is unknown can therefore not write over what came in between; at worst it adds a sibling of an equal value,
-//! and readers get equal values as one.
+//! Invariant: every retry of the put carries the context of the same get. A retry after an unknown
+//! outcome therefore cannot overwrite an intervening write. At worst it adds a sibling with an
+//! equal value, which reads deduplicate.
 
 use std::time::Duration;
 
@@ -20,10 +14,15 @@ use super::{Limits, RequestFuture, Target, Write};
 use crate::error::Error;
 use crate::versions::Written;
 
-/// A set; await it to run it. Returns [`Written`].
+/// A request to overwrite a key, created by [`Keyspace::set`](crate::Keyspace::set). Await it to
+/// get [`Written`].
 ///
-/// It writes over what a get at its level sees, siblings included. Use [`put`](super::Keyspace::put) with a context where a
-/// value must not be replaced before the application has seen it.
+/// In a `siblings` keyspace, a set reads the key and replaces all values that it found. Sequential
+/// sets leave one value, while a write that arrives between the two steps remains as a sibling. A
+/// set in an `lww` keyspace, or with a precondition, skips the read.
+///
+/// Use [`Keyspace::put`](crate::Keyspace::put) with a context if the application must see a value
+/// before replacing it.
 ///
 /// ```no_run
 /// # async fn show(users: atoll_client::Keyspace) -> Result<(), atoll_client::Error> {
@@ -35,7 +34,9 @@ use crate::versions::Written;
 /// ```
 ///
 /// # Errors
-/// Like a put: see [`may_have_applied`](crate::Error::may_have_applied).
+/// The same as for [`Put`](crate::Put). Unlike a put, a set that has read the key retries a write
+/// whose outcome is unknown, using the same context. If it still fails, check
+/// [`Error::may_have_applied`].
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Set {
@@ -48,26 +49,26 @@ impl Set {
         Self { target, write: Write::value(value, None) }
     }
 
-    /// Time until the value expires; the keyspace's default otherwise.
+    /// Sets the value's TTL. Defaults to the keyspace's default TTL.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.write.ttl = Some(ttl);
         self
     }
 
-    /// Lets other nodes of a replica's datacenter keep the value while the replica is away: see
-    /// [`Put::sloppy`](super::Put::sloppy).
+    /// Allows a sloppy quorum for the write. See [`Put::sloppy`](crate::Put::sloppy).
     pub fn sloppy(mut self) -> Self {
         self.write.quorum = QuorumKind::Sloppy;
         self
     }
 
-    /// How many replicas must answer the read, and hold the value durably; the profile's write level by default.
+    /// Sets the consistency level of both the read and the write. Defaults to the profile's write
+    /// level.
     pub fn level(mut self, level: Level) -> Self {
         self.target.level = level;
         self
     }
 
-    /// Writes only if the key has no value. Needs a serial keyspace.
+    /// Writes only if the key has no value. Requires a serial keyspace.
     pub fn if_absent(self) -> Self {
         self.only_if(crate::Precondition::Absent)
     }
@@ -92,7 +93,7 @@ impl Set {
         }
     }
 
-    /// Runs one put, and again with the same context while its outcome is unknown and there is time.
+    /// Runs the put, retrying unknown outcomes with the same context within the request's limits.
     async fn put(&self, write: Write, limits: Limits) -> Result<Written, Error> {
         let (mut attempts, mut unknown) = (1, None);
         loop {

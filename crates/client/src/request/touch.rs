@@ -1,4 +1,4 @@
-//! Letting a key live longer.
+//! The touch request, which extends a key's TTL.
 
 use std::time::Duration;
 
@@ -9,10 +9,11 @@ use super::{RequestFuture, Target};
 use crate::error::Error;
 use crate::versions::Versions;
 
-/// A longer life for the values of a key; await it to run it. Returns [`Versions`]: what a get would return then.
+/// A request to extend a key's TTL, created by [`Keyspace::touch`](crate::Keyspace::touch). Await
+/// it to get the key's [`Versions`] after the extension.
 ///
-/// It only extends: a value that lives longer, or for ever, stays as it is. It is no write of a value, and so conflicts with none; a
-/// key without a value still has none.
+/// A touch never shortens a TTL: values that expire later, or never, are unchanged. It writes no
+/// value, so it neither conflicts with writes nor creates a missing key.
 ///
 /// ```no_run
 /// # async fn show(sessions: atoll_client::Keyspace) -> Result<(), atoll_client::Error> {
@@ -25,8 +26,9 @@ use crate::versions::Versions;
 /// ```
 ///
 /// # Errors
-/// Those of a get. If it fails, some replicas may keep the values longer; it may be repeated.
-/// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) while any node runs a version that cannot do it.
+/// The same as for [`Get`](crate::Get), and [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if
+/// any node predates this request. A failed touch may have extended the TTL on some replicas, and
+/// is safe to retry.
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Touch {
@@ -39,7 +41,8 @@ impl Touch {
         Self { target, ttl }
     }
 
-    /// How many replicas must hold the longer life durably; the profile's write level by default.
+    /// Sets the consistency level: how many replicas must store the new expiry time durably.
+    /// Defaults to the profile's write level.
     pub fn level(mut self, level: Level) -> Self {
         self.target.level = level;
         self

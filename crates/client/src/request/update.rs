@@ -1,14 +1,14 @@
-//! Read, resolve, write: the loop that every application of a `siblings` keyspace needs.
+//! The read-modify-write loop.
 //!
-//! 1. Get the key; hand its values to the resolver; put the result with the context of the get.
-//! 2. If the reply says that there are siblings, another client wrote between the two. Get again: if there is more than one
-//!    value, the resolver sees them all, our own among them, and step 1 is repeated.
-//! 3. After [`ROUNDS_MAX`] rounds it gives up with [`Error::Conflict`]. Nothing is lost then: every round was written,
-//!    and the siblings wait for the next reader.
+//! 1. Get the key, pass its values to the resolver and put the result with the context of the get.
+//! 2. If the reply reports siblings, another client wrote concurrently. Read again and, if several
+//!    values remain, repeat with all of them, including our own.
+//! 3. After [`ROUNDS_MAX`] rounds, fail with [`Error::Conflict`]. Every round was written, and the
+//!    next read returns the siblings.
 //!
 //! Invariants
-//! - A value that the resolver has not seen is never superseded.
-//! - One deadline holds for all rounds.
+//! - A value that the resolver has not seen is never replaced.
+//! - One deadline covers all rounds.
 
 use std::fmt;
 
@@ -20,30 +20,33 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::versions::{Value, Versions};
 
-/// Rounds of one update. A round is two requests: at 50 ms each, five fill half of the default deadline, and a key on
-/// which another client still overtakes has more writers than merging can serve.
+/// Maximum rounds per update. At two requests of 50 ms each, five rounds use half the default
+/// deadline. A key that still conflicts is too contended for merging.
 const ROUNDS_MAX: u32 = 5;
 
-/// What a resolver decides.
+/// The decision of an [`Update`] resolver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Resolution {
-    /// This is the value now.
+    /// Write this value.
     Put(Bytes),
-    /// There is to be no value.
+    /// Delete the key.
     Delete,
 }
 
-/// An update; await it to run it. Returns [`Updated`].
+/// A read-modify-write request, created by [`Keyspace::update`](crate::Keyspace::update). Await it
+/// to get [`Updated`].
 ///
-/// The resolver gets all values of the key: none for a new key, several when writes were concurrent. It returns
-/// [`Bytes`], a `Vec<u8>` or a `String`, or an `Option` of one where `None` deletes. It may be called several times,
-/// each time with all values that are there.
+/// The resolver receives all current values of the key: none for a missing key, several after
+/// concurrent writes. It returns [`Bytes`], a `Vec<u8>`, a `String`, or an `Option` of one of
+/// these, where `None` deletes the key. It is called once per round, and one deadline covers all
+/// rounds.
 ///
-/// Its result must be right however often and in whatever order values are merged. That is so for a union of sets or the
-/// greater of two numbers, and not for a counter: of two clients that read 4 and write 5, one would be forgotten.
+/// In a `siblings` keyspace the merge must be idempotent and independent of order, like a set union
+/// or a maximum. Incrementing a counter is not: if two clients read 4 and write 5, one increment is
+/// lost.
 ///
-/// In a serial keyspace it is atomic instead: the write has the version of the read as its condition, and both are repeated until
-/// that holds or the deadline passes.
+/// In a serial keyspace the update is atomic. It uses compare-and-set on the version that it read,
+/// and retries until it succeeds or the deadline expires.
 ///
 /// ```no_run
 /// # async fn show(users: atoll_client::Keyspace) -> Result<(), atoll_client::Error> {
@@ -63,7 +66,8 @@ pub enum Resolution {
 /// ```
 ///
 /// # Errors
-/// Those of get and put, and [`Error::Conflict`] when other writers keep overtaking.
+/// The same as for [`Get`](crate::Get) and [`Put`](crate::Put). Returns [`Error::Conflict`] if
+/// siblings remain after 5 rounds, or if a request fails after an earlier round was written.
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Update {
     target: Target,
@@ -71,7 +75,7 @@ pub struct Update {
     resolve: Resolver,
 }
 
-/// What an update did.
+/// The result of a successful [`Update`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Updated {
     context: Context,
@@ -85,7 +89,8 @@ impl Update {
         Self { target, read_level, resolve }
     }
 
-    /// Level of the reads and the writes.
+    /// Sets the consistency level of both reads and writes. Defaults to the profile's read and
+    /// write levels.
     pub fn level(mut self, level: Level) -> Self {
         self.read_level = level;
         self.target.level = level;
@@ -158,12 +163,12 @@ fn after_rounds(rounds: u32, error: Error) -> Error {
 }
 
 impl Updated {
-    /// Covers the result: pass it to the write that follows.
+    /// Returns the context that covers the result, for use in the next write.
     pub fn context(&self) -> &Context {
         &self.context
     }
 
-    /// Rounds of get, resolve and put that it took; more than one means that other writers came between.
+    /// Returns the number of read-modify-write rounds. More than one indicates concurrent writes.
     pub fn rounds(&self) -> u32 {
         self.rounds
     }
