@@ -42,14 +42,15 @@ impl MonoTime {
     }
 }
 
-/// Microseconds since the Unix epoch as this machine's clock tells them; may jump either way.
+/// A wall-clock time, in microseconds since the Unix epoch. The clock may jump forwards or
+/// backwards.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct WallTime(u64);
 
 impl WallTime {
-    /// The last instant.
+    /// The latest representable time.
     pub const MAX: Self = Self(u64::MAX);
 
     /// An instant `micros` microseconds after the Unix epoch.

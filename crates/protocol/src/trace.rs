@@ -1,4 +1,4 @@
-//! Which trace a request belongs to: the `traceparent` of W3C Trace Context, in text and in messages.
+//! W3C Trace Context: the `traceparent` of a request, as text and in messages.
 //!
 //! ```text
 //! 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01
@@ -15,26 +15,26 @@ use serde::{Deserialize, Serialize};
 /// The flag of a trace that is recorded.
 const SAMPLED: u8 = 1;
 
-/// A trace: one number for everything that one request causes anywhere.
+/// The 128-bit id shared by all spans of a distributed trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TraceId(pub u128);
 
-/// One step in a trace.
+/// The 64-bit id of a span within a trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpanId(pub u64);
 
-/// A trace, and the span in it that asks for what follows.
+/// A W3C trace context. Use `FromStr` to parse one from a `traceparent` header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TraceContext {
-    /// The trace.
+    /// The trace id.
     pub trace: TraceId,
-    /// The span that asks; `None`, if the trace begins with the receiver.
+    /// The parent span, or `None` if the receiver creates the root span.
     pub span: Option<SpanId>,
-    /// As in `traceparent`.
+    /// The trace flags. Bit 0 means sampled.
     pub flags: u8,
 }
 
-/// Why a text is no `traceparent`.
+/// An error from parsing a `traceparent` header.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "`{text}` is not a traceparent: {detail}; it looks like 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
@@ -46,7 +46,7 @@ pub struct TraceContextError {
 }
 
 impl TraceContext {
-    /// A sampled trace that begins with the node that gets this.
+    /// Creates a sampled context without a parent span.
     ///
     /// # Panics
     /// If `trace` is zero, which stands for no trace.
@@ -55,12 +55,12 @@ impl TraceContext {
         Self { trace, span: None, flags: SAMPLED }
     }
 
-    /// Whether spans are to be recorded.
+    /// Returns `true` if the trace is sampled, so that its spans are recorded.
     pub const fn is_sampled(self) -> bool {
         self.flags & SAMPLED == SAMPLED
     }
 
-    /// The same trace, as `span` passes it on.
+    /// Returns a context in the same trace with `span` as the parent.
     ///
     /// # Panics
     /// If `span` is zero, which stands for no span.
@@ -70,7 +70,7 @@ impl TraceContext {
         Self { span: Some(span), ..self }
     }
 
-    /// The `traceparent`; `None` for a trace without a span.
+    /// Formats the context as a `traceparent` header, or returns `None` if it has no parent span.
     pub fn to_traceparent(self) -> Option<String> {
         let span = self.span?;
         Some(format!("00-{}-{span}-{:02x}", self.trace, self.flags))

@@ -32,26 +32,26 @@ pub use depart::{describe_loss, due_steps};
 pub use rejection::{Reason, Rejection};
 pub use restore::{RestoreMarker, RestoreStep, RestoredKeyspace};
 
-/// An operator's command.
+/// An administrative command that is validated and applied atomically.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Change {
-    /// Makes these edits, all or none.
+    /// Applies these topology edits atomically.
     Edits(Vec<Edit>),
     /// Removes a node, once other nodes have its data.
     Remove {
         /// Its name.
         node: Name,
-        /// Where its data comes from.
+        /// Whether the node is still running or is lost.
         removal: Removal,
     },
-    /// Adds a node with the share of another one, and removes that one.
+    /// Replaces a node with a new one that takes over its share of the data.
     Replace {
         /// The node to remove.
         old: Name,
         /// The node to add.
         new: NewNode,
-        /// Where the data comes from.
+        /// Whether the old node is still running or is lost.
         removal: Removal,
     },
     /// Removes all replicas, nodes and scaling rules of a datacenter.
@@ -61,9 +61,10 @@ pub enum Change {
         /// Whether its nodes still run.
         removal: Removal,
     },
-    /// Gives nodes the shares that they had in an epoch.
+    /// Restores the nodes' data shares to those of an earlier epoch.
     Revert {
-        /// That epoch. With `None` the last change of shares is reverted, unless it was such a revert itself.
+        /// The epoch to restore. `None` reverts the last change of shares, unless that was itself
+        /// such a revert.
         to: Option<Epoch>,
     },
     /// Clears the condition `data-lost`.
@@ -74,28 +75,28 @@ pub enum Change {
         keyspace: Name,
         /// The settings to change.
         edits: Vec<KeyspaceEdit>,
-        /// Replicas by datacenter; those that are not named keep theirs.
+        /// Replication factors by datacenter. Unlisted datacenters are unchanged.
         factors: Vec<(Name, u8)>,
     },
-    /// Takes a keyspace away from clients.
+    /// Drops a keyspace.
     DropKeyspace {
         /// Its name.
         keyspace: Name,
-        /// How long it can be restored.
+        /// The retention period during which it can be restored.
         keep: Duration,
     },
     /// Creates or revokes gateway passwords.
     Password(PasswordEdit),
     /// Closes or publishes the keyspaces of a restore.
     Restore(RestoreStep),
-    /// Gives a keyspace a Redis database number, or takes it away.
+    /// Assigns or removes a keyspace's Redis database number.
     Database(DatabaseEdit),
 }
 
 /// How nodes leave the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Removal {
-    /// They run, and hand their data over.
+    /// The nodes are running and hand off their data first.
     Leaving,
     /// They are permanently gone, and the other replicas have their data. Rejected if some keys have no other replica.
     Lost,
@@ -112,16 +113,16 @@ pub struct NewNode {
     pub dc: Name,
     /// Its rack.
     pub rack: Name,
-    /// `host:port`.
+    /// Its address, as `host:port`.
     pub address: String,
 }
 
-/// One thing that a change has done, or has found.
+/// An effect or finding reported by a [`Change`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Action {
-    /// A short name for scripts, such as `node-lost`. New ones may come with any release.
+    /// A machine-readable code, such as `node-lost`. Any release may add new codes.
     pub code: String,
-    /// A sentence for people.
+    /// A human-readable description.
     pub detail: String,
 }
 
@@ -132,7 +133,7 @@ impl Action {
     /// The code of a revoke that matched no password.
     pub const NO_SUCH_PASSWORD: &str = "no-such-password";
 
-    /// An action with this code.
+    /// Creates an action from its code and description.
     pub fn new(code: &str, detail: impl Into<String>) -> Self {
         Self { code: code.to_owned(), detail: detail.into() }
     }

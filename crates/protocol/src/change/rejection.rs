@@ -1,42 +1,43 @@
-//! Why a change of the topology or of a keyspace was not made.
+//! Errors from topology and keyspace changes.
 
 use serde::{Deserialize, Serialize};
 
 use crate::topology::Refusal;
 
-/// Why a change was not made: a reason for programs, and the cause and the fix for people.
+/// The error returned for a rejected administrative change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{detail}")]
 pub struct Rejection {
-    /// The kind of obstacle.
+    /// The machine-readable reason.
     pub reason: Reason,
-    /// What is in the way, and what helps.
+    /// A human-readable cause and fix.
     pub detail: String,
 }
 
-/// The kind of a [`Rejection`]. It travels as a number; one that a later release has added reads as [`Reason::Invalid`].
+/// The kind of a [`Rejection`]. It is encoded as a number, and unknown numbers from later releases
+/// decode as [`Reason::Invalid`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "u16", into = "u16")]
 #[non_exhaustive]
 pub enum Reason {
-    /// The change does not fit the topology. Repeating it is useless.
+    /// The change is invalid for the current topology. Retrying will not help.
     Invalid = 0,
-    /// A node that is to be declared lost answers.
+    /// A node to be declared lost is still responding.
     NodeAnswers = 1,
     /// The change would remove the last replicas of some keys.
     LastReplicas = 2,
-    /// Some nodes run a release that does not know the change.
+    /// Some nodes run a release that does not support the change.
     NeedsUpgrade = 3,
-    /// Other changes came first until the deadline. It can be repeated.
+    /// Concurrent changes kept winning until the deadline expired. Safe to retry.
     Overtaken = 4,
-    /// No majority of the voters answered. The change may still be made.
+    /// A majority of the voters could not be reached. The change may still be applied.
     Undecided = 5,
-    /// It was made, and a later change undid it before it was complete.
+    /// The change was accepted, but a later change undid it before it completed.
     Cancelled = 6,
 }
 
 impl Rejection {
-    /// A rejection for `reason`.
+    /// Creates a rejection from its reason and description.
     pub fn new(reason: Reason, detail: impl Into<String>) -> Self {
         Self { reason, detail: detail.into() }
     }

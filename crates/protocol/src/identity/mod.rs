@@ -16,12 +16,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{Name, NameError};
 
-/// A certified identity.
+/// The identity in a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Identity {
     /// The cluster that the identity belongs to.
     pub cluster: Name,
-    /// What the holder may be there.
+    /// The holder's role in that cluster.
     pub role: Role,
 }
 

@@ -16,11 +16,14 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::limits::NAME_BYTES_MAX;
 
-/// A validated name of a cluster, datacenter, rack, node, client or keyspace. Cheap to clone: up to 15 bytes need no allocation.
+/// A validated name of a cluster, datacenter, rack, node, client or keyspace.
+///
+/// A name is 1 to [`NAME_BYTES_MAX`] characters from `[A-Za-z0-9._-]` and starts with a letter or
+/// digit. Cheap to clone: up to 15 bytes are stored inline.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Name(EcoString);
 
-/// Why a text is not a [`Name`].
+/// An error from validating a [`Name`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "`{text}` is not a name: use 1 to {NAME_BYTES_MAX} letters, digits, `.`, `_` or `-`, \
@@ -32,10 +35,11 @@ pub struct NameError {
 }
 
 impl Name {
-    /// Checks `text` and takes it as a name.
+    /// Validates `text` and creates a name.
     ///
     /// # Errors
-    /// [`NameError`] when it is empty, too long, or has a character outside the set.
+    /// Returns [`NameError`] if `text` is empty, is too long, contains an invalid character or does
+    /// not start with a letter or digit.
     pub fn new(text: &str) -> Result<Self, NameError> {
         let legal = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
         let starts_well = text.bytes().next().is_some_and(|b| b.is_ascii_alphanumeric());
@@ -46,7 +50,7 @@ impl Name {
         }
     }
 
-    /// The name as text.
+    /// Returns the name as a string slice.
     pub fn as_str(&self) -> &str {
         &self.0
     }

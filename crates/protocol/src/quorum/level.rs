@@ -7,14 +7,14 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::units::is_word;
 
-/// A consistency level, named per request.
+/// A consistency level: the replicas that must respond for a request to succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Level {
-    /// One replica anywhere.
+    /// One replica in any datacenter.
     One,
-    /// Two replicas anywhere.
+    /// Two replicas in any datacenters.
     Two,
-    /// Three replicas anywhere.
+    /// Three replicas in any datacenters.
     Three,
     /// One replica of the local datacenter.
     LocalOne,
@@ -26,18 +26,19 @@ pub enum Level {
     EachQuorum,
     /// Every replica.
     All,
-    /// A local quorum and at least one replica in each of so many other datacenters.
+    /// A local quorum, plus at least one replica in each of `k` other datacenters. Written
+    /// `LOCAL_QUORUM+k`, with `k` from 1 to 31.
     LocalQuorumPlus(u8),
 }
 
-/// A text that names no level.
+/// An error from parsing a [`Level`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "`{text}` is not a consistency level: use ONE, TWO, THREE, LOCAL_ONE, LOCAL_QUORUM, QUORUM, EACH_QUORUM, ALL, \
      or LOCAL_QUORUM+k with k from 1 to 31"
 )]
 pub struct LevelParseError {
-    /// The text as it was given.
+    /// The input, truncated to 64 characters.
     pub text: String,
 }
 
@@ -69,7 +70,7 @@ impl Level {
         }
     }
 
-    /// True if only replicas of the local datacenter are asked or waited for.
+    /// Returns `true` if the level waits only for replicas in the local datacenter.
     pub fn is_local(self) -> bool {
         matches!(self, Self::LocalOne | Self::LocalQuorum)
     }

@@ -24,7 +24,7 @@ pub const TAG_BYTES: usize = 1 + 4;
 /// The tag of a deletion.
 const DELETED: [u8; TAG_BYTES] = [u8::MAX, 0, 0, 0, 0];
 
-/// What the bytes of a value mean.
+/// The data type of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ValueType {
     /// Opaque bytes, with the flags of a memcached client.
@@ -68,10 +68,10 @@ impl Default for ValueType {
 }
 
 impl ValueType {
-    /// The type of every value that a native put writes.
+    /// A string without flags: the default type of a put.
     pub const PLAIN: Self = Self::String(0);
 
-    /// All types but strings, in the order of their numbers.
+    /// All collection types, in tag order.
     pub const COLLECTIONS: [Self; 4] = [Self::Hash, Self::Set, Self::List, Self::SortedSet];
 
     /// The name that Redis's `TYPE` returns.
@@ -85,17 +85,17 @@ impl ValueType {
         }
     }
 
-    /// Whether it is anything but a string.
+    /// Returns `true` for every type except strings.
     pub fn is_collection(self) -> bool {
         !matches!(self, Self::String(_))
     }
 
-    /// A *tagged value*: this type, and then `data`. Typed reads and puts carry values in this form.
+    /// Prefixes `data` with this type's tag. Typed reads and puts carry values in this form.
     pub fn tagged(self, data: &[u8]) -> Bytes {
         [&self.tag(), data].concat().into()
     }
 
-    /// The type and data of a tagged value.
+    /// Splits a tagged value into its type and data. Returns `None` if the tag is invalid.
     pub fn untag(tagged: &Bytes) -> Option<(Self, Bytes)> {
         Some((Self::from_tag(*tagged.first_chunk()?)?, tagged.slice(TAG_BYTES..)))
     }

@@ -1,4 +1,4 @@
-//! What an operator wants of automatic scaling.
+//! Autoscaling configuration.
 
 use std::time::Duration;
 
@@ -6,48 +6,49 @@ use serde::{Deserialize, Serialize};
 
 use crate::time::WallTime;
 
-/// Most servers in a rack.
+/// Maximum servers per rack.
 const PER_RACK_MAX: u16 = 300;
 
-/// Most that spans can be shortened.
+/// Maximum speed-up factor.
 const HASTE_MAX: u32 = 1_000;
 
-/// What an operator wants.
+/// The autoscaling rules of a datacenter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rules {
-    /// 99 of 100 requests are to take less.
+    /// The p99 latency target. Defaults to 25 ms and must be at least 1 ms.
     pub objective: Duration,
-    /// Fewest servers in each rack.
+    /// Minimum servers per rack. Defaults to 1 and must be at least 1.
     pub per_rack_min: u16,
-    /// Most servers in each rack.
+    /// Maximum servers per rack, from `per_rack_min` to 300. Defaults to 10.
     pub per_rack_max: u16,
-    /// How long it takes until new servers have their data.
+    /// The time that a new server needs to start and receive its data. Defaults to 10 minutes.
     pub lead: Duration,
-    /// All spans of the rules are so many times shorter: 1 but for trials.
+    /// A speed-up factor for testing, from 1 (the default) to 1,000. Autoscaling intervals are
+    /// divided by it.
     pub haste: u32,
 }
 
-/// Traffic that is announced for a datacenter.
+/// An announced traffic peak in a datacenter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peak {
-    /// When it begins.
+    /// The start time.
     pub from: WallTime,
-    /// When it ends.
+    /// The end time.
     pub to: WallTime,
-    /// What it will need then, in thousandths of servers.
+    /// The expected demand, in thousandths of a server.
     pub demand: u64,
 }
 
-/// Why rules make no sense.
+/// An error from validating [`Rules`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RulesError {
-    /// No rack may have a server, or too many.
+    /// The per-rack limits are out of range, or the minimum exceeds the maximum.
     #[error("a rack has 1 to {PER_RACK_MAX} servers, the most at least as many as the fewest")]
     PerRack,
-    /// No request is that fast.
+    /// The latency target is below 1 ms.
     #[error("the objective is at least 1ms")]
     Objective,
-    /// Out of range.
+    /// The speed-up factor is out of range.
     #[error("haste is 1 to {HASTE_MAX}")]
     Haste,
 }
@@ -65,10 +66,10 @@ impl Default for Rules {
 }
 
 impl Rules {
-    /// Checks that they make sense.
+    /// Validates the rules.
     ///
     /// # Errors
-    /// [`RulesError`] of the first that does not.
+    /// Returns a [`RulesError`] for the first invalid setting.
     pub fn check(&self) -> Result<(), RulesError> {
         let Self { per_rack_min: min, per_rack_max: max, .. } = *self;
         if min == 0 || max < min || max > PER_RACK_MAX {
@@ -83,7 +84,7 @@ impl Rules {
         Ok(())
     }
 
-    /// `span` as these rules have it.
+    /// Returns `span` divided by the speed-up factor.
     pub fn hastened(&self, span: Duration) -> Duration {
         span / self.haste.max(1)
     }

@@ -1,4 +1,4 @@
-//! How busy a node is.
+//! The load metrics that drive autoscaling.
 
 use std::time::Duration;
 
@@ -15,28 +15,31 @@ const LOAD_OF_IDLE: u64 = 330;
 /// What a node that is near the objective counts as, at least.
 const LOAD_OF_SLOW: u64 = 600;
 
-/// What a node tells of the last seconds.
+/// A node's load metrics over the last few seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Signals {
-    /// How much of its processors requests take.
+    /// CPU utilisation caused by requests, in thousandths.
     pub processors: u64,
-    /// Requests that it has carried out.
+    /// Requests served.
     pub served: u64,
-    /// Requests that it has refused because it had too many.
+    /// Requests rejected because of overload.
     pub refused: u64,
-    /// 99 of 100 requests took less.
+    /// The 99th percentile request latency.
     pub p99: Duration,
-    /// How much of the room that it has on its disk its data takes.
+    /// The share of the node's available disk space that its data uses, in thousandths.
     pub disk: u64,
-    /// Bytes that it stores.
+    /// The size of the stored data, in bytes.
     pub data: u64,
-    /// Bytes a second that it copied beside requests when it took over data; 0 if it never did.
+    /// The rate at which the node copied incoming data while serving requests, in bytes per second.
+    /// 0 if it never has.
     pub copy_rate: u64,
 }
 
 impl Signals {
-    /// How much of it is needed, as it would be without refusals. Who is nearly as slow as `objective` has more to do than it shows;
-    /// but not if it has little to do: then something else is slow, which more servers do not change.
+    /// Estimates the utilisation if no request had been rejected, in thousandths, capped at 10,000.
+    ///
+    /// A node whose p99 latency exceeds 80% of `objective` counts as at least 600. This does not
+    /// apply below a load of 330, where more servers would not reduce the latency.
     pub fn load(&self, objective: Duration) -> u64 {
         let share = self.processors.min(LOAD_MAX);
         let refused = if seeded_bug(Mutant::RefusedLoadNotCounted) { 0 } else { self.refused };

@@ -16,20 +16,20 @@ use crate::redis::Rules;
 use crate::time::WallTime;
 use crate::version::Timestamp;
 
-/// Identifies one write of a serial key. Later writes have greater versions, also after a delete.
+/// The version of a key in a serial keyspace. It increases with every write, even across deletes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version(pub u64);
 
-/// A text that is not a [`Version`].
+/// An error from parsing a [`Version`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a version is the whole number that a read or write of the key returned")]
 pub struct VersionError;
 
-/// What must hold for a change to be applied.
+/// The condition of a conditional write in a serial keyspace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Precondition {
-    /// Nothing.
+    /// No condition. This is the default.
     #[default]
     Always,
     /// The key has no value.
@@ -147,7 +147,8 @@ impl Change {
 }
 
 impl Precondition {
-    /// That the key still has the version that was `read`, or still has no value.
+    /// Returns the condition that the key is still at version `read`, or still absent if `read` is
+    /// `None`.
     pub fn unchanged(read: Option<Version>) -> Self {
         read.map_or(Self::Absent, Self::Version)
     }

@@ -45,18 +45,18 @@ pub struct SessionPast {
     keys: BTreeMap<(Name, Bytes), Context>,
 }
 
-/// A session has seen as many keys as it can know.
+/// The error returned when a session already tracks [`SESSION_KEYS_MAX`] keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the session knows {SESSION_KEYS_MAX} keys already; begin a new one, or have it forget keys that are not needed"
 )]
 pub struct SessionFull;
 
-/// Why bytes are not the token of a session.
+/// An error from decoding a corrupt session token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the session token is damaged ({what}); pass it exactly as it was given out")]
 pub struct SessionTokenError {
-    /// The first thing that is wrong.
+    /// The first problem found.
     pub what: &'static str,
 }
 

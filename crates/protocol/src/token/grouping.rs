@@ -40,21 +40,23 @@ const FIRST_BYTES: u8 = 128;
 /// The rule of the whole key.
 const WHOLE_KEY: u8 = u8::MAX;
 
-/// Most bytes of a key that can be its group.
+/// Maximum prefix length of [`Grouping::First`], in bytes.
 pub const GROUP_BYTES_MAX: u8 = 64;
 
-/// The part of a key that decides where it lies. Keys that share it are a *group*: they lie together, in order.
+/// Selects the part of a key that determines its partition (the partition key). Keys that share it
+/// form a *group* and are stored together, in key order.
 #[doc(alias = "partition key")]
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub enum Grouping {
-    /// All of it: each key lies for itself.
+    /// The whole key, so that each key is placed independently. This is the default.
     #[default]
     WholeKey,
-    /// What stands before this ASCII character, and is not empty; all of it if the character is not there.
+    /// The prefix before the first occurrence of this ASCII separator, or the whole key if there is
+    /// none. A separator in the first byte is ignored.
     Before(u8),
-    /// Its first bytes, 1 to [`GROUP_BYTES_MAX`] of them; all of it if it is shorter.
+    /// A prefix of this many bytes (1 to [`GROUP_BYTES_MAX`]), or the whole key if it is shorter.
     First(u8),
 }
 
@@ -64,7 +66,7 @@ pub enum Grouping {
 pub struct UnknownKind;
 
 impl Grouping {
-    /// Whether it can be the rule of a keyspace.
+    /// Returns `true` if the separator or prefix length is valid.
     pub fn is_legal(self) -> bool {
         match self {
             Self::WholeKey => true,
@@ -73,14 +75,15 @@ impl Grouping {
         }
     }
 
-    /// The group of `key`.
+    /// Returns the group of `key`.
     pub fn group(self, key: &[u8]) -> &[u8] {
         let group = self.group_of_all(key).unwrap_or(key);
         assert!(group.len() <= key.len(), "a key begins with its group");
         group
     }
 
-    /// The group of every key that begins with `prefix`; `None` if they may be of different ones.
+    /// Returns the group shared by all keys that start with `prefix`, or `None` if they may belong
+    /// to different groups.
     pub fn group_of_all(self, prefix: &[u8]) -> Option<&[u8]> {
         match self {
             Self::WholeKey => None,

@@ -1,6 +1,7 @@
-//! What a node does in the background, and what it has counted since it started.
+//! Reports on a node's background workers and counters.
 //!
-//! These types are the JSON of `atoll status --workers`, too: the names of their members stay.
+//! These types also define the JSON output of `atoll status --workers`, so their field names are
+//! stable.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,35 +12,36 @@ use crate::ids::Name;
 pub struct Activity {
     /// One entry for each kind of worker.
     pub workers: Vec<WorkerStatus>,
-    /// New ones may come with any release.
+    /// The node's counters. Any release may add new ones.
     pub counters: Vec<CounterStatus>,
 }
 
 impl Activity {
-    /// The value of the counter `name`; `None` if the node has none of that name.
+    /// Returns the value of the counter `name`, or `None` if the node does not report it.
     pub fn counter(&self, name: &str) -> Option<u64> {
         self.counters.iter().find(|counter| counter.name == name).map(|counter| counter.value)
     }
 }
 
-/// All workers of one kind: there is one for each peer of some kinds.
+/// The combined status of all workers of one kind. Some kinds run one worker per peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkerStatus {
-    /// Such as `repair`. New ones may come with any release.
+    /// The kind of worker, such as `repair`. Any release may add new kinds.
     pub name: String,
-    /// How many there are.
+    /// The number of workers.
     pub count: u32,
-    /// How many of them are in the midst of a step.
+    /// Workers currently executing a step.
     pub working: u32,
-    /// How many of them rest between two steps, so that requests have room. The others wait for something to do.
+    /// Workers throttled between steps to leave capacity for requests. The remaining workers are
+    /// idle.
     pub resting: u32,
-    /// What waits for them; what that is depends on the kind.
+    /// The size of the backlog. The unit depends on the kind of worker.
     pub pending: u64,
     /// Steps since the node started.
     pub steps: u64,
-    /// Errors since the node started. What failed is tried again.
+    /// Errors since the node started. Failed steps are retried.
     pub errors: u64,
-    /// The last of them.
+    /// The most recent error, if any.
     pub last_error: Option<WorkerError>,
 }
 
@@ -48,26 +50,26 @@ pub struct WorkerStatus {
 pub struct WorkerError {
     /// The error; at most [`REASON_BYTES_MAX`](super::REASON_BYTES_MAX) bytes.
     pub detail: String,
-    /// How long ago it was, in milliseconds.
+    /// Time since the error, in milliseconds.
     pub ago_ms: u64,
 }
 
-/// One counter.
+/// A named counter or gauge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CounterStatus {
-    /// Such as `repair_records_sent`. Names stay.
+    /// A stable name, such as `repair_records_sent`.
     pub name: String,
-    /// What is counted.
+    /// The unit of `value`.
     pub unit: Unit,
-    /// The sum since the node started; of a size, what it is now.
+    /// The total since the node started or, for a gauge, the current value.
     pub value: u64,
 }
 
-/// What a counter counts.
+/// The unit of a counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Unit {
-    /// Things or events.
+    /// A number of items or events.
     Count,
     /// Bytes.
     Bytes,
@@ -76,10 +78,11 @@ pub enum Unit {
 /// The activity of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ActivityReport {
-    /// The node.
+    /// The node's name.
     pub node: Name,
-    /// Its datacenter.
+    /// The node's datacenter.
     pub dc: Name,
-    /// Its own words, or why there are none; at most [`REASON_BYTES_MAX`](super::REASON_BYTES_MAX) bytes.
+    /// The node's activity, or the reason why it is unavailable (at most
+    /// [`REASON_BYTES_MAX`](super::REASON_BYTES_MAX) bytes).
     pub told: Result<Activity, String>,
 }

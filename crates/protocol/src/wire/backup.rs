@@ -1,4 +1,6 @@
-//! Requests that read a cluster for a backup. Only the node that is asked must know them: its peers see ordinary scans and gets.
+//! Read requests for backups.
+//!
+//! Only the coordinator needs to support them: its peers receive ordinary scans and gets.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -10,21 +12,23 @@ use crate::scan::Segment;
 use crate::time::WallTime;
 use crate::topology::StoredPassword;
 
-/// The most keys that one [`RecordSelection::Keys`] returns. With the longest keys, they take a quarter of a message.
+/// Maximum keys returned for one [`RecordSelection::Keys`]. At the maximum key length they fill a
+/// quarter of a message.
 pub const FETCH_KEYS_MAX: usize = 256;
 
-/// Everything that a backup stores apart from records.
+/// The cluster metadata stored in a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Catalog {
     /// The name of the cluster.
     pub cluster: Name,
-    /// The node's clock.
+    /// The node's current time.
     pub now: WallTime,
     /// Each datacenter with the number of nodes that can hold replicas.
     pub datacenters: Vec<(Name, u16)>,
     /// The keyspaces in use, each once.
     pub keyspaces: Vec<KeyspaceReport>,
-    /// The client may not see the grants of the keyspace that it named, which is reported as closed to all clients.
+    /// Whether the client lacks permission to see the requested keyspace's grants. The keyspace is
+    /// then reported as closed to all clients.
     pub hides_grants: bool,
     /// Password hashes; only in the catalog of all keyspaces.
     pub passwords: Vec<StoredPassword>,
@@ -39,11 +43,11 @@ pub struct RecordsRequest {
     pub id: KeyspaceId,
     /// The consistency level.
     pub level: Level,
-    /// Which records.
+    /// The records to read.
     pub selection: RecordSelection,
 }
 
-/// Which records are read.
+/// Selects records by scan page or by key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RecordSelection {
     /// One page of a scan, ordered by token and then by key.
@@ -52,23 +56,24 @@ pub enum RecordSelection {
         segment: Segment,
         /// The cursor of the previous page.
         cursor: Option<Bytes>,
-        /// The most records to return.
+        /// Maximum number of records to return.
         items_max: u32,
         /// Whether values are read.
         detail: RecordDetail,
-        /// Whether replicas pause for other requests.
+        /// Whether replicas throttle the scan.
         pace: Pace,
     },
-    /// The records of these keys, in order. The reply may end early, but has at least the first one.
+    /// The records of the given keys, in order. The reply may be partial, but always includes the
+    /// first key.
     Keys {
         /// The keys.
         keys: Vec<Bytes>,
-        /// Values of the first key to leave out, because an earlier reply had them.
+        /// The number of values of the first key to skip, because an earlier reply returned them.
         skip_values: u32,
     },
 }
 
-/// What a page has of each record.
+/// How much of each record a page includes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RecordDetail {
     /// Only the key and the digest.
@@ -82,13 +87,14 @@ pub enum RecordDetail {
 pub struct RecordsReply {
     /// The records.
     pub items: Vec<RecordItem>,
-    /// Where a scan continues; `None` at its end.
+    /// The cursor for the next page, or `None` if the scan is complete.
     pub cursor: Option<Bytes>,
     /// Whether the node has recently served gets or puts.
     pub is_busy: bool,
 }
 
-/// One record. Its values include expired ones, so that equal digests mean equal values whatever a clock says.
+/// One record. Expired values are included, so that equal digests imply equal values regardless of
+/// the time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordItem {
     /// The key.
@@ -97,6 +103,6 @@ pub struct RecordItem {
     pub digest: u64,
     /// The length and expiry time of each value, oldest first.
     pub values: Vec<(u32, Option<WallTime>)>,
-    /// More values follow, which did not fit into the reply.
+    /// Whether the record has more values than fit in this reply.
     pub is_truncated: bool,
 }

@@ -1,4 +1,5 @@
-//! Messages with many records: pieces of a token range between nodes, and batches of `load` and restore.
+//! Bulk transfer: pieces of a token range streamed between nodes, and batches for `load` and
+//! restore.
 //!
 //! The payload of a piece is a sequence of records in key order, followed by a checksum. All integers are little-endian.
 //!
@@ -18,7 +19,7 @@ use crate::ids::Name;
 use crate::limits::PAYLOAD_BYTES_MAX;
 use crate::quorum::Level;
 
-/// The most keys of a batch.
+/// Maximum keys per batch.
 pub const BATCH_KEYS_MAX: usize = 256;
 
 /// The size of the checksum.
@@ -29,9 +30,9 @@ const TRAILER_BYTES: usize = size_of::<u64>();
 pub struct BatchRequest<T> {
     /// The keyspace.
     pub keyspace: Name,
-    /// The level of each request.
+    /// The consistency level of each request.
     pub level: Level,
-    /// At most [`BATCH_KEYS_MAX`].
+    /// The requests; at most [`BATCH_KEYS_MAX`].
     pub items: Vec<T>,
 }
 
@@ -40,13 +41,13 @@ pub struct BatchRequest<T> {
 pub struct BatchedPut {
     /// The key.
     pub key: Bytes,
-    /// What it supersedes.
+    /// The causal context of the versions to replace.
     pub context: Option<Bytes>,
     /// The kind of value.
     pub body: PutBody,
     /// Its TTL.
     pub ttl: Option<Duration>,
-    /// The length of its value in the payload.
+    /// The length of the value in the payload, in bytes.
     pub length: usize,
 }
 
@@ -72,7 +73,8 @@ pub fn encode_piece(records: &[(Bytes, Bytes)]) -> Bytes {
     piece.into()
 }
 
-/// The keys and records of a piece; `None` if it is damaged, or its keys do not ascend.
+/// Decodes a piece into keys and records. Returns `None` if it is corrupt or its keys are not
+/// strictly ascending.
 pub fn decode_piece(mut piece: Bytes) -> Option<Vec<(Bytes, Bytes)>> {
     let checksum = piece.split_off(piece.len().checked_sub(TRAILER_BYTES)?).get_u64_le();
     if checksum != xxh3_64(&piece) {

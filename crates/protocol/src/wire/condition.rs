@@ -1,4 +1,4 @@
-//! What is not as it should be with a node, in its own words.
+//! Health conditions: the problems and notices that a node reports.
 
 use std::time::Duration;
 
@@ -6,38 +6,39 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::Name;
 
-/// Most conditions that a node tells of.
+/// Maximum conditions reported per node.
 pub const CONDITIONS_MAX: usize = 64;
 
-/// One thing that is not as it should be.
+/// A problem or notice reported by a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Condition {
-    /// A short name for scripts, such as `disk-full`. New ones may come with any release.
+    /// A machine-readable code, such as `disk-full`. Any release may add new codes.
     pub code: String,
-    /// Whether the node or the cluster works worse for it.
+    /// Whether the condition degrades the node or cluster.
     pub severity: Severity,
-    /// Cause and remedy, for people; at most [`REASON_BYTES_MAX`](super::REASON_BYTES_MAX) bytes.
+    /// A human-readable cause and fix; at most [`REASON_BYTES_MAX`](super::REASON_BYTES_MAX) bytes.
     pub detail: String,
-    /// For how long it has been so.
+    /// How long the condition has been active.
     pub since: Duration,
 }
 
-/// How much a condition matters.
+/// The severity of a [`Condition`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Severity {
-    /// Worth knowing; everything works.
+    /// Informational. Service is not affected.
     Notice,
-    /// Something works worse, or data is in danger: `atoll status --check` fails.
+    /// Service is impaired or data is at risk. `atoll status --check` fails.
     Degraded,
 }
 
 /// The conditions of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConditionsReport {
-    /// The node.
+    /// The node's name.
     pub node: Name,
-    /// Its datacenter.
+    /// The node's datacenter.
     pub dc: Name,
-    /// Its own words, or why there are none; at most [`REASON_BYTES_MAX`](super::REASON_BYTES_MAX) bytes.
+    /// The node's list of conditions, or the reason why it is unavailable (at most
+    /// [`REASON_BYTES_MAX`](super::REASON_BYTES_MAX) bytes).
     pub told: Result<Vec<Condition>, String>,
 }

@@ -1,27 +1,26 @@
-//! What travels in a datagram between two nodes: one packet of failure detection.
+//! The datagram format for failure detection (SWIM) between nodes.
 //!
 //! ```text
 //! offset size field
 //!      0    1 version      DATAGRAM_VERSION
 //!      1    1 pool         0 LAN, 1 WAN
-//!      2    8 known        little endian: the generation under which the sender knows the receiver
-//!     10    … packet       of SWIM; what is in it only `crates/node/src/cluster/membership` knows
+//!      2    8 known        little endian: the receiver's generation, as known to the sender
+//!     10    … packet       SWIM packet, decoded by `crates/node/src/cluster/membership`
 //! ```
 //!
-//! Who sent it is not in it: that is the certificate of the connection.
+//! The sender is identified by the connection's certificate, not by the datagram.
 //!
-//! Invariants
-//! - Decoding never panics, and copies nothing.
+//! Invariant: decoding never panics or copies.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// First byte of every datagram.
+/// The format version, which is the first byte of every datagram.
 pub const DATAGRAM_VERSION: u8 = 1;
 
-/// Bytes before the packet.
+/// The header size in bytes.
 pub const DATAGRAM_HEADER_BYTES: usize = 10;
 
-/// Which nodes watch each other, and with how much patience.
+/// A group of nodes that monitor each other, with its own timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Pool {
     /// The nodes of one datacenter.
@@ -30,42 +29,42 @@ pub enum Pool {
     Wan,
 }
 
-/// One packet of failure detection.
+/// A failure detection packet and its header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Datagram {
-    /// The pool that it is about.
+    /// The pool that the packet belongs to.
     pub pool: Pool,
-    /// The generation under which the sender knows the receiver there.
+    /// The receiver's generation in that pool, as known to the sender.
     pub known: u64,
-    /// The packet.
+    /// The opaque SWIM packet.
     pub packet: Bytes,
 }
 
-/// Why bytes are not a datagram.
+/// An error from decoding a [`Datagram`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DatagramError {
-    /// It ends within its header.
+    /// The input is shorter than the header.
     #[error("a datagram of {got} bytes has no room for its header of {DATAGRAM_HEADER_BYTES}")]
     Short {
         /// Its length in bytes.
         got: usize,
     },
-    /// It is of another version.
+    /// The format version is unsupported.
     #[error("datagram version {got}, this node knows {DATAGRAM_VERSION}")]
     Version {
-        /// Its version.
+        /// The version received.
         got: u8,
     },
-    /// It is about no pool.
+    /// The pool number is unknown.
     #[error("datagram of pool {got}, there are 0 and 1")]
     Pool {
-        /// What it says.
+        /// The pool number received.
         got: u8,
     },
 }
 
 impl Datagram {
-    /// Its bytes.
+    /// Encodes the datagram.
     pub fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::with_capacity(DATAGRAM_HEADER_BYTES + self.packet.len());
         bytes.put_u8(DATAGRAM_VERSION);
@@ -79,10 +78,10 @@ impl Datagram {
         bytes.freeze()
     }
 
-    /// Reads what [`Self::encode`] wrote.
+    /// Decodes the output of [`Self::encode`].
     ///
     /// # Errors
-    /// [`DatagramError`] for anything else.
+    /// Returns [`DatagramError`] if the header is truncated or invalid.
     pub fn decode(mut bytes: Bytes) -> Result<Self, DatagramError> {
         if bytes.len() < DATAGRAM_HEADER_BYTES {
             return Err(DatagramError::Short { got: bytes.len() });

@@ -1,6 +1,6 @@
-//! Hinted handoff: what a node brings a peer that missed it, and what operators ask of that.
+//! Hinted handoff: delivery of missed writes to a replica, and the related admin commands.
 //!
-//! Keys are in stored form; the receiver checks them.
+//! Keys use the storage encoding and are validated by the receiver.
 
 use std::time::Duration;
 
@@ -9,17 +9,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::Name;
 
-/// What a holder of hints asks their target.
+/// A request from a node that holds hints to their target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HandoffRequest {
-    /// Which of these records does the receiver lack? What it says it lacks the sender brings, and no other node meanwhile.
+    /// Asks which of these records the receiver lacks. Those are then reserved for delivery by the
+    /// sender.
     Offer {
         /// Stored keys; at most [`RECORDS_MAX`](super::RECORDS_MAX).
         keys: Vec<Bytes>,
         /// [Digest](crate::merkle::record_digest) of each record, in the order of the keys.
         digests: Vec<u64>,
     },
-    /// Join the records in the payload into the receiver's, durably: it missed them.
+    /// Durably merges the missed records in the payload into the receiver's.
     Deliver {
         /// Stored keys; at most [`RECORDS_MAX`](super::RECORDS_MAX).
         keys: Vec<Bytes>,
@@ -28,82 +29,86 @@ pub enum HandoffRequest {
     },
 }
 
-/// What the target answers.
+/// The reply to a [`HandoffRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HandoffReply {
-    /// What was offered and is in neither list is held durably, just as it was offered.
+    /// The reply to an offer. Records in neither list are already stored durably, exactly as
+    /// offered.
     Wanted {
-        /// Places in the offer of what is to be delivered, in ascending order.
+        /// Indices of the offered records to deliver, ascending.
         lacks: Vec<u16>,
-        /// Places in the offer of what another node is bringing: ask again later.
+        /// Indices of the offered records that another node is delivering. Offer them again later.
         coming: Vec<u16>,
-        /// For so long the receiver wants no more.
+        /// How long the sender should pause before sending more.
         rest: Duration,
     },
-    /// All that was delivered is held durably; the holder may forget its hints.
+    /// All delivered records are durable. The sender may delete their hints.
     Held {
-        /// For so long the receiver wants no more.
+        /// How long the sender should pause before sending more.
         rest: Duration,
     },
-    /// Others are bringing as much as the target can take beside its requests: ask again later.
+    /// Other senders are using all of the target's handoff capacity. Retry later.
     Busy,
 }
 
-/// What an operator wants of the hints that nodes hold.
+/// An admin command for hinted handoff.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HintsCommand {
-    /// To know what there is.
+    /// Reports the pending hints.
     List,
-    /// Try again now what waits.
+    /// Retries delivery of pending hints immediately.
     Replay,
-    /// Forget the hints for one node, or for all; what they cover is left to anti-entropy.
+    /// Discards hints, leaving the missed writes to anti-entropy repair.
     Drop {
-        /// The node that they are for; `None` for all.
+        /// The node whose hints to discard, or `None` for all targets.
         target: Option<Name>,
     },
 }
 
-/// The hints of one node in its own words. Counters are since it started.
+/// A node's hinted handoff status. Counters reset when the node restarts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HintsStatus {
-    /// What waits, by target; only targets with hints.
+    /// Pending hints by target. Targets without hints are omitted.
     pub waiting: Vec<HintsWaiting>,
-    /// Hints for one target may take this many bytes.
+    /// The size limit for one target's hints, in bytes.
     pub bytes_max: u64,
     /// Hints written.
     pub written: u64,
-    /// Hints whose target holds the record now.
+    /// Hints whose record has reached the target.
     pub delivered: u64,
-    /// Hints that no longer applied: the target does not replicate the key, or the record is gone.
+    /// Obsolete hints: the target no longer replicates the key, or the record is gone.
     pub superseded: u64,
-    /// Hints that grew too old; their partitions are compared instead.
+    /// Hints that expired. Anti-entropy repairs their partitions instead.
     pub expired: u64,
-    /// Hints that an operator had dropped, or that could not be read; their partitions are compared instead.
+    /// Hints that were unreadable or dropped by an operator. Anti-entropy repairs their partitions
+    /// instead.
     pub dropped: u64,
-    /// Misses that found no room or a disk that refuses; their partitions are compared instead.
+    /// Hints not stored because of the size limit or a disk error. Anti-entropy repairs their
+    /// partitions instead.
     pub overflowed: u64,
 }
 
-/// Hints that wait for one target.
+/// The pending hints for one target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HintsWaiting {
-    /// The node that missed something.
+    /// The node that missed the writes.
     pub target: Name,
-    /// How many keys.
+    /// The number of hinted keys.
     pub hints: u64,
-    /// Bytes that they take on disk, before compression.
+    /// Their size on disk in bytes, before compression.
     pub bytes: u64,
-    /// Age of the oldest one.
+    /// The age of the oldest hint.
     pub oldest: Duration,
 }
 
 /// The hints of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HintsReport {
-    /// The node.
+    /// The node's name.
     pub node: Name,
-    /// Its datacenter.
+    /// The node's datacenter.
     pub dc: Name,
-    /// Its own words, or why there are none; at most [`REASON_BYTES_MAX`](super::REASON_BYTES_MAX) bytes.
+    /// The node's handoff status, or the reason why it is unavailable (at most
+    /// [`REASON_BYTES_MAX`](super::REASON_BYTES_MAX) bytes).
     pub told: Result<HintsStatus, String>,
 }

@@ -1,4 +1,4 @@
-//! Where a node listens beside its QUIC socket.
+//! Reports on a node's listening sockets other than QUIC.
 
 use serde::{Deserialize, Serialize};
 
@@ -25,17 +25,17 @@ pub const MEMCACHED_LISTENER: &str = "memcached";
 /// The name of the memcached gateway with TLS.
 pub const MEMCACHED_TLS_LISTENER: &str = "memcached+tls";
 
-/// One socket of a node.
+/// A listening socket of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListenerStatus {
-    /// What it is for, such as [`ADMIN_LISTENER`]. New ones may come with any release.
+    /// The service name, such as [`ADMIN_LISTENER`]. Any release may add new names.
     pub name: String,
-    /// `IP:port`, as the node has bound it.
+    /// The bound address, as `IP:port`.
     pub address: String,
 }
 
 impl ListenerStatus {
-    /// Its URL, if it is the HTTP gateway.
+    /// Returns the URL if this is an HTTP or HTTPS gateway listener.
     pub fn http_url(&self) -> Option<String> {
         let Self { name, address } = self;
         [HTTP_LISTENER, HTTPS_LISTENER]
@@ -44,13 +44,14 @@ impl ListenerStatus {
     }
 }
 
-/// The sockets of one node.
+/// The listeners of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListenersReport {
-    /// The node.
+    /// The node's name.
     pub node: Name,
-    /// Its datacenter.
+    /// The node's datacenter.
     pub dc: Name,
-    /// Its own words, or why there are none; at most [`REASON_BYTES_MAX`](super::REASON_BYTES_MAX) bytes.
+    /// The node's list of listeners, or the reason why it is unavailable (at most
+    /// [`REASON_BYTES_MAX`](super::REASON_BYTES_MAX) bytes).
     pub told: Result<Vec<ListenerStatus>, String>,
 }

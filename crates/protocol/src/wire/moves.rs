@@ -1,56 +1,62 @@
-//! Messages about partitions that change their owners, and keyspaces that change their replication factors. Only for nodes with
+//! Messages for partition moves and replication factor changes. They require
 //! [`Feature::Moves`](super::Feature::Moves).
+//!
+//! In the *joint* phase of a move, quorums include both old and new owners. *Sealing* makes an
+//! owner reject requests that were planned before that phase.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{Epoch, KeyspaceId};
 use crate::token::Partition;
 
-/// What a node asks another about moves. Partitions are those of the asked node's datacenter.
+/// A request between nodes about moves. Partitions refer to the receiver's datacenter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MoveRequest {
-    /// How far the asked node is with what it takes over.
+    /// Asks for the receiver's progress on incoming partitions.
     Progress,
-    /// Refuse what was planned before these partitions became joint, in the epoch beside each; the sender takes them over.
+    /// Seals partitions that the sender is taking over. Each is paired with the epoch in which it
+    /// became joint.
     Seal(Vec<(Partition, Epoch)>),
-    /// How far the asked node is with keyspaces whose replication factors change.
+    /// Asks for the receiver's progress on replication factor changes.
     KeyspaceProgress,
-    /// Refuse what was planned before this keyspace became joint, in the epoch beside it.
+    /// Seals a keyspace that became joint in the given epoch.
     SealKeyspace(KeyspaceId, Epoch),
-    /// Which partitions the asked node has copied of a keyspace whose replication factors change. Only for nodes with
-    /// [`Feature::CopiesNearby`](super::Feature::CopiesNearby).
+    /// Asks which partitions the receiver has copied for a keyspace's replication factor change.
+    /// Requires [`Feature::CopiesNearby`](super::Feature::CopiesNearby).
     KeyspaceCopied(KeyspaceId),
 }
 
-/// What a node answers.
+/// The reply to a [`MoveRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MoveReply {
-    /// The answer to [`MoveRequest::Progress`].
+    /// The reply to [`MoveRequest::Progress`].
     Progress(MoveProgress),
-    /// These are sealed, and everything is durable that was accepted before. Others have to be asked for again.
+    /// The partitions that are sealed, with all earlier writes durable. Retry for the others.
     Sealed(Vec<Partition>),
-    /// The answer to [`MoveRequest::KeyspaceProgress`].
+    /// The reply to [`MoveRequest::KeyspaceProgress`].
     KeyspaceProgress(KeyspaceProgress),
     /// Whether the keyspace is sealed.
     KeyspaceSealed(bool),
-    /// The answer to [`MoveRequest::KeyspaceCopied`].
+    /// The reply to [`MoveRequest::KeyspaceCopied`].
     KeyspaceCopied(Vec<Partition>),
 }
 
-/// How far a node is with what it takes over.
+/// A node's progress on incoming partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveProgress {
-    /// Partitions that it has copied: few records are missing.
+    /// Partitions whose bulk copy is done. A few records may still be missing.
     pub copied: Vec<Partition>,
-    /// Partitions of which it has all that their sealed owners had, with the epoch in which they became joint.
+    /// Partitions that are fully caught up with their sealed owners, each with the epoch in which
+    /// it became joint.
     pub complete: Vec<(Partition, Epoch)>,
 }
 
-/// How far a node is with keyspaces whose replication factors change.
+/// A node's progress on replication factor changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyspaceProgress {
-    /// Each of them, with the partitions that this node has still to copy.
+    /// The number of partitions left to copy for each changing keyspace.
     pub left: Vec<(KeyspaceId, u32)>,
-    /// Those of which it has all that every sealed replica had, with the epoch in which they became joint.
+    /// Keyspaces that are fully caught up with every sealed replica, each with the epoch in which
+    /// it became joint.
     pub complete: Vec<(KeyspaceId, Epoch)>,
 }

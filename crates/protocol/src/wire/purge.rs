@@ -1,6 +1,6 @@
-//! What owners ask each other before deletions are forgotten, and what operators ask of that (`protocol::purge`).
+//! Messages that coordinate tombstone purging (`protocol::purge`), and its status reports.
 //!
-//! Keys are in stored form; the receiver checks them.
+//! Keys use the storage encoding and are validated by the receiver.
 
 use std::time::Duration;
 
@@ -12,30 +12,31 @@ use crate::purge::PurgeFrontier;
 use crate::time::WallTime;
 use crate::token::Partition;
 
-/// Most partitions of one request.
+/// Maximum partitions per request.
 pub const PURGE_PARTITIONS_MAX: usize = 64;
 
-/// Most obstacles that a node names.
+/// Maximum obstacles reported per node.
 pub const OBSTACLES_MAX: usize = 64;
 
-/// What the node that looks after some partitions asks their owners.
+/// A request from the purge coordinator of some partitions to their owners.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PurgeRequest {
-    /// Up to where the receiver has minted.
+    /// Asks for the last write counter that the receiver has issued in each partition.
     Cut {
-        /// Of which partitions; at most [`PURGE_PARTITIONS_MAX`].
+        /// The partitions; at most [`PURGE_PARTITIONS_MAX`].
         partitions: Vec<Partition>,
     },
-    /// All owners were repaired past these cuts: store the frontiers, durably.
+    /// Stores new purge frontiers durably. Sent once all owners have been repaired past their cuts.
     Adopt {
-        /// The receiver's cut that they rest on.
+        /// The id of the receiver's cut that the frontiers are based on.
         cut: u64,
-        /// The keyspaces that they are about.
+        /// The keyspaces that the frontiers apply to.
         keyspaces: Vec<KeyspaceId>,
-        /// One for each partition.
+        /// The frontier of each partition.
         frontiers: Vec<(Partition, PurgeFrontier)>,
     },
-    /// All owners have stored this frontier, or a later one: delete what of these keys is dead.
+    /// Purges the dead versions of these keys. Sent once all owners have stored this frontier or a
+    /// later one.
     Sweep {
         /// The frontier.
         frontier: PurgeFrontier,
@@ -44,75 +45,76 @@ pub enum PurgeRequest {
     },
 }
 
-/// What an owner answers.
+/// The reply to a [`PurgeRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PurgeReply {
-    /// How far it is.
+    /// The owner's current write position.
     Cut(Cut),
     /// The frontiers are stored.
     Adopted,
-    /// The keys are dealt with.
+    /// The sweep is complete.
     Swept {
         /// Records deleted.
         purged: u32,
     },
-    /// It cannot be, in words; nothing was done.
+    /// The request was rejected for the given reason and had no effect.
     Refused(String),
 }
 
-/// How far an owner is at one moment.
+/// A snapshot of an owner's write position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cut {
-    /// Its name; a node that restarts, or loses records, forgets it.
+    /// The id of the cut. It becomes invalid if the node restarts or loses records.
     pub id: u64,
-    /// What the owner mints under.
+    /// The incarnation under which the owner issues write counters.
     pub incarnation: Incarnation,
-    /// The last counter that it has minted in each partition of the request, in their order. All are durable.
+    /// The last counter issued in each partition, in request order. All these writes are durable.
     pub minted: Vec<u64>,
-    /// Its clock.
+    /// The owner's wall-clock time.
     pub wall: WallTime,
     /// Digest of the keyspaces that it knows.
     pub keyspaces: u64,
 }
 
-/// A node's deletions that wait to be purged, in its own words: of the partitions that it looks after. A partition is
-/// looked after by one of its owners.
+/// The purge status of the partitions that a node coordinates. One owner of each partition
+/// coordinates its purging.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TombstonesStatus {
-    /// A key is purged no sooner than this after it was deleted or has expired.
+    /// The minimum time between a key's deletion or expiry and its purge.
     pub purge_after: Duration,
-    /// Keys of which only deletions and expired values are left, when they were counted last.
+    /// Keys with only tombstones and expired values, as of the last count.
     pub waiting: u64,
-    /// Bytes of their records.
+    /// The size of their records, in bytes.
     pub bytes: u64,
-    /// How long ago the first of them was deleted or expired.
+    /// Time since the oldest of them was deleted or expired.
     pub oldest: Option<Duration>,
     /// Keys purged since the node started.
     pub purged: u64,
-    /// What keeps keys from being purged; at most [`OBSTACLES_MAX`].
+    /// The problems that block purging; at most [`OBSTACLES_MAX`].
     pub obstacles: Vec<PurgeObstacle>,
 }
 
-/// What keeps keys from being purged.
+/// A problem that blocks purging.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PurgeObstacle {
-    /// The node that it is about.
+    /// The node that blocks the purge.
     pub node: Name,
-    /// What is with it, in words.
+    /// A human-readable reason.
     pub reason: String,
-    /// Keys that wait for it.
+    /// The number of blocked keys.
     pub keys: u64,
-    /// For how long it has been so.
+    /// How long the purge has been blocked.
     pub since: Duration,
 }
 
-/// The deletions that one node looks after.
+/// The tombstone report of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TombstonesReport {
-    /// The node.
+    /// The node's name.
     pub node: Name,
-    /// Its datacenter.
+    /// The node's datacenter.
     pub dc: Name,
-    /// Its own words, or why there are none; at most [`REASON_BYTES_MAX`](super::REASON_BYTES_MAX) bytes.
+    /// The node's purge status, or the reason why it is unavailable (at most
+    /// [`REASON_BYTES_MAX`](super::REASON_BYTES_MAX) bytes).
     pub told: Result<TombstonesStatus, String>,
 }

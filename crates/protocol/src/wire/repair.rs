@@ -1,7 +1,8 @@
-//! What replicas ask each other while they compare and repair what they hold, and what operators ask of that.
+//! Anti-entropy repair: Merkle tree comparison and record exchange between replicas, and the
+//! related admin commands.
 //!
-//! All of it is request and reply, and every reply is bounded: a page of holdings, as many records as fit a frame.
-//! Keys are in stored form; the receiver checks them.
+//! Every exchange is a request and a bounded reply, such as one page of digests or one frame of
+//! records. Keys use the storage encoding and are validated by the receiver.
 
 use std::time::Duration;
 
@@ -14,101 +15,106 @@ use crate::purge::PurgeFrontier;
 use crate::token::{Partition, Token};
 use crate::version::Dot;
 
-/// Most partitions whose roots are asked for at once: 4 KiB of roots.
+/// Maximum partitions per request: 4 KiB of root hashes.
 pub const ROOTS_MAX: usize = 512;
 
-/// Most keys of one request for records, or with records.
+/// Maximum keys per request that fetches or carries records.
 pub const RECORDS_MAX: usize = 256;
 
-/// Bytes of keys after which a page of holdings ends.
+/// The total key size at which a page of holdings ends, in bytes.
 pub const HOLDINGS_BYTES_MAX: usize = 128 * 1_024;
 
-/// Bytes of records after which a message with several of them ends; a single record may be longer.
+/// The total record size at which a message ends, in bytes. A single record may exceed it.
 pub const RECORDS_BYTES_MAX: usize = 512 * 1_024;
 
-/// What a replica asks another about the keyspaces with these replica sets.
+/// A repair request between replicas. A placement group selects the keyspaces that share replica
+/// sets, and has one Merkle tree per partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RepairRequest {
-    /// The roots of these partitions' trees.
+    /// Fetches the root hashes of these partitions.
     Roots {
-        /// Which trees.
+        /// The placement group.
         sets: PlacementGroup,
-        /// Which partitions; at most [`ROOTS_MAX`].
+        /// The partitions; at most [`ROOTS_MAX`].
         partitions: Vec<Partition>,
     },
-    /// The leaves of one tree. From here on the receiver repairs this partition with the sender alone, until `Done` or
-    /// until nothing was asked for a while.
+    /// Fetches the leaf hashes of one tree, and reserves the partition for repair with the sender
+    /// until `Done` or an idle timeout.
     Leaves {
-        /// Which tree.
+        /// The placement group.
         sets: PlacementGroup,
-        /// Which partition.
+        /// The partition.
         partition: Partition,
     },
-    /// Keys and digests of some leaves, in key order.
+    /// Lists the keys and record digests under some leaves, in key order.
     Holdings {
-        /// Which tree.
+        /// The placement group.
         sets: PlacementGroup,
-        /// Which partition.
+        /// The partition.
         partition: Partition,
-        /// Which leaves, ascending.
+        /// The leaves, ascending.
         leaves: Vec<Leaf>,
-        /// Only keys above this one; where the page before ended.
+        /// Start key (exclusive): the last key of the previous page.
         after: Option<Bytes>,
     },
-    /// All that some leaves hold, keys and records, in key order: the sender holds nothing of them.
+    /// Fetches all keys and records under leaves that are empty on the sender, in key order.
     Everything {
-        /// Which tree.
+        /// The placement group.
         sets: PlacementGroup,
-        /// Which partition.
+        /// The partition.
         partition: Partition,
-        /// Which leaves, ascending.
+        /// The leaves, ascending.
         leaves: Vec<Leaf>,
-        /// Only keys above this one; where the page before ended.
+        /// Start key (exclusive): the last key of the previous page.
         after: Option<Bytes>,
     },
-    /// The records of these keys, as many as fit.
+    /// Fetches the records of these keys, as many as fit in one reply.
     Fetch {
         /// Stored keys; at most [`RECORDS_MAX`].
         keys: Vec<Bytes>,
     },
-    /// Join the records in the payload into the receiver's, durably.
+    /// Durably merges the records in the payload into the receiver's.
     Store {
         /// Stored keys; at most [`RECORDS_MAX`].
         keys: Vec<Bytes>,
         /// Length of each record, in the order of the keys.
         lengths: Vec<u32>,
     },
-    /// The sender is done with this partition.
+    /// Ends the repair of a partition and releases its reservation.
     Done {
-        /// Which partition.
+        /// The partition.
         partition: Partition,
     },
-    /// The two are equal there, or were just repaired: each has seen what the other has, and takes the other's purge frontiers.
+    /// Exchanges purge frontiers for partitions that are identical or were just repaired, so that
+    /// each replica has seen the other's writes.
     Frontiers {
-        /// Which trees.
+        /// The placement group.
         sets: PlacementGroup,
-        /// Which partitions; at most [`ROOTS_MAX`].
+        /// The partitions; at most [`ROOTS_MAX`].
         partitions: Vec<Partition>,
-        /// The sender's.
+        /// The sender's frontiers.
         frontiers: Vec<KnownFrontier>,
         /// The receiver's stamp from before the comparison.
         incarnation: Incarnation,
     },
-    /// Forget what is dead of this.
+    /// Asks the receiver to drop the dead versions among these.
     Forget {
-        /// What the sender has purged and the receiver holds; at most [`RECORDS_MAX`] keys.
+        /// Versions that the sender has purged but the receiver still holds; at most
+        /// [`RECORDS_MAX`] keys.
         purged: Vec<Purged>,
     },
-    /// Begins a comparison whose result the sender relies on. Released nodes refuse this and the following requests as invalid.
+    /// Starts a comparison whose result the sender relies on. Older nodes reject this and the
+    /// following requests as invalid.
     Open {
-        /// Which trees.
+        /// The placement group.
         sets: PlacementGroup,
-        /// Which partitions; at most [`ROOTS_MAX`].
+        /// The partitions; at most [`ROOTS_MAX`].
         partitions: Vec<Partition>,
     },
-    /// Asks in which of these partitions the receiver's trees still cover what they covered at `stamp`.
+    /// Asks for which of these partitions `stamp` is still valid, meaning that the receiver's trees
+    /// still cover the same data.
     Confirm {
-        /// Which partitions; at most [`ROOTS_MAX`].
+        /// The partitions; at most [`ROOTS_MAX`].
         partitions: Vec<Partition>,
         /// The stamp of [`RepairReply::Opened`].
         stamp: Incarnation,
@@ -120,44 +126,45 @@ pub enum RepairRequest {
         /// Length of each record, in the order of the keys.
         lengths: Vec<u32>,
     },
-    /// The number of keys in each leaf. This request and the next need [`Feature::Bulk`](super::Feature::Bulk).
+    /// Fetches the number of keys in each leaf. This request and the next require
+    /// [`Feature::Bulk`](super::Feature::Bulk).
     KeyCounts {
-        /// Which trees.
+        /// The placement group.
         sets: PlacementGroup,
-        /// Which partitions; at most [`ROOTS_MAX`].
+        /// The partitions; at most [`ROOTS_MAX`].
         partitions: Vec<Partition>,
     },
-    /// The next records of some token ranges. Very long records are left out.
+    /// Fetches the next records in some token ranges. Oversized records are skipped.
     Piece {
-        /// Which keyspaces.
+        /// The placement group.
         sets: PlacementGroup,
-        /// Ascending; both ends are inclusive.
+        /// The token ranges, ascending. Both ends are inclusive.
         ranges: Vec<(Token, Token)>,
         /// The stored key at which the piece starts.
         start: Bytes,
-        /// The size at which it ends; the sender of the piece may choose less.
+        /// The size at which the piece ends, in bytes. The receiver may use a lower limit.
         bytes_max: u32,
     },
 }
 
-/// What a replica answers.
+/// The reply to a [`RepairRequest`].
 ///
 /// A *stamp* is an opaque number that only its issuer can check. It becomes invalid for a partition when the issuer loses or drops
 /// records there, or when a keyspace changes its placement group. Releases up to `4bece52` use their incarnation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RepairReply {
-    /// What was asked for.
+    /// The requested root hashes.
     Roots {
         /// The roots, in the order of the request.
         roots: Vec<u64>,
-        /// Digest of the purge frontiers there.
+        /// The digest of these partitions' purge frontiers.
         frontiers: u64,
         /// The receiver's stamp.
         incarnation: Incarnation,
     },
     /// The hashes of all leaves.
     Leaves {
-        /// In their order.
+        /// The hashes, in leaf order.
         leaves: Vec<u64>,
         /// The receiver's stamp.
         incarnation: Incarnation,
@@ -166,7 +173,7 @@ pub enum RepairReply {
     Holdings {
         /// Keys above `after`, in order.
         holdings: Vec<Holding>,
-        /// Whether there are more.
+        /// Whether more pages follow.
         more: bool,
     },
     /// A page of keys, whose records are the payload.
@@ -175,26 +182,26 @@ pub enum RepairReply {
         keys: Vec<Bytes>,
         /// Length of each record.
         lengths: Vec<u32>,
-        /// Whether there are more.
+        /// Whether more pages follow.
         more: bool,
     },
-    /// The records of the first keys of the request; they are the payload.
+    /// The records for a prefix of the requested keys, in the payload.
     Records {
         /// Length of each record; 0 where there is none.
         lengths: Vec<u32>,
     },
-    /// The records are held durably.
+    /// The records are stored durably.
     Stored {
-        /// What the receiver has purged of them.
+        /// The versions among them that the receiver has already purged.
         purged: Vec<Purged>,
     },
-    /// Understood.
+    /// An acknowledgement without data.
     Done,
-    /// The receiver repairs this partition with another node: ask again later.
+    /// The receiver is repairing this partition with another node. Retry later.
     Busy,
-    /// The receiver's frontiers, as they were before it took the sender's.
+    /// The receiver's frontiers before it merged the sender's.
     Frontiers(Vec<KnownFrontier>),
-    /// The answer to [`RepairRequest::Open`].
+    /// The reply to [`RepairRequest::Open`].
     Opened {
         /// The receiver's stamp, taken before the rest of this answer.
         stamp: Incarnation,
@@ -205,16 +212,16 @@ pub enum RepairReply {
     },
     /// The partitions for which the stamp is still valid.
     Confirmed(Vec<Partition>),
-    /// The counts of all leaves, in the order of the partitions.
+    /// The key count of every leaf, in partition order.
     KeyCounts(Vec<u32>),
     /// The payload is a [piece](super::encode_piece).
     Piece {
-        /// The start of the next one; `None` after the last.
+        /// The start key of the next piece, or `None` after the last.
         next: Option<Bytes>,
     },
 }
 
-/// A purge frontier, and what it is about.
+/// The purge frontier of one keyspace in one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownFrontier {
     /// The partition.
@@ -225,38 +232,41 @@ pub struct KnownFrontier {
     pub frontier: PurgeFrontier,
 }
 
-/// What of a record was purged.
+/// The purged versions of a record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Purged {
     /// The stored key.
     pub key: Bytes,
-    /// The writes.
+    /// The dots of the purged writes.
     pub dots: Vec<Dot>,
 }
 
-/// What an operator wants of the anti-entropy of all nodes.
+/// An admin command for anti-entropy repair on all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RepairCommand {
-    /// To know how it goes.
+    /// Reports the repair status.
     Status,
-    /// Go on, and compare everything once at once.
+    /// Resumes repair and starts a full comparison immediately.
     Start,
-    /// Begin no comparison until `Start`, or until the node starts again.
+    /// Suspends new comparisons until `Start` or a node restart.
     Pause,
-    /// Make replicas accept the live values that they refuse as purged (condition `replicas-differ`). Nodes up to `4bece52` refuse it.
+    /// Forces replicas to accept live values that they reject as already purged (condition
+    /// `replicas-differ`). Releases up to `4bece52` do not support it.
     Restore,
 }
 
-/// A node's anti-entropy in its own words. Counters are since it started, and of comparisons that it began.
+/// A node's anti-entropy status. Counters cover the comparisons that it has initiated since it
+/// started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepairStatus {
-    /// Whether it was told to pause.
+    /// Whether repair is paused.
     pub paused: bool,
-    /// In this time every partition is compared once with every other replica.
+    /// The period in which every partition is compared once with every other replica.
     pub cycle: Duration,
-    /// Comparisons that do not wait for their turn: after a connection was made, after a start, after misses.
+    /// Comparisons due ahead of schedule, after a reconnect, a start or missed writes.
     pub pending: u64,
-    /// How long ago the last complete round with the peer began that is furthest behind; `None` before the first one.
+    /// Time since the start of the last complete round with the peer that is furthest behind.
+    /// `None` before the first round.
     pub last_round: Option<Duration>,
     /// Partitions compared.
     pub compared: u64,
@@ -270,17 +280,18 @@ pub struct RepairStatus {
     pub wire_bytes: u64,
     /// Comparisons that failed.
     pub failed: u64,
-    /// Trees that were not those of what is stored, as found by building them anew.
+    /// Merkle trees that a rebuild found to be inconsistent with the stored data.
     pub wrong_trees: u64,
 }
 
-/// The anti-entropy of one node.
+/// The repair report of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepairReport {
-    /// The node.
+    /// The node's name.
     pub node: Name,
-    /// Its datacenter.
+    /// The node's datacenter.
     pub dc: Name,
-    /// Its own words, or why there are none; at most [`REASON_BYTES_MAX`](super::REASON_BYTES_MAX) bytes.
+    /// The node's repair status, or the reason why it is unavailable (at most
+    /// [`REASON_BYTES_MAX`](super::REASON_BYTES_MAX) bytes).
     pub told: Result<RepairStatus, String>,
 }

@@ -1,25 +1,25 @@
-//! Revoked certificates: the lists that CAs have signed travel as PEM, as they are in files.
+//! Certificate revocation lists, signed by a CA and transferred as PEM.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::Name;
 
-/// What a cluster knows of revoked certificates.
+/// The cluster's certificate revocation lists and their distribution status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revocations {
-    /// The lists of the asked node, PEM; empty if there are none.
+    /// The coordinator's lists as PEM, or an empty string if there are none.
     pub lists: String,
-    /// Which nodes have them.
+    /// The distribution status of each node.
     pub nodes: Vec<RevocationsReport>,
 }
 
-/// Whether a node refuses what is revoked.
+/// Whether one node has received the revocation lists.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevocationsReport {
-    /// The node.
+    /// The node's name.
     pub node: Name,
-    /// Its datacenter.
+    /// The node's datacenter.
     pub dc: Name,
-    /// Nothing if it has the lists; else why it does not.
+    /// `Ok` if the node has the lists, or the reason why it does not.
     pub told: Result<(), String>,
 }

@@ -1,45 +1,48 @@
-//! How datacenters scale now. Only for nodes with [`Feature::Scaling`](super::Feature::Scaling).
+//! Autoscaling load and status messages. They require
+//! [`Feature::Scaling`](super::Feature::Scaling).
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::Name;
 use crate::scale::Signals;
 
-/// What a node asks another.
+/// An autoscaling request between nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ScaleRequest {
-    /// How busy the asked node is.
+    /// Asks for the receiver's load metrics.
     Signals,
-    /// How its datacenter scales, if it is the one that decides.
+    /// Asks for the status of the receiver's datacenter, if the receiver makes its scaling
+    /// decisions.
     Status,
 }
 
-/// What a node answers.
+/// The reply to a [`ScaleRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ScaleReply {
-    /// The answer to [`ScaleRequest::Signals`].
+    /// The reply to [`ScaleRequest::Signals`].
     Signals(Signals),
-    /// The answer to [`ScaleRequest::Status`]; `None` if another node decides.
+    /// The reply to [`ScaleRequest::Status`]; `None` if another node decides.
     Status(Option<ScalingStatus>),
 }
 
-/// How a datacenter scales now, as the node tells that decides.
+/// The current autoscaling status of a datacenter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScalingStatus {
     /// The datacenter.
     pub dc: Name,
-    /// The node that decides.
+    /// The node that makes the scaling decisions and produced this report.
     pub decided_by: Name,
-    /// Its racks.
+    /// The number of racks in the datacenter.
     pub racks: u16,
-    /// How busy its nodes are; `None` for one that does not say.
+    /// Each node's load metrics, or `None` if it did not report.
     pub nodes: Vec<(Name, Option<Signals>)>,
-    /// What its traffic needs, in thousandths of servers; `None` if no node says how busy it is.
+    /// The capacity that the traffic requires, in thousandths of a server. `None` if no node
+    /// reported its load.
     pub demand: Option<u64>,
-    /// What its servers can do, with those on their way, in thousandths of servers.
+    /// The available capacity, including pending servers, in thousandths of a server.
     pub capacity: u64,
-    /// What was decided last, and why.
+    /// The latest decision and its reason.
     pub decision: String,
-    /// Why servers cannot be started or ended, if so.
+    /// The error that prevents starting or terminating servers, if any.
     pub trouble: Option<String>,
 }

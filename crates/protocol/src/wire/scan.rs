@@ -1,4 +1,6 @@
-//! Messages about scans. Only for nodes with [`Feature::Scans`](super::Feature::Scans).
+//! Scan messages. They require [`Feature::Scans`](super::Feature::Scans).
+//!
+//! A client sends a [`ScanRequest`] to a coordinator, which sends [`RangeRequest`]s to replicas.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -8,110 +10,113 @@ use crate::ids::{KeyspaceId, Name};
 use crate::quorum::Level;
 use crate::scan::{KeyFilter, Segment};
 
-/// A page of the keys of a keyspace.
+/// A client's request for one page of a scan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScanRequest {
-    /// Keyspace.
+    /// The keyspace to scan.
     pub keyspace: Name,
-    /// Which keys.
+    /// The key prefix and range to match.
     pub keys: KeyFilter,
-    /// Which part of them.
+    /// The segment to read in a parallel scan.
     pub segment: Segment,
-    /// How many replicas must answer.
+    /// The consistency level.
     pub level: Level,
-    /// Where the page before has ended; `None` for the first one.
+    /// The cursor of the previous page, or `None` for the first page.
     pub cursor: Option<Bytes>,
-    /// Most items of the page; 0 for the default.
+    /// Maximum items in the page, or 0 for the default.
     pub items_max: u32,
-    /// What is told of each key.
+    /// Whether to return values or only keys.
     pub wanted: Wanted,
-    /// Whether other requests go first. The scan of a group is always prompt.
+    /// Whether to throttle the scan. A scan within one group is never throttled.
     pub pace: Pace,
 }
 
-/// What a scan tells of each key.
+/// The data that a scan returns for each key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Wanted {
-    /// Its values, and the context of having seen them.
+    /// The key, its values and their causal context.
     #[default]
     Values,
-    /// Only itself, and the size of its values.
+    /// Only the key and the size of its values.
     Keys,
 }
 
-/// A key with at least one value that can be read.
+/// A key with at least one live value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScanItem {
     /// The key.
     pub key: Bytes,
-    /// The context of its values, if they were asked for: pass it to the put that follows.
+    /// The causal context for a subsequent put, if values were requested.
     pub context: Bytes,
-    /// Its values, in order of dots.
+    /// The metadata of each value, ordered by dot.
     pub cells: Vec<CellMeta>,
-    /// Bytes of all its values. More than `cells` have if these were not asked for, or if they do not fit into one answer.
+    /// The total size of the key's values, in bytes. Exceeds the total in `cells` if values were
+    /// not requested or do not fit in one reply.
     pub value_bytes: u32,
 }
 
-/// What a replica is asked to list.
+/// A coordinator's request to list a key range within one partition of a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RangeRequest {
-    /// Keyspace.
+    /// The keyspace to scan.
     pub keyspace: KeyspaceId,
-    /// The first stored bytes of the range. They are in the partition that is meant.
+    /// Start key (inclusive), in the storage encoding. It determines the partition.
     pub start: Bytes,
-    /// The stored bytes behind it; beyond the partition nothing is listed.
+    /// End key (exclusive), in the storage encoding. The listing also stops at the end of the
+    /// partition.
     pub end: Bytes,
-    /// Which keys of the range.
+    /// The filter applied to keys in the range.
     pub keys: KeyFilter,
-    /// What is told of each.
+    /// The data to return for each key.
     pub told: Told,
-    /// Most keys.
+    /// Maximum number of keys to return.
     pub keys_max: u32,
-    /// Bytes of keys and records after which the list ends.
+    /// The total size of keys and records at which the listing stops, in bytes.
     pub bytes_max: u32,
-    /// Whether other requests go first.
+    /// Whether to throttle the scan.
     pub pace: Pace,
 }
 
-/// What a replica tells of a key that it lists, beside the digest of its record.
+/// The data that a replica returns for each key, in addition to the record digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Told {
-    /// Nothing else.
+    /// Only the digest.
     Digests,
-    /// The bytes of the values that can be read.
+    /// The total size of the live values.
     Sizes,
-    /// The record.
+    /// The full record.
     Records,
 }
 
-/// Whether somebody waits for each page.
+/// Whether a scan is throttled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Pace {
-    /// It is answered like any request.
+    /// Unthrottled: served like any other request.
     Prompt,
-    /// It rests for other requests: a scan of everything takes long anyway.
+    /// Throttled: yields to other requests. Intended for long, full scans.
     Resting,
 }
 
-/// A key that a replica lists.
+/// One key in a [`RangeReply`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RangeEntry {
-    /// Its stored bytes.
+    /// The key, in the storage encoding.
     pub key: Bytes,
     /// Digest of its record.
     pub digest: u64,
-    /// With [`Told::Records`], the length of its record in the payload; `None` if it is too long for that. With [`Told::Sizes`], the
-    /// bytes of its values; `None` if it has none.
+    /// A size in bytes. With [`Told::Records`], the length of the record in the payload, or `None`
+    /// if it is too large to include. With [`Told::Sizes`], the size of the values, or `None` if
+    /// there are none.
     pub bytes: Option<u32>,
 }
 
-/// What a replica lists of a range. The payload has the records one after the other.
+/// The reply to a [`RangeRequest`]. The payload is the concatenation of the records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RangeReply {
     /// The keys, in order.
     pub entries: Vec<RangeEntry>,
-    /// Where it would go on; `None` if nothing is left.
+    /// The key to resume from, or `None` if the range is exhausted.
     pub next: Option<Bytes>,
-    /// Stored keys that were looked at.
+    /// The number of stored keys examined.
     pub examined: u64,
 }

@@ -1,4 +1,5 @@
-//! Messages of serial keyspaces. Prepares and accepts travel as [`PeerNotice::Apply`](super::PeerNotice::Apply).
+//! Messages for serial keyspaces. Paxos prepares and accepts are sent as
+//! [`PeerNotice::Apply`](super::PeerNotice::Apply).
 
 use std::time::Duration;
 
@@ -13,32 +14,32 @@ use crate::serial::{Action, Change, Outcome};
 use crate::time::WallTime;
 use crate::trace::TraceContext;
 
-/// A change of a serial key. The payload is its value.
+/// A request to change a key in a serial keyspace. The payload is the value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SerialRequest {
     /// The keyspace.
     pub keyspace: Name,
     /// The key.
     pub key: Bytes,
-    /// Raised to at least `QUORUM`.
+    /// The consistency level, which is raised to at least `QUORUM`.
     pub level: Level,
-    /// What to do.
+    /// The action and its precondition.
     pub change: Change,
-    /// The trace that it is a part of.
+    /// The trace context, if the request is traced.
     pub trace: Option<TraceContext>,
 }
 
 /// The result of a change that a majority has decided.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SerialReply {
-    /// What became of it.
+    /// Whether the change was applied, and its result.
     pub outcome: Outcome,
-    /// The votes, and the context of the key after it.
+    /// The vote count and the key's context after the change.
     pub acknowledged: Acknowledged,
 }
 
 impl PutBody {
-    /// A value of any type, in the oldest form that can carry it.
+    /// Returns the body for a value, using the oldest variant that can represent it.
     pub fn value(value_type: ValueType, expires_at: Option<WallTime>) -> Self {
         match value_type {
             ValueType::PLAIN => expires_at.map_or(Self::Value, Self::ValueUntil),
@@ -46,7 +47,7 @@ impl PutBody {
         }
     }
 
-    /// The same write as an action on a serial key.
+    /// Converts this write to the equivalent serial action.
     pub fn action(self, ttl: Option<Duration>) -> Action {
         match self {
             Self::Value => Action::Put(ttl),

@@ -1,4 +1,4 @@
-//! What nodes tell operators, and the faults that operators ask for.
+//! Node status reports and fault injection commands.
 
 use std::time::Duration;
 
@@ -6,38 +6,38 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{Epoch, Incarnation, Name};
 
-/// One node as the asked node knows it.
+/// The status of one node, as collected by the coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeReport {
-    /// The node.
+    /// The node's name.
     pub node: Name,
-    /// Its datacenter.
+    /// The node's datacenter.
     pub dc: Name,
-    /// Its rack.
+    /// The node's rack.
     pub rack: Name,
-    /// Its address.
+    /// The node's QUIC address.
     pub address: String,
-    /// Share of the partitions of its datacenter that it replicates, in thousandths.
+    /// The share of its datacenter's partitions that the node replicates, in thousandths.
     pub owns_per_mille: u16,
-    /// What it says of itself, or why it says nothing.
+    /// The node's status, or the reason why it is unavailable.
     pub state: NodeState,
 }
 
-/// Whether a node answered.
+/// Whether a node responded to a status request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeState {
-    /// Its own words.
+    /// The node responded with this status.
     Up(NodeStatus),
-    /// No connection; since when, if it ever was connected.
+    /// The node is unreachable.
     Down {
-        /// How long there has been no connection.
+        /// Time since the connection was lost, or `None` if there never was one.
         silent_for: Option<Duration>,
-        /// The last thing that went wrong.
+        /// The most recent error.
         reason: String,
     },
 }
 
-/// A node's own words.
+/// A node's self-reported status. Counters reset when the node restarts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
     /// Version of the binary.
@@ -50,42 +50,42 @@ pub struct NodeStatus {
     pub epoch: Epoch,
     /// Its incarnation.
     pub incarnation: Incarnation,
-    /// Bytes of its storage engine in tables, value files and memtables.
+    /// The total size of tables, value files and memtables, in bytes.
     pub data_bytes: u64,
-    /// SSTables of its storage engine.
+    /// The number of SSTables.
     pub tables: u32,
-    /// Connections of clients.
+    /// The number of client connections.
     pub clients: u32,
     /// Its connections to other nodes.
     pub peers: Vec<PeerStatus>,
-    /// The nodes that it does not believe to be alive.
+    /// The nodes that it suspects or considers down.
     pub suspicions: Vec<SuspicionStatus>,
-    /// Operations that it coordinates now.
+    /// Operations in flight that this node coordinates.
     pub operations: u32,
-    /// Puts that it coordinated since it started.
+    /// Puts coordinated by this node.
     pub puts: u64,
-    /// Gets that it coordinated since it started.
+    /// Gets coordinated by this node.
     pub gets: u64,
-    /// Replicas that missed a put, as coordinated by it since it started.
+    /// Replica writes missed in puts coordinated by this node.
     pub missed: u64,
-    /// Stale replicas that gets repaired, as coordinated by it since it started.
+    /// Stale replicas fixed by read repair in gets coordinated by this node.
     pub repaired: u64,
-    /// Writes that lost against a concurrent one in an `lww` keyspace, as seen by it since it started.
+    /// Writes that this node saw lose to a concurrent write in an `lww` keyspace.
     pub lww_dropped: u64,
-    /// Speculative reads of the gets that it coordinated since it started.
+    /// Speculative reads in gets coordinated by this node.
     pub speculation: SpeculationStatus,
 }
 
-/// Reads that gets sent because others were overdue.
+/// Counters of speculative reads, which are sent when a replica is slow to respond.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpeculationStatus {
-    /// Paid from the budget.
+    /// Reads charged to the speculation budget.
     pub sent: u64,
-    /// Beside replicas that had fallen silent; they cost nothing.
+    /// Reads sent in place of unresponsive replicas, which are not charged.
     pub replaced: u64,
-    /// Of both, those that answered while a replica that was asked before still had not.
+    /// Reads of either kind that completed before an earlier read.
     pub won: u64,
-    /// Times that the budget had too little left.
+    /// Reads suppressed because the budget was exhausted.
     pub refused: u64,
 }
 
@@ -96,72 +96,73 @@ pub struct PeerStatus {
     pub node: Name,
     /// Smoothed round-trip time; `None` when not connected.
     pub rtt: Option<Duration>,
-    /// How long it has been in this state.
+    /// How long the peer has been connected or disconnected.
     pub since: Duration,
-    /// What the path to it shows; `None` when not connected.
+    /// Network statistics; `None` when not connected.
     pub path: Option<PathStatus>,
 }
 
-/// The path to a peer, as the asked node's end of the connection sees it.
+/// Network statistics of a peer connection, measured at the reporting node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PathStatus {
-    /// Time since the peer was last heard.
+    /// Time since anything was received from the peer.
     pub silent_for: Duration,
-    /// Packets sent on the connection, or on both while there are two.
+    /// Packets sent, summed over both connections while there are two.
     pub sent_packets: u64,
-    /// Those of them that were lost.
+    /// Sent packets that were lost.
     pub lost_packets: u64,
-    /// Bytes of UDP sent, acknowledgements among them.
+    /// UDP bytes sent, including acknowledgements.
     pub sent_bytes: u64,
-    /// Bytes of UDP received.
+    /// UDP bytes received.
     pub received_bytes: u64,
 }
 
-/// What a node believes of another one that it does not believe to be alive.
+/// The failure detector's view of a node that is suspected or down.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SuspicionStatus {
     /// The node that is suspected.
     pub node: Name,
-    /// How far it has come.
+    /// Whether the node is suspected or marked down.
     pub state: SuspicionState,
     /// How long it has been in this state.
     pub since: Duration,
-    /// The nodes that do not hear it, as far as the asked node knows; itself among them, if it does not.
+    /// The nodes known to get no response from it, which may include the reporting node.
     pub observers: Vec<Name>,
 }
 
-/// How far a suspicion has come.
+/// The failure detector's state for an unresponsive node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SuspicionState {
-    /// At least one node does not hear it.
+    /// At least one node gets no response from it.
     Suspect,
-    /// Several do not hear it, none reaches it, and it has not contradicted: it is down.
+    /// Marked down: several nodes suspect it, none can reach it, and it has not refuted the
+    /// suspicion.
     Convicted,
 }
 
-/// A change to the emulated links of the asked node.
+/// A fault injection command for the receiving node's network links.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FaultCommand {
-    /// Say what is in force.
+    /// Lists the active faults.
     Show,
-    /// Take back every fault that was set at run time; the delays of `--wan` stay.
+    /// Clears all faults set at run time. Delays from `--wan` remain.
     Heal,
-    /// Change the links to these nodes.
+    /// Injects a fault on the links to the given nodes.
     Set {
         /// The nodes at the other end.
         nodes: Vec<Name>,
-        /// What happens on the links to them.
+        /// The fault to inject.
         fault: LinkFault,
     },
 }
 
-/// What happens on a link, in the direction from the asked node (a block also drops what arrives).
+/// A network fault injected on a node's link to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LinkFault {
-    /// Nothing gets through.
+    /// Drops all traffic in both directions.
     Block,
-    /// Datagrams take this much longer, one way.
+    /// Adds this one-way delay to outgoing datagrams.
     Delay(Duration),
-    /// So many of a thousand datagrams vanish.
+    /// Drops this many of every 1,000 outgoing datagrams.
     LossPerMille(u16),
 }

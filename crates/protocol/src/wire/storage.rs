@@ -1,147 +1,148 @@
-//! What nodes tell operators of their storage engines.
+//! Storage engine statistics.
 //!
-//! Asked for apart from the status, which programs poll: this is for people who look into one thing.
+//! These diagnostics are requested separately from the node status, which is polled frequently.
 //!
 //! Invariants
-//! - Counters rise from the start of the node's process; sizes are of the moment of the answer.
-//! - The reports of [`NODES_MAX`](crate::limits::NODES_MAX) nodes fit one frame, as long as the writer keeps
-//!   [`LEVELS_MAX`] and [`REASON_BYTES_MAX`].
+//! - Counters are cumulative since process start. Sizes are current values.
+//! - The reports of [`NODES_MAX`](crate::limits::NODES_MAX) nodes fit in one frame, provided that
+//!   the sender respects [`LEVELS_MAX`] and [`REASON_BYTES_MAX`].
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::Name;
 
-/// Levels in a report: an engine that holds a petabyte has seven.
+/// Maximum LSM levels in a report. A petabyte of data needs seven.
 pub const LEVELS_MAX: usize = 8;
 
-/// Longest reason for silence in a report, in bytes: a sentence.
+/// Maximum length of an error message in a report, in bytes: about one sentence.
 pub const REASON_BYTES_MAX: usize = 256;
 
-/// `reason` within [`REASON_BYTES_MAX`].
+/// Truncates `reason` to [`REASON_BYTES_MAX`] at a character boundary.
 pub fn cut_reason(mut reason: String) -> String {
     let end = reason.floor_char_boundary(REASON_BYTES_MAX);
     reason.truncate(end);
     reason
 }
 
-/// The storage engine of one node, as the asked node knows it.
+/// The storage report of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StorageReport {
-    /// The node.
+    /// The node's name.
     pub node: Name,
-    /// Its datacenter.
+    /// The node's datacenter.
     pub dc: Name,
-    /// What it says of its engine, or why it says nothing.
+    /// The node's storage status, or the reason why it is unavailable.
     pub told: Result<StorageStatus, String>,
 }
 
-/// An engine's own words.
+/// The statistics of a storage engine. Counters reset when the node restarts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StorageStatus {
     /// Tables by level, from level 0.
     pub levels: Vec<FilesStatus>,
-    /// Files of separated values.
+    /// Files that hold values stored separately from their keys.
     pub value_files: FilesStatus,
-    /// Bytes of values in them that tables point to.
+    /// Bytes in value files that tables still reference.
     pub value_live_bytes: u64,
     /// Estimated bytes of all memtables.
     pub memtable_bytes: u64,
-    /// Memtables that wait for a flush.
+    /// Memtables waiting to be flushed.
     pub memtables_sealed: u64,
-    /// Bytes of the active log segment.
+    /// The size of the active write-ahead log (WAL) segment, in bytes.
     pub wal_bytes: u64,
     /// Operations written.
     pub entries: u64,
-    /// Bytes of batches written, as the log takes them.
+    /// Bytes of write batches, as encoded in the WAL.
     pub written_bytes: u64,
     /// Group commits.
     pub groups: u64,
-    /// Syncs of the log.
+    /// WAL syncs.
     pub fsyncs: u64,
-    /// Memtables that became tables.
+    /// Memtable flushes.
     pub flushes: WorkStatus,
-    /// Units of tables merged downwards.
+    /// Table compactions.
     pub compactions: WorkStatus,
-    /// Units of values moved out of files that are mostly garbage.
+    /// Relocations of live values out of files that are mostly garbage.
     pub relocations: WorkStatus,
-    /// Times that a writer had to flush or compact before it could write.
+    /// Write stalls: times that a writer first had to flush or compact.
     pub stalls: u64,
-    /// Keys that background work kept unjoined.
+    /// Keys whose records background work could not merge.
     pub merge_failures: u64,
-    /// Values that could not be relocated, because they are damaged.
+    /// Corrupt values that could not be relocated.
     pub damaged_values: u64,
-    /// Files that wait for a reader to let go.
+    /// Obsolete files that are still held by a reader.
     pub removals_pending: u64,
-    /// Bytes that recovery cut off as the torn tail of the log.
+    /// Bytes of torn WAL tail truncated during recovery.
     pub torn_bytes: u64,
-    /// Bytes written to disk per 1 000 bytes of batches.
+    /// Bytes written to disk per 1,000 bytes of write batches.
     pub write_amplification_per_mille: u64,
-    /// Bytes on disk per 1 000 bytes that are known to be alive.
+    /// Bytes on disk per 1,000 bytes of known live data.
     pub space_amplification_per_mille: u64,
     /// Bytes in the cache.
     pub cache_bytes: u64,
-    /// Questions to the cache for blocks.
+    /// Cache lookups for blocks.
     pub cache_blocks: CacheUsageStatus,
-    /// Questions to the cache for values.
+    /// Cache lookups for values.
     pub cache_values: CacheUsageStatus,
-    /// How the search for damage goes.
+    /// Corruption detection and repair.
     pub scrub: ScrubStatus,
-    /// How long syncs took, by kind of file; kinds without any are left out.
+    /// Sync latency by kind of file. Kinds with no syncs are omitted.
     pub syncs: Vec<SyncStatus>,
 }
 
-/// Files of one kind.
+/// The number and size of a set of files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FilesStatus {
-    /// Their number.
+    /// The number of files.
     pub files: u64,
-    /// Their bytes.
+    /// Their total size in bytes.
     pub bytes: u64,
 }
 
 /// Background work of one kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkStatus {
-    /// Units done.
+    /// Units of work completed.
     pub units: u64,
-    /// Bytes that they wrote.
+    /// Bytes written.
     pub bytes: u64,
 }
 
-/// The search for damage in files, and its repair. A file may be found, repaired and found again.
+/// Counters of the scrub, which detects and repairs corrupt files. A file can be counted more than
+/// once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScrubStatus {
-    /// Times that every file was checked.
+    /// Complete passes over all files.
     pub cycles: u64,
     /// Files checked.
     pub files: u64,
-    /// Bytes of them.
+    /// Bytes checked.
     pub bytes: u64,
     /// Files found damaged, by the scrub or by a read.
     pub found: u64,
     /// Damaged files that were repaired from other replicas.
     pub mended: u64,
-    /// Records joined from other replicas for that.
+    /// Records merged from other replicas during those repairs.
     pub gathered: u64,
-    /// Damaged files that wait to be repaired.
+    /// Damaged files awaiting repair.
     pub damaged: u64,
-    /// Those among them with keys that have no other replica.
+    /// Damaged files that contain keys with no other replica.
     pub unmendable: u64,
 }
 
-/// How often the cache helped.
+/// Cache hit and miss counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CacheUsageStatus {
-    /// Found.
+    /// Lookups served from the cache.
     pub hits: u64,
-    /// Not found.
+    /// Lookups not found in the cache.
     pub misses: u64,
 }
 
-/// How long the syncs of one kind of file took.
+/// Sync latency for one kind of file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SyncStatus {
-    /// The kind.
+    /// The kind of file.
     pub kind: SyncKind,
     /// Since the node's process started.
     pub since_start: SyncSpans,
@@ -149,30 +150,31 @@ pub struct SyncStatus {
     pub last_minute: SyncSpans,
 }
 
-/// A kind of file, as far as syncs go.
+/// The kinds of file for which sync latency is tracked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum SyncKind {
-    /// A log segment in use: writers wait for it.
+    /// An active WAL segment. Writers wait for these syncs.
     Log,
     /// A table.
     Table,
-    /// A file of joined or relocated values.
+    /// A file of merged or relocated values.
     Values,
     /// A manifest.
     Manifest,
-    /// Anything else: a log segment before its use, the name of the live manifest, directories.
+    /// Anything else: a WAL segment not yet in use, the pointer to the current manifest, or a
+    /// directory.
     Other,
 }
 
-/// Spans of many syncs, in microseconds; all 0 if there was none.
+/// A latency summary, in microseconds. All fields are 0 if there were no syncs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SyncSpans {
     /// Number of syncs.
     pub count: u64,
-    /// Half of them took at most this.
+    /// The median latency.
     pub p50_us: u64,
-    /// 99 of 100 took at most this.
+    /// The 99th percentile latency.
     pub p99_us: u64,
-    /// The longest.
+    /// The maximum latency.
     pub max_us: u64,
 }

@@ -8,12 +8,12 @@ use super::Condition;
 use crate::ids::Name;
 use crate::time::WallTime;
 
-/// The state of one node. Counters start with its process.
+/// A summary of one node's state. Counters reset when the node restarts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeSummary {
     /// Version of the binary.
     pub version: String,
-    /// A random number that changes at a restart.
+    /// A random id that changes on every restart.
     pub boot: u64,
     /// Time since the process started serving.
     pub uptime: Duration,
@@ -21,22 +21,23 @@ pub struct NodeSummary {
     pub data_bytes: u64,
     /// When its certificate expires.
     pub certificate_expiry: Option<WallTime>,
-    /// Reads of clients.
+    /// Client read requests.
     pub reads: RequestCounts,
-    /// Writes of clients.
+    /// Client write requests.
     pub writes: RequestCounts,
     /// Its connections by datacenter, including its own.
     pub links: Vec<DcLinks>,
-    /// Its problems.
+    /// Its active health conditions.
     pub conditions: Vec<Condition>,
 }
 
-/// Requests of one kind.
+/// Counters for one kind of request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestCounts {
-    /// Successful ones, in the buckets of the metric `atoll.coordinator.request.duration`.
+    /// A latency histogram of successful requests, with the buckets of the metric
+    /// `atoll.coordinator.request.duration`.
     pub by_latency: Vec<u64>,
-    /// Failed ones.
+    /// The number of failed requests.
     pub failed: u64,
 }
 
@@ -45,9 +46,9 @@ pub struct RequestCounts {
 pub struct DcLinks {
     /// The datacenter.
     pub dc: Name,
-    /// The nodes there that it considers up, which may include itself.
+    /// The number of nodes in `dc` that the reporting node considers up, which may include itself.
     pub reachable: u32,
-    /// The mean round-trip time to the others.
+    /// The mean round-trip time to those nodes, excluding itself.
     pub rtt: Option<Duration>,
     /// The replication lag.
     pub lag: Option<Duration>,

@@ -1,6 +1,7 @@
-//! What a cluster has agreed on about scaling: rules, announced traffic, the servers that were asked for, and why.
+//! Replicated autoscaling state: rules, announced peaks, requested servers and recent events.
 //!
-//! It is a part of the topology, so that the node that scales next neither forgets a server nor asks for it twice.
+//! It is part of the topology, so a node that takes over scaling neither loses a server nor
+//! requests it twice.
 //!
 //! ```text
 //! Ordered ─▶ Joined ─▶ Leaving ─▶ Unwanted ─▶ (forgotten)
@@ -8,9 +9,10 @@
 //! ```
 //!
 //! Invariants
-//! - Requests ascend, and each number is given once: a provider may be told the same thing again by a node whose topology is old.
-//! - The stage of a server only advances.
-//! - A server is unwanted only once its node is no part of the cluster.
+//! - Request numbers increase and are never reused, because a node with a stale topology may repeat
+//!   a request to the provider.
+//! - A server's stage only advances.
+//! - A server becomes unwanted only when its node is not a cluster member.
 
 use std::collections::BTreeMap;
 
@@ -33,153 +35,153 @@ const REASON_BYTES_MAX: usize = 200;
 /// Servers in a row that never joined, after which none is asked for any more.
 const FAILURES_MAX: u32 = 3;
 
-/// What was agreed, by datacenter. One that is not here does not scale by itself.
+/// The autoscaling state of each datacenter that has autoscaling configured.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scaling {
     pub(crate) dcs: BTreeMap<Name, DcScaling>,
 }
 
-/// What was agreed for one datacenter.
+/// The autoscaling state of one datacenter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DcScaling {
-    /// What its operator wants.
+    /// The configured rules.
     pub rules: Rules,
-    /// Why no server comes or leaves now, if that is so.
+    /// The reason why autoscaling is paused, or `None` if it is active.
     pub paused: Option<String>,
-    /// Traffic that was announced, by its beginning.
+    /// Announced traffic peaks, ordered by start time; at most 32.
     pub peaks: Vec<Peak>,
-    /// How many servers were asked for since the beginning: the number of the last request.
+    /// The total number of servers ever requested, which is also the latest request number.
     pub ordered: u64,
-    /// Servers in a row that never joined.
+    /// The number of consecutive servers that failed to join.
     pub failures: u32,
-    /// Servers that were asked for and have not ended, in the order of their requests.
+    /// Requested servers that have not been terminated, in request order.
     pub servers: Vec<ElasticServer>,
-    /// The last changes, the latest last.
+    /// The most recent events, oldest first; at most 32.
     pub events: Vec<ScaleEvent>,
 }
 
-/// A server that comes and goes with the traffic.
+/// A server managed by autoscaling.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ElasticServer {
-    /// The number of the request for it.
+    /// The request number that identifies the server.
     pub request: u64,
     /// Its rack.
     pub rack: Name,
-    /// Where it is in its life.
+    /// Its lifecycle stage.
     pub stage: Stage,
-    /// Since when.
+    /// When it entered that stage.
     pub since: WallTime,
 }
 
-/// Where an elastic server is in its life.
+/// The lifecycle stage of an [`ElasticServer`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stage {
-    /// It was asked for.
+    /// Requested, but not yet joined.
     Ordered,
-    /// It belongs to the cluster as this node.
+    /// A cluster member, with this node index.
     Joined(NodeIndex),
-    /// This node hands its data over.
+    /// Handing off its data before removal.
     Leaving(NodeIndex),
-    /// It is no part of the cluster, and can be ended.
+    /// Not a cluster member, and ready to be terminated.
     Unwanted,
 }
 
-/// Something that has changed, and why.
+/// An entry in the autoscaling history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScaleEvent {
-    /// When.
+    /// The time of the event.
     pub at: WallTime,
-    /// What.
+    /// The kind of event.
     pub change: ScaleChange,
-    /// Why.
+    /// A human-readable reason; at most 200 bytes.
     pub why: String,
 }
 
-/// What has changed.
+/// The kind of a [`ScaleEvent`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ScaleChange {
-    /// So many servers were asked for.
+    /// Scale-out: this many servers were requested.
     Out(u16),
-    /// So many servers leave.
+    /// Scale-in: this many servers started leaving.
     In(u16),
-    /// A server that was asked for never joined.
+    /// A requested server failed to join.
     Failed,
-    /// No server comes or leaves until somebody resumes that.
+    /// Autoscaling was paused until an operator resumes it.
     Paused,
 }
 
-/// A change of what was agreed for one datacenter. One that is repeated changes nothing.
+/// An idempotent change to a datacenter's autoscaling state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ScaleEdit {
-    /// Has the datacenter scale by these rules.
+    /// Sets the autoscaling rules.
     Rules(Rules),
-    /// Has no server come or leave; the text says why.
+    /// Pauses autoscaling for the given reason.
     Pause(String),
-    /// Has servers come and leave again.
+    /// Resumes autoscaling and resets the failure count.
     Resume,
-    /// Announces traffic. It replaces an announcement for the same beginning.
+    /// Announces a traffic peak, replacing any with the same start time.
     Announce(Peak),
-    /// Takes all announcements back.
+    /// Cancels all announced peaks.
     Withdraw,
-    /// Asks for a server in each of these racks, if no other was asked for meanwhile.
+    /// Requests new servers, unless another request was made after `seen`.
     Order {
-        /// The number of the last request that the sender knows.
+        /// The latest request number known to the sender.
         seen: u64,
         /// A rack for each server.
         racks: Vec<Name>,
-        /// When.
+        /// The time of the change.
         at: WallTime,
-        /// Why.
+        /// The reason, recorded in the event history.
         why: String,
     },
-    /// The server of a request is the node of this name, which belongs to the cluster.
+    /// Records that a requested server has joined the cluster as `node`.
     Join {
-        /// The request.
+        /// The server's request number.
         request: u64,
         /// The node.
         node: Name,
-        /// When.
+        /// The time of the change.
         at: WallTime,
     },
-    /// These servers begin to hand their data over.
+    /// Starts decommissioning servers.
     Leave {
-        /// Their requests.
+        /// The servers' request numbers.
         requests: Vec<u64>,
-        /// When.
+        /// The time of the change.
         at: WallTime,
-        /// Why.
+        /// The reason, recorded in the event history.
         why: String,
     },
-    /// The server of a request never joined. After a few of them none is asked for any more.
+    /// Abandons a server that failed to join. Three consecutive failures pause autoscaling.
     GiveUp {
-        /// The request.
+        /// The server's request number.
         request: u64,
-        /// When.
+        /// The time of the change.
         at: WallTime,
-        /// Why.
+        /// The reason, recorded in the event history.
         why: String,
     },
-    /// The server of a request is no part of the cluster any more.
+    /// Records that a server has left the cluster and can be terminated.
     Release {
-        /// The request.
+        /// The server's request number.
         request: u64,
-        /// When.
+        /// The time of the change.
         at: WallTime,
     },
-    /// The server of a request has ended.
+    /// Removes the entry of a terminated server.
     Forget {
-        /// The request.
+        /// The server's request number.
         request: u64,
     },
 }
 
 impl Scaling {
-    /// Every datacenter that scales by itself.
+    /// Iterates over the datacenters that have autoscaling configured.
     pub fn dcs(&self) -> impl Iterator<Item = (&Name, &DcScaling)> {
         self.dcs.iter()
     }
 
-    /// What was agreed for the datacenter `dc`; `None` if it does not scale by itself.
+    /// Returns the state of `dc`, or `None` if it has no autoscaling configured.
     pub fn of(&self, dc: &Name) -> Option<&DcScaling> {
         self.dcs.get(dc)
     }
@@ -207,7 +209,7 @@ impl DcScaling {
         }
     }
 
-    /// The server that `node` is, if it came by itself.
+    /// Returns the server entry of `node`, if autoscaling added it.
     pub fn server_of(&self, node: NodeIndex) -> Option<&ElasticServer> {
         self.servers.iter().find(|server| server.stage.node() == Some(node))
     }
@@ -329,7 +331,7 @@ impl DcScaling {
 }
 
 impl Stage {
-    /// The node that the server is.
+    /// Returns the server's node index while it is a cluster member.
     pub fn node(self) -> Option<NodeIndex> {
         match self {
             Self::Joined(node) | Self::Leaving(node) => Some(node),
