@@ -12,9 +12,9 @@ use crate::healing::repair::Transfer;
 use crate::mutants::{Mutant, seeded_bug};
 
 impl Directory {
-    /// Whether another node understands `feature`, as far as it or another node has said so.
+    /// Whether `feature` can be used with a peer: this node supports it, and the peer is known to.
     pub fn knows(&self, node: NodeIndex, feature: Feature) -> bool {
-        self.inner.others.features(node).has(feature)
+        self.inner.deps.env.features().common(self.inner.others.features(node)).has(feature)
     }
 
     /// The fastest transfer that `node` supports.
@@ -32,6 +32,9 @@ impl Directory {
     /// The nodes that may not understand `feature`, and still count once `edits` are made.
     pub fn lacking(&self, feature: Feature, edits: &[Edit]) -> Vec<NodeIndex> {
         let cluster = &self.inner.deps.cluster;
+        if !self.inner.deps.env.features().has(feature) {
+            return vec![cluster.own()];
+        }
         let view = cluster.view();
         let is_named = |name: &Name| {
             edits.iter().any(
@@ -56,7 +59,7 @@ impl Directory {
 
     /// Whether it is known what `node` understands.
     pub fn is_known(&self, node: NodeIndex) -> bool {
-        self.inner.others.is_known(node)
+        node == self.inner.deps.cluster.own() || self.inner.others.is_known(node)
     }
 
     /// Asks `peer` about the nodes that this one has never met.

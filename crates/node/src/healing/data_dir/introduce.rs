@@ -3,7 +3,7 @@
 use atoll_protocol::directory::{Opinion, Presented, Progress, ServingState, Verdict};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{Failure, Features, Introduction, PeerReply, PeerRequest};
+use atoll_protocol::wire::{Failure, Introduction, PeerReply, PeerRequest};
 use bytes::Bytes;
 
 use super::{CLOCK_DELAY_MAX, Directory, Own, REPLY_TIMEOUT};
@@ -42,7 +42,7 @@ impl Directory {
         let standing = deps.replica.standing().told();
         let presented = Presented { generation, progress, standing, origin };
         let wall = deps.env.machine_wall();
-        Introduction { features: Features::OWN, directory: presented, wall }
+        Introduction { features: deps.env.features(), directory: presented, wall }
     }
 
     async fn take_reply(&self, from: NodeIndex, asked: MonoTime, reply: PeerReply) {

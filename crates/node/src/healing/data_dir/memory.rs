@@ -154,10 +154,10 @@ impl Others {
         self.nodes[node].lock().reported = Some(features);
     }
 
-    /// What all nodes understand, this one included.
-    pub(super) fn common(&self) -> Features {
+    /// The subset of this node's `own` features that all other nodes support.
+    pub(super) fn common(&self, own: Features) -> Features {
         let features = self.others().map(|(node, _)| self.features(node));
-        features.fold(Features::OWN, Features::common)
+        features.fold(own, Features::common)
     }
 
     /// Notes that `of` runs the first release, perhaps in place of a later one.

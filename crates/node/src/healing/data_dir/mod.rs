@@ -328,7 +328,8 @@ impl Directory {
     }
 
     fn note_features(&self) {
-        self.inner.deps.cluster.set_common(self.inner.others.common());
+        let deps = &self.inner.deps;
+        deps.cluster.set_common(self.inner.others.common(deps.env.features()));
     }
 
     fn memory(&self) -> atoll_protocol::directory::Memory {

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use atoll_protocol::clocks;
 use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::wire::Features;
 use tokio::sync::oneshot;
 
 pub use memory::Memory;
@@ -64,6 +65,10 @@ pub trait EnvBackend: Send + Sync + 'static {
     /// Memory of the process. Nothing is known of a simulated one.
     fn memory(&self) -> Memory {
         Memory::default()
+    }
+    /// The protocol features that the node announces and uses. The simulator reduces them to model an older release.
+    fn features(&self) -> Features {
+        Features::OWN
     }
 }
 
@@ -216,6 +221,11 @@ impl Env {
     /// Open file descriptors of the process, if known.
     pub fn open_files(&self) -> Option<usize> {
         self.backend.open_files()
+    }
+
+    /// The protocol features that this node announces and uses.
+    pub fn features(&self) -> Features {
+        self.backend.features()
     }
 }
 

@@ -14,8 +14,7 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::{PasswordHash, Topology};
 use atoll_protocol::wire::{
-    ClusterView, DatabaseReport, Failure, FaultCommand, Features, Invalid, KeyspaceRequest, Reply,
-    Request,
+    ClusterView, DatabaseReport, Failure, FaultCommand, Invalid, KeyspaceRequest, Reply, Request,
 };
 use bytes::Bytes;
 
@@ -41,7 +40,9 @@ impl AdminService {
     /// Executes a request that has been authorized.
     pub(super) fn execute(self: &Arc<Self>, request: Request, deadline: MonoTime, to: ReplyTo) {
         match request {
-            Request::Features => to.send(&Reply::Features(Features::OWN), Bytes::new()),
+            Request::Features => {
+                to.send(&Reply::Features(self.parts.deps.env.features()), Bytes::new())
+            }
             Request::Cluster => self.send_cluster(to),
             Request::Topology => self.edit_topology(Vec::new(), Form::Nodes, deadline, to),
             Request::ChangeTopology(edits) => self.edit_topology(edits, Form::Nodes, deadline, to),
