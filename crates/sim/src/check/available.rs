@@ -7,7 +7,7 @@
 //! - Requests of a session, which may need one particular replica.
 //! - A put at a node that has no replica of its key, unless all replicas serve or have been dead for a moment. It is forwarded to one
 //!   of them, and cannot be sent twice.
-//! - `Unavailable` for a read of a key that clients touch. A replica refuses to extend a value that has expired by its own clock.
+//! - `Unavailable` for a touch. A replica refuses to extend a value that has expired by its own clock.
 //!   If the replica that is asked in its place is silent, a touch ends with `Deadline` instead.
 //! - Runs whose deadline is shorter than [`ROUND_TRIPS`], and refusals for a reason of their own, such as a limit.
 
@@ -89,15 +89,11 @@ fn has_failed(op: &Op) -> bool {
 }
 
 fn may_be_late_touch(history: &History, id: Option<OpId>, op: &Op) -> bool {
-    match (&op.kind, &op.outcome) {
-        (OpKind::Get, Outcome::Failed(Failure::Unavailable { .. })) => {
-            history.touched.contains(&op.key)
-        }
-        (_, Outcome::Failed(Failure::Deadline { .. })) => {
-            id.is_some_and(|id| history.touches.contains(&id))
-        }
-        _ => false,
-    }
+    id.is_some_and(|id| history.touches.contains(&id))
+        && matches!(
+            op.outcome,
+            Outcome::Failed(Failure::Unavailable { .. } | Failure::Deadline { .. })
+        )
 }
 
 /// Clients do not retry "unknown keyspace". A node may say so only if other nodes have lost the definition, too.
