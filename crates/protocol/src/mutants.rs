@@ -192,7 +192,7 @@ atoll_seeded_bug::mutants! {
 
     /// A new directory whose node reaches no other one answers reads (`protocol/directory`).
     /// Circumstance: an emptied disk, and a start while no other node can be reached.
-    LoneDirectoryServes = "lone-directory-serves", "Atoll 2026-12", "P3", Tests("scenarios", "processes::"),
+    LoneDirectoryServes = "lone-directory-serves", "Atoll 2026-12", "P3", Tests("scenarios", "a_wiped_node_that_reaches_no_node"),
         "an emptied data directory answers reads while no other node can be reached";
 
     /// A filled directory serves once it has caught up with one other replica (`repair`).

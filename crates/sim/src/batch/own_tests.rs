@@ -1,11 +1,11 @@
 //! Runs the tests that must fail with a mutant which simulated clusters do not find.
 //!
-//! The test programs are built once, with the same features as for `cargo test --workspace`. A mutant counts as found if its
-//! tests pass without it and fail with it.
+//! The test programs are those of `cargo test --workspace`, so nothing is compiled after that command. A mutant counts as found
+//! if one of its tests fails with it and passes without it. The remaining tests are not run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 
 use serde::Deserialize;
 
@@ -13,8 +13,8 @@ use serde::Deserialize;
 #[derive(Debug)]
 pub struct TestPrograms {
     programs: BTreeMap<String, (PathBuf, PathBuf)>,
-    /// The failing test, if any, of each target and filter that has run without a mutant.
-    unarmed: BTreeMap<(String, String), Option<String>>,
+    /// The targets and names of the tests that have passed without a mutant.
+    passing: BTreeSet<(String, String)>,
 }
 
 /// A line of cargo's JSON output about a built target.
@@ -55,7 +55,7 @@ impl TestPrograms {
             let folder = artifact.manifest_path.parent()?.to_owned();
             Some((artifact.target.name, (artifact.executable, folder)))
         });
-        Ok(Self { programs: programs.collect(), unarmed: BTreeMap::new() })
+        Ok(Self { programs: programs.collect(), passing: BTreeSet::new() })
     }
 
     /// The first test of `target` that matches `filter` and fails with `mutant`; `None` if all pass.
@@ -68,41 +68,47 @@ impl TestPrograms {
         target: &str,
         filter: &str,
     ) -> Result<Option<String>, String> {
-        let key = (target.to_owned(), filter.to_owned());
-        if !self.unarmed.contains_key(&key) {
-            let failed = self.first_failure(None, target, filter)?;
-            self.unarmed.insert(key.clone(), failed);
+        let listed = self.run(None, target, &["--list", filter])?;
+        let listed = String::from_utf8_lossy(&listed.stdout);
+        let tests: Vec<_> = listed.lines().filter_map(|line| line.strip_suffix(": test")).collect();
+        if tests.is_empty() {
+            return Err(format!(
+                "no test of `{target}` matches `{filter}`; correct the entry of `{mutant}`"
+            ));
         }
-        match self.unarmed.get(&key) {
-            Some(Some(test)) => Err(format!("{test} fails without a mutant")),
-            _ => self.first_failure(Some(mutant), target, filter),
+        for test in tests {
+            if self.run(Some(mutant), target, &["--exact", test])?.status.success() {
+                continue;
+            }
+            let key = (target.to_owned(), test.to_owned());
+            if !self.passing.contains(&key)
+                && !self.run(None, target, &["--exact", test])?.status.success()
+            {
+                return Err(format!("{test} fails without a mutant"));
+            }
+            self.passing.insert(key);
+            return Ok(Some(test.to_owned()));
         }
+        Ok(None)
     }
 
-    fn first_failure(
+    fn run(
         &self,
         mutant: Option<&str>,
         target: &str,
-        filter: &str,
-    ) -> Result<Option<String>, String> {
+        arguments: &[&str],
+    ) -> Result<Output, String> {
         let (program, folder) = self
             .programs
             .get(target)
             .ok_or_else(|| format!("there is no test target `{target}`"))?;
         let mut tests = Command::new(program);
-        tests.arg(filter).current_dir(folder).env_remove("ATOLL_MUTANT");
+        tests.args(arguments).current_dir(folder).env_remove("ATOLL_MUTANT");
         // A failure with a mutant is no regression to record.
         tests
             .env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1")
             .env("PROPTEST_MAX_SHRINK_ITERS", "0");
         tests.envs(mutant.map(|mutant| ("ATOLL_MUTANT", mutant)));
-        let ran = tests.output().map_err(|error| format!("cannot run `{target}`: {error}"))?;
-        if ran.status.success() {
-            return Ok(None);
-        }
-        let text = String::from_utf8_lossy(&ran.stdout);
-        let failed =
-            text.lines().filter_map(|line| line.strip_prefix("test ")?.strip_suffix(" ... FAILED"));
-        Ok(Some(failed.min().unwrap_or(filter).to_owned()))
+        tests.output().map_err(|error| format!("cannot run `{target}`: {error}"))
     }
 }
