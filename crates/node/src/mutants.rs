@@ -108,7 +108,12 @@ atoll_seeded_bug::mutants! {
     ExtendedTooLate = "extended-too-late", "Atoll 2026-12", "P2", Tests("atoll_node", "store::replica::"),
         "one owner keeps a value that the others have agreed to forget";
 
-    /// A replica lists a partition that it has handed over (`request/service/client/scan`).
+    /// A node with a stale topology reports refusals by former owners as `Unavailable` (`request/coordinator/scan`).
+    /// Circumstance: a scan at a node whose disk stalls during a move.
+    StaleScanUnavailable = "stale-scan-unavailable", "Atoll 2026-12", "P11", Tests("scenarios", "a_node_that_missed_a_move_redirects"),
+        "a scan fails although any other node could answer it";
+
+    /// A replica lists a partition that it has handed over (`request/service/peer/range`).
     /// Circumstance: a scan at a node that has missed a move, after a write to the new owners.
     GivenAwayIsEmpty = "given-away-is-empty", "Riak riak#305", "P3", Tests("scenarios", "a_scan_at_a_node_that_missed_a_move"),
         "a scan misses keys of a partition that has moved";
@@ -254,7 +259,7 @@ atoll_seeded_bug::mutants! {
 
     /// A shipped record whose write failed is tried again only after a full disk (`store/replica/refusal.rs`).
     /// Circumstance: a read fails in a compaction that a write waits for. The simulator found it in Atoll itself.
-    FailedMintNotRetried = "failed-mint-not-retried", "Atoll 2026-12", "P9", Tests("scenarios", "regressions::"),
+    FailedMintNotRetried = "failed-mint-not-retried", "Atoll 2026-12", "P9", Tests("scenarios", "a_write_that_failed_with_a_compaction"),
         "a partition is never handed over, and deletions are never purged";
 
     /// A put is minted while an earlier write of its key is synced, and does not see that one (`store/replica`).
@@ -361,7 +366,7 @@ atoll_seeded_bug::mutants! {
 
     /// A node that has just started takes nodes that it is not connected to for down (`service`).
     /// Circumstance: a request within a round trip of a start.
-    UnconnectedCountsAsDown = "unconnected-counts-as-down", "Atoll 2026-12", "P11", Tests("scenarios", "processes::"),
+    UnconnectedCountsAsDown = "unconnected-counts-as-down", "Atoll 2026-12", "P11", Tests("scenarios", "a_rolling_restart_makes_no_node_say"),
         "a node that has just started says that too few replicas are alive";
 
     /// A comparison counts although a keyspace changed its placement group during it (`healing/repair/scope`).
@@ -383,6 +388,16 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: the disk of the only founder is emptied after the cluster has grown.
     FounderServesAtOnce = "founder-serves-at-once", "Atoll 2026-12", "P3", Cluster,
         "an emptied founder answers for the whole cluster until it is called";
+
+    /// A peer is assumed to have every feature of this node (`healing/data_dir/features`).
+    /// Circumstance: a vote or a move in a cluster with an older release.
+    PeerFeaturesAssumed = "peer-features-assumed", "upgrades Atoll design", "P11", Cluster,
+        "a node sends an older peer a message that it cannot decode";
+
+    /// The features of the cluster ignore the peers (`healing/data_dir/memory`).
+    /// Circumstance: a request that uses a new feature in a cluster with an older release.
+    ClusterFeaturesAssumed = "cluster-features-assumed", "upgrades Atoll design", "P11", Cluster,
+        "a feature is used before all nodes are upgraded";
 
     /// Other nodes are not asked what an unmet node understands (`healing/data_dir/features`).
     /// Circumstance: a node is added or emptied while a founder is down.

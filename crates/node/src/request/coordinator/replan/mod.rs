@@ -26,7 +26,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::telemetry::counters::Counter;
 
 /// Longest wait for a topology that another node has: a round trip between datacenters and a sync, both slow.
-const TOPOLOGY_WAIT_MAX: Duration = Duration::from_secs(1);
+pub(super) const TOPOLOGY_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// What a request needs to begin again.
 pub(super) struct Attempt<T> {

@@ -4,7 +4,7 @@
 //! 2. If a replica fails or is overdue, others are asked in addition, in other racks and datacenters if possible. After a third of the
 //!    time to the deadline all are asked that help the level. Replacements list with records, so that any set of answers that meets
 //!    the level has one such list.
-//! 3. If the partition has moved, it is planned anew.
+//! 3. If the partition has moved, it is replanned once this node has the new topology.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -24,6 +24,7 @@ use super::{PageBudget, Scan};
 use crate::cluster::net::CallError;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::failure::unavailable;
+use crate::request::coordinator::replan::TOPOLOGY_WAIT_MAX;
 use crate::request::coordinator::{Coordinator, Target, quorum_spec};
 
 /// Pause before a partition that cannot be listed is planned anew: by then a move is known.
@@ -130,6 +131,10 @@ impl Coordinator {
             if self.inner.peers.latest_epoch() <= target.planned() || env.mono() >= scan.deadline {
                 return Err(failure);
             }
+            let until = scan.deadline.min(env.mono().after(TOPOLOGY_WAIT_MAX));
+            env.until(until, self.inner.cluster.later_epoch(target.planned()))
+                .await
+                .ok_or(failure)?;
         }
     }
 

@@ -247,7 +247,8 @@ impl Coordinator {
     /// Those of a get, if nothing could be read.
     pub async fn scan(&self, scan: Scan) -> Result<ScanPage, Failure> {
         let _slot = self.enter()?;
-        let mut page = self.fill_page(&scan).await?;
+        let mut page =
+            self.fill_page(&scan).await.map_err(|failure| self.blame_stale_topology(failure))?;
         let reached =
             page.items.last().map_or(&scan.range.start[..], |last| last.stored.as_bytes());
         let partitions = self.inner.replica.partitions();
@@ -274,12 +275,27 @@ impl Coordinator {
         let mut filling =
             Filling::new(None, PageBudget { items: scan.items_max, bytes: BYTES_MAX });
         while let Some(found) = reads.next().await {
-            if !filling.add(ScanPage { items: Vec::from_iter(found?), ..ScanPage::default() }, None)
+            let found = found.map_err(|failure| self.blame_stale_topology(failure))?;
+            if !filling.add(ScanPage { items: Vec::from_iter(found), ..ScanPage::default() }, None)
             {
                 break;
             }
         }
         Ok(filling.page.items)
+    }
+
+    /// Clients do not retry `Unavailable` within a datacenter. A node with a stale topology may have asked former owners, so it
+    /// reports `NotServing` instead, and the client retries at another node.
+    fn blame_stale_topology(&self, failure: Failure) -> Failure {
+        let is_stale = self.inner.peers.latest_epoch() > self.inner.cluster.view().topology.epoch();
+        match failure {
+            Failure::Unavailable { .. }
+                if is_stale && !seeded_bug(Mutant::StaleScanUnavailable) =>
+            {
+                self.not_serving("it has not stored the latest topology yet")
+            }
+            other => other,
+        }
     }
 
     async fn fill_page(&self, scan: &Scan) -> Result<ScanPage, Failure> {
