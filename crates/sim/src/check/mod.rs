@@ -38,6 +38,7 @@ pub mod keyspaces;
 pub mod backups;
 pub mod fields;
 pub mod serial;
+pub(crate) mod releases;
 mod session;
 mod superseded;
 mod view;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use atoll_node::cluster::net::Link;
 use atoll_protocol::ids::Epoch;
+use atoll_protocol::trace::{TraceContext, TraceId};
 use atoll_protocol::wire::{self, Envelope, Reply, Request};
 use bytes::Bytes;
 
@@ -71,6 +72,12 @@ impl Client {
     ) -> Option<(Reply, Bytes)> {
         let link = self.connect(node).await?;
         self.requests += 1;
+        let trace = TraceContext::begin(TraceId(self.requests.into()));
+        let request = match request {
+            Request::Get(get) if self.is_traced => &Request::TracedGet(trace, get.clone()),
+            Request::Put(put) if self.is_traced => &Request::TracedPut(trace, put.clone()),
+            _ => request,
+        };
         let envelope =
             Envelope { request: self.requests, epoch: Epoch(1), budget: Some(self.deadline) };
         let patience = self.env.mono().after(self.deadline + GRACE);

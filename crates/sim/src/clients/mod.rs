@@ -93,6 +93,8 @@ pub struct Client {
     pub connect_patience: Duration,
     /// Writes of 1 000 that fallbacks may acknowledge.
     pub sloppy_per_mille: u32,
+    /// Whether its gets and puts carry a trace context.
+    pub(crate) is_traced: bool,
     link: Option<(usize, Arc<dyn Link>)>,
     requests: u64,
     /// The context of its last answer for each key.
@@ -168,6 +170,7 @@ impl Client {
             deadline,
             connect_patience: CONNECT_PATIENCE,
             sloppy_per_mille: 0,
+            is_traced: false,
             link: None,
             requests: 0,
             seen: BTreeMap::new(),

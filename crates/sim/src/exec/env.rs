@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use atoll_node::runtime::env::{BoxFuture, EnvBackend};
 use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::wire::Features;
 
 use super::process::Owner;
 use super::sleep::Sleep;
@@ -19,11 +20,12 @@ const PARALLELISM: usize = 4;
 pub(super) struct SimEnv {
     exec: Exec,
     owner: Owner,
+    features: Features,
 }
 
 impl SimEnv {
-    pub(super) fn new(exec: Exec, owner: Owner) -> Self {
-        Self { exec, owner }
+    pub(super) fn new(exec: Exec, owner: Owner, features: Features) -> Self {
+        Self { exec, owner, features }
     }
 }
 
@@ -74,5 +76,9 @@ impl EnvBackend for SimEnv {
 
     fn parallelism(&self) -> usize {
         PARALLELISM
+    }
+
+    fn features(&self) -> Features {
+        self.features
     }
 }

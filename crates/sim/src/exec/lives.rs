@@ -6,6 +6,7 @@ use std::time::Duration;
 use atoll_node::runtime::env::Env;
 use atoll_prng::Prng;
 use atoll_protocol::time::WallTime;
+use atoll_protocol::wire::Features;
 
 use super::clock::{Clock, ClockSetting};
 use super::env::SimEnv;
@@ -42,6 +43,11 @@ impl Exec {
     /// # Panics
     /// If it is running.
     pub fn start_process(&self, id: ProcessId) -> (Owner, Env) {
+        self.start_process_with(id, Features::OWN)
+    }
+
+    /// The same for a node that has only `features`.
+    pub(crate) fn start_process_with(&self, id: ProcessId, features: Features) -> (Owner, Env) {
         let mut state = self.shared.state.lock();
         let now = state.now;
         let process = state.processes.get_mut(id.0);
@@ -54,7 +60,7 @@ impl Exec {
         process.busy_until = 0;
         let owner = Owner { process: id, life: process.lives };
         drop(state);
-        (owner, Env::new(Arc::new(SimEnv::new(self.clone(), owner))))
+        (owner, Env::new(Arc::new(SimEnv::new(self.clone(), owner, features))))
     }
 
     /// Ends the life of a process: its tasks and what it was waiting for are dropped.

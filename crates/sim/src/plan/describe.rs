@@ -2,12 +2,13 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use super::{DirectoryPart, DiskCalls, Fault, FaultKind, Plan, Shape, Tier};
+use super::{DirectoryPart, DiskCalls, Fault, FaultKind, OldNode, Plan, Shape, Tier};
 
 impl Plan {
-    /// The schedule, one line for each fault.
+    /// The schedule, one line for each old node and each fault.
     pub fn schedule(&self) -> Vec<String> {
-        self.faults.iter().map(ToString::to_string).collect()
+        let old_nodes = self.knobs.old_nodes.iter().map(ToString::to_string);
+        old_nodes.chain(self.faults.iter().map(ToString::to_string)).collect()
     }
 
     /// Cluster, workload and knobs that matter, in one line.
@@ -55,6 +56,14 @@ impl Display for Shape {
             write!(f, " ({} ms apart)", self.rtt_ms)?;
         }
         write!(f, ", {} partitions", self.partitions)
+    }
+}
+
+impl Display for OldNode {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "  n{} runs {}", self.node, self.release)?;
+        self.upgrade_ms
+            .map_or(Ok(()), |at_ms| write!(f, " until its first start after {}", seconds(at_ms)))
     }
 }
 

@@ -10,6 +10,7 @@ mod describe;
 mod draw;
 mod file;
 mod parts;
+mod release;
 mod witness;
 
 use serde::{Deserialize, Serialize};
@@ -17,9 +18,10 @@ use serde::{Deserialize, Serialize};
 pub use check::{PlanError, Problem};
 pub use draw::{
     ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, HINTS_ALONE, LOST_DC, LOST_MACHINES,
-    LOST_NODE, MOVES, PURGES, REDIS, REGROUPING, SCANS, SERIAL, THREE_REGIONS, TOUCHES,
+    LOST_NODE, MIXED, MOVES, PURGES, REDIS, REGROUPING, SCANS, SERIAL, THREE_REGIONS, TOUCHES,
 };
 pub use file::{FailureFile, FileError};
+pub use release::{OldNode, Release};
 
 /// A whole run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -111,6 +113,9 @@ pub struct Knobs {
     pub skew_ms: Vec<i64>,
     /// Drift of each node's clocks in parts per million.
     pub drift_ppm: Vec<i32>,
+    /// The founders that start with an older release.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub old_nodes: Vec<OldNode>,
 }
 
 /// What heals replicas by itself, besides reads.

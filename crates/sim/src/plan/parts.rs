@@ -86,6 +86,7 @@ impl Knobs {
             purge_after_ms: None,
             disk_bytes: ROOMY_DISK_BYTES,
             skew_ms: vec![0; usize::from(nodes)],
+            old_nodes: Vec::new(),
             drift_ppm: vec![0; usize::from(nodes)],
         }
     }

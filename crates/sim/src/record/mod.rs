@@ -12,6 +12,7 @@ mod held;
 mod kept;
 mod owners;
 mod purges;
+mod releases;
 mod seals;
 mod state;
 mod values;

@@ -22,18 +22,21 @@ use parking_lot::Mutex;
 
 use super::Recorder;
 use crate::history::KeyId;
+use crate::plan::Release;
 
 /// A node's transport, tapped.
 pub struct TapTransport {
     inner: Arc<dyn Transport>,
     recorder: Recorder,
     node: NodeIndex,
+    release: Release,
 }
 
 struct TapLink {
     inner: Arc<dyn Link>,
     recorder: Recorder,
     node: NodeIndex,
+    release: Release,
     /// Keys of the puts that this node was asked for on this link, by request id.
     asked: Mutex<BTreeMap<u64, KeyId>>,
 }
@@ -41,12 +44,17 @@ struct TapLink {
 impl TapTransport {
     /// Taps what `node` sends on `inner`.
     pub fn new(inner: Arc<dyn Transport>, recorder: Recorder, node: NodeIndex) -> Self {
-        Self { inner, recorder, node }
+        Self { inner, recorder, node, release: Release::Current }
+    }
+
+    /// The same for a node that runs `release`.
+    pub(crate) fn with_release(self, release: Release) -> Self {
+        Self { release, ..self }
     }
 
     fn tap(&self, inner: Arc<dyn Link>) -> Arc<dyn Link> {
         let (recorder, node) = (self.recorder.clone(), self.node);
-        Arc::new(TapLink { inner, recorder, node, asked: Mutex::default() })
+        Arc::new(TapLink { inner, recorder, node, release: self.release, asked: Mutex::default() })
     }
 }
 
@@ -69,13 +77,16 @@ impl TapLink {
     fn on_received(&self, frame: &Frame) {
         let key = match Kind::from_byte(frame.kind) {
             Some(Kind::Request) => match wire::from_frame(frame) {
-                Ok(Request::Put(put)) => self.recorder.key_named(put.keyspace.as_str(), &put.key),
+                Ok(Request::Put(put) | Request::TracedPut(_, put)) => {
+                    self.recorder.key_named(put.keyspace.as_str(), &put.key)
+                }
                 Ok(_) | Err(_) => None,
             },
             Some(Kind::PeerRequest) => match wire::from_frame(frame) {
-                Ok(PeerRequest::Forward { request, .. }) => {
-                    self.recorder.key_named(request.keyspace.as_str(), &request.key)
-                }
+                Ok(
+                    PeerRequest::Forward { request, .. }
+                    | PeerRequest::TracedForward { request, .. },
+                ) => self.recorder.key_named(request.keyspace.as_str(), &request.key),
                 Ok(PeerRequest::Moves(request)) => {
                     self.recorder.on_move_request(self.node, &request);
                     None
@@ -235,7 +246,8 @@ impl Link for TapLink {
         self.inner.remote()
     }
 
-    fn send(&self, frame: Frame) -> Result<(), SendFailure> {
+    fn send(&self, mut frame: Frame) -> Result<(), SendFailure> {
+        self.recorder.send_as(self.release, &mut frame);
         self.on_sent(&frame);
         self.inner.send(frame)
     }
@@ -243,6 +255,9 @@ impl Link for TapLink {
     fn recv(&self) -> BoxFuture<'_, Option<Frame>> {
         Box::pin(async move {
             let mut frame = self.inner.recv().await?;
+            if self.protocol() == Protocol::Peer {
+                self.recorder.receive_as(self.node, self.release, &mut frame);
+            }
             self.on_received(&frame);
             self.damage_piece(&mut frame);
             Some(frame)

@@ -44,7 +44,8 @@ impl Admin {
             + workload.data.keyspace_changes
             + workload.data.backups
             + workload.data.redis_clients
-            == 0;
+            == 0
+            && world.plan().knobs.old_nodes.is_empty();
         Some((Self { env, dial, prng, link: None, requests: 0, sees_all }, owner))
     }
 

@@ -10,6 +10,7 @@
 //! Invariant: equal plans give equal reports, in every process.
 
 mod phases;
+mod new_features;
 mod serial;
 mod keyspaces;
 mod epochs;

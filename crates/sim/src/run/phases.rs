@@ -19,6 +19,7 @@ use super::incidents::{begin_incident, end_incident};
 use super::recovery::{Doing, check_health};
 use crate::clients::{self, Control, Draw};
 use crate::history::{Final, Key, KeyId, Outcome};
+use crate::plan::Release;
 use crate::world::World;
 
 use super::alterations::{Altered, alter_keyspaces, check_altered};
@@ -27,6 +28,7 @@ use super::epochs::{Changes, RETRY_DELAY, change_topology, check_topology};
 use super::factors::{change_factors, check_dropped, check_factors};
 use super::keyspaces::{Deeds, check_keyspaces, create_keyspaces};
 use super::losses::{Losses, check_losses, lose_machines};
+use super::new_features::try_new_features;
 use super::rest::{
     check_belief, check_belief_stands, check_hints, check_repair, check_rest, check_written,
     heal_without_reads,
@@ -67,6 +69,8 @@ pub(super) fn execute(world: &mut World) {
     world.recorder.state().history.outages.clear();
     let resting = world.tasks();
     let done = &safety(world, &keys);
+    // The checks that follow need scans and topology changes.
+    world.upgrade_older_than(Release::Second);
     if !end_incident(world, &done.incident) {
         return;
     }
@@ -181,6 +185,7 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     for number in 0..workload.clients {
         let Some((mut client, _)) = new_client(world, deadline) else { continue };
         client.sloppy_per_mille = workload.sloppy_per_mille;
+        client.is_traced = number.is_multiple_of(2) && !world.plan().knobs.old_nodes.is_empty();
         if number < workload.sessions {
             client.begin_session();
         }
@@ -201,6 +206,7 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     let backups = take_backups(world, span);
     let losses = lose_machines(world, &control, span);
     let incident = begin_incident(world, span);
+    try_new_features(world, span);
     world.schedule_faults();
     let end = world.exec.now().after(span);
     world.run_until(end, |_| false);

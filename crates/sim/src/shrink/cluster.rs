@@ -1,6 +1,6 @@
 //! Steps over the length of a run and over its cluster: nodes and whole datacenters go, and what is left is renumbered.
 
-use crate::plan::{Fault, Plan};
+use crate::plan::{Fault, OldNode, Plan};
 
 use super::attempts::Attempts;
 
@@ -70,6 +70,8 @@ fn renumber(plan: &mut Plan, stays: impl Fn(u16) -> bool) {
         Some(Fault { kind, ..fault.clone() })
     };
     plan.faults = plan.faults.iter().filter_map(kept).collect();
+    let renumbered = |old: &OldNode| Some(OldNode { node: number(old.node)?, ..*old });
+    plan.knobs.old_nodes = plan.knobs.old_nodes.iter().filter_map(renumbered).collect();
     let mut node = 0;
     plan.knobs.skew_ms.retain(|_| {
         node += 1;

@@ -54,6 +54,11 @@ pub(super) fn simplify(search: &mut impl Attempts) {
     for (what, change) in changes {
         search.try_change(what, &change);
     }
+    for node in 0..search.best().shape.nodes() {
+        search.try_change("fewer old nodes", &|plan| {
+            plan.knobs.old_nodes.retain(|old| old.node != node)
+        });
+    }
     simplify_levels(search);
     search.lower("shorter values", 0, &|plan| u64::from(plan.workload.value_bytes), &|plan, n| {
         plan.workload.value_bytes = narrow(n);

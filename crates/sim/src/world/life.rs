@@ -46,7 +46,11 @@ impl World {
         if member.life.is_some() || !member.is_there() {
             return;
         }
-        let (owner, env) = self.exec.start_process(member.process);
+        if member.release != member.installed {
+            member.release = member.installed;
+            self.recorder.reach("node upgraded");
+        }
+        let (owner, env) = self.exec.start_process_with(member.process, member.release.features());
         let index = member.own.0;
         self.recorder.state().history.started.entry(index).or_insert(self.exec.now());
         self.note_outage(Affected::Node(index), LOOK);

@@ -5,6 +5,7 @@ use atoll_protocol::ids::{DcIndex, NodeIndex};
 
 use crate::disk::SimDisk;
 use crate::exec::{Owner, ProcessId};
+use crate::plan::Release;
 
 /// Whether a clean stop is under way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +58,10 @@ pub(super) struct Member {
     pub(super) old_disks: u64,
     /// A copy of its disk, which will take its place.
     pub(super) copy: DiskCopy,
+    /// The release of its running or last process.
+    pub(super) release: Release,
+    /// The release of its next process.
+    pub(super) installed: Release,
 }
 
 /// A second process with the identity of a node.
@@ -83,6 +88,8 @@ impl Member {
             boot_pending: false,
             old_disks: 0,
             copy: DiskCopy::None,
+            release: Release::Current,
+            installed: Release::Current,
         }
     }
 

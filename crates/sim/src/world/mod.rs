@@ -26,6 +26,7 @@ mod strikes;
 mod nemesis;
 mod refills;
 mod speculation;
+mod upgrades;
 mod verdicts;
 mod tiers;
 mod machines;
@@ -53,7 +54,7 @@ use crate::disk::SimDisk;
 use crate::exec::{ClockSetting, Exec, Owner, ProcessId, Trace};
 use crate::history::LossKind;
 use crate::net::{Dial, Net};
-use crate::plan::{Plan, Tier};
+use crate::plan::{Plan, Release, Tier};
 use crate::record::Recorder;
 
 pub use newcomer::Newcomer;
@@ -95,6 +96,8 @@ enum Command {
     Lose { node: usize, how: LossKind },
     /// It comes back.
     Return(usize),
+    /// Install the current release on a node.
+    Install(usize),
 }
 
 /// The world.
@@ -144,7 +147,10 @@ impl World {
             };
             let prng = |what: &str| Prng::stream(plan.seed, &format!("{what}/n{number}"));
             let process = exec.add_process(clock, prng("process"));
-            Member::new(process, own, SimDisk::new(prng("disk"), plan.knobs.disk_bytes))
+            let disk = SimDisk::new(prng("disk"), plan.knobs.disk_bytes);
+            let old = plan.knobs.old_nodes.iter().find(|old| usize::from(old.node) == number);
+            let release = old.map_or(Release::Current, |old| old.release);
+            Member { release, installed: release, ..Member::new(process, own, disk) }
         });
         let commands = Arc::default();
         Ok(Self {
@@ -352,6 +358,7 @@ impl World {
             Command::Join(process) => self.on_join(process),
             Command::Retire(process) => self.on_retire(process),
             Command::Lose { node, how } => self.on_lose(node, how),
+            Command::Install(node) => self.install_current(node),
             Command::Return(node) => self.on_return(node),
         }
     }

@@ -12,6 +12,7 @@ use crate::plan::{DiskCalls, FaultKind};
 impl World {
     /// Has every fault of the plan begin at its time from now on.
     pub fn schedule_faults(&self) {
+        self.schedule_upgrades();
         for (number, fault) in self.plan.faults.iter().enumerate() {
             self.later(Duration::from_millis(fault.at_ms), Command::Begin(number));
         }
@@ -54,9 +55,10 @@ impl World {
         }
     }
 
-    /// Power loss of every node at once; they start again by themselves.
+    /// Power loss of every node at once; they start again by themselves, with the current release.
     pub fn kill_all(&mut self) {
         for number in 0..self.nodes.len() {
+            self.install_current(number);
             self.kill(number, Loss::PowerLost);
             self.boot_after(number, Duration::from_millis(100));
         }

@@ -67,7 +67,8 @@ impl World {
         let mut state = self.recorder.state();
         state.history.incarnations.entry(own.0).or_default().push(life.life.incarnation);
         drop(state);
-        let transport = Arc::new(TapTransport::new(transport, self.recorder.clone(), own.0));
+        let tap = TapTransport::new(transport, self.recorder.clone(), own.0);
+        let transport = Arc::new(tap.with_release(member.release));
         Ok(self.run_node((own, env), (data, life), transport))
     }
 

@@ -14,7 +14,9 @@ use crate::mutants::{Mutant, seeded_bug};
 impl Directory {
     /// Whether `feature` can be used with a peer: this node supports it, and the peer is known to.
     pub fn knows(&self, node: NodeIndex, feature: Feature) -> bool {
-        self.inner.deps.env.features().common(self.inner.others.features(node)).has(feature)
+        self.inner.deps.env.features().has(feature)
+            && (self.inner.others.features(node).has(feature)
+                || seeded_bug(Mutant::PeerFeaturesAssumed))
     }
 
     /// The fastest transfer that `node` supports.

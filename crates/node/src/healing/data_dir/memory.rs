@@ -16,6 +16,7 @@ use super::Directory;
 use crate::cluster::net::PeerLink;
 use crate::cluster::state::Cluster;
 use crate::deps::Deps;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::per_node::PerNode;
 use crate::store::meta::{KnownNode, MetaError, OwnDirectory};
 
@@ -156,6 +157,9 @@ impl Others {
 
     /// The subset of this node's `own` features that all other nodes support.
     pub(super) fn common(&self, own: Features) -> Features {
+        if seeded_bug(Mutant::ClusterFeaturesAssumed) {
+            return own;
+        }
         let features = self.others().map(|(node, _)| self.features(node));
         features.fold(own, Features::common)
     }

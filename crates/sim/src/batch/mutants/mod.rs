@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use crate::enumerate;
 use crate::plan::{
-    ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, LOST_NODE, MOVES, PURGES, REDIS,
-    REGROUPING, SCANS, SERIAL, THREE_REGIONS, TOUCHES, Tier,
+    ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, LOST_NODE, MIXED, MOVES, PURGES,
+    REDIS, REGROUPING, SCANS, SERIAL, THREE_REGIONS, TOUCHES, Tier,
 };
 
 use super::candidates::{Candidate, reached};
@@ -39,6 +39,8 @@ const NEEDS: &[(&str, &[&str])] = &[
     ("retry-is-new", &[SERIAL]),
     ("lease-renewal-unnoticed", &[SERIAL]),
     ("add-repeated-by-forwarder", &[SERIAL]),
+    ("peer-features-assumed", &[MIXED]),
+    ("cluster-features-assumed", &[MIXED]),
     ("hashes-united", &[REDIS]),
     ("newest-hash-wins", &[REDIS]),
     ("removed-key-kept", &[BACKUPS, PURGES]),

@@ -152,6 +152,17 @@ impl Check {
             self.refuse("knobs", error.to_string());
         }
         self.range("knobs.disk_bytes", knobs.disk_bytes, DISK_BYTES_MIN..=u64::MAX);
+        for (index, old) in knobs.old_nodes.iter().enumerate() {
+            let field = format!("knobs.old_nodes[{index}].node");
+            if old.node >= nodes {
+                self.refuse(
+                    field,
+                    format!("there is no node {}: the {nodes} nodes count from 0", old.node),
+                );
+            } else if knobs.old_nodes.iter().take(index).any(|other| other.node == old.node) {
+                self.refuse(field, format!("node {} is listed twice", old.node));
+            }
+        }
         let entries = |found: usize| format!("{found} entries for {nodes} nodes");
         if knobs.skew_ms.len() != usize::from(nodes) {
             self.refuse("knobs.skew_ms", entries(knobs.skew_ms.len()));

@@ -52,6 +52,7 @@ pub(super) fn draw(prng: &mut Prng, nodes: u16) -> Knobs {
         } else {
             plain.disk_bytes
         },
+        old_nodes: Vec::new(),
         healers: plain.healers,
         purge_after_ms: plain.purge_after_ms,
         skew_ms: skews(prng, nodes),

@@ -17,6 +17,7 @@ mod data;
 mod faults;
 mod incidents;
 mod knobs;
+mod mixed;
 mod network;
 mod processes;
 mod scene;
@@ -31,6 +32,7 @@ use super::{DcShape, Fault, FaultKind, Healers, Knobs, Mix, Plan, Tier};
 
 pub use data::{ALTERATIONS, BACKUPS, COLD_KEYS, SCANS, TOUCHES};
 pub use incidents::{EMPTIED_FOUNDER, LOST_DC, LOST_NODE, REGROUPING};
+pub use mixed::MIXED;
 pub use serial::{REDIS, SERIAL};
 
 /// Runs of 1 000 with sloppy writes.
@@ -136,6 +138,7 @@ impl Plan {
                 BACKUPS,
                 SERIAL,
                 REDIS,
+                MIXED,
                 COLD_KEYS,
                 THREE_REGIONS,
                 LOST_NODE,
@@ -187,6 +190,9 @@ impl Plan {
         }
         if share(REDIS) == Share::All {
             plan.draw_redis();
+        }
+        if share(MIXED) == Share::All {
+            plan.draw_mixed();
         }
         debug_assert_eq!(plan.check(), Ok(()), "seed {seed} draws a plan that cannot be run");
         plan

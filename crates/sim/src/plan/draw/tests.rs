@@ -1,6 +1,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::plan::{FaultKind, Plan, Tier};
+use crate::plan::{FaultKind, MIXED, Plan, Release, Tier};
 
 /// Enough for every share below to be within a few per cent.
 const SEEDS: u64 = 2_000;
@@ -28,6 +28,26 @@ fn every_plan_can_be_run_and_is_drawn_again_alike() {
             assert_eq!(plan, Plan::draw(plan.seed, tier));
         }
     }
+}
+
+#[test]
+fn mixed_plans_only_add_old_nodes_and_their_restarts() {
+    let mut releases = BTreeSet::new();
+    for plain in plans(Tier::Messages) {
+        let mut mixed = Plan::draw_with(plain.seed, Tier::Messages, &[MIXED]);
+        assert_eq!(mixed.check(), Ok(()));
+        assert!(!mixed.knobs.old_nodes.is_empty());
+        for old in std::mem::take(&mut mixed.knobs.old_nodes) {
+            releases.insert(old.release);
+            let Some(at_ms) = old.upgrade_ms else { continue };
+            let stop = FaultKind::Stop { node: old.node };
+            let restart =
+                mixed.faults.iter().rposition(|fault| fault.at_ms == at_ms && fault.kind == stop);
+            mixed.faults.remove(restart.unwrap());
+        }
+        assert_eq!(mixed, plain);
+    }
+    assert_eq!(releases, [Release::First, Release::Second, Release::Third].into());
 }
 
 #[test]

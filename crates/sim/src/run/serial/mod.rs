@@ -94,7 +94,7 @@ fn start_collections(world: &mut World) -> Serial {
     Serial::Collections(collections)
 }
 
-fn definition(name: Name, conflict: Conflict) -> KeyspaceRequest {
+pub(super) fn definition(name: Name, conflict: Conflict) -> KeyspaceRequest {
     KeyspaceRequest {
         name,
         replication_factor: Vec::new(),

@@ -1,0 +1,158 @@
+//! I36: a node is sent only frames that its release can decode, apart from probes.
+//!
+//! The tables here come from the sources of the releases, not from the feature bits that the nodes consult. Anything that they do
+//! not list needs the current release: other frame kinds, later variants and versions, and bytes after the message.
+
+#[cfg(test)]
+mod tests;
+
+use atoll_protocol::ballot::{BallotReply, BallotRequest};
+use atoll_protocol::codec;
+use atoll_protocol::frame::Frame;
+use atoll_protocol::keyspace::KeyspaceMap;
+use atoll_protocol::token::Grouping;
+use atoll_protocol::topology::Edit;
+use atoll_protocol::wire::{Kind, PeerNotice, PeerReply, PeerRequest, RepairRequest, Reply};
+use serde::Serialize;
+
+use crate::plan::Release;
+
+/// The name of the invariant.
+pub(crate) const DECODABLE: &str = "I36 older releases can decode what they are sent";
+
+/// The number of variants of an enum in each of [`RELEASES`].
+type Variants = [u32; 3];
+
+const RELEASES: [Release; 3] = [Release::First, Release::Second, Release::Third];
+const REPLIES: Variants = [12, 21, 31];
+const PEER_REQUESTS: Variants = [12, 28, 33];
+const PEER_REPLIES: Variants = [16, 27, 31];
+const PEER_NOTICES: Variants = [5, 6, 7];
+const PUT_BODIES: Variants = [2, 3, 4];
+const REPAIR_REQUESTS: Variants = [9, 9, 14];
+const REPAIR_REPLIES: Variants = [9, 9, 13];
+const REPAIR_COMMANDS: Variants = [3, 3, 4];
+const EDITS: Variants = [0, 20, 21];
+
+/// The oldest release that decodes `frame`, which a node has sent.
+pub(crate) fn required_by(frame: &Frame) -> Release {
+    let Frame { meta, payload, .. } = frame;
+    let required = match Kind::from_byte(frame.kind) {
+        Some(Kind::Reply) => codec::decode(meta).map(|reply| of_client_reply(&reply, payload)),
+        Some(Kind::PeerRequest) => codec::decode(meta).map(|request| of_request(&request, payload)),
+        Some(Kind::PeerReply) => codec::decode(meta).map(|reply| of_reply(&reply, payload)),
+        Some(Kind::PeerNotice) => codec::decode(meta).map(|notice| of_notice(&notice, payload)),
+        _ => return Release::Current,
+    };
+    required.unwrap_or(Release::Current)
+}
+
+/// Whether `frame` is a request that the protocol sends without negotiation, because the sender handles its rejection.
+pub(crate) fn is_probe(frame: &Frame) -> bool {
+    Kind::from_byte(frame.kind) == Some(Kind::PeerRequest)
+        && matches!(
+            codec::decode(&frame.meta),
+            Ok(PeerRequest::Introduce(_)
+                | PeerRequest::Probe
+                | PeerRequest::Tree(RepairRequest::Open { .. }))
+        )
+}
+
+/// The message of `frame`, for the report of a violation.
+pub(crate) fn describe(frame: &Frame) -> String {
+    fn text<M: serde::de::DeserializeOwned + std::fmt::Debug>(meta: &[u8]) -> Option<String> {
+        let (message, used) = codec::decode_prefix::<M>(meta).ok()?;
+        let message = format!("{message:?}");
+        Some(format!("{message:.300} with {} bytes of extensions", meta.len() - used))
+    }
+    let message = match Kind::from_byte(frame.kind) {
+        Some(Kind::Reply) => text::<Reply>(&frame.meta),
+        Some(Kind::PeerRequest) => text::<PeerRequest>(&frame.meta),
+        Some(Kind::PeerReply) => text::<PeerReply>(&frame.meta),
+        Some(Kind::PeerNotice) => text::<PeerNotice>(&frame.meta),
+        _ => None,
+    };
+    message.unwrap_or_else(|| format!("a frame of kind {}", frame.kind))
+}
+
+fn of_client_reply(reply: &Reply, payload: &[u8]) -> Release {
+    variant(reply, REPLIES).max(match reply {
+        Reply::Topology => of_document(payload),
+        _ => Release::First,
+    })
+}
+
+fn of_request(request: &PeerRequest, payload: &[u8]) -> Release {
+    variant(request, PEER_REQUESTS).max(match request {
+        PeerRequest::Repair { .. } | PeerRequest::Extend { .. } => of_record(payload),
+        PeerRequest::Forward { request, .. } | PeerRequest::TracedForward { request, .. } => {
+            variant(&request.body, PUT_BODIES)
+        }
+        PeerRequest::Keyspaces(keyspaces) => of_keyspaces(keyspaces),
+        PeerRequest::Tree(request) => variant(request, REPAIR_REQUESTS),
+        PeerRequest::Repairs(command) => variant(command, REPAIR_COMMANDS),
+        PeerRequest::Ballot(BallotRequest::Accept { accepted, .. }) => of_edits(&accepted.edits),
+        _ => Release::First,
+    })
+}
+
+fn of_reply(reply: &PeerReply, payload: &[u8]) -> Release {
+    variant(reply, PEER_REPLIES).max(match reply {
+        PeerReply::Record => of_record(payload),
+        PeerReply::Topology => of_document(payload),
+        PeerReply::Keyspaces(keyspaces) => of_keyspaces(keyspaces),
+        PeerReply::Tree(reply) => variant(reply, REPAIR_REPLIES),
+        PeerReply::Ballot(BallotReply::Promised { accepted: Some(accepted) }) => {
+            of_edits(&accepted.edits)
+        }
+        _ => Release::First,
+    })
+}
+
+fn of_notice(notice: &PeerNotice, payload: &[u8]) -> Release {
+    variant(notice, PEER_NOTICES).max(of_record(payload))
+}
+
+fn of_edits(edits: &[Edit]) -> Release {
+    edits.iter().map(|edit| variant(edit, EDITS)).fold(Release::First, Release::max)
+}
+
+/// An older release would decode these keyspace ids, but ignore the modes that are packed into them.
+fn of_keyspaces(keyspaces: &KeyspaceMap) -> Release {
+    if keyspaces.iter().any(|keyspace| keyspace.id.is_serial()) {
+        Release::Third
+    } else if keyspaces
+        .iter()
+        .all(|keyspace| matches!(keyspace.id.grouping(), Ok(Grouping::WholeKey)))
+    {
+        Release::First
+    } else {
+        Release::Second
+    }
+}
+
+/// A topology document starts with its version.
+fn of_document(document: &[u8]) -> Release {
+    match document.first() {
+        Some(1..=4) => Release::Second,
+        Some(5..=7) => Release::Third,
+        _ => Release::Current,
+    }
+}
+
+/// A record starts with its version and its conflict mode.
+fn of_record(record: &[u8]) -> Release {
+    match record {
+        [] | [1, 0 | 1, ..] => Release::First,
+        [1 | 2, 0..=2, ..] => Release::Third,
+        _ => Release::Current,
+    }
+}
+
+/// The oldest release that has the variant of `value`. An encoded enum starts with the index of its variant.
+fn variant(value: &impl Serialize, counts: Variants) -> Release {
+    let encoded = codec::encode(value).unwrap_or_default();
+    let index = encoded.first_chunk().map_or(u32::MAX, |bytes| u32::from_le_bytes(*bytes));
+    let oldest = RELEASES.into_iter().zip(counts).find(|(_, count)| index < *count);
+    oldest.map_or(Release::Current, |(release, _)| release)
+}

@@ -1,0 +1,47 @@
+use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::wire::{self, Envelope, Message, RepairCommand};
+use bytes::Bytes;
+
+use super::*;
+
+fn frame(message: &impl Message, payload: &[u8]) -> Frame {
+    let envelope = Envelope { request: 1, epoch: Epoch(1), budget: None };
+    wire::to_frame(message, Bytes::copy_from_slice(payload), envelope).unwrap()
+}
+
+#[test]
+fn a_request_needs_the_release_that_added_it() {
+    for (request, release) in [
+        (PeerRequest::Tombstones, Release::First),
+        (PeerRequest::Conditions, Release::Second),
+        (PeerRequest::FetchTopology, Release::Second),
+        (PeerRequest::Reach(NodeIndex(0)), Release::Third),
+        (PeerRequest::Summary, Release::Third),
+        (PeerRequest::Repairs(RepairCommand::Pause), Release::First),
+        (PeerRequest::Repairs(RepairCommand::Restore), Release::Third),
+    ] {
+        assert_eq!(required_by(&frame(&request, &[])), release, "{request:?}");
+    }
+}
+
+#[test]
+fn documents_and_records_need_the_release_of_their_version() {
+    let documents =
+        [4, 5, 7, 8].map(|version| required_by(&frame(&PeerReply::Topology, &[version])));
+    assert_eq!(documents, [Release::Second, Release::Third, Release::Third, Release::Current]);
+    let records =
+        [[1, 1], [1, 2], [2, 0], [3, 0]].map(|head| required_by(&frame(&PeerReply::Record, &head)));
+    assert_eq!(records, [Release::First, Release::Third, Release::Third, Release::Current]);
+}
+
+#[test]
+fn extensions_and_new_frame_kinds_need_the_current_release_and_are_no_probes() {
+    let plain = frame(&PeerRequest::Probe, &[]);
+    assert!(is_probe(&plain));
+    let extended =
+        Frame { meta: [&plain.meta[..], &[1, 0, 0, 0]].concat().into(), ..plain.clone() };
+    for frame in (6..=u8::MAX).map(|kind| Frame { kind, ..plain.clone() }).chain([extended]) {
+        assert_eq!(required_by(&frame), Release::Current);
+        assert!(!is_probe(&frame));
+    }
+}

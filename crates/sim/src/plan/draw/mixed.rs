@@ -1,0 +1,68 @@
+//! Plans with nodes of older releases. They are drawn only on request.
+
+use atoll_prng::Prng;
+
+use crate::plan::{DataFeatures, Fault, FaultKind, Healers, OldNode, Plan, Release};
+
+/// Nodes run different releases, and are upgraded at restarts.
+pub const MIXED: &str = "mixed";
+
+/// Share of the founders that start with an older release. At least one always does.
+const OLD_PER_MILLE: u32 = 600;
+
+/// Share of the old nodes that are upgraded during the faults.
+const UPGRADED_PER_MILLE: u32 = 600;
+
+impl Plan {
+    pub(super) fn draw_mixed(&mut self) {
+        let mut prng = Prng::stream(self.seed, "plan/mixed");
+        let mut releases = vec![Release::First, Release::Second, Release::Third];
+        releases.retain(|release| *release >= self.oldest_release());
+        // Otherwise nearly every large cluster would be limited to the features of the oldest release.
+        releases.drain(..prng.index(releases.len()));
+        let may_restart = self.knobs.healers == Healers::All && !self.has_clone();
+        let always_old = prng.below(self.shape.nodes().into());
+        for node in 0..self.shape.nodes() {
+            if !prng.per_mille(OLD_PER_MILLE) && u64::from(node) != always_old {
+                continue;
+            }
+            let Some(&release) = prng.pick(&releases) else { return };
+            let is_upgraded = may_restart && prng.per_mille(UPGRADED_PER_MILLE);
+            let upgrade_ms = is_upgraded.then(|| prng.below(self.safety_ms));
+            self.knobs.old_nodes.push(OldNode { node, release, upgrade_ms });
+            let restart = |at_ms| Fault { at_ms, for_ms: 0, kind: FaultKind::Stop { node } };
+            self.faults.extend(upgrade_ms.map(restart));
+        }
+        self.faults.sort_by_key(|fault| fault.at_ms);
+    }
+
+    /// The oldest release that supports the workload and tolerates the faults.
+    fn oldest_release(&self) -> Release {
+        let workload = &self.workload;
+        let data = workload.data;
+        if data.serial_clients + data.redis_clients + data.backups > 0
+            || workload.incident.is_some()
+        {
+            return Release::Third;
+        }
+        let changes = workload.topology_changes
+            + workload.factor_changes
+            + workload.elastic
+            + workload.lost_machines;
+        // The first release does not detect a replaced or cloned data directory.
+        let replaces_disks =
+            self.has_clone() || self.faults.iter().any(|fault| fault.kind.loses_data());
+        if changes > 0
+            || replaces_disks
+            || data != DataFeatures::default()
+            || self.knobs.healers != Healers::All
+        {
+            return Release::Second;
+        }
+        Release::First
+    }
+
+    fn has_clone(&self) -> bool {
+        self.faults.iter().any(|fault| matches!(fault.kind, FaultKind::Clone { .. }))
+    }
+}

@@ -1,0 +1,67 @@
+//! The releases that simulated nodes can run, and when they are upgraded.
+
+use std::fmt::{self, Display, Formatter};
+
+use atoll_protocol::wire::Features;
+use serde::{Deserialize, Serialize};
+
+/// A release of Atoll, oldest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Release {
+    /// `3dc9da8`: no feature negotiation, and a fixed topology.
+    #[serde(rename = "3dc9da8")]
+    First,
+    /// `4bece52`: topology changes, scans and keyspace changes.
+    #[serde(rename = "4bece52")]
+    Second,
+    /// `e788ebc1`: operator commands, serial keyspaces, Redis and bulk transfer.
+    #[serde(rename = "e788ebc1")]
+    Third,
+    /// This build.
+    #[serde(rename = "current")]
+    Current,
+}
+
+/// A founder that starts with an older release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct OldNode {
+    /// The node.
+    pub node: u16,
+    /// Its initial release.
+    pub release: Release,
+    /// When the current release is installed. It takes effect at the node's next start. `None` means after the faults.
+    pub upgrade_ms: Option<u64>,
+}
+
+impl Release {
+    /// The features that its nodes announce.
+    pub(crate) fn features(self) -> Features {
+        match self {
+            Self::First => Features::NONE,
+            Self::Second => Features(0x3ff),
+            Self::Third => Features(0xffff),
+            Self::Current => Features::OWN,
+        }
+    }
+}
+
+impl OldNode {
+    /// `node` runs `release` until its first start at or after `upgrade_ms`.
+    pub fn new(node: u16, release: Release, upgrade_ms: Option<u64>) -> Self {
+        Self { node, release, upgrade_ms }
+    }
+}
+
+impl Display for Release {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::First => "3dc9da8",
+            Self::Second => "4bece52",
+            Self::Third => "e788ebc1",
+            Self::Current => "the current release",
+        })
+    }
+}

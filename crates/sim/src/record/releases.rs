@@ -1,0 +1,52 @@
+//! Makes a node treat frames as its release would, and reports those that the release cannot decode (I36).
+//!
+//! An old node runs the current code with fewer features. That code would answer and send probes that the release does not have, so
+//! their message is erased: the receiver rejects it as malformed, and the sender falls back to the older protocol.
+
+use atoll_protocol::frame::Frame;
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::wire::Kind;
+
+use super::Recorder;
+use crate::check::releases::{DECODABLE, describe, is_probe, required_by};
+use crate::plan::Release;
+
+impl Recorder {
+    /// Checks a frame from a peer that arrives at `node`, which runs `release`.
+    pub(super) fn receive_as(&self, node: NodeIndex, release: Release, frame: &mut Frame) {
+        if release == Release::Current || required_by(frame) <= release {
+            return;
+        }
+        if is_probe(frame) {
+            frame.meta.clear();
+            return self.reach("probe rejected by an older release");
+        }
+        self.report_undecodable(&format!("node {} runs {release} and", node.0), frame);
+    }
+
+    /// Checks a frame that a node of `release` sends.
+    pub(super) fn send_as(&self, release: Release, frame: &mut Frame) {
+        if Kind::from_byte(frame.kind) == Some(Kind::Reply) {
+            // The simulated clients send released requests without extensions.
+            if required_by(frame) == Release::Current {
+                self.report_undecodable("a released client", frame);
+            }
+        } else if release != Release::Current && is_probe(frame) && required_by(frame) > release {
+            frame.meta.clear();
+        }
+    }
+
+    /// Reports only the first such frame of a run, because senders repeat it.
+    fn report_undecodable(&self, receiver: &str, frame: &Frame) {
+        let is_first =
+            self.state().history.findings.iter().all(|found| found.invariant != DECODABLE);
+        if is_first {
+            let detail = format!(
+                "{receiver} was sent {}, which needs {}",
+                describe(frame),
+                required_by(frame)
+            );
+            self.find(DECODABLE, detail);
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! An administrator who tries to use new features while some nodes run older releases.
+//!
+//! The cluster may accept or refuse each request. Either way, no node may be sent what it cannot decode (I36).
+
+use std::time::Duration;
+
+use atoll_protocol::ids::Name;
+use atoll_protocol::keyspace::Conflict;
+use atoll_protocol::token::Grouping;
+use atoll_protocol::wire::{Reply, Request};
+use bytes::Bytes;
+
+use super::admin::Admin;
+use super::passwords::Rotation;
+use super::serial::definition;
+use crate::world::World;
+
+/// Attempts to use each feature in a run.
+const ATTEMPTS: u32 = 4;
+
+/// Starts the administrator if the plan has old nodes. Its requests are spread over `span`.
+pub(super) fn try_new_features(world: &World, span: Duration) {
+    // An incident needs a cluster without other administrators.
+    if world.plan().knobs.old_nodes.is_empty() || world.plan().workload.incident.is_some() {
+        return;
+    }
+    let Some((mut admin, owner)) = Admin::new(world) else { return };
+    let nodes = world.members().len();
+    let recorder = world.recorder.clone();
+    let name = Name::new("early").expect("it is a name");
+    let mut passwords = Rotation::new(name.clone());
+    let create = Request::CreateSerialKeyspace(definition(name, Conflict::Lww), Grouping::WholeKey);
+    let env = admin.env.clone();
+    let attempts = async move {
+        for _ in 0..ATTEMPTS {
+            admin.env.sleep(admin.env.jitter(span / (2 * ATTEMPTS))).await;
+            let node = admin.prng.index(nodes);
+            if let Some((Reply::KeyspaceCreated { .. }, _)) =
+                admin.ask(node, &create, Bytes::new()).await
+            {
+                recorder.reach("new feature accepted");
+            }
+            passwords.step(&mut admin, nodes).await;
+        }
+    };
+    let work = async move {
+        env.until(env.mono().after(span), attempts).await;
+    };
+    world.exec.spawn(owner, "admin", Box::pin(work));
+}
