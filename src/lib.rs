@@ -11,10 +11,10 @@ mod compat;
 pub mod cli;
 pub mod demo;
 pub mod dev;
-mod operator;
 mod databases;
 mod join;
 
+use atoll_admin::operator;
 pub use atoll_gateway::local;
 #[doc(hidden)]
 pub use compat::*;

@@ -5,12 +5,10 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use atoll_node::runtime::env::RealEnv;
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_NAME;
 use atoll_protocol::units::parse_positive_span;
 use clap::Args;
-use serde::Serialize;
 
 use super::exit::Error;
 use super::output::ReportFormat;
@@ -57,33 +55,6 @@ pub(super) struct ReachArgs {
     pub(super) connect: ConnectArgs,
 }
 
-/// What a node told, or why it did not, as JSON.
-#[derive(Serialize)]
-pub(super) struct NodeJson<'a, F> {
-    node: &'a str,
-    dc: &'a str,
-    error: Option<&'a str>,
-    #[serde(flatten)]
-    facts: Option<F>,
-}
-
-impl<'a, F> NodeJson<'a, F> {
-    /// That of a node and its datacenter.
-    pub(super) fn new<T>(
-        node: &'a Name,
-        dc: &'a Name,
-        told: &'a Result<T, String>,
-        facts: impl FnOnce(&'a T) -> F,
-    ) -> Self {
-        Self {
-            node: node.as_str(),
-            dc: dc.as_str(),
-            error: told.as_ref().err().map(String::as_str),
-            facts: told.as_ref().ok().map(facts),
-        }
-    }
-}
-
 /// Fails if a command that changes something did not reach every node; of each, its name and why it was not told.
 pub(super) fn all_told<'a>(
     nodes: impl Iterator<Item = (&'a Name, Option<&'a String>)>,
@@ -97,11 +68,4 @@ pub(super) fn all_told<'a>(
 /// A key as its bytes.
 pub(super) fn key_bytes(key: OsString) -> Vec<u8> {
     key.into_vec()
-}
-
-/// Runs a long computation without holding up other tasks: admin routes share their threads with a node's requests.
-pub(super) async fn on_blocking_thread<T: Send + 'static>(
-    job: impl FnOnce() -> T + Send + 'static,
-) -> T {
-    RealEnv::create().blocking(job).await
 }

@@ -6,6 +6,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use atoll_admin::operator;
 use atoll_client::{Change, Client, Role, Topology};
 use atoll_node::cluster::net::FaultPolicy;
 use atoll_node::server::node::Wan;
@@ -21,7 +22,6 @@ use super::output::{Console, ReportFormat};
 use crate::dev::{
     self, DevError, DevOptions, Layout, Restart, Verb, print_states, reset, run, steer, stop_all,
 };
-use crate::operator;
 
 /// Where the cluster lives unless the command line says otherwise; `find_profile` looks there.
 const DIRECTORY: &str = ".atoll";

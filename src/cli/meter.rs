@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use atoll_admin::operator::{MoveBacklog, Progress};
 use atoll_node::runtime::env::{Env, RealEnv};
 use atoll_protocol::time::MonoTime;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
 use super::output::{Console, ReportFormat, span};
-use crate::operator::{MoveBacklog, Progress};
 
 /// What the bar looks like.
 const BAR: &str = "{bar:40} {human_pos}/{human_len} partitions  {msg}";
@@ -64,7 +64,7 @@ impl<'a> Meter<'a> {
             (Progress::Done(action), ReportFormat::Table) => self.say(&action.detail),
             (Progress::Done(_), ReportFormat::Json) => {}
             (Progress::Warning(warning), _) => {
-                self.show(&MoveBacklog { partitions: 0, waits: format!("; {warning}") })
+                self.show(&MoveBacklog { partitions: 0, obstacle: Some(warning) })
             }
         }
     }
@@ -73,7 +73,7 @@ impl<'a> Meter<'a> {
     pub(super) fn show(&mut self, left: &MoveBacklog) {
         // The bar is about to be cleared, and a warning has to stay.
         if let (0, ReportFormat::Table, Some(warning)) =
-            (left.partitions, self.output, left.waits.strip_prefix("; "))
+            (left.partitions, self.output, &left.obstacle)
         {
             return self.say(warning);
         }
@@ -81,16 +81,16 @@ impl<'a> Meter<'a> {
         // More can be left than before: another change was made.
         let since = self.since.filter(|since| since.left >= now.left).unwrap_or(now);
         self.since = Some(since);
+        let suffix = left.obstacle.as_ref().map(|text| format!("; {text}")).unwrap_or_default();
         let is_told = self
             .told
             .as_ref()
-            .is_some_and(|(at, waits)| *waits == left.waits && now.at.since(*at) < TELL_EVERY);
+            .is_some_and(|(at, waits)| *waits == suffix && now.at.since(*at) < TELL_EVERY);
         if self.output == ReportFormat::Table && !self.bar.is_hidden() {
             self.bar.set_length(since.left as u64);
             self.bar.set_position((since.left - now.left) as u64);
-            self.bar.set_message(describe(since, now) + &left.waits);
+            self.bar.set_message(describe(since, now) + &suffix);
         } else if !is_told {
-            let waits = &left.waits;
             let line = match self.output {
                 ReportFormat::Json => serde_json::to_string(&LeftJson::of(since, now, left)),
                 ReportFormat::Table => {
@@ -98,11 +98,11 @@ impl<'a> Meter<'a> {
                         1 => "1 partition is left".to_owned(),
                         left => format!("{left} partitions are left"),
                     };
-                    Ok(left + &describe(since, now) + waits)
+                    Ok(left + &describe(since, now) + &suffix)
                 }
             };
             self.console.talk(line.unwrap_or_default());
-            self.told = Some((now.at, left.waits.clone()));
+            self.told = Some((now.at, suffix));
         }
     }
 }
@@ -119,7 +119,7 @@ impl<'a> LeftJson<'a> {
             partitions_left: now.left,
             partitions_per_second: rate(since, now).map(|rate| (rate * 10.0).round() / 10.0),
             seconds_left: time_left(since, now).map(|left| left.as_secs()),
-            waits: left.waits.trim_start_matches("; "),
+            waits: left.obstacle.as_deref().unwrap_or_default(),
         }
     }
 }
@@ -155,7 +155,7 @@ mod tests {
         assert_eq!(describe(since, since), "");
         let later = Look { at: MonoTime::ZERO.after(Duration::from_secs(10)), left: 192 };
         assert_eq!(describe(since, later), ", 6.4 a second, for about 30s");
-        let left = MoveBacklog { partitions: 192, waits: "; those of eu-2 wait".to_owned() };
+        let left = MoveBacklog { partitions: 192, obstacle: Some("those of eu-2 wait".to_owned()) };
         let expected = LeftJson {
             partitions_left: 192,
             partitions_per_second: Some(6.4),

@@ -46,7 +46,6 @@ mod redis;
 mod hints;
 mod repair;
 mod tombstones;
-mod retry;
 mod ring;
 mod scale;
 mod sim;
@@ -57,6 +56,7 @@ mod topology;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use atoll_admin::retry;
 use atoll_node::runtime::env::RealEnv;
 use atoll_node::runtime::logging;
 use clap::Parser;

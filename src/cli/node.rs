@@ -11,10 +11,11 @@
 //! - A process that started this one can end it by closing its stdin, even by dying (`atoll dev` does).
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_console::{DevCluster, web_console};
 use atoll_gateway::BoundGateway;
 use atoll_lua::LuaEngine;
 use atoll_node::cluster::net::FaultPolicy;
@@ -119,7 +120,7 @@ pub(super) async fn node(args: NodeArgs) -> Result<(), Error> {
     let gateway = BoundGateway::bind(&gateway).map_err(Error::Gateway)?;
     let node = node::start(env, &config, options).await?;
     node.install_script_engine(engine);
-    let console = super::console::web_console(&node.gateway_host(), args.dev_dir.as_deref());
+    let console = web_console(&node.gateway_host(), args.dev_dir.as_deref().map(dev_cluster));
     let gateway = gateway
         .map(|bound| bound.with_console(console).serve(node.gateway_host()))
         .transpose()
@@ -150,6 +151,15 @@ pub(super) async fn node(args: NodeArgs) -> Result<(), Error> {
             let source = io::Error::from(io::ErrorKind::Interrupted);
             Err(Error::Io { action: "stop cleanly".to_owned(), source })
         }
+    }
+}
+
+fn dev_cluster(dir: &Path) -> DevCluster {
+    let layout = crate::dev::Layout::at(dir);
+    DevCluster {
+        dir: layout.root().to_owned(),
+        profile: layout.profile(),
+        log_variable: super::log::VARIABLE,
     }
 }
 

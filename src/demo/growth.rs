@@ -9,6 +9,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use atoll_admin::operator;
 use atoll_client::{Client, Level};
 use atoll_protocol::ids::Name;
 use bytes::Bytes;
@@ -20,7 +21,6 @@ use super::ledger::{Entry, Ledger};
 use super::records::read_everywhere;
 use super::reporter::Reporter;
 use crate::dev::{self, Verb};
-use crate::operator;
 
 /// Puts of one datacenter at the same time.
 const HANDS: usize = 4;

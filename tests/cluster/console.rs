@@ -8,11 +8,12 @@ use crate::gateway::{Gateway, Response, atoll};
 use crate::harness::{
     CLUSTER, Cli, Cluster, DevCluster, ROOT, Seats, is_available, name, shell, until,
 };
+use crate::openapi::OpenApi;
 
 const LOGIN: &str = "POST /v1/console/session";
 const SESSION: &str = "GET /v1/console/session";
 
-/// Sends requests as the console does.
+/// Sends requests as the console does. `get` and `post` check each successful reply against its OpenAPI schema.
 struct Browser(Gateway);
 
 impl Browser {
@@ -38,11 +39,27 @@ impl Browser {
 
     async fn post(&self, path: &str, body: Value) -> Response {
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        self.0.send(&format!("POST /v1/{path}\nHost: localhost:1"), body).await
+        let response = self.0.send(&format!("POST /v1/{path}\nHost: localhost:1"), body).await;
+        if response.status == 200 {
+            self.assert_conforms("post", path, &response.json()).await;
+        }
+        response
     }
 
     async fn get(&self, path: &str) -> Value {
-        self.send(&format!("GET /v1/{path}")).await.is(200).json()
+        let reply = self.send(&format!("GET /v1/{path}")).await.is(200).json();
+        self.assert_conforms("get", path, &reply).await;
+        reply
+    }
+
+    async fn openapi(&self) -> OpenApi {
+        OpenApi(self.send("GET /v1/openapi.json").await.is(200).json())
+    }
+
+    async fn assert_conforms(&self, method: &str, path: &str, reply: &Value) {
+        let route =
+            format!("/v1/{}", path.split('?').next().unwrap()).replace("default", "{keyspace}");
+        assert_eq!(self.openapi().await.check(method, &route, reply), Ok(()), "{route}: {reply}");
     }
 
     async fn sees(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
@@ -53,9 +70,37 @@ impl Browser {
         .await
     }
 
+    /// Waits until the console, `/v1/status` and `atoll status` list exactly the `expected` problems, and agree on the health.
+    async fn all_list(&self, cli: &Cli, expected: &[&str]) {
+        let is_healthy = expected.iter().all(|problem| problem.starts_with("notice"));
+        let label = |problem: &Value| {
+            ["severity", "code", "subject"]
+                .map(|member| problem[member].as_str().unwrap())
+                .join(" ")
+        };
+        until(&format!("all list {expected:?}"), async || {
+            let console = self.get("admin/overview").await;
+            let http = self.get("status").await;
+            let checked = cli.run(&["status", "--check", "-o", "json"]).await;
+            let command: Value =
+                serde_json::from_str(checked.text()).map_err(|_| checked.stderr.clone())?;
+            let lists = [&console["problems"], &http["problems"], &command["problem_details"]]
+                .map(|list| Vec::from_iter(list.as_array().unwrap().iter().map(label)));
+            if lists.iter().any(|list| list != expected) {
+                return Err(format!("{lists:?}"));
+            }
+            let verdicts =
+                [console["health"] == "ok", http["healthy"] == true, command["health"] == "ok"];
+            assert_eq!(verdicts, [is_healthy; 3]);
+            checked.expect_code(if is_healthy { 0 } else { 8 });
+            Ok(())
+        })
+        .await;
+    }
+
     /// `METHOD PATH` of the routes in the OpenAPI document that start with `prefix`.
     async fn routes(&self, prefix: &str) -> Vec<String> {
-        let document = self.get("openapi.json").await;
+        let OpenApi(document) = self.openapi().await;
         let paths = document["paths"]
             .as_object()
             .unwrap()
@@ -374,6 +419,54 @@ async fn a_cut_between_two_other_datacenters_limits_only_their_levels() {
                 && shares(4) == json!([1.0, 0.0, 0.0])
         })
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_http_and_console_list_the_same_problems() {
+    let (cluster, admin) = dev(&["eu", "sa", "us"]).await;
+    let cli = cluster.cli();
+    admin.all_list(&cli, &[]).await;
+    atoll(&cli, "topology pause").await;
+    let paused = &format!("notice moves-paused {CLUSTER}");
+    admin.all_list(&cli, &[paused]).await;
+    atoll(&cli, "fault partition sa us").await;
+    admin.all_list(&cli, &["degraded link-down sa – us", paused]).await;
+    admin.post("dev/kill", json!({"target": "us", "confirm": "us"})).await.is(200);
+    admin.all_list(&cli, &["degraded dc-down us", "degraded no-quorum us", paused]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopped_node_without_data_is_only_a_notice() {
+    let (_cluster, cli, app) = single("").await;
+    let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let address = silent.local_addr().unwrap();
+    atoll(&cli, &format!("topology add eu/a/edge {address} --capacity 0")).await;
+    app.all_list(&cli, &["notice node-down edge"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn schemas_describe_real_replies_and_reject_altered_ones() {
+    let (cluster, admin) = dev(&["eu", "us"]).await;
+    atoll(&cluster.cli(), "scale set eu").await;
+    admin.post("dev/kill", json!({"target": "us", "confirm": "us"})).await.is(200);
+    let overview = admin.sees("us is down", |all| all["nodes"][1]["state"] == "down").await;
+    for route in admin.routes("/v1/admin").await {
+        let Some(path) = route.strip_prefix("GET /v1/") else { continue };
+        let path = path.replace("{keyspace}", "default").replace("/replicas", "/replicas?key=k");
+        assert_ne!(admin.get(&path).await, json!([]), "{route}");
+    }
+    let document = admin.openapi().await;
+    let alterations: [fn(&mut Value); 4] = [
+        |node| node["state"] = json!("asleep"),
+        |node| node["data_bytes"] = json!("1"),
+        |node| node["undocumented"] = json!(1),
+        |node| drop(node.as_object_mut().unwrap().remove("version")),
+    ];
+    for alter in alterations {
+        let mut reply = overview.clone();
+        alter(&mut reply["nodes"][0]);
+        assert!(document.check("get", "/v1/admin/overview", &reply).is_err(), "{reply}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

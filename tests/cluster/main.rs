@@ -106,6 +106,7 @@ mod threads;
 mod wan;
 
 mod directories;
+mod openapi;
 mod operator;
 mod repair;
 

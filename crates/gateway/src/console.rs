@@ -5,12 +5,13 @@
 
 use std::sync::Arc;
 
+use atoll_admin::Error as AdminError;
 use atoll_client::Client;
 use atoll_node::runtime::env::BoxFuture;
 use atoll_protocol::identity::Role;
 use bytes::Bytes;
 use hyper::Method;
-use schemars::{JsonSchema, Schema, SchemaGenerator};
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::DeserializeOwned;
 
 /// Starts the token of a login link.
@@ -37,6 +38,7 @@ pub struct Route {
     pub(crate) summary: &'static str,
     pub(crate) needs_admin: bool,
     pub(crate) input: Input,
+    pub(crate) reply: fn(&mut SchemaGenerator) -> Schema,
     pub(crate) handler: Arc<dyn Fn(Call) -> BoxFuture<'static, RouteResult> + Send + Sync>,
 }
 
@@ -94,6 +96,7 @@ impl Route {
             summary,
             needs_admin: false,
             input: Input::Nothing,
+            reply: |_| json_schema!({"type": ["object", "array"]}),
             handler: Arc::new(move |call| Box::pin(handler(call))),
         }
     }
@@ -120,6 +123,12 @@ impl Route {
         Self { input: Input::Key, ..self }
     }
 
+    /// Declares the type of a successful response, for the OpenAPI document.
+    #[must_use]
+    pub fn with_reply<T: JsonSchema>(self) -> Self {
+        Self { reply: SchemaGenerator::subschema_for::<T>, ..self }
+    }
+
     /// Accepts a body, which the handler reads with [`Call::body`].
     #[must_use]
     pub fn with_body<T: JsonSchema>(self) -> Self {
@@ -144,5 +153,15 @@ impl Call {
 impl From<atoll_client::Error> for RouteError {
     fn from(error: atoll_client::Error) -> Self {
         Self::Client(error)
+    }
+}
+
+impl From<AdminError> for RouteError {
+    fn from(error: AdminError) -> Self {
+        match error {
+            AdminError::Read(error) | AdminError::Change(error) => Self::Client(error),
+            AdminError::Invalid { .. } => Self::Invalid(error.to_string()),
+            AdminError::Unfinished(_) => Self::Incomplete(error.to_string()),
+        }
     }
 }

@@ -11,11 +11,12 @@ use crate::process::{cargo, exit_code};
 use crate::say;
 
 /// Folders with their packages, and whether the simulator runs their code.
-const PACKAGES: [(&str, &str, Simulated); 19] = [
+const PACKAGES: [(&str, &str, Simulated); 20] = [
     ("src/", "atolldb", Simulated::No),
     ("crates/node/", "atoll-node", Simulated::Yes),
     ("crates/lua/", "atoll-lua", Simulated::No),
     ("crates/gateway/", "atoll-gateway", Simulated::No),
+    ("crates/admin/", "atoll-admin", Simulated::No),
     ("crates/console/", "atoll-console", Simulated::No),
     ("crates/backup/", "atoll-backup", Simulated::Yes),
     ("crates/format/", "atoll-format", Simulated::No),

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 
+use atoll_admin::plan::syntax::parse_replicas;
 use atoll_backup::{ErrorKind, Event, Host, RestoreOptions, RestoreReport};
 use atoll_protocol::ids::Name;
 use clap::Args;
@@ -10,7 +11,6 @@ use super::repository::RepositoryArgs;
 use super::transport::{ClusterArgs, parse_rate};
 use crate::cli::common::key_bytes;
 use crate::cli::exit::Error;
-use crate::cli::keyspace::parse_replicas;
 use crate::cli::output::{Console, counted};
 
 #[derive(Debug, Args)]

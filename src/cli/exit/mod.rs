@@ -23,6 +23,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use atoll_admin::Error as AdminError;
 use atoll_client::{Error as ClientError, ErrorKind, ProfileError};
 use atoll_gateway::GatewayError;
 use atoll_node::control::pki::issue::CertError;
@@ -32,7 +33,6 @@ use atoll_node::store::meta::MetaError;
 
 use crate::demo::DemoError;
 use crate::dev::{DevError, FaultError};
-use crate::operator::Incomplete;
 
 mod message;
 
@@ -142,11 +142,13 @@ impl Error {
     }
 }
 
-impl From<Incomplete> for Error {
-    fn from(incomplete: Incomplete) -> Self {
-        match incomplete {
-            Incomplete::Failed(error) => Self::change(error),
-            Incomplete::Unfinished(error) => Self::Unfinished(error),
+impl From<AdminError> for Error {
+    fn from(error: AdminError) -> Self {
+        match error {
+            AdminError::Invalid { cause, fix } => Self::usage(cause, fix),
+            AdminError::Read(error) => Self::read(error),
+            AdminError::Change(error) => Self::change(error),
+            AdminError::Unfinished(error) => Self::Unfinished(error),
         }
     }
 }

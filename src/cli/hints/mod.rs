@@ -2,15 +2,13 @@
 //!
 //! Hints are delivered automatically; these commands are for operators who do not want to wait. Replaying and dropping needs
 //! the profile's admin certificate.
-//!
-//! Invariant: member names of the document are stable: scripts depend on them.
 
+use atoll_admin::documents::hints::document;
 use atoll_client::{HintsCommand, HintsReport, HintsStatus, HintsWaiting, Role};
 use atoll_protocol::ids::Name;
 use clap::{Args, Subcommand};
-use serde::Serialize;
 
-use super::common::{NodeJson, ReachArgs, all_told};
+use super::common::{ReachArgs, all_told};
 use super::context::connect;
 use super::exit::Error;
 use super::output::{Align, Columns, Console, NOTHING, ReportFormat, size, span};
@@ -44,28 +42,6 @@ struct DropArgs {
     target: Option<String>,
     #[command(flatten)]
     reach: ReachArgs,
-}
-
-/// What a node tells. Counters are since it started.
-#[derive(Serialize)]
-struct FactsJson<'a> {
-    waiting: Vec<WaitingJson<'a>>,
-    bytes_max: u64,
-    written: u64,
-    delivered: u64,
-    superseded: u64,
-    expired: u64,
-    dropped: u64,
-    overflowed: u64,
-}
-
-/// What waits for one node.
-#[derive(Serialize)]
-struct WaitingJson<'a> {
-    target: &'a str,
-    hints: u64,
-    bytes: u64,
-    oldest_seconds: u64,
 }
 
 /// `atoll hints …`.
@@ -145,33 +121,4 @@ fn counters(status: &HintsStatus) -> [String; 4] {
 fn note(waiting: &HintsWaiting, bytes_max: u64) -> &'static str {
     let is_near = waiting.bytes >= bytes_max / 10 * 9;
     if is_near { "near its bound; what comes beyond is compared instead" } else { "" }
-}
-
-pub(super) fn document(reports: &[HintsReport]) -> impl Serialize {
-    let nodes = reports.iter();
-    nodes
-        .map(|report| NodeJson::new(&report.node, &report.dc, &report.told, facts))
-        .collect::<Vec<_>>()
-}
-
-fn facts(status: &HintsStatus) -> FactsJson<'_> {
-    FactsJson {
-        waiting: status.waiting.iter().map(waiting_json).collect(),
-        bytes_max: status.bytes_max,
-        written: status.written,
-        delivered: status.delivered,
-        superseded: status.superseded,
-        expired: status.expired,
-        dropped: status.dropped,
-        overflowed: status.overflowed,
-    }
-}
-
-fn waiting_json(waiting: &HintsWaiting) -> WaitingJson<'_> {
-    WaitingJson {
-        target: waiting.target.as_str(),
-        hints: waiting.hints,
-        bytes: waiting.bytes,
-        oldest_seconds: waiting.oldest.as_secs(),
-    }
 }

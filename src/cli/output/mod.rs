@@ -11,26 +11,19 @@
 //! - A control character of a value or a name never reaches the terminal through text for people.
 //! - The text of what a command prints does not depend on whether stdout is a terminal.
 
-use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use atoll_node::runtime::logging;
-use atoll_protocol::time::WallTime;
 use clap::ValueEnum;
 use serde::Serialize;
 
 use super::exit::Error;
+pub(super) use atoll_admin::text::{brief, counted, millis, moment, span, wall_moment};
 pub(super) use atoll_format::{Align, Columns, escape, size};
 
 #[cfg(test)]
 mod tests;
-
-/// Longest value shown in a table, in characters: with its facts beside it, it still fits a wide terminal.
-const VALUE_CHARS_MAX: usize = 60;
-
-/// Bytes of a value that is no text shown in a table: each takes two characters.
-const VALUE_HEX_BYTES_MAX: usize = 16;
 
 /// What stands where there is nothing.
 pub(super) const NOTHING: &str = "-";
@@ -160,53 +153,9 @@ fn escape_lines(text: &str) -> String {
     text.split('\n').map(escape).collect::<Vec<_>>().join("\n")
 }
 
-/// `count` with a noun, such as `1 row` or `2 rows`.
-pub(super) fn counted(count: impl TryInto<u8> + std::fmt::Display + Copy, noun: &str) -> String {
-    let plural = if matches!(count.try_into(), Ok(1)) { "" } else { "s" };
-    format!("{count} {noun}{plural}")
-}
-
-/// A value as a table shows it: text up to a length, anything else as the beginning of its bytes.
-pub(super) fn brief(value: &[u8]) -> String {
-    let Ok(text) = std::str::from_utf8(value) else {
-        let head = value.iter().take(VALUE_HEX_BYTES_MAX);
-        let mut out = String::from("0x");
-        for byte in head {
-            // Writing to a string cannot fail.
-            let _ = write!(out, "{byte:02x}");
-        }
-        if value.len() > VALUE_HEX_BYTES_MAX {
-            out.push('…');
-        }
-        return out;
-    };
-    let text = escape(text);
-    if text.chars().count() <= VALUE_CHARS_MAX {
-        return text;
-    }
-    let mut cut: String = text.chars().take(VALUE_CHARS_MAX).collect();
-    cut.push('…');
-    cut
-}
-
 /// True if a table does not show all of `value`, or shows it in another form.
 pub(super) fn is_cut(value: &[u8]) -> bool {
     std::str::from_utf8(value).is_err() || brief(value).as_bytes() != value
-}
-
-/// A span for people: its two largest units.
-pub(super) fn span(span: Duration) -> String {
-    let seconds = span.as_secs();
-    let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
-    if days > 0 {
-        format!("{days}d{}h", hours % 24)
-    } else if hours > 0 {
-        format!("{hours}h{}m", minutes % 60)
-    } else if minutes > 0 {
-        format!("{minutes}m{}s", seconds % 60)
-    } else {
-        format!("{seconds}s")
-    }
 }
 
 /// A round-trip time: milliseconds with one decimal, or microseconds below one.
@@ -217,29 +166,4 @@ pub(super) fn round_trip(rtt: Duration) -> String {
     }
     let tenths = (micros + 50) / 100;
     format!("{}.{}ms", tenths / 10, tenths % 10)
-}
-
-/// A span in milliseconds, for JSON.
-pub(super) fn millis(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// A span in microseconds, for JSON.
-pub(super) fn micros(span: Duration) -> u64 {
-    u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
-}
-
-/// The same of a node's clock.
-pub(super) fn wall_moment(at: WallTime) -> String {
-    moment(UNIX_EPOCH + Duration::from_micros(at.as_micros()))
-}
-
-/// A moment as RFC 3339 in UTC with milliseconds.
-pub(super) fn moment(at: SystemTime) -> String {
-    // The formatter knows years up to 9999 and panics beyond.
-    let last = UNIX_EPOCH + Duration::from_secs(253_402_300_799);
-    if at > last {
-        return "after the year 9999".to_owned();
-    }
-    humantime::format_rfc3339_millis(at.max(UNIX_EPOCH)).to_string()
 }

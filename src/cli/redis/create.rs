@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use atoll_admin::plan::syntax::parse_replicas;
 use atoll_client::admin::{AcrossKeys, DatabaseModes, DatabaseReport, IfAbsent, Topology};
 use atoll_client::{Client, KeyspaceDefinition, Level, Name};
 use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
@@ -12,7 +13,6 @@ use clap::Args;
 use super::{table, to_json};
 use crate::cli::common::ReachArgs;
 use crate::cli::exit::Error;
-use crate::cli::keyspace::parse_replicas;
 use crate::cli::output::{Console, ReportFormat};
 use crate::databases::{self, NewKeyspace};
 

@@ -1,14 +1,12 @@
 //! `atoll repair status|start|pause|restore`: anti-entropy, which otherwise runs automatically.
 //!
 //! All but `status` need the profile's admin certificate.
-//!
-//! Invariant: member names of the document are stable: scripts depend on them.
 
+use atoll_admin::documents::repair::document;
 use atoll_client::{RepairCommand, RepairReport, RepairStatus, Role};
 use clap::{Args, Subcommand};
-use serde::Serialize;
 
-use super::common::{NodeJson, ReachArgs, all_told};
+use super::common::{ReachArgs, all_told};
 use super::context::connect;
 use super::exit::Error;
 use super::output::{Align, Columns, Console, NOTHING, ReportFormat, size, span};
@@ -37,22 +35,6 @@ enum What {
     /// First check the keys in the log of the node that reports the condition: a value that was deleted and purged is resurrected
     /// if a replica still has it.
     Restore(ReachArgs),
-}
-
-/// What a node tells. Counters are since it started.
-#[derive(Serialize)]
-struct FactsJson {
-    paused: bool,
-    cycle_seconds: u64,
-    pending: u64,
-    last_round_seconds: Option<u64>,
-    compared: u64,
-    differed: u64,
-    records_fetched: u64,
-    records_sent: u64,
-    wire_bytes: u64,
-    failed: u64,
-    wrong_trees: u64,
 }
 
 /// `atoll repair …`.
@@ -123,28 +105,5 @@ fn note(status: &RepairStatus) -> String {
     match status.wrong_trees {
         0 => String::new(),
         wrong => format!("{wrong} wrong trees; see its log"),
-    }
-}
-
-pub(super) fn document(reports: &[RepairReport]) -> impl Serialize {
-    let nodes = reports.iter();
-    nodes
-        .map(|report| NodeJson::new(&report.node, &report.dc, &report.told, facts))
-        .collect::<Vec<_>>()
-}
-
-fn facts(status: &RepairStatus) -> FactsJson {
-    FactsJson {
-        paused: status.paused,
-        cycle_seconds: status.cycle.as_secs(),
-        pending: status.pending,
-        last_round_seconds: status.last_round.map(|ago| ago.as_secs()),
-        compared: status.compared,
-        differed: status.differed,
-        records_fetched: status.fetched,
-        records_sent: status.sent,
-        wire_bytes: status.wire_bytes,
-        failed: status.failed,
-        wrong_trees: status.wrong_trees,
     }
 }

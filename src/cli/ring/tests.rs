@@ -1,3 +1,4 @@
+use atoll_client::ClusterView;
 use atoll_protocol::keyspace::{Keyspace, KeyspaceMap};
 use atoll_protocol::topology::{Addresses, TopologyFile};
 

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use atoll_admin::operator;
 use atoll_client::{
     Change, Client, Peak, Role, ScaleEdit, ScaleRules, Scaling, ScalingStatus, TopologyEdit,
 };
@@ -17,13 +18,10 @@ use super::common::ReachArgs;
 use super::context::connect;
 use super::exit::Error;
 use super::output::Console;
-use crate::operator;
 
 mod outlook;
 mod status;
 mod when;
-
-pub(super) use status::document;
 
 use when::parse_moment;
 

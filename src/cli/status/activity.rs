@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
+use atoll_admin::documents::per_node::NodeList;
 use atoll_client::{Activity, ActivityReport, Unit, WorkerStatus};
 
 use super::super::output::{Align, Columns, NOTHING, size, span};
-use super::told::ToldJson;
 
 /// A line per node and kind of worker.
 pub(super) fn workers(reports: &[ActivityReport]) -> Columns {
@@ -81,8 +81,8 @@ pub(super) fn counters(reports: &[ActivityReport]) -> Columns {
 }
 
 /// The document: all workers and all counters, whichever are asked for. Members as on the wire (`protocol::wire::activity`).
-pub(super) fn document(reports: &[ActivityReport]) -> ToldJson<'_, &Activity> {
-    ToldJson::of(reports.iter().map(|report| (&report.node, &report.dc, report.told.as_ref())))
+pub(super) fn document(reports: &[ActivityReport]) -> NodeList<&Activity> {
+    NodeList::of(reports.iter().map(|report| (&report.node, &report.dc, report.told.as_ref())))
 }
 
 #[cfg(test)]

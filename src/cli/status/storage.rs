@@ -4,18 +4,13 @@
 //!
 //! Invariants
 //! - Counters are since the start of the node; a node that does not answer says why in the first table.
-//! - Member names of the document are stable: scripts depend on them.
 
 use std::time::Duration;
 
 use atoll_client::{StorageReport, StorageStatus};
-use atoll_protocol::wire::{
-    CacheUsageStatus, FilesStatus, ScrubStatus, SyncKind, SyncSpans, SyncStatus, WorkStatus,
-};
-use serde::Serialize;
+use atoll_protocol::wire::{CacheUsageStatus, FilesStatus, SyncKind, SyncSpans, WorkStatus};
 
 use super::super::output::{Align, Columns, NOTHING, round_trip, size};
-use super::told::ToldJson;
 
 /// The tables.
 pub(super) fn lines(reports: &[StorageReport]) -> Vec<String> {
@@ -182,146 +177,4 @@ fn note(status: &StorageStatus) -> String {
     ];
     let found = findings.iter().filter(|(count, _)| *count > 0);
     found.map(|(count, what)| format!("{count} {what}")).collect::<Vec<_>>().join(", ")
-}
-
-/// What one node tells.
-#[derive(Serialize)]
-pub(super) struct UpJson {
-    levels: Vec<FilesJson>,
-    value_files: FilesJson,
-    value_live_bytes: u64,
-    memtable_bytes: u64,
-    memtables_sealed: u64,
-    wal_bytes: u64,
-    entries: u64,
-    written_bytes: u64,
-    groups: u64,
-    fsyncs: u64,
-    flushes: WorkJson,
-    compactions: WorkJson,
-    relocations: WorkJson,
-    stalls: u64,
-    merge_failures: u64,
-    damaged_values: u64,
-    removals_pending: u64,
-    torn_bytes: u64,
-    write_amplification_per_mille: u64,
-    space_amplification_per_mille: u64,
-    cache: CacheJson,
-    scrub: ScrubJson,
-    syncs: Vec<SyncJson>,
-}
-
-#[derive(Serialize)]
-struct ScrubJson {
-    cycles: u64,
-    files: u64,
-    bytes: u64,
-    found: u64,
-    mended: u64,
-    gathered: u64,
-    damaged: u64,
-    unmendable: u64,
-}
-
-#[derive(Serialize)]
-struct FilesJson {
-    files: u64,
-    bytes: u64,
-}
-
-#[derive(Serialize)]
-struct WorkJson {
-    units: u64,
-    bytes: u64,
-}
-
-#[derive(Serialize)]
-struct CacheJson {
-    bytes: u64,
-    block_hits: u64,
-    block_misses: u64,
-    value_hits: u64,
-    value_misses: u64,
-}
-
-#[derive(Serialize)]
-struct SyncJson {
-    kind: &'static str,
-    since_start: SpansJson,
-    last_minute: SpansJson,
-}
-
-#[derive(Serialize)]
-struct SpansJson {
-    count: u64,
-    p50_us: u64,
-    p99_us: u64,
-    max_us: u64,
-}
-
-/// The document of `status --storage`.
-pub(in crate::cli) fn document(reports: &[StorageReport]) -> impl Serialize {
-    let told =
-        reports.iter().map(|report| (&report.node, &report.dc, report.told.as_ref().map(up)));
-    ToldJson::of(told)
-}
-
-fn scrub(scrub: ScrubStatus) -> ScrubJson {
-    let ScrubStatus { cycles, files, bytes, found, mended, gathered, damaged, unmendable } = scrub;
-    ScrubJson { cycles, files, bytes, found, mended, gathered, damaged, unmendable }
-}
-
-fn up(status: &StorageStatus) -> UpJson {
-    let files = |files: &FilesStatus| FilesJson { files: files.files, bytes: files.bytes };
-    let work = |work: WorkStatus| WorkJson { units: work.units, bytes: work.bytes };
-    UpJson {
-        levels: status.levels.iter().map(files).collect(),
-        value_files: files(&status.value_files),
-        value_live_bytes: status.value_live_bytes,
-        memtable_bytes: status.memtable_bytes,
-        memtables_sealed: status.memtables_sealed,
-        wal_bytes: status.wal_bytes,
-        entries: status.entries,
-        written_bytes: status.written_bytes,
-        groups: status.groups,
-        fsyncs: status.fsyncs,
-        flushes: work(status.flushes),
-        compactions: work(status.compactions),
-        relocations: work(status.relocations),
-        stalls: status.stalls,
-        merge_failures: status.merge_failures,
-        damaged_values: status.damaged_values,
-        removals_pending: status.removals_pending,
-        torn_bytes: status.torn_bytes,
-        write_amplification_per_mille: status.write_amplification_per_mille,
-        space_amplification_per_mille: status.space_amplification_per_mille,
-        cache: CacheJson {
-            bytes: status.cache_bytes,
-            block_hits: status.cache_blocks.hits,
-            block_misses: status.cache_blocks.misses,
-            value_hits: status.cache_values.hits,
-            value_misses: status.cache_values.misses,
-        },
-        scrub: scrub(status.scrub),
-        syncs: status.syncs.iter().map(syncs).collect(),
-    }
-}
-
-fn syncs(syncs: &SyncStatus) -> SyncJson {
-    let spans = |SyncSpans { count, p50_us, p99_us, max_us }: SyncSpans| SpansJson {
-        count,
-        p50_us,
-        p99_us,
-        max_us,
-    };
-    let kind = match syncs.kind {
-        SyncKind::Log => "log",
-        SyncKind::Table => "table",
-        SyncKind::Values => "values",
-        SyncKind::Manifest => "manifest",
-        SyncKind::Other => "other",
-    };
-    let (since_start, last_minute) = (spans(syncs.since_start), spans(syncs.last_minute));
-    SyncJson { kind, since_start, last_minute }
 }

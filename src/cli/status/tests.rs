@@ -1,15 +1,17 @@
 use std::time::Duration;
 
-use atoll_client::{StorageReport, StorageStatus};
+use atoll_admin::report::Answers;
+use atoll_client::{ClusterView, NodeReport, NodeState, StorageReport, StorageStatus};
 use atoll_protocol::ids::{Epoch, Incarnation, Name};
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::topology::{Addresses, Topology, TopologyFile};
 use atoll_protocol::wire::{
-    CacheUsageStatus, FilesStatus, PeerStatus, SpeculationStatus, SuspicionState, SuspicionStatus,
-    SyncKind, SyncSpans, SyncStatus, WorkStatus,
+    CacheUsageStatus, FilesStatus, NodeStatus, PeerStatus, SpeculationStatus, SuspicionState,
+    SuspicionStatus, SyncKind, SyncSpans, SyncStatus, WorkStatus,
 };
 
 use super::*;
+use crate::cli::output::Mark;
 
 fn name(text: &str) -> Name {
     Name::new(text).unwrap()
@@ -71,32 +73,34 @@ fn status(down: &[&str]) -> Status {
         },
     };
     let reports: Vec<NodeReport> = view.topology.nodes().iter().map(report).collect();
-    Status::new(view, reports, Vec::new())
+    evaluate(Answers { statuses: reports, ..Answers::default() })
+}
+
+fn evaluate(answers: Answers) -> Status {
+    let view = view();
+    Status::new(&view, &view.topology, answers)
 }
 
 #[test]
 fn what_a_node_says_is_wrong_is_a_problem_unless_it_is_a_notice() {
     use atoll_client::{Condition, Severity};
     let whole = status(&[]);
-    let condition = |code: &str, severity| NodeCondition {
-        node: name("eu-2"),
-        condition: Condition {
-            code: code.to_owned(),
-            severity,
-            detail: "free some space".to_owned(),
-            since: Duration::from_secs(252),
-        },
+    let condition = |code: &str, severity| Condition {
+        code: code.to_owned(),
+        severity,
+        detail: "free some space".to_owned(),
+        since: Duration::from_secs(252),
     };
     let told = vec![
         condition("disk-full", Severity::Degraded),
         condition("keyspace-defined-twice", Severity::Notice),
     ];
-    let status = Status::new(whole.view, whole.reports, told);
+    let status = evaluate(Answers { conditions: [(name("eu-2"), told)].into(), ..whole.answers });
     let line = "eu-2: disk-full for 4m12s: free some space";
-    assert_eq!(status.health.problems, [line]);
-    let lines = status.lines();
+    assert_eq!(status.degraded(), [line]);
+    let lines = nodes::lines(&status);
     assert_eq!(lines.len() - lines.iter().position(|(_, it)| it == line).unwrap(), 2);
-    let document = serde_json::to_value(report::of(&status)).unwrap();
+    let document = serde_json::to_value(status.document()).unwrap();
     assert_eq!(document["health"], "degraded");
     assert_eq!(document["conditions"][0]["since_ms"], 252_000);
     assert_eq!(document["conditions"][1]["severity"], "notice");
@@ -105,33 +109,32 @@ fn what_a_node_says_is_wrong_is_a_problem_unless_it_is_a_notice() {
 #[test]
 fn a_whole_cluster_is_ok() {
     let status = status(&[]);
-    assert_eq!(status.health.verdict(), "OK");
-    assert!(status.health.problems.is_empty());
+    assert_eq!(status.verdict(), "OK");
+    assert!(status.degraded().is_empty());
     let dcs: Vec<(usize, u32, u32)> =
-        status.health.dcs.iter().map(|dc| (dc.up, dc.without_quorum, dc.without_all)).collect();
+        status.dcs.iter().map(|dc| (dc.up, dc.without_quorum, dc.without_all)).collect();
     assert_eq!(dcs, [(3, 0, 0), (3, 0, 0)]);
 }
 
 #[test]
 fn one_node_down_leaves_the_quorum() {
     let status = status(&["us-2"]);
-    let health = &status.health;
-    assert_eq!(health.verdict(), "DEGRADED (1 node down, quorum intact everywhere)");
-    assert_eq!(health.problems, ["node us-2 of us is down, silent for 4m12s: timed out"]);
-    assert_eq!((health.dcs[1].without_quorum, health.dcs[1].without_all), (0, 256));
+    assert_eq!(status.verdict(), "DEGRADED (1 node down, quorum intact everywhere)");
+    assert_eq!(status.degraded(), ["node us-2 of us is down, silent for 4m12s: timed out"]);
+    assert_eq!((status.dcs[1].without_quorum, status.dcs[1].without_all), (0, 256));
 }
 
 #[test]
 fn two_nodes_down_lose_it() {
     let status = status(&["us-2", "us-1"]);
-    assert_eq!(status.health.verdict(), "DEGRADED (2 nodes down, quorum lost in us)");
+    assert_eq!(status.verdict(), "DEGRADED (2 nodes down, quorum lost in us)");
     let expected = "256 of 256 partitions have no LOCAL_QUORUM in us for keyspaces with rf 3";
-    assert_eq!(status.health.problems.last().unwrap(), expected);
+    assert_eq!(status.degraded().last().unwrap(), expected);
 }
 
 #[test]
 fn the_table_is_grouped_by_datacenter() {
-    let lines = status(&["us-2"]).lines();
+    let lines = nodes::lines(&status(&["us-2"]));
     let expected = [
         "cluster demo   epoch 1   2 DCs  6 nodes   rtt to eu-2",
         "health DEGRADED (1 node down, quorum intact everywhere)",
@@ -155,7 +158,7 @@ fn the_table_is_grouped_by_datacenter() {
 #[test]
 fn cut_links_are_problems() {
     let cut = |pairs: &[(&str, &str)]| {
-        let mut reports = status(&["us-3"]).reports;
+        let mut reports = status(&["us-3"]).answers.statuses;
         for report in &mut reports {
             let NodeState::Up(status) = &mut report.state else { continue };
             for peer in &mut status.peers {
@@ -167,7 +170,9 @@ fn cut_links_are_problems() {
                 }
             }
         }
-        links::cut(&reports)
+        let mut lines = evaluate(Answers { statuses: reports, ..Answers::default() }).degraded();
+        assert!(lines.remove(0).starts_with("node us-3 of us is down"));
+        lines
     };
     assert!(cut(&[]).is_empty());
     assert!(cut(&[("eu", "us-3")]).is_empty(), "the node is down, which is another problem");
@@ -178,7 +183,7 @@ fn cut_links_are_problems() {
 
 #[test]
 fn round_trips_are_to_a_node_that_is_up() {
-    let asked = |status: &Status| status.reference().unwrap().node.to_string();
+    let asked = |status: &Status| nodes::reference(status).unwrap().node.to_string();
     assert_eq!(asked(&status(&[])), "eu-2");
     assert_eq!(asked(&status(&["eu-2"])), "eu-1");
 }
@@ -186,7 +191,7 @@ fn round_trips_are_to_a_node_that_is_up() {
 #[test]
 fn the_document_has_units_in_its_names() {
     let status = status(&["us-2"]);
-    let document = serde_json::to_value(report::of(&status)).unwrap();
+    let document = serde_json::to_value(status.document()).unwrap();
     assert_eq!(document["health"], "degraded");
     assert_eq!(document["problems"][0], "node us-2 of us is down, silent for 4m12s: timed out");
     assert_eq!(document["dcs"][1]["partitions_without_all"], 256);
@@ -254,7 +259,7 @@ fn storage_is_three_tables_with_a_line_per_node() {
 #[test]
 fn storage_as_a_document_has_every_fact() {
     let reports = storage_reports();
-    let document = serde_json::to_value(storage::document(&reports)).unwrap();
+    let document = serde_json::to_value(documents::storage::document(&reports)).unwrap();
     let [up, silent] = &document["nodes"].as_array().unwrap()[..] else { panic!("{document}") };
     assert_eq!((&up["node"], &up["state"]), (&"eu-1".into(), &"up".into()));
     assert_eq!(
@@ -292,15 +297,15 @@ fn suspicions_are_told_with_their_observers() {
         since: Duration::from_secs(12),
         observers: observers.iter().map(|observer| name(observer)).collect(),
     };
-    let NodeState::Up(first) = &mut status.reports[0].state else { panic!("it is up") };
+    let NodeState::Up(first) = &mut status.answers.statuses[0].state else { panic!("it is up") };
     first.suspicions = vec![
         suspicion("eu-2", SuspicionState::Suspect, &[]),
         suspicion("us-1", SuspicionState::Convicted, &["eu-1", "eu-2"]),
     ];
     let told = "suspects eu-2 (12s), finds us-1 down (12s, not heard by eu-1 eu-2)";
-    let lines = status.lines();
+    let lines = nodes::lines(&status);
     assert!(lines.iter().any(|(_, line)| line.contains(told)), "{lines:#?}");
-    let document = serde_json::to_value(report::of(&status)).unwrap();
+    let document = serde_json::to_value(status.document()).unwrap();
     let expected = serde_json::json!([
         {
             "node": "eu-2", "state": "suspect", "health": "suspect", "since_ms": 12_000, "observers": [],

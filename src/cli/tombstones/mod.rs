@@ -1,14 +1,12 @@
 //! `atoll tombstones`: which deletions and expired values wait to be purged, and for which node.
 //!
 //! They are purged automatically; the command only shows what delays that.
-//!
-//! Invariant: member names of the document are stable: scripts depend on them.
 
+use atoll_admin::documents::tombstones::document;
 use atoll_client::{PurgeObstacle, Role, TombstonesReport, TombstonesStatus};
 use clap::Args;
-use serde::Serialize;
 
-use super::common::{NodeJson, ReachArgs};
+use super::common::ReachArgs;
 use super::context::connect;
 use super::exit::Error;
 use super::output::{Align, Columns, Console, NOTHING, ReportFormat, size, span};
@@ -21,26 +19,6 @@ mod tests;
 pub(super) struct TombstonesArgs {
     #[command(flatten)]
     reach: ReachArgs,
-}
-
-/// What a node tells. `purged` is since it started.
-#[derive(Serialize)]
-struct FactsJson<'a> {
-    purge_after_seconds: u64,
-    waiting: u64,
-    bytes: u64,
-    oldest_seconds: Option<u64>,
-    purged: u64,
-    obstacles: Vec<ObstacleJson<'a>>,
-}
-
-/// What some of it waits for.
-#[derive(Serialize)]
-struct ObstacleJson<'a> {
-    node: &'a str,
-    reason: &'a str,
-    keys: u64,
-    since_seconds: u64,
 }
 
 /// `atoll tombstones`.
@@ -101,31 +79,4 @@ fn counts(status: &TombstonesStatus) -> [String; 4] {
 
 fn cells(obstacle: &PurgeObstacle) -> [String; 3] {
     [obstacle.node.to_string(), obstacle.keys.to_string(), span(obstacle.since)]
-}
-
-pub(super) fn document(reports: &[TombstonesReport]) -> impl Serialize {
-    let nodes = reports.iter();
-    nodes
-        .map(|report| NodeJson::new(&report.node, &report.dc, &report.told, facts))
-        .collect::<Vec<_>>()
-}
-
-fn facts(status: &TombstonesStatus) -> FactsJson<'_> {
-    FactsJson {
-        purge_after_seconds: status.purge_after.as_secs(),
-        waiting: status.waiting,
-        bytes: status.bytes,
-        oldest_seconds: status.oldest.map(|age| age.as_secs()),
-        purged: status.purged,
-        obstacles: status.obstacles.iter().map(obstacle_json).collect(),
-    }
-}
-
-fn obstacle_json(obstacle: &PurgeObstacle) -> ObstacleJson<'_> {
-    ObstacleJson {
-        node: obstacle.node.as_str(),
-        reason: &obstacle.reason,
-        keys: obstacle.keys,
-        since_seconds: obstacle.since.as_secs(),
-    }
 }

@@ -1,11 +1,13 @@
 //! `atoll topology …`: which nodes the cluster has, and changes of that.
 //!
 //! Changes need the profile's admin certificate. A node checks each one as a whole, and the voters decide on it; repeating one is
-//! safe. Data moves afterwards; removals wait for it (`src/operator`).
+//! safe. Data moves afterwards; removals wait for it (`atoll_admin::operator`).
 
-use atoll_client::{Change, Client, NewNode, Removal, Role, TopologyEdit};
+use atoll_admin::operator;
+use atoll_admin::plan::refuse_full_disks;
+use atoll_admin::plan::syntax::{Place, parse_capacity, parse_place};
+use atoll_client::{Change, NewNode, Removal, Role, TopologyEdit};
 use atoll_protocol::ids::{Epoch, Name};
-use atoll_protocol::topology::CAPACITY_MAX;
 use clap::{ArgAction, Args, Subcommand};
 
 use super::common::ReachArgs;
@@ -14,25 +16,17 @@ use super::exit::Error;
 use super::flags::flag;
 use super::meter::Meter;
 use super::output::Console;
-use crate::operator;
 
 mod datacenter;
 mod factor;
-mod pending;
 mod plan;
-mod progress;
 mod show;
-#[cfg(test)]
-mod tests;
 
+pub(super) use atoll_admin::operator::{PendingFactors, pending_factors};
 use datacenter::{AddDcArgs, RemoveDcArgs};
 use factor::FactorArgs;
 pub(super) use factor::alter;
-pub(super) use pending::{PendingFactors, pending_factors};
 use plan::{Changes, PlanArgs, Purpose};
-pub(super) use plan::{Proposal, TopologyChanges};
-use show::Shown;
-pub(super) use show::document;
 
 /// Show and change which nodes the cluster has
 #[derive(Debug, Args)]
@@ -115,14 +109,6 @@ struct AddArgs {
     capacity: u32,
     #[command(flatten)]
     reach: ReachArgs,
-}
-
-/// A node and where it stands.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Place {
-    dc: Name,
-    rack: Name,
-    node: Name,
 }
 
 /// Change how much data a node holds; needs the profile's admin certificate
@@ -307,7 +293,7 @@ pub(super) async fn topology(args: TopologyArgs, console: &mut Console) -> Resul
         meter.say(&format!("add its nodes with `atoll topology add {dc}/RACK/NODE HOST:PORT`"));
     }
     drop(meter);
-    Shown::load(client, topology, actions).await.print(reach.output.output, console)
+    show::print(client, &topology, actions, reach.output.output, console).await
 }
 
 /// `atoll topology show`.
@@ -316,51 +302,17 @@ async fn show(ShowArgs { wait, reach }: &ShowArgs, console: &mut Console) -> Res
     let topology = match wait {
         Moment::Now => client.topology().await,
         Moment::Settled => {
-            progress::wait(&client, &mut Meter::new(console, reach.output.output)).await
+            let mut meter = Meter::new(console, reach.output.output);
+            operator::wait_until_settled(&client, &mut |progress| meter.tell(progress)).await
         }
     };
     let topology = topology.map_err(Error::read)?;
-    Shown::load(client, topology, Vec::new()).await.print(reach.output.output, console)
+    show::print(client, &topology, Vec::new(), reach.output.output, console).await
 }
 
 /// `atoll topology force`.
 async fn force(ForceArgs { lost, reach }: ForceArgs, console: &mut Console) -> Result<(), Error> {
     let client = connect(&reach.connect, Role::Admin).await?;
     let topology = client.replace_voters(lost).await.map_err(Error::change)?;
-    Shown::load(client, topology, Vec::new()).await.print(reach.output.output, console)
-}
-
-/// Refuses a change of shares that would fill the disk of a node.
-async fn refuse_full_disks(client: &Client, change: &Change) -> Result<(), Error> {
-    let edits = match change {
-        Change::Edits(edits) if matches!(edits.as_slice(), [TopologyEdit::Weigh { .. }]) => {
-            edits.clone()
-        }
-        Change::Remove { node, .. } => {
-            vec![TopologyEdit::Weigh { node: node.clone(), capacity: 0 }]
-        }
-        _ => return Ok(()),
-    };
-    plan::refuse_full_disks(client, &edits).await.map_err(Error::change)
-}
-
-/// Reads the place and name of a node, as certificates have them.
-fn parse_place(text: &str) -> Result<Place, String> {
-    let parts: Vec<&str> = text.split('/').collect();
-    let [dc, rack, node] = parts.as_slice() else {
-        return Err("write datacenter, rack and name, such as eu/a/eu-4".to_owned());
-    };
-    let name = |text: &str| Name::new(text).map_err(|error| error.to_string());
-    Ok(Place { dc: name(dc)?, rack: name(rack)?, node: name(node)? })
-}
-
-/// Reads a capacity as topology files have it, in hundredths.
-fn parse_capacity(text: &str) -> Result<u32, String> {
-    let share: f64 = text.parse().map_err(|_| "write a number such as 0 or 1.0".to_owned())?;
-    let most = f64::from(CAPACITY_MAX) / 100.0;
-    if !(0.0..=most).contains(&share) {
-        return Err(format!("write 0 to {most}"));
-    }
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is in range")]
-    Ok((share * 100.0).round() as u32)
+    show::print(client, &topology, Vec::new(), reach.output.output, console).await
 }

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use atoll_client::admin::{Grouping, NodeReport, NodeState, Severity};
+use atoll_admin::report::{Answers, ClusterProblem, ClusterReport, Liveness, NodeHealth};
+use atoll_client::admin::{Grouping, Severity};
 use atoll_client::{Client, Error, Invalid, KeyspaceDefinition, Name};
 use atoll_node::server::node::GatewayHost;
 use atoll_protocol::identity::Role;
@@ -42,8 +43,10 @@ pub(super) struct Status {
     cluster: String,
     /// The datacenter that LOCAL means at this gateway.
     dc: String,
-    /// All nodes are up and connected to each other, and none is degraded.
+    /// No problem has the severity `degraded`.
     healthy: bool,
+    /// The worst first.
+    problems: Vec<ClusterProblem>,
     nodes: Vec<Node>,
 }
 
@@ -94,47 +97,29 @@ pub(super) async fn keyspace(
     Ok(Reply::json(&found.ok_or(Error::Invalid(Invalid::UnknownKeyspace { name }))?))
 }
 
-pub(super) async fn status(client: &Client, cluster: Name) -> Result<Reply, Problem> {
-    let (reports, conditions) = tokio::try_join!(client.status(), client.conditions())?;
-    let mut conditions: BTreeMap<_, _> =
-        conditions.into_iter().filter_map(|of| Some((of.node, of.told.ok()?))).collect();
-    let node = |NodeReport { node, dc, rack, state, .. }| {
-        let (version, peers) = match state {
-            NodeState::Up(status) => (Some(status.version), status.peers),
-            NodeState::Down { .. } => (None, Vec::new()),
-        };
-        let conditions = conditions.remove(&node).into_iter().flatten();
-        Node {
-            name: node.to_string(),
-            dc: dc.to_string(),
-            rack: rack.to_string(),
-            up: version.is_some(),
-            version,
-            disconnected_from: peers
-                .iter()
-                .filter(|peer| peer.rtt.is_none())
-                .map(|peer| peer.node.to_string())
-                .collect(),
-            conditions: conditions
-                .map(|of| Condition {
-                    code: of.code,
-                    degraded: of.severity == Severity::Degraded,
-                    detail: of.detail,
-                })
-                .collect(),
-        }
+pub(super) async fn status(host: &GatewayHost, client: &Client) -> Result<Reply, Problem> {
+    let answers = Answers::fetch(client).await?;
+    let report = ClusterReport::at_node(host, |topology| answers.nodes(topology));
+    let problems = report.problems();
+    let node = |node: &NodeHealth| Node {
+        name: node.name.to_string(),
+        dc: node.dc.to_string(),
+        rack: node.rack.to_string(),
+        up: node.liveness == Liveness::Up,
+        version: node.version.clone(),
+        disconnected_from: node.disconnected_from().iter().map(Name::to_string).collect(),
+        conditions: Vec::from_iter(node.conditions.iter().map(|of| Condition {
+            code: of.code.clone(),
+            degraded: of.severity == Severity::Degraded,
+            detail: of.detail.clone(),
+        })),
     };
-    let nodes: Vec<Node> = reports.into_iter().map(node).collect();
-    let healthy = nodes.iter().all(|node| {
-        node.up
-            && node.disconnected_from.is_empty()
-            && node.conditions.iter().all(|of| !of.degraded)
-    });
     Ok(Reply::json(&Status {
-        cluster: cluster.to_string(),
+        cluster: report.topology.cluster().to_string(),
         dc: client.dc().to_string(),
-        healthy,
-        nodes,
+        healthy: !problems.iter().any(ClusterProblem::is_degraded),
+        problems,
+        nodes: report.nodes.iter().map(node).collect(),
     }))
 }
 

@@ -32,12 +32,14 @@ struct Described {
 pub(super) fn document(routes: &[Route]) -> Value {
     let settings = SchemaSettings::draft2020_12()
         .with(|settings| settings.definitions_path = "/components/schemas".into());
+    // In a reply, a member that may be null is still required.
+    let mut replies = settings.clone().for_serialize().into_generator();
     let mut schemas = settings.into_generator();
     let errors = error_responses(&mut schemas);
     let mut paths = BTreeMap::<_, BTreeMap<_, _>>::new();
     let mut all = Vec::from(ENDPOINTS.map(|endpoint| of_endpoint(endpoint, &mut schemas)));
     all.extend(of_sessions(&mut schemas));
-    all.extend(routes.iter().map(|route| of_route(route, &mut schemas)));
+    all.extend(routes.iter().map(|route| of_route(route, &mut schemas, &mut replies)));
     for Described { method, path, id, summary, parameters, body, success } in all {
         let reference =
             |status: &u16| (*status, json!({"$ref": format!("#/components/responses/{status}")}));
@@ -51,6 +53,8 @@ pub(super) fn document(routes: &[Route]) -> Value {
         described.extend(body.map(|body| ("requestBody", body)));
         paths.entry(path).or_default().insert(method.as_str().to_lowercase(), described);
     }
+    let mut definitions = replies.take_definitions(true);
+    definitions.extend(schemas.take_definitions(true));
     let password = json!({"type": "http", "scheme": "bearer", "description": "From `atoll password create NAME`, or the token of a console session."});
     json!({
         "openapi": "3.1.0",
@@ -64,7 +68,7 @@ pub(super) fn document(routes: &[Route]) -> Value {
         "components": {
             "securitySchemes": {"password": password},
             "responses": errors,
-            "schemas": schemas.take_definitions(true),
+            "schemas": definitions,
         },
     })
 }
@@ -107,7 +111,11 @@ fn of_sessions(schemas: &mut SchemaGenerator) -> [Described; 3] {
     })
 }
 
-fn of_route(route: &Route, schemas: &mut SchemaGenerator) -> Described {
+fn of_route(
+    route: &Route,
+    schemas: &mut SchemaGenerator,
+    replies: &mut SchemaGenerator,
+) -> Described {
     let (key, body) = match route.input {
         Input::Nothing => (None, None),
         Input::Key => (
@@ -131,7 +139,7 @@ fn of_route(route: &Route, schemas: &mut SchemaGenerator) -> Described {
         ),
         parameters: keyspace_parameter(route.path).into_iter().chain(key).collect(),
         body,
-        success: json_success(json!({"type": ["object", "array"]})),
+        success: json_success((route.reply)(replies).into()),
     }
 }
 

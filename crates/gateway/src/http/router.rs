@@ -125,7 +125,7 @@ impl Api {
             Operation::Keyspace => {
                 Box::pin(cluster::keyspace(&self.host, client, role, keyspace)).await
             }
-            Operation::Status => Box::pin(cluster::status(client, self.host.cluster())).await,
+            Operation::Status => Box::pin(cluster::status(&self.host, client)).await,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What clients can ask of the cluster now, as far as this node can tell.
+//! Which consistency levels are available. The node's status page and the cluster report of `atoll-admin` share this rule.
 //!
 //! 1. For every partition of every keyspace: how many replicas there are in each datacenter, and how many of them are up.
 //!    Few partitions differ in that, so they are counted by it.
@@ -7,11 +7,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use atoll_protocol::ids::{DcIndex, Name};
+use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
 use atoll_protocol::quorum::{Level, QuorumSpec, Tally, Verdict};
-use atoll_protocol::wire::Condition;
+use atoll_protocol::wire::{ClusterView, Condition};
 
 use super::Service;
+use crate::cluster::state::View;
 
 /// The levels that operators ask about; the others lie between them.
 const LEVELS: [Level; 5] =
@@ -88,59 +89,75 @@ impl Service {
             cluster: view.topology.cluster().clone(),
             node: self.parts.facts.node.clone(),
             obstacles: self.obstacles(),
-            availability: self.availability(is_cut),
+            availability: availability(&view, &|node| deps.lives(node), is_cut),
             nodes: nodes.collect(),
             conditions: deps.conditions.list(),
         }
     }
+}
 
-    /// What clients in each datacenter can do now, level by level.
-    fn availability(&self, is_cut: &dyn Fn(&Name, &Name) -> bool) -> Vec<Availability> {
-        let view = self.parts.deps.cluster.view();
-        let mut groups = Vec::new();
-        for (_, keyspace) in view.representatives().filter(|(group, _)| {
-            view.keyspaces_of(*group).iter().any(|id| view.topology.is_in_use(*id))
-        }) {
-            let mut patterns = Patterns::new();
-            for partition in view.topology.partitions().iter() {
-                let replicas = view.replicas(keyspace, partition);
-                let mut pattern: Vec<_> = replicas.counts.iter().map(|&all| (all, 0)).collect();
-                for (node, dc) in replicas.complete() {
-                    if let Some((_, up)) = pattern.get_mut(usize::from(dc.0)) {
-                        *up += u8::from(self.parts.deps.lives(node));
-                    }
-                }
-                *patterns.entry(pattern).or_default() += 1;
-            }
-            groups.push(patterns);
-        }
-        let dcs = view.topology.dcs();
-        let seen_from = &|local: &Name, patterns: &Patterns| {
-            let mut seen = Patterns::new();
-            for (pattern, count) in patterns {
-                let reachable = pattern
-                    .iter()
-                    .zip(dcs)
-                    .map(|(&(all, up), dc)| (all, if is_cut(local, &dc.name) { 0 } else { up }));
-                *seen.entry(reachable.collect()).or_default() += count;
-            }
-            seen
-        };
-        let of_level = |level| {
-            let dcs = view.topology.dc_indices().zip(view.topology.dcs());
-            let (dcs, groups) =
-                (dcs.filter(|(index, _)| view.topology.nodes_in(*index).next().is_some()), &groups);
-            dcs.map(move |(index, dc)| Availability {
-                level,
-                dc: dc.name.clone(),
-                share: groups
-                    .iter()
-                    .filter_map(|patterns| share(&seen_from(&dc.name, patterns), level, index))
-                    .min_by(f64::total_cmp),
-            })
-        };
-        LEVELS.into_iter().flat_map(of_level).collect()
+impl Availability {
+    /// Computes every level for every datacenter outside a node, which includes computing the placement.
+    #[doc(hidden)]
+    pub fn of_cluster(
+        cluster: &ClusterView,
+        is_up: &dyn Fn(NodeIndex) -> bool,
+        is_cut: &dyn Fn(&Name, &Name) -> bool,
+    ) -> Vec<Self> {
+        let view = View::new(cluster.topology.clone().into(), cluster.keyspaces.clone());
+        availability(&view, is_up, is_cut)
     }
+}
+
+/// What clients in each datacenter can do now, level by level.
+fn availability(
+    view: &View,
+    is_up: &dyn Fn(NodeIndex) -> bool,
+    is_cut: &dyn Fn(&Name, &Name) -> bool,
+) -> Vec<Availability> {
+    let mut groups = Vec::new();
+    for (_, keyspace) in view.representatives().filter(|(group, _)| {
+        view.keyspaces_of(*group).iter().any(|id| view.topology.is_in_use(*id))
+    }) {
+        let mut patterns = Patterns::new();
+        for partition in view.topology.partitions().iter() {
+            let replicas = view.replicas(keyspace, partition);
+            let mut pattern: Vec<_> = replicas.counts.iter().map(|&all| (all, 0)).collect();
+            for (node, dc) in replicas.complete() {
+                if let Some((_, up)) = pattern.get_mut(usize::from(dc.0)) {
+                    *up += u8::from(is_up(node));
+                }
+            }
+            *patterns.entry(pattern).or_default() += 1;
+        }
+        groups.push(patterns);
+    }
+    let dcs = view.topology.dcs();
+    let seen_from = &|local: &Name, patterns: &Patterns| {
+        let mut seen = Patterns::new();
+        for (pattern, count) in patterns {
+            let reachable = pattern
+                .iter()
+                .zip(dcs)
+                .map(|(&(all, up), dc)| (all, if is_cut(local, &dc.name) { 0 } else { up }));
+            *seen.entry(reachable.collect()).or_default() += count;
+        }
+        seen
+    };
+    let of_level = |level| {
+        let dcs = view.topology.dc_indices().zip(view.topology.dcs());
+        let (dcs, groups) =
+            (dcs.filter(|(index, _)| view.topology.nodes_in(*index).next().is_some()), &groups);
+        dcs.map(move |(index, dc)| Availability {
+            level,
+            dc: dc.name.clone(),
+            share: groups
+                .iter()
+                .filter_map(|patterns| share(&seen_from(&dc.name, patterns), level, index))
+                .min_by(f64::total_cmp),
+        })
+    };
+    LEVELS.into_iter().flat_map(of_level).collect()
 }
 
 /// The share of `patterns` that `level` can serve for clients in `local`.

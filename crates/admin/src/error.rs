@@ -1,0 +1,25 @@
+//! The error of an administrative operation. Callers map it to an exit code or an HTTP status.
+
+use atoll_client::Error as ClientError;
+
+/// Why an operation failed, and whether it may have changed the cluster.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The input is invalid. Nothing was changed.
+    #[error("{cause}; {fix}")]
+    Invalid {
+        /// What is wrong.
+        cause: String,
+        /// How to correct it.
+        fix: String,
+    },
+    /// A query failed. Nothing was changed.
+    #[error(transparent)]
+    Read(ClientError),
+    /// A change failed or was refused.
+    #[error(transparent)]
+    Change(ClientError),
+    /// The change was made, but a later step failed.
+    #[error(transparent)]
+    Unfinished(ClientError),
+}

@@ -1,0 +1,82 @@
+//! Topology plans: what a set of changes would move, and applying it.
+//!
+//! 1. The next topology is computed by the same code as on the nodes. `rows.rs` derives the transfers.
+//! 2. Each node reports its data size, free space and past transfer rate (`nodes.rs`).
+//! 3. `estimate` combines both, assuming that the partitions of a datacenter have equal size.
+
+mod proposal;
+mod changes;
+mod summary;
+mod estimate;
+mod nodes;
+mod rows;
+pub mod syntax;
+#[cfg(test)]
+mod tests;
+
+use atoll_client::{
+    Change, Client, Error as ClientError, Invalid, KeyspaceEdit, KeyspaceReport, Name, Topology,
+    TopologyEdit,
+};
+
+use crate::blocking::on_blocking_thread;
+use crate::{Error, operator};
+pub use changes::{ChangeSet, TopologyChanges};
+use changes::{named, replication};
+pub use estimate::{Plan, PlannedNode};
+pub use proposal::Proposal;
+
+/// Refuses a change of weights that would fill the disk of a node.
+pub async fn refuse_full_disks(client: &Client, change: &Change) -> Result<(), Error> {
+    let edits = match change {
+        Change::Edits(edits) if matches!(edits.as_slice(), [TopologyEdit::Weigh { .. }]) => {
+            edits.clone()
+        }
+        Change::Remove { node, .. } => {
+            vec![TopologyEdit::Weigh { node: node.clone(), capacity: 0 }]
+        }
+        _ => return Ok(()),
+    };
+    check_space(client, edits).await
+}
+
+/// Makes `edits` to keyspace `name` and gives it `factors` in some datacenters, as one change. Waits until the new replicas count, and
+/// returns the keyspace as it is then.
+pub async fn alter_keyspace(
+    client: &Client,
+    name: &Name,
+    edits: Vec<KeyspaceEdit>,
+    factors: Vec<(Name, u8)>,
+    progress: &mut impl FnMut(&str),
+) -> Result<KeyspaceReport, Error> {
+    let keyspaces = client.keyspaces().await.map_err(Error::Read)?;
+    let keyspace = named(&keyspaces, name)?;
+    check_space(client, vec![replication(keyspace, &factors)]).await?;
+    let change = Change::Keyspace { keyspace: name.clone(), edits, factors };
+    let (report, topology) = operator::send(client, &change).await.map_err(Error::Change)?;
+    report.actions.iter().for_each(|action| progress(&action.detail));
+    let id = report.keyspace.map_or(keyspace.id, |changed| changed.definition.id);
+    operator::await_factors(client, name, id, topology, progress).await?;
+    let reports = client.keyspace_reports().await.map_err(Error::Unfinished)?;
+    let changed = reports.into_iter().find(|report| report.definition.id == id);
+    changed.ok_or_else(|| Error::Read(Invalid::UnknownKeyspace { name: name.clone() }.into()))
+}
+
+/// Checks only disk space. If no plan can be made, the node reports why when it gets the change.
+async fn check_space(client: &Client, edits: Vec<TopologyEdit>) -> Result<(), Error> {
+    let plan = async { compute(client, client.topology().await?, edits).await };
+    plan.await.map_or(Ok(()), |plan| plan.refuse_full_disks().map_err(Error::Change))
+}
+
+async fn compute(
+    client: &Client,
+    topology: Topology,
+    edits: Vec<TopologyEdit>,
+) -> Result<Plan, ClientError> {
+    let before = topology.clone();
+    let next = on_blocking_thread(move || before.after_proposal(&edits)).await;
+    let next = next.map_err(|refusal| Invalid::Message { detail: refusal.to_string() })?;
+    let view = client.cluster().await?;
+    let measured = nodes::measure(client).await?;
+    Ok(on_blocking_thread(move || Plan::compute(&topology, &next, &view, &measured)).await)
+}

@@ -1,0 +1,108 @@
+//! Which nodes hold each partition before and after changes, and who copies from whom.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use atoll_client::{ClusterView, Topology};
+use atoll_protocol::ids::{DcIndex, NodeIndex};
+use atoll_protocol::token::Partition;
+use atoll_protocol::topology::{Factors, Placement};
+
+/// The replicas of a partition in one datacenter.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Row {
+    pub(super) dc: DcIndex,
+    pub(super) before: Vec<NodeIndex>,
+    pub(super) after: Vec<NodeIndex>,
+    /// From whom each new replica copies.
+    pub(super) copies: Vec<(NodeIndex, NodeIndex)>,
+}
+
+/// The rows of all partitions and keyspaces; those of keyspaces with equal replicas are the same, and counted once.
+pub(super) fn rows(topology: &Topology, next: &Topology, view: &ClusterView) -> Vec<Row> {
+    let mut groups = BTreeSet::<(Factors, Factors)>::new();
+    for keyspace in view.keyspaces.iter() {
+        let before: Factors = keyspace.pairs(topology).collect();
+        let wanted: Factors = keyspace.next_pairs(next).collect();
+        let after = if wanted.is_empty() { keyspace.pairs(next).collect() } else { wanted };
+        groups.insert((before, after));
+    }
+    let pairs = |factors: &Factors| factors.clone().into_iter().collect::<Vec<_>>();
+    let now = Placement::compute(topology, groups.iter().flat_map(|(before, _)| pairs(before)));
+    let then = Placement::compute(next, groups.iter().flat_map(|(_, after)| pairs(after)));
+    let mut rows = Vec::new();
+    for (before, after) in &groups {
+        for partition in topology.partitions().iter() {
+            let old = |dc| present(&now, partition, (dc, before));
+            let far: Vec<NodeIndex> = before.keys().flat_map(|dc| old(*dc)).collect();
+            for dc in next.dc_indices() {
+                let mut after_row = present(&then, partition, (dc, after));
+                let factor = after.get(&dc).copied().unwrap_or(0);
+                let handovers = next.handovers((dc, partition), factor);
+                for node in &mut after_row {
+                    let follower = handovers.iter().find(|of| of.from == *node);
+                    *node = follower.map_or(*node, |of| of.to);
+                }
+                let before_row = old(dc);
+                let near = if before_row.is_empty() { &far } else { &before_row };
+                // Where there is no replica yet, one node copies from afar, and the others from that one.
+                let first = after_row.get(partition.0 as usize % after_row.len().max(1)).copied();
+                let first = first.filter(|_| before_row.is_empty());
+                let source = |node: NodeIndex| {
+                    if let Some(first) = first.filter(|first| *first != node) {
+                        return Some((first, node));
+                    }
+                    let replaced = handovers.iter().find(|of| of.to == node).map(|of| of.from);
+                    let spread = near.get(partition.0 as usize % near.len().max(1)).copied();
+                    Some((replaced.filter(|of| before_row.contains(of)).or(spread)?, node))
+                };
+                let new = after_row.iter().filter(|node| !before_row.contains(node));
+                let copies = new.filter_map(|node| source(*node)).collect();
+                rows.push(Row { dc, before: before_row, after: after_row, copies });
+            }
+        }
+    }
+    rows
+}
+
+fn present(
+    placement: &Placement,
+    partition: Partition,
+    (dc, factors): (DcIndex, &Factors),
+) -> Vec<NodeIndex> {
+    let factor = factors.get(&dc).copied().unwrap_or(0);
+    placement.replicas(partition, dc, factor).map_or_else(Vec::new, <[NodeIndex]>::to_vec)
+}
+
+/// How many nodes, and how many racks, a datacenter can lose at worst so that a majority of the replicas is left of each row.
+pub(super) fn survives<'a>(
+    topology: &Topology,
+    rows: impl Iterator<Item = &'a [NodeIndex]>,
+) -> Option<Survives> {
+    let of_row = |row: &[NodeIndex]| {
+        let spare = (row.len() - 1) / 2;
+        let mut by_rack = BTreeMap::<_, usize>::new();
+        for node in row.iter().filter_map(|node| topology.node(*node)) {
+            *by_rack.entry(&node.rack).or_default() += 1;
+        }
+        let mut largest: Vec<usize> = by_rack.into_values().collect();
+        largest.sort_unstable_by(|left, right| right.cmp(left));
+        let mut lost = 0;
+        let racks = largest.into_iter().take_while(|count| {
+            lost += count;
+            lost <= spare
+        });
+        Survives { nodes: spare, racks: racks.count() }
+    };
+    let least = |all: Survives, row: Survives| Survives {
+        nodes: all.nodes.min(row.nodes),
+        racks: all.racks.min(row.racks),
+    };
+    rows.filter(|row| !row.is_empty()).map(of_row).reduce(least)
+}
+
+/// What `LOCAL_QUORUM` survives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, schemars::JsonSchema)]
+pub(super) struct Survives {
+    pub(super) nodes: usize,
+    pub(super) racks: usize,
+}

@@ -1,0 +1,134 @@
+//! The health of a cluster. `atoll status`, `GET /v1/status` and the console all judge it by [`ClusterReport::problems`].
+//!
+//! A report is built from one of two sources:
+//!
+//! - [`Answers`] have the full status of each node, and name every connection.
+//! - Summaries ([`NodeHealth::from_summary`]) only count connections by datacenter, and are small enough to poll.
+//!
+//! Invariant: sources supply facts. Only `problems.rs` decides what is a problem, and how severe it is.
+
+mod problems;
+mod answers;
+mod node;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use atoll_client::{Name, Topology};
+use atoll_node::request::service::Availability;
+use atoll_node::server::node::GatewayHost;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+pub use answers::Answers;
+pub(crate) use answers::optional;
+pub use node::{Connections, Liveness, NodeHealth};
+pub(crate) use problems::Cause;
+pub use problems::{ClusterProblem, ProblemSeverity};
+
+/// Whether the first datacenter cannot reach the second.
+pub type IsCut<'a> = &'a dyn Fn(&Name, &Name) -> bool;
+
+/// The state of a cluster as one node sees it.
+#[derive(Clone)]
+pub struct ClusterReport {
+    /// The topology.
+    pub topology: Arc<Topology>,
+    /// The node that queried the others.
+    pub observer: Name,
+    /// All nodes.
+    pub nodes: Vec<NodeHealth>,
+    /// Availability by consistency level and datacenter.
+    pub availability: Vec<Availability>,
+}
+
+/// The nodes of one datacenter.
+pub struct DcHealth<'a> {
+    /// Datacenter name.
+    pub name: &'a Name,
+    /// Its nodes; there is at least one.
+    pub nodes: Vec<&'a NodeHealth>,
+    /// How many of them are not marked down.
+    pub up: usize,
+}
+
+/// The state of the connections from one datacenter to another.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum LinkState {
+    /// No node at the source has reported its connections.
+    Unknown,
+    /// All running nodes are connected.
+    Up,
+    /// Some running nodes are not connected.
+    Partial,
+    /// No nodes are connected.
+    Down,
+}
+
+impl ClusterReport {
+    /// Builds a report. `availability` is a callback so that a node can use the placement that it already has.
+    pub fn new(
+        topology: Arc<Topology>,
+        observer: Name,
+        nodes: Vec<NodeHealth>,
+        availability: impl FnOnce(IsCut<'_>) -> Vec<Availability>,
+    ) -> Self {
+        let report = Self { topology, observer, nodes, availability: Vec::new() };
+        let dcs = report.dcs();
+        let mut cuts = BTreeSet::new();
+        for from in &dcs {
+            let unreachable = dcs.iter().filter(|to| from.link_to(to) == LinkState::Down);
+            cuts.extend(unreachable.map(|to| (from.name, to.name)));
+        }
+        let availability = availability(&|from, to| cuts.contains(&(from, to)));
+        Self { availability, ..report }
+    }
+
+    /// Builds a report inside a node. `nodes` gets that node's current topology.
+    pub fn at_node(host: &GatewayHost, nodes: impl FnOnce(&Topology) -> Vec<NodeHealth>) -> Self {
+        let (topology, own) = host.topology();
+        let observer =
+            topology.node(own).expect("a node keeps its index even after removal").name.clone();
+        let nodes = nodes(&topology);
+        Self::new(topology, observer, nodes, |is_cut| host.overview(is_cut).availability)
+    }
+
+    /// The datacenters that have nodes, in topology order.
+    pub fn dcs(&self) -> Vec<DcHealth<'_>> {
+        let dcs = self.topology.dcs().iter().map(|dc| {
+            let nodes = Vec::from_iter(self.nodes.iter().filter(|node| node.dc == dc.name));
+            let up = nodes.iter().filter(|node| node.liveness != Liveness::Down).count();
+            DcHealth { name: &dc.name, nodes, up }
+        });
+        dcs.filter(|dc| !dc.nodes.is_empty()).collect()
+    }
+}
+
+impl DcHealth<'_> {
+    /// Combines the connections of all nodes here to those of `to`.
+    pub fn link_to(&self, to: &Self) -> LinkState {
+        let running = Vec::from_iter(to.nodes.iter().filter(|node| node.connections.is_some()));
+        let sources =
+            Vec::from_iter(self.nodes.iter().filter_map(|node| node.connections.as_ref()));
+        let reaches_none = |source: &&Connections| match source {
+            Connections::Missing(peers) => to.nodes.iter().all(|node| peers.contains(&node.name)),
+            Connections::Counts(counts) => counts.get(to.name) == Some(&0),
+        };
+        let misses_some = |source: &&Connections| match source {
+            Connections::Missing(peers) => running.iter().any(|node| peers.contains(&node.name)),
+            Connections::Counts(counts) => {
+                counts.get(to.name).is_some_and(|count| *count < running.len())
+            }
+        };
+        if sources.is_empty() {
+            LinkState::Unknown
+        } else if sources.iter().all(reaches_none) {
+            LinkState::Down
+        } else if sources.iter().any(misses_some) {
+            LinkState::Partial
+        } else {
+            LinkState::Up
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! The rules that find the problems of a cluster.
+
+use std::time::Duration;
+
+use atoll_client::{Condition, Level, Name, Severity};
+use atoll_node::request::service::Availability;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::{ClusterReport, DcHealth, LinkState, Liveness, NodeHealth};
+use crate::text::millis;
+
+/// Twice the time in which nodes mark a dead one down. Until then, those that still count it as up may only be late.
+const DETECTION_MAX: Duration = Duration::from_secs(10);
+
+const DC_CUT_OFF: &str = "dc-cut-off";
+
+const CHECK_NETWORK: &str =
+    "Check routes and firewalls for UDP. `atoll fault heal` clears injected faults.";
+
+/// A problem of a node, datacenter or link, or of the whole cluster.
+#[derive(Serialize, JsonSchema)]
+pub struct ClusterProblem {
+    /// A stable name, such as `node-down` or `disk-full`.
+    code: String,
+    severity: ProblemSeverity,
+    /// The node, datacenter, link or cluster.
+    subject: String,
+    pub(crate) detail: String,
+    /// Null for a node's condition, whose detail includes the remedy.
+    remedy: Option<String>,
+    /// How long it has lasted, if known.
+    since_ms: Option<u64>,
+    #[serde(skip)]
+    pub(crate) cause: Cause,
+}
+
+/// How much a problem matters.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum ProblemSeverity {
+    /// The cluster is not healthy.
+    Degraded,
+    /// It does not affect the cluster's health.
+    Notice,
+}
+
+/// The objects behind a problem, which `atoll status` lists individually.
+pub(crate) enum Cause {
+    /// These nodes do not answer.
+    Nodes(Vec<Name>),
+    /// Connections between these datacenters are down.
+    Link(Name, Name),
+    /// This datacenter lacks a quorum.
+    Quorum(Name),
+    /// This node reports a condition.
+    Condition(Name, Condition),
+    MovesPaused,
+    OlderRelease,
+}
+
+impl ClusterReport {
+    /// All problems, the worst first. The cluster is healthy if none [is degraded](ClusterProblem::is_degraded).
+    pub fn problems(&self) -> Vec<ClusterProblem> {
+        let dcs = self.dcs();
+        let (running, down): (Vec<_>, Vec<_>) = dcs.iter().partition(|dc| dc.up > 0);
+        let mut problems = Vec::from_iter(down.iter().map(|dc| self.unreachable_dc(dc, &dcs)));
+        for (index, one) in running.iter().enumerate() {
+            problems.extend(running.iter().skip(index).filter_map(|other| of_link(one, other)));
+        }
+        for local in self.availability.iter().filter(|of| of.level == Level::LocalQuorum) {
+            if !problems.iter().any(|problem| problem.cuts_off(&local.dc)) {
+                problems.extend(self.lost_quorum(local));
+            }
+        }
+        for node in running.iter().flat_map(|dc| &dc.nodes) {
+            problems.extend(of_node(node));
+            problems.extend(node.conditions.iter().map(|condition| of_condition(node, condition)));
+        }
+        if self.topology.is_paused() {
+            let detail = "Data transfers to new owners are paused.".to_owned();
+            let problem = ClusterProblem::new(
+                "moves-paused",
+                self.topology.cluster(),
+                detail,
+                Cause::MovesPaused,
+            );
+            problems.push(problem.remedy("Run `atoll topology resume`.").notice());
+        }
+        problems.sort_by_key(|problem| problem.severity);
+        problems
+    }
+
+    fn unreachable_dc(&self, dc: &DcHealth<'_>, all: &[DcHealth<'_>]) -> ClusterProblem {
+        let name = dc.name;
+        let since = dc.nodes.iter().filter_map(|node| node.silent_for).min();
+        let witness = all.iter().find(|other| other.link_to(dc) == LinkState::Up);
+        match witness.filter(|_| since.is_none_or(|since| since > DETECTION_MAX)) {
+            Some(other) => {
+                let detail = format!(
+                    "Datacenter {name} is cut off from {}, but nodes in {} still reach it.",
+                    self.observer, other.name
+                );
+                outage(DC_CUT_OFF, name, detail, &dc.nodes).remedy(CHECK_NETWORK)
+            }
+            None => {
+                let detail = format!("No node of datacenter {name} is reachable.");
+                outage("dc-down", name, detail, &dc.nodes)
+                    .remedy("Start its nodes, or restore the network. They catch up by themselves.")
+            }
+        }
+    }
+
+    fn lost_quorum(&self, Availability { dc, share, .. }: &Availability) -> Option<ClusterProblem> {
+        let total = self.topology.partitions().count();
+        let lost = (1.0 - share.filter(|share| *share < 1.0)?) * f64::from(total);
+        let detail = format!(
+            "{lost:.0} of {total} partitions have no LOCAL_QUORUM in {dc} for at least one keyspace."
+        );
+        let problem = ClusterProblem::new("no-quorum", dc, detail, Cause::Quorum(dc.clone()));
+        Some(problem.remedy("Restore its nodes, or move its clients to another datacenter."))
+    }
+}
+
+impl ClusterProblem {
+    /// Whether it makes the cluster unhealthy.
+    pub fn is_degraded(&self) -> bool {
+        self.severity == ProblemSeverity::Degraded
+    }
+
+    /// Whether it says that only other nodes reach `dc`. The observer then cannot tell which levels work there.
+    pub fn cuts_off(&self, dc: &Name) -> bool {
+        self.code == DC_CUT_OFF && self.subject == dc.as_str()
+    }
+
+    /// Whether it says that `LOCAL_QUORUM` fails in `dc`.
+    pub fn loses_quorum_in(&self, dc: &Name) -> bool {
+        matches!(&self.cause, Cause::Quorum(lost) if lost == dc)
+    }
+
+    fn new(code: &str, subject: &impl ToString, detail: String, cause: Cause) -> Self {
+        Self {
+            code: code.to_owned(),
+            severity: ProblemSeverity::Degraded,
+            subject: subject.to_string(),
+            detail,
+            remedy: None,
+            since_ms: None,
+            cause,
+        }
+    }
+
+    fn remedy(self, remedy: &str) -> Self {
+        Self { remedy: Some(remedy.to_owned()), ..self }
+    }
+
+    fn notice(self) -> Self {
+        Self { severity: ProblemSeverity::Notice, ..self }
+    }
+}
+
+impl From<Severity> for ProblemSeverity {
+    fn from(severity: Severity) -> Self {
+        match severity {
+            Severity::Degraded => Self::Degraded,
+            Severity::Notice => Self::Notice,
+        }
+    }
+}
+
+/// An outage of nodes without data is only a notice, so that a drained node can be stopped.
+fn outage(code: &str, subject: &Name, detail: String, nodes: &[&NodeHealth]) -> ClusterProblem {
+    let cause = Cause::Nodes(nodes.iter().map(|node| node.name.clone()).collect());
+    let since_ms = nodes.iter().filter_map(|node| node.silent_for).min().map(millis);
+    let problem = ClusterProblem { since_ms, ..ClusterProblem::new(code, subject, detail, cause) };
+    if nodes.iter().any(|node| node.holds_data) { problem } else { problem.notice() }
+}
+
+fn of_link(one: &DcHealth<'_>, other: &DcHealth<'_>) -> Option<ClusterProblem> {
+    let a = one.name;
+    let b = other.name;
+    let detail = match one.link_to(other).max(other.link_to(one)) {
+        LinkState::Unknown | LinkState::Up => return None,
+        _ if a == b => format!("Some nodes in {a} cannot reach each other."),
+        LinkState::Partial => format!("Some connections between {a} and {b} are down."),
+        LinkState::Down => format!("The link between {a} and {b} is down."),
+    };
+    let cause = Cause::Link(a.clone(), b.clone());
+    Some(
+        ClusterProblem::new("link-down", &format!("{a} – {b}"), detail, cause)
+            .remedy(CHECK_NETWORK),
+    )
+}
+
+fn of_node(node: &NodeHealth) -> Option<ClusterProblem> {
+    let name = &node.name;
+    Some(match node.liveness {
+        Liveness::Down => {
+            let remedy = format!(
+                "Start it, or check its network. If its machine is permanently gone, run `atoll topology lost {name}`."
+            );
+            outage("node-down", name, format!("Node {name} is unreachable."), &[node])
+                .remedy(&remedy)
+        }
+        Liveness::Silent => {
+            outage("node-silent", name, format!("Node {name} has not answered in time."), &[node])
+                .remedy("If this lasts, check its load and its network.")
+        }
+        Liveness::Up if node.connections.is_none() => {
+            let detail = format!(
+                "Node {name} runs an older release, so its rates and conditions are missing here."
+            );
+            ClusterProblem::new("older-release", name, detail, Cause::OlderRelease)
+                .remedy("Upgrade it. Until then, use `atoll status`.")
+                .notice()
+        }
+        Liveness::Up => return None,
+    })
+}
+
+fn of_condition(node: &NodeHealth, condition: &Condition) -> ClusterProblem {
+    let cause = Cause::Condition(node.name.clone(), condition.clone());
+    ClusterProblem {
+        severity: condition.severity.into(),
+        since_ms: Some(millis(condition.since)),
+        ..ClusterProblem::new(&condition.code, &node.name, condition.detail.clone(), cause)
+    }
+}

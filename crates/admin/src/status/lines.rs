@@ -1,0 +1,108 @@
+//! Describes problems for `atoll status`, with one line per affected node, connection or replication factor.
+//!
+//! Invariant: every problem has at least one line.
+
+use std::collections::BTreeSet;
+
+use atoll_client::{Condition, Name, NodeState};
+
+use super::{DcReplicas, Status};
+use crate::report::{Cause, ClusterProblem, Liveness, NodeHealth};
+use crate::text::{counted, span};
+
+/// Connections that are named for a pair of datacenters. The rest are counted.
+const LINKS_NAMED_MAX: usize = 6;
+
+impl Status {
+    /// The problems that make the cluster unhealthy: nodes, then links, quorums and conditions.
+    pub fn degraded(&self) -> Vec<String> {
+        let mut problems = Vec::from_iter(self.problems.iter().filter(|of| of.is_degraded()));
+        problems.sort_by_key(|problem| !matches!(problem.cause, Cause::Nodes(_)));
+        problems.into_iter().flat_map(|problem| self.describe(problem)).collect()
+    }
+
+    /// The other problems.
+    pub fn notices(&self) -> Vec<String> {
+        let notices = self.problems.iter().filter(|problem| !problem.is_degraded());
+        notices.flat_map(|problem| self.describe(problem)).collect()
+    }
+
+    /// The health in one line.
+    pub fn verdict(&self) -> String {
+        if !self.problems.iter().any(ClusterProblem::is_degraded) {
+            return "OK".to_owned();
+        }
+        let down: usize = self.dcs.iter().map(|dc| dc.nodes - dc.up).sum();
+        let lost = self.dcs.iter().filter(|dc| dc.without_quorum > 0);
+        let lost = Vec::from_iter(lost.map(|dc| dc.dc.as_str()));
+        let quorum = if !lost.is_empty() {
+            format!("quorum lost in {}", lost.join(" "))
+        } else if self.problems.iter().any(|problem| matches!(problem.cause, Cause::Link(..))) {
+            "links are cut".to_owned()
+        } else {
+            "quorum intact everywhere".to_owned()
+        };
+        format!("DEGRADED ({} down, {quorum})", counted(down, "node"))
+    }
+
+    fn describe(&self, problem: &ClusterProblem) -> Vec<String> {
+        let lines = match &problem.cause {
+            Cause::Nodes(names) => {
+                let nodes = self.report.nodes.iter().filter(|node| names.contains(&node.name));
+                nodes.map(|node| self.describe_outage(node)).collect()
+            }
+            Cause::Link(one, other) => self.describe_links(one.min(other), one.max(other)),
+            Cause::Quorum(dc) => {
+                self.dcs.iter().filter(|of| of.dc == *dc).flat_map(describe_quorums).collect()
+            }
+            Cause::Condition(node, Condition { code, detail, since, .. }) => {
+                vec![format!("{node}: {code} for {}: {detail}", span(*since))]
+            }
+            Cause::MovesPaused => vec!["moves are paused until `atoll topology resume`".to_owned()],
+            Cause::OlderRelease => Vec::new(),
+        };
+        if lines.is_empty() { vec![problem.detail.clone()] } else { lines }
+    }
+
+    fn describe_outage(&self, node: &NodeHealth) -> String {
+        let mut line = format!("node {} of {} is down", node.name, node.dc);
+        line.extend(node.silent_for.map(|silent| format!(", silent for {}", span(silent))));
+        if let Some(NodeState::Down { reason, .. }) = self.answers.state_of(&node.name) {
+            line.extend([": ", reason]);
+        }
+        line
+    }
+
+    fn describe_links(&self, one: &Name, other: &Name) -> Vec<String> {
+        let running = |dc: &Name| {
+            let nodes = self.report.nodes.iter().filter(|node| node.dc == *dc);
+            Vec::from_iter(nodes.filter(|node| node.liveness == Liveness::Up))
+        };
+        let here = running(one);
+        let there = running(other);
+        let mut cut = BTreeSet::new();
+        for a in &here {
+            for b in &there {
+                if a.disconnected_from().contains(&b.name)
+                    || b.disconnected_from().contains(&a.name)
+                {
+                    cut.insert(((&a.name).min(&b.name), (&a.name).max(&b.name)));
+                }
+            }
+        }
+        if cut.len() == here.len() * there.len() {
+            return vec![format!("no link between the datacenters {one} and {other}")];
+        }
+        let named =
+            cut.iter().take(LINKS_NAMED_MAX).map(|(a, b)| format!("no link between {a} and {b}"));
+        let more = cut.len().saturating_sub(LINKS_NAMED_MAX);
+        named.chain((more > 0).then(|| format!("{more} more links are cut"))).collect()
+    }
+}
+
+fn describe_quorums(replicas: &DcReplicas) -> impl Iterator<Item = String> {
+    let DcReplicas { dc, partitions, without_quorum_by_factor, .. } = replicas;
+    without_quorum_by_factor.iter().map(move |(factor, lost)| {
+        format!("{lost} of {partitions} partitions have no LOCAL_QUORUM in {dc} for keyspaces with rf {factor}")
+    })
+}

@@ -1,0 +1,96 @@
+//! Everything that `atoll status` shows: the cluster report, with details on each node and datacenter.
+
+mod document;
+mod lines;
+mod replicas;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use atoll_client::{Client, ClusterView, Error, ListenerStatus, Name, NodeState, Topology};
+use atoll_node::request::service::Availability;
+use atoll_protocol::ids::NodeIndex;
+use futures_util::future::join_all;
+
+use crate::operator::{PendingFactors, pending_factors};
+use crate::report::{Answers, ClusterProblem, ClusterReport, optional};
+pub use replicas::DcReplicas;
+
+/// Timeout for querying another datacenter directly: a handshake and three requests across an ocean.
+const DIRECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The detailed status of a cluster.
+pub struct Status {
+    /// The report that its health is judged by.
+    pub report: ClusterReport,
+    /// The source of the report.
+    pub answers: Answers,
+    /// Replica counts by datacenter.
+    pub dcs: Vec<DcReplicas>,
+    /// Replication factor changes in progress.
+    pub factor_changes: Vec<PendingFactors>,
+    problems: Vec<ClusterProblem>,
+    listeners: BTreeMap<Name, Vec<ListenerStatus>>,
+}
+
+impl Status {
+    /// Queries all nodes. A datacenter that looks down is also queried through `connect`, because only the link to it may be cut.
+    pub async fn fetch(
+        client: &Client,
+        connect: impl AsyncFn(&Name) -> Option<Client>,
+    ) -> Result<Self, Error> {
+        let view = client.cluster().await?;
+        // The view may omit nodes without data. The first release has nothing else.
+        let topology = client.topology().await.unwrap_or_else(|_| view.topology.clone());
+        let answers = Answers::fetch(client).await?;
+        let listeners = optional(client.listeners().await)?;
+        let mut status = Self::new(&view, &topology, answers);
+        let direct = status.query_unreachable_dcs(connect).await;
+        if !direct.is_empty() {
+            direct.into_iter().for_each(|answers| status.answers.merge(answers));
+            status = Self::new(&view, &topology, status.answers);
+        }
+        status.listeners =
+            listeners.into_iter().filter_map(|of| Some((of.node, of.told.ok()?))).collect();
+        status.factor_changes = pending_factors(client, &topology).await;
+        Ok(status)
+    }
+
+    /// Evaluates `answers` for the members of `topology` and the keyspaces of `view`.
+    pub fn new(view: &ClusterView, topology: &Topology, answers: Answers) -> Self {
+        let states = view.topology.nodes().iter().map(|node| answers.state_of(&node.name));
+        let up = Vec::from_iter(states.map(|state| matches!(state, Some(NodeState::Up(_)))));
+        let is_up = |node: NodeIndex| up.get(usize::from(node.0)) == Some(&true);
+        let report = ClusterReport::new(
+            topology.clone().into(),
+            view.answered_by.clone(),
+            answers.nodes(topology),
+            |is_cut| Availability::of_cluster(view, &is_up, is_cut),
+        );
+        Self {
+            problems: report.problems(),
+            report,
+            dcs: replicas::count(view, &is_up),
+            answers,
+            factor_changes: Vec::new(),
+            listeners: BTreeMap::new(),
+        }
+    }
+
+    async fn query_unreachable_dcs(
+        &self,
+        connect: impl AsyncFn(&Name) -> Option<Client>,
+    ) -> Vec<Answers> {
+        let observer = self.report.nodes.iter().find(|node| node.name == self.report.observer);
+        let remote = self.dcs.iter().filter(|dc| observer.is_none_or(|node| node.dc != dc.dc));
+        let unreachable = remote.filter(|dc| dc.without_quorum > 0 || dc.up == 0);
+        let query = async |dc: &Name| {
+            let client = connect(dc).await?;
+            let answers = Answers::fetch(&client).await;
+            client.close().await;
+            answers.ok()
+        };
+        let queries = unreachable.map(|dc| tokio::time::timeout(DIRECT_TIMEOUT, query(&dc.dc)));
+        join_all(queries).await.into_iter().flatten().flatten().collect()
+    }
+}

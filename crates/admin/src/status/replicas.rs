@@ -1,0 +1,65 @@
+//! Counts the partitions that lack replicas, with the function behind the node's metrics.
+
+use std::collections::BTreeMap;
+
+use atoll_client::ClusterView;
+use atoll_node::cluster::state::count_lacking;
+use atoll_protocol::ids::{Name, NodeIndex};
+use atoll_protocol::keyspace::DEFAULT_KEYSPACE_NAME;
+use atoll_protocol::topology::Placement;
+use serde::Serialize;
+
+/// The nodes and replicas of one datacenter.
+#[derive(Serialize)]
+pub struct DcReplicas {
+    /// Datacenter name.
+    pub dc: Name,
+    /// Number of nodes.
+    pub nodes: usize,
+    /// Nodes that are up.
+    pub up: usize,
+    /// Replication factor of the default keyspace.
+    pub replication_factor: u8,
+    /// Number of partitions.
+    pub partitions: u32,
+    /// Partitions where some keyspace has no majority of its replicas up.
+    #[serde(rename = "partitions_without_quorum")]
+    pub without_quorum: u32,
+    /// Partitions where some keyspace has a replica down.
+    #[serde(rename = "partitions_without_all")]
+    pub without_all: u32,
+    /// Keyspaces with the same replication factor have the same placement.
+    #[serde(skip)]
+    pub(super) without_quorum_by_factor: BTreeMap<u8, u32>,
+}
+
+/// One entry per datacenter that has nodes.
+pub(super) fn count(view: &ClusterView, is_up: &dyn Fn(NodeIndex) -> bool) -> Vec<DcReplicas> {
+    let topology = &view.topology;
+    let partitions = topology.partitions();
+    let pairs = view.keyspaces.pairs(topology);
+    let placement = Placement::compute(topology, pairs.iter().copied());
+    let default = view.keyspaces.iter().find(|of| of.name.as_str() == DEFAULT_KEYSPACE_NAME);
+    let dcs = topology.dc_indices().zip(topology.dcs()).map(|(index, dc)| {
+        let factors = pairs.iter().filter(|(of, _)| *of == index);
+        let tables = BTreeMap::from_iter(
+            factors.filter_map(|&(_, factor)| Some((factor, placement.table(index, factor)?))),
+        );
+        let (without_quorum, without_all) =
+            count_lacking(tables.values().copied(), partitions, is_up);
+        let by_factor = tables.into_iter().map(|(factor, table)| {
+            (factor, count_lacking(std::iter::once(table), partitions, is_up).0)
+        });
+        DcReplicas {
+            dc: dc.name.clone(),
+            nodes: topology.nodes_in(index).count(),
+            up: topology.nodes_in(index).filter(|&node| is_up(node)).count(),
+            replication_factor: default.map_or(0, |of| of.replicas_in(topology, index)),
+            partitions: partitions.count(),
+            without_quorum,
+            without_all,
+            without_quorum_by_factor: by_factor.filter(|(_, count)| *count > 0).collect(),
+        }
+    });
+    dcs.filter(|dc| dc.nodes > 0).collect()
+}

@@ -1,0 +1,82 @@
+//! Formats values, durations and timestamps for messages and JSON documents.
+
+use std::fmt::Write as _;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use atoll_format::escape;
+use atoll_protocol::time::WallTime;
+
+/// Longest value shown in a table, in characters: with its facts beside it, it still fits a wide terminal.
+const VALUE_CHARS_MAX: usize = 60;
+
+/// Bytes of a value that is no text shown in a table: each takes two characters.
+const VALUE_HEX_BYTES_MAX: usize = 16;
+
+/// `count` with a noun, such as `1 row` or `2 rows`.
+pub fn counted(count: impl TryInto<u8> + std::fmt::Display + Copy, noun: &str) -> String {
+    let plural = if matches!(count.try_into(), Ok(1)) { "" } else { "s" };
+    format!("{count} {noun}{plural}")
+}
+
+/// A value as a table shows it: text up to a length, anything else as the beginning of its bytes.
+pub fn brief(value: &[u8]) -> String {
+    let Ok(text) = std::str::from_utf8(value) else {
+        let head = value.iter().take(VALUE_HEX_BYTES_MAX);
+        let mut out = String::from("0x");
+        for byte in head {
+            // Writing to a string cannot fail.
+            let _ = write!(out, "{byte:02x}");
+        }
+        if value.len() > VALUE_HEX_BYTES_MAX {
+            out.push('…');
+        }
+        return out;
+    };
+    let text = escape(text);
+    if text.chars().count() <= VALUE_CHARS_MAX {
+        return text;
+    }
+    let mut cut: String = text.chars().take(VALUE_CHARS_MAX).collect();
+    cut.push('…');
+    cut
+}
+
+/// A duration in its two largest units.
+pub fn span(span: Duration) -> String {
+    let seconds = span.as_secs();
+    let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
+    if days > 0 {
+        format!("{days}d{}h", hours % 24)
+    } else if hours > 0 {
+        format!("{hours}h{}m", minutes % 60)
+    } else if minutes > 0 {
+        format!("{minutes}m{}s", seconds % 60)
+    } else {
+        format!("{seconds}s")
+    }
+}
+
+/// A duration in milliseconds, for JSON.
+pub fn millis(span: Duration) -> u64 {
+    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// A duration in microseconds, for JSON.
+pub fn micros(span: Duration) -> u64 {
+    u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
+}
+
+/// A timestamp as RFC 3339 in UTC with milliseconds.
+pub fn moment(at: SystemTime) -> String {
+    // The formatter knows years up to 9999 and panics beyond.
+    let last = UNIX_EPOCH + Duration::from_secs(253_402_300_799);
+    if at > last {
+        return "after the year 9999".to_owned();
+    }
+    humantime::format_rfc3339_millis(at.max(UNIX_EPOCH)).to_string()
+}
+
+/// Like [`moment`], for a node's clock.
+pub fn wall_moment(at: WallTime) -> String {
+    moment(UNIX_EPOCH + Duration::from_micros(at.as_micros()))
+}

@@ -1,0 +1,196 @@
+//! The overview as JSON.
+//!
+//! Invariant: member names are stable: scripts depend on them.
+
+use atoll_admin::report::{ClusterProblem, ClusterReport, DcHealth, Liveness, NodeHealth};
+use atoll_admin::text::{counted, millis};
+use atoll_client::{Level, Name};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::links::Link;
+use super::rates::Rate;
+use super::sample::Sample;
+
+/// Further problems are only counted.
+const PROBLEMS_MAX: usize = 50;
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Overview {
+    #[schemars(with = "String")]
+    cluster: Name,
+    #[schemars(with = "String")]
+    node: Name,
+    epoch: u64,
+    sampled_at_ms: u64,
+    interval_ms: u64,
+    /// `ok`, `degraded`, or `unavailable` if LOCAL_QUORUM fails somewhere.
+    health: &'static str,
+    summary: String,
+    problems: Vec<ClusterProblem>,
+    problems_omitted: usize,
+    requests: Option<Requests>,
+    dcs: Vec<DcOverview>,
+    links: Vec<Link>,
+    nodes: Vec<NodeOverview>,
+    moving: usize,
+    paused: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Requests {
+    reads: Rate,
+    writes: Rate,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct DcOverview {
+    #[schemars(with = "String")]
+    dc: Name,
+    nodes: usize,
+    up: usize,
+    levels: Vec<LevelShare>,
+    requests: Option<Requests>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct LevelShare {
+    #[schemars(with = "String")]
+    level: Level,
+    share: Option<f64>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct NodeOverview {
+    #[schemars(with = "String")]
+    node: Name,
+    #[schemars(with = "String")]
+    dc: Name,
+    #[schemars(with = "String")]
+    rack: Name,
+    state: Liveness,
+    version: Option<String>,
+    uptime_seconds: Option<u64>,
+    data_bytes: Option<u64>,
+    requests_per_second: Option<f64>,
+    p99_us: Option<f64>,
+}
+
+pub(super) fn of(sample: &Sample, problems: Vec<ClusterProblem>) -> Overview {
+    let report = &sample.report;
+    let dcs = report.dcs();
+    let (health, summary) = verdict(report, &dcs, &problems);
+    let links = dcs.iter().flat_map(|from| {
+        dcs.iter().filter(|to| to.name != from.name).map(|to| Link::between(sample, from, to))
+    });
+    Overview {
+        cluster: report.topology.cluster().clone(),
+        node: report.observer.clone(),
+        epoch: report.topology.epoch().0,
+        sampled_at_ms: sample.at.as_micros() / 1_000,
+        interval_ms: millis(sample.interval()),
+        health,
+        summary,
+        problems_omitted: problems.len().saturating_sub(PROBLEMS_MAX),
+        problems: problems.into_iter().take(PROBLEMS_MAX).collect(),
+        requests: requests(sample, report.nodes.iter()),
+        dcs: dcs.iter().map(|of| dc(sample, of)).collect(),
+        links: links.collect(),
+        nodes: report.nodes.iter().map(|of| node(sample, of)).collect(),
+        moving: report.topology.moves().len(),
+        paused: report.topology.is_paused(),
+    }
+}
+
+/// The health, and one sentence about it.
+fn verdict(
+    report: &ClusterReport,
+    dcs: &[DcHealth<'_>],
+    problems: &[ClusterProblem],
+) -> (&'static str, String) {
+    let (mut serving, mut failing, mut cut_off) = (Vec::new(), Vec::new(), Vec::new());
+    for of in report.availability.iter().filter(|of| of.level == Level::LocalQuorum) {
+        match of.share {
+            Some(_) if problems.iter().any(|problem| problem.cuts_off(&of.dc)) => {
+                cut_off.push(of.dc.as_str())
+            }
+            Some(_) if problems.iter().any(|problem| problem.loses_quorum_in(&of.dc)) => {
+                failing.push(of.dc.as_str())
+            }
+            Some(_) => serving.push(of.dc.as_str()),
+            None => {}
+        }
+    }
+    let total = report.nodes.len();
+    let nodes = match report.nodes.iter().filter(|node| node.liveness != Liveness::Up).count() {
+        0 if total == 1 => "The only node is up".to_owned(),
+        0 => format!("All {total} nodes in {} are up", counted(dcs.len(), "datacenter")),
+        1 => format!("1 of {total} nodes is not answering"),
+        missing => format!("{missing} of {total} nodes are not answering"),
+    };
+    if !failing.is_empty() {
+        let rest = if serving.is_empty() {
+            String::new()
+        } else {
+            format!(", but works in {}", listed(&serving))
+        };
+        return (
+            "unavailable",
+            format!("{nodes}: LOCAL_QUORUM fails in {}{rest}.", listed(&failing)),
+        );
+    }
+    if !cut_off.is_empty() {
+        let own = &report.observer;
+        let others = listed(&cut_off);
+        return ("degraded", format!("{nodes}: {own} cannot reach {others}, but other nodes can."));
+    }
+    match problems.iter().filter(|problem| problem.is_degraded()).count() {
+        0 => ("ok", format!("{nodes}, and every key can be read and written.")),
+        _ if dcs.iter().any(|dc| dc.up < dc.nodes.len()) => {
+            ("degraded", format!("{nodes}, but LOCAL_QUORUM works everywhere."))
+        }
+        count => ("degraded", format!("{nodes}, with {} to look into.", counted(count, "problem"))),
+    }
+}
+
+fn listed(names: &[&str]) -> String {
+    match names {
+        [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+        _ => names.concat(),
+    }
+}
+
+fn requests<'a>(sample: &Sample, nodes: impl Iterator<Item = &'a NodeHealth>) -> Option<Requests> {
+    let rates = Vec::from_iter(nodes.filter_map(|node| sample.rates.get(&node.name)));
+    (!rates.is_empty()).then(|| Requests {
+        reads: Rate::sum(rates.iter().map(|of| &of.reads)),
+        writes: Rate::sum(rates.iter().map(|of| &of.writes)),
+    })
+}
+
+fn dc(sample: &Sample, dc: &DcHealth<'_>) -> DcOverview {
+    let levels = sample.report.availability.iter().filter(|of| of.dc == *dc.name);
+    DcOverview {
+        dc: dc.name.clone(),
+        nodes: dc.nodes.len(),
+        up: dc.up,
+        levels: levels.map(|of| LevelShare { level: of.level, share: of.share }).collect(),
+        requests: requests(sample, dc.nodes.iter().copied()),
+    }
+}
+
+fn node(sample: &Sample, node: &NodeHealth) -> NodeOverview {
+    let summary = sample.summary(node);
+    let rate = sample.rates.get(&node.name).map(|of| Rate::sum([&of.reads, &of.writes]));
+    NodeOverview {
+        node: node.name.clone(),
+        dc: node.dc.clone(),
+        rack: node.rack.clone(),
+        state: node.liveness,
+        version: node.version.clone(),
+        uptime_seconds: summary.map(|of| of.uptime.as_secs()),
+        data_bytes: summary.map(|of| of.data_bytes),
+        requests_per_second: rate.map(|of| of.per_second),
+        p99_us: rate.and_then(|of| of.p99_us),
+    }
+}

@@ -1,0 +1,99 @@
+//! Samples of the whole cluster.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_admin::report::{ClusterReport, NodeHealth};
+use atoll_client::Name;
+use atoll_node::request::service::SummaryAnswer;
+use atoll_node::server::node::GatewayHost;
+use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::wire::NodeSummary;
+use tokio::sync::Mutex;
+
+use super::rates::Rates;
+
+/// The wait for a node's summary: over twice the longest round trip on Earth.
+const TIMEOUT: Duration = Duration::from_millis(900);
+
+/// The time between samples of up to 50 nodes.
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+/// Large clusters are sampled less often, at about 50 queries per second.
+const INTERVAL_PER_NODE: Duration = Duration::from_millis(20);
+
+/// A sample is replaced this much before its interval ends, so that a caller who polls at that interval always gets a new one.
+const SLACK: Duration = Duration::from_millis(500);
+
+pub(super) struct Sampler {
+    pub(super) host: GatewayHost,
+    /// The last sample, and when it is due for replacement. The lock is held while one is taken.
+    last: Mutex<Option<(Arc<Sample>, MonoTime)>>,
+}
+
+pub(super) struct Sample {
+    pub(super) at: WallTime,
+    /// Its conditions are not redacted.
+    pub(super) report: ClusterReport,
+    summaries: BTreeMap<Name, Box<NodeSummary>>,
+    pub(super) rates: BTreeMap<Name, Rates>,
+}
+
+impl Sampler {
+    pub(super) fn new(host: GatewayHost) -> Self {
+        Self { host, last: Mutex::default() }
+    }
+
+    pub(super) async fn current(&self) -> Arc<Sample> {
+        let env = self.host.env();
+        let mut last = self.last.lock().await;
+        if let Some((sample, _)) = last.as_ref().filter(|(_, due)| env.mono() < *due) {
+            return sample.clone();
+        }
+        let previous = last.as_ref().map(|(sample, _)| sample.as_ref());
+        let sample = Arc::new(self.take(previous).await);
+        *last = Some((sample.clone(), env.mono().after(sample.interval() - SLACK)));
+        sample
+    }
+
+    async fn take(&self, previous: Option<&Sample>) -> Sample {
+        let at = self.host.env().wall();
+        let deadline = self.host.env().mono().after(TIMEOUT);
+        let answers = self.host.summaries(deadline).await;
+        let report = ClusterReport::at_node(&self.host, |topology| {
+            answers
+                .iter()
+                .filter_map(|(node, answer)| NodeHealth::from_summary(topology, node, answer))
+                .collect()
+        });
+        Sample::new(at, report, answers, previous)
+    }
+}
+
+impl Sample {
+    pub(super) fn new(
+        at: WallTime,
+        report: ClusterReport,
+        answers: Vec<(Name, SummaryAnswer)>,
+        previous: Option<&Self>,
+    ) -> Self {
+        let summaries = BTreeMap::from_iter(answers.into_iter().filter_map(|(node, answer)| {
+            let SummaryAnswer::Summary(summary) = answer else { return None };
+            Some((node, summary))
+        }));
+        let rates = summaries.iter().filter_map(|(node, summary)| {
+            Some((node.clone(), Rates::between(previous?.summaries.get(node)?, summary)?))
+        });
+        Self { at, report, rates: rates.collect(), summaries }
+    }
+
+    pub(super) fn summary(&self, node: &NodeHealth) -> Option<&NodeSummary> {
+        self.summaries.get(&node.name).map(Box::as_ref)
+    }
+
+    pub(super) fn interval(&self) -> Duration {
+        INTERVAL_MIN
+            .max(INTERVAL_PER_NODE * u32::try_from(self.report.nodes.len()).unwrap_or(u32::MAX))
+    }
+}

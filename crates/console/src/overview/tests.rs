@@ -1,0 +1,119 @@
+//! Overviews of made-up samples.
+
+use std::time::Duration;
+
+use atoll_admin::report::{ClusterReport, NodeHealth};
+use atoll_client::{Level, Name, Topology};
+use atoll_node::request::service::{Availability, SummaryAnswer};
+use atoll_protocol::time::WallTime;
+use atoll_protocol::topology::{Addresses, TopologyFile};
+use atoll_protocol::wire::{DcLinks, NodeSummary, RequestCounts};
+use serde_json::{Value, json};
+
+use super::document;
+use super::rates::Rates;
+use super::sample::Sample;
+
+const DCS: [&str; 3] = ["eu", "us", "ap"];
+
+fn name(text: &str) -> Name {
+    Name::new(text).unwrap()
+}
+
+/// Each second has 90 reads below 50 µs, 10 below 100 µs, and one that fails.
+fn summary(seconds: u64) -> NodeSummary {
+    let link = |dc| DcLinks {
+        dc: name(dc),
+        reachable: 100,
+        rtt: None,
+        lag: None,
+        sent_bytes: 7 * seconds,
+    };
+    NodeSummary {
+        uptime: Duration::from_secs(seconds),
+        reads: RequestCounts { by_latency: vec![90 * seconds, 10 * seconds], failed: seconds },
+        links: DCS.map(link).into(),
+        ..NodeSummary::default()
+    }
+}
+
+/// 100 nodes in each datacenter.
+fn topology() -> Topology {
+    let mut text = "cluster = 'large'\npartitions = 4096\n".to_owned();
+    text.extend(DCS.map(|dc| format!("[[dc]]\nname = '{dc}'\nreplication_factor = 1\n")));
+    text.extend((0..300).map(|index| {
+        format!("[[node]]\nid = 'n{index}'\ndc = '{}'\nrack = 'a'\n", DCS[index / 100])
+    }));
+    TopologyFile::parse(&text).unwrap().check(Addresses::Optional).unwrap()
+}
+
+/// The overview of 300 nodes, after `change` was applied to each.
+fn overview(change: impl Fn(usize, &mut SummaryAnswer)) -> Value {
+    let topology = topology();
+    let answers = |seconds| {
+        Vec::from_iter((0..300).map(|index| {
+            let mut answer = SummaryAnswer::Summary(summary(seconds).into());
+            change(index, &mut answer);
+            (name(&format!("n{index}")), answer)
+        }))
+    };
+    let nodes = Vec::from_iter(
+        answers(12)
+            .iter()
+            .map(|(node, answer)| NodeHealth::from_summary(&topology, node, answer).unwrap()),
+    );
+    let available = |dc: &[NodeHealth]| Availability {
+        dc: dc[0].dc.clone(),
+        level: Level::LocalQuorum,
+        share: Some(dc.iter().any(|node| node.connections.is_some()).into()),
+    };
+    let availability = nodes.chunks(100).map(available).collect();
+    let report = ClusterReport::new(topology.into(), name("n0"), nodes, |_| availability);
+    let first = Sample::new(WallTime::default(), report.clone(), answers(10), None);
+    let sample = Sample::new(WallTime::default(), report, answers(12), Some(&first));
+    json!(document::of(&sample, sample.report.problems()))
+}
+
+#[test]
+fn a_large_cluster_is_summed_up_by_datacenter() {
+    let all = overview(|_, _| {});
+    assert!(all.to_string().len() < 50_000);
+    assert_eq!((&all["health"], &all["interval_ms"]), (&json!("ok"), &json!(6_000)));
+    let reads = json!({"per_second": 30_300.0, "errors_per_second": 300.0, "p50_us": 28.0, "p95_us": 75.0, "p99_us": 95.0});
+    assert_eq!(all["requests"]["reads"], reads);
+    assert_eq!(all["requests"]["writes"]["p50_us"], Value::Null);
+    assert_eq!(all["links"].as_array().unwrap().len(), 6);
+    assert_eq!(all["links"][0]["bytes_per_second"], 700.0);
+}
+
+#[test]
+fn problems_are_bounded_and_the_worst_come_first() {
+    let all = overview(|index, answer| match (index, answer) {
+        (1..60, answer) => *answer = SummaryAnswer::Unsupported,
+        (100, SummaryAnswer::Summary(summary)) => summary.links[0].reachable = 1,
+        (101, answer) => *answer = SummaryAnswer::Silent,
+        (199.., answer) => *answer = SummaryAnswer::Down(None),
+        _ => {}
+    });
+    let codes = [0, 1, 2, 3, 4].map(|index| all["problems"][index]["code"].as_str().unwrap());
+    assert_eq!(codes, ["dc-cut-off", "link-down", "node-silent", "node-down", "older-release"]);
+    assert_eq!(all["problems_omitted"], 13);
+}
+
+#[test]
+fn a_datacenter_that_others_reach_is_not_reported_as_failed() {
+    for (reachable, expected) in [(100, "n0 cannot reach ap"), (0, "LOCAL_QUORUM fails in ap")] {
+        let all = overview(|index, answer| match (index, answer) {
+            (..200, SummaryAnswer::Summary(summary)) => summary.links[2].reachable = reachable,
+            (_, answer) => *answer = SummaryAnswer::Down(None),
+        });
+        assert!(all["summary"].as_str().unwrap().contains(expected), "{}", all["summary"]);
+    }
+}
+
+#[test]
+fn there_is_no_rate_across_a_restart_or_a_long_pause() {
+    for after in [NodeSummary { boot: 1, ..summary(11) }, summary(10), summary(1_000)] {
+        assert!(Rates::between(&summary(10), &after).is_none());
+    }
+}
