@@ -68,6 +68,7 @@ mod in_process;
 mod keyspaces;
 mod keyspaces_apart;
 
+mod calls;
 mod certificates;
 mod topology;
 mod lost_machines;

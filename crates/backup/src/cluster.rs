@@ -1,20 +1,22 @@
 //! Requests to the cluster, with retries: a restart or a move must not end hours of work.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use atoll_protocol::change::Reason;
-use atoll_protocol::ids::Name;
+use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::ValueType;
 use atoll_protocol::scan::{Cursor, Segment};
 use atoll_protocol::time::{MonoTime, WallTime};
-use atoll_protocol::topology::Database;
+use atoll_protocol::topology::{Database, KeyspaceSettings};
+use atoll_protocol::wire::methods::GetKeyspaceSettings;
 use atoll_protocol::wire::{
-    Catalog, FETCH_KEYS_MAX, Failure, Feature, Invalid, Pace, RecordDetail, RecordSelection,
-    RecordsRequest, Reply, Request, TypedRead,
+    Call, Catalog, ErrorCode, FETCH_KEYS_MAX, Failure, Feature, Invalid, Method, Pace,
+    RecordDetail, RecordSelection, RecordsRequest, Reply, Request, TypedRead, from_json,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -178,6 +180,28 @@ impl Cluster {
             }
             _ => Err(Error::bad_reply()),
         }
+    }
+
+    /// The settings of the keyspaces. Empty in a cluster with an older node, whose definitions have all settings.
+    pub(crate) async fn settings(&self) -> Result<BTreeMap<KeyspaceId, KeyspaceSettings>, Error> {
+        if !self.supports(Feature::Extensions).await? {
+            return Ok(BTreeMap::new());
+        }
+        match self.call(&GetKeyspaceSettings::default()).await {
+            Err(SendError::Failed(failure)) if failure.code() == Some(ErrorCode::Unsupported) => {
+                Ok(BTreeMap::new())
+            }
+            settings => Ok(settings?),
+        }
+    }
+
+    /// Calls a method that is safe to retry.
+    pub(crate) async fn call<M: Method>(&self, params: &M) -> Result<M::Reply, SendError> {
+        let result = match self.send(Request::Call(Call::new(params)), Bytes::new()).await? {
+            (Reply::Call(json), _) => from_json(&json).ok(),
+            _ => None,
+        };
+        result.ok_or_else(|| SendError::Permanent(Error::bad_reply()))
     }
 
     /// Sends a read, and also returns whether its values are tagged.

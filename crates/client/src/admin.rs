@@ -6,6 +6,7 @@
 pub use atoll_protocol::change::{
     Action, Change, NewNode, Reason as RejectionReason, Rejection, Removal,
 };
+pub use atoll_protocol::ids::{Epoch, KeyspaceId};
 pub use atoll_protocol::scale::{
     DcScaling, ElasticServer, Peak, Rules as ScaleRules, ScaleChange, ScaleEdit, ScaleEvent,
     Scaling, Signals, Stage as ServerStage,
@@ -13,8 +14,10 @@ pub use atoll_protocol::scale::{
 pub use atoll_protocol::token::Grouping;
 pub use atoll_protocol::topology::{
     AcrossKeys, Database, DatabaseEdit, DatabaseModes, Edit as TopologyEdit, IfAbsent,
-    KeyspaceEdit, PasswordEdit, PasswordHash, PasswordId, PasswordReport, Right, Topology,
+    KeyspaceEdit, KeyspaceSettings, PasswordEdit, PasswordHash, PasswordId, PasswordReport, Right,
+    Topology,
 };
+pub use atoll_protocol::wire::methods::{AlterKeyspace, Build, CreateKeyspace};
 pub use atoll_protocol::wire::{
     Activity, ActivityReport, ChangeReport, ClusterView, Condition, ConditionsReport,
     CounterStatus, DatabaseReport, Explanation, FaultCommand, HintsCommand, HintsReport,

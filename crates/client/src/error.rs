@@ -13,7 +13,7 @@ use atoll_protocol::change::{Reason, Rejection};
 use atoll_protocol::ids::Name;
 use atoll_protocol::serial::Version;
 use atoll_protocol::session::SessionFull;
-use atoll_protocol::wire::{Failure, Invalid};
+use atoll_protocol::wire::{ErrorCode, Failure, Invalid};
 use atoll_quic::{BindError, ConnectError, CredentialsError};
 
 /// Whether a request is a read or a write.
@@ -281,15 +281,18 @@ impl Error {
     /// Returns `true` if the node runs an older release that does not support the request. Nothing
     /// was written.
     pub fn is_not_understood(&self) -> bool {
-        let Some(Failure::Invalid(invalid)) = self.failure() else { return false };
-        // Every release uses this prefix for a message that it cannot decode.
-        invalid.to_string().starts_with("malformed message")
+        self.code() == Some(ErrorCode::Unsupported)
+    }
+
+    /// The code of the node's failure, if it has one.
+    pub fn code(&self) -> Option<ErrorCode> {
+        self.failure()?.code()
     }
 
     /// Returns `true` if a read failed because the key holds a Redis collection. Use
     /// [`Get::with_types`](crate::Get::with_types) to read it.
     pub fn is_typed_value(&self) -> bool {
-        self.failure().is_some_and(Failure::is_typed_value)
+        self.code() == Some(ErrorCode::TypedValue)
     }
 
     /// Returns `true` if the same request may succeed when retried. Before retrying a write, also

@@ -25,8 +25,8 @@
 //! node, opened on demand. By default a request uses `LOCAL_QUORUM`, has a deadline of 1 s and is
 //! attempted at most 3 times, within a client-wide retry budget. See [`ClientBuilder`].
 //!
-//! A write that may have been applied is never retried automatically. Check
-//! [`Error::may_have_applied`] before you retry one yourself.
+//! A write that may have been applied is not retried automatically, except by [`Set`], which can
+//! do so safely. Check [`Error::may_have_applied`] before you retry one yourself.
 //!
 //! # Consistency
 //! Reads return a causal [`Context`] with their values. A write that passes this context replaces
@@ -74,7 +74,7 @@ pub use atoll_protocol::session::{SessionFull, SessionTokenError};
 pub use atoll_protocol::trace::{SpanId, TraceContext, TraceContextError, TraceId};
 #[doc(hidden)]
 pub use atoll_protocol::units;
-pub use atoll_protocol::wire::{Failure, Invalid};
+pub use atoll_protocol::wire::{ErrorCode, Failure, Invalid};
 pub use atoll_quic::CredentialPaths;
 
 pub use client::{Client, ClientBuilder, Session};

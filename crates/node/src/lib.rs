@@ -17,5 +17,6 @@ pub mod cluster;
 pub mod store;
 pub mod telemetry;
 pub mod runtime;
+pub mod build;
 #[doc(hidden)]
 pub mod mutants;

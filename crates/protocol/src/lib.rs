@@ -30,6 +30,7 @@ pub mod placement;
 pub mod token;
 pub mod identity;
 pub mod frame;
+mod tagged;
 pub mod codec;
 pub mod trace;
 pub mod ids;

@@ -419,4 +419,9 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: another proposer while the script runs.
     StaleComputationOffered = "stale-computation-offered", "redis Atoll design", "P1", Tests("atoll_protocol", "serial::"),
         "an acknowledged write is lost";
+
+    /// The topology is written in a version that has no extended settings (`protocol::topology`).
+    /// Circumstance: a node fetches or reloads the topology after a setting has changed.
+    SettingsNotStored = "settings-not-stored", "upgrades Atoll design", "P1", Cluster,
+        "an acknowledged keyspace setting is lost";
 }

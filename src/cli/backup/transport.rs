@@ -69,7 +69,16 @@ impl Transport for Sdk {
         request: Request,
         payload: Bytes,
     ) -> BoxFuture<'_, Result<(Reply, Bytes), SendError>> {
-        Box::pin(self.client.send_raw(request, payload, self.timeout).map_err(classify))
+        // A backup can do without the calls that a node lacks.
+        let is_required = !matches!(request, Request::Call(_));
+        Box::pin(self.client.send_raw(request, payload, self.timeout).map_err(move |error| {
+            if is_required && error.is_not_understood() {
+                // During a rolling upgrade, a retry may reach a newer node.
+                let cause = "a node runs a release without backups; upgrade all nodes";
+                return SendError::Transient(cause.to_owned());
+            }
+            classify(error)
+        }))
     }
 }
 
@@ -77,10 +86,6 @@ fn classify(error: atoll_client::Error) -> SendError {
     let permanent =
         |kind, fix| SendError::Permanent(atoll_backup::Error::new(kind, error.to_string(), fix));
     match error.failure() {
-        // During a rolling upgrade, a retry may reach a newer node.
-        _ if error.is_not_understood() => SendError::Transient(
-            "a node runs a release without backups; upgrade all nodes".to_owned(),
-        ),
         Some(failure) => SendError::Failed(failure.clone()),
         None if error.is_retryable() => SendError::Transient(error.to_string()),
         None if error.kind() == atoll_client::ErrorKind::Auth => {

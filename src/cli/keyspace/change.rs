@@ -2,19 +2,17 @@
 //!
 //! They need an admin certificate, or a grant to administer the keyspace.
 
-use std::time::Duration;
-
-use atoll_client::{Action, Change, Client, KeyspaceEdit, KeyspaceReport, Right};
+use atoll_admin::plan::alter_keyspace;
+use atoll_client::{Action, AlterKeyspace, Change, Client, KeyspaceEdit, KeyspaceReport, Right};
 use atoll_protocol::ids::Name;
-use atoll_protocol::units::parse_positive_span;
 use clap::Args;
 
-use super::{parse_record_bytes, parse_replicas, print_report};
+use super::settings::SettingsArgs;
+use super::{close_and_print, parse_replicas};
 use crate::cli::common::ReachArgs;
 use crate::cli::context::connect_as_admin_if_possible;
 use crate::cli::exit::Error;
 use crate::cli::output::Console;
-use crate::cli::topology;
 use crate::operator;
 
 /// Change the settings or the replicas of a keyspace
@@ -26,36 +24,11 @@ pub(super) struct AlterArgs {
     name: Name,
     #[command(flatten)]
     settings: SettingsArgs,
-    #[command(flatten)]
-    reach: ReachArgs,
-}
-
-/// What changes.
-#[derive(Debug, Args)]
-#[group(required = true, multiple = true)]
-struct SettingsArgs {
-    /// Default TTL for values written without one, such as 30d; `none` for no expiry
-    #[arg(long, value_name = "DURATION", value_parser = parse_ttl)]
-    ttl: Option<Ttl>,
-    /// Maximum record size (key plus value), such as 64KiB; up to 1MiB
-    #[arg(long, value_name = "BYTES", value_parser = parse_record_bytes)]
-    record_bytes_max: Option<u32>,
     /// Replication factor per datacenter, such as eu=5,us=0; waits until the replicas are in place; needs the profile's admin certificate
     #[arg(long, value_name = "DC=N,…", value_delimiter = ',', value_parser = parse_replicas)]
     rf: Vec<(Name, u8)>,
-}
-
-/// A lifetime, which may be none.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Ttl(Option<Duration>);
-
-fn parse_ttl(text: &str) -> Result<Ttl, String> {
-    match text {
-        "none" => Ok(Ttl(None)),
-        text => {
-            parse_positive_span(text).map(|ttl| Ttl(Some(ttl))).map_err(|error| error.to_string())
-        }
-    }
+    #[command(flatten)]
+    reach: ReachArgs,
 }
 
 /// Let a client use a keyspace; with the first grant, all others are kept out
@@ -108,17 +81,16 @@ pub(super) struct OpenArgs {
 
 /// `atoll keyspace alter`.
 pub(super) async fn alter(args: AlterArgs, console: &mut Console) -> Result<(), Error> {
-    let AlterArgs { name, settings: SettingsArgs { ttl, record_bytes_max, rf }, reach } = args;
+    let AlterArgs { name, settings, rf, reach } = args;
+    let mut params = AlterKeyspace::new(name, settings.into());
+    params.replication_factor = rf;
+    if params.settings.is_empty() && params.replication_factor.is_empty() {
+        let fix = "give a setting such as --ttl, or --rf; see `atoll keyspace alter --help`";
+        return Err(Error::usage("there is nothing to change", fix));
+    }
     let client = connect_as_admin_if_possible(&reach.connect).await?;
-    let ttl = ttl.map(|Ttl(ttl)| KeyspaceEdit::Ttl(ttl));
-    let bytes = record_bytes_max.map(KeyspaceEdit::RecordBytesMax);
-    let edits = ttl.into_iter().chain(bytes).collect();
-    let changed = match rf.is_empty() {
-        true => send(&client, Change::Keyspace { keyspace: name, edits, factors: rf }).await?,
-        false => topology::alter(&client, &name, edits, rf, console).await?,
-    };
-    client.close().await;
-    print_report(&changed, reach.output.output, console)
+    let changed = alter_keyspace(&client, &params, &mut |line| console.talk(line)).await?;
+    close_and_print(client, &changed, reach.output.output, console).await
 }
 
 /// `atoll keyspace grant`.
@@ -146,8 +118,7 @@ async fn change(
 ) -> Result<(), Error> {
     let client = connect_as_admin_if_possible(&reach.connect).await?;
     let changed = send(&client, edit_of(name, edit)).await?;
-    client.close().await;
-    print_report(&changed, reach.output.output, console)
+    close_and_print(client, &changed, reach.output.output, console).await
 }
 
 /// The change that makes one `edit` to keyspace `name`.

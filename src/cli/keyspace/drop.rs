@@ -9,7 +9,7 @@ use atoll_protocol::units::parse_span;
 use clap::Args;
 
 use super::change::{edit_of, send};
-use super::{ListArgs, print_report, report_json};
+use super::{ListArgs, close_and_print, report_json};
 use crate::cli::common::{ConnectArgs, ReachArgs};
 use crate::cli::context::connect_as_admin_if_possible;
 use crate::cli::exit::Error;
@@ -129,8 +129,7 @@ pub(super) async fn restore(args: RestoreArgs, console: &mut Console) -> Result<
     let client = connect_as_admin_if_possible(&reach.connect).await?;
     let edit = KeyspaceEdit::Name(new_name.unwrap_or_else(|| name.clone()));
     let restored = send(&client, edit_of(&name, edit)).await?;
-    client.close().await;
-    print_report(&restored, reach.output.output, console)
+    close_and_print(client, &restored, reach.output.output, console).await
 }
 
 /// `atoll keyspace list --dropped`.

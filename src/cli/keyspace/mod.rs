@@ -3,26 +3,24 @@
 //! Creating needs the admin certificate of the profile; the node checks the definition against the topology and reports
 //! every problem. If a name was defined twice, `list` shows the other definition under its own name and says of which keyspace it is.
 
-use std::time::Duration;
-
 use atoll_client::{
-    Client, Conflict, Error as ClientError, Invalid, KeyspaceDefinition, KeyspaceReport,
-    KeyspaceRequest, Role,
+    Client, Conflict, CreateKeyspace, Error as ClientError, Invalid, KeyspaceDefinition,
+    KeyspaceReport, Role,
 };
 use atoll_protocol::ids::Name;
 use atoll_protocol::token::{GROUP_BYTES_MAX, Grouping};
-use atoll_protocol::units::{parse_positive_span, parse_size};
 use clap::{Args, Subcommand};
 
 use super::common::{ConnectArgs, ReportArg};
 use super::context::{connect, connect_as_admin_if_possible};
 use super::exit::Error;
-use super::output::Console;
+use super::output::{Console, ReportFormat};
 use super::topology::pending_factors;
 
 mod change;
 mod drop;
 mod output;
+mod settings;
 mod usage;
 #[cfg(test)]
 mod tests;
@@ -31,6 +29,7 @@ use change::{AlterArgs, GrantArgs, OpenArgs, RevokeArgs};
 use drop::{DropArgs, EraseArgs, RestoreArgs};
 pub(super) use output::print;
 use output::{list, print_report, report_json};
+use settings::SettingsArgs;
 use usage::UsageArgs;
 pub(super) use usage::estimate;
 
@@ -80,12 +79,8 @@ struct CreateArgs {
     /// Conflict resolution for concurrent writes: siblings (keep all), lww (last write wins) or serial (consensus per key, for conditions, counters and leases)
     #[arg(long, value_name = "siblings|lww|serial", default_value = "siblings", value_parser = parse_mode)]
     conflict: Mode,
-    /// Default TTL for values written without one, such as 30d
-    #[arg(long, value_name = "DURATION", value_parser = parse_positive_span)]
-    ttl: Option<Duration>,
-    /// Maximum record size (key plus value), such as 64KiB; up to 1MiB [default: 10KiB]
-    #[arg(long, value_name = "BYTES", value_parser = parse_record_bytes)]
-    record_bytes_max: Option<u32>,
+    #[command(flatten)]
+    settings: SettingsArgs,
     #[command(flatten)]
     grouping: GroupingArgs,
     #[command(flatten)]
@@ -165,9 +160,10 @@ pub(super) async fn keyspace(args: KeyspaceArgs, console: &mut Console) -> Resul
                 // Nodes of the first release have none.
                 Err(_) => Vec::new(),
             };
+            let settings = client.keyspace_settings().await.map_err(Error::read)?;
             client.close().await;
             let all: Vec<&KeyspaceDefinition> = keyspaces.iter().map(AsRef::as_ref).collect();
-            list(&all, &pending, args.output.output, console)
+            list(&all, &settings, &pending, args.output.output, console)
         }
         KeyspaceCommand::Show(args) => show(&args.name, &args.output, &args.connect, console).await,
         KeyspaceCommand::Usage(args) => usage::usage(args, console).await,
@@ -182,30 +178,23 @@ pub(super) async fn keyspace(args: KeyspaceArgs, console: &mut Console) -> Resul
 }
 
 async fn create(args: CreateArgs, console: &mut Console) -> Result<(), Error> {
-    let CreateArgs { name, rf, conflict, ttl, record_bytes_max, grouping, .. } = args;
+    let CreateArgs { name, rf, conflict, settings, grouping, .. } = args;
     let (output, connection) = (args.output, args.connect);
     let client = connect(&connection, Role::Admin).await?;
     let named: Vec<Name> = rf.iter().map(|(dc, _)| dc.clone()).collect();
-    let request = KeyspaceRequest {
-        name: name.clone(),
-        replication_factor: rf,
-        conflict: if let Mode::Available(conflict) = conflict { conflict } else { Conflict::Lww },
-        ttl,
-        record_bytes_max,
-    };
-    let created = match grouping.grouping() {
-        grouping if conflict == Mode::Serial => {
-            client.create_serial_keyspace(request, grouping).await
-        }
-        Grouping::WholeKey => client.create_keyspace(request).await,
-        grouping => client.create_grouped_keyspace(request, grouping).await,
-    };
-    let known_by = created.map_err(Error::change)?;
+    let mut params = CreateKeyspace::new(name.clone());
+    params.replication_factor = rf;
+    params.grouping = grouping.grouping();
+    params.settings = settings.into();
+    match conflict {
+        Mode::Available(conflict) => params.conflict = conflict,
+        Mode::Serial => params.serial = true,
+    }
+    let known_by = client.create_keyspace_with(&params).await.map_err(Error::change)?;
     console.talk(format!("keyspace `{name}` is created; {known_by} node(s) know it already"));
     let report = find(&client, &name).await?;
-    client.close().await;
     notes_on_creation(&report, &named).iter().for_each(|note| console.talk(note));
-    print_report(&report, output.output, console)
+    close_and_print(client, &report, output.output, console).await
 }
 
 /// What the operator may not expect of a new keyspace, whose factors were given for the `named` datacenters.
@@ -232,8 +221,23 @@ async fn show(
 ) -> Result<(), Error> {
     let client = connect_as_admin_if_possible(connection).await?;
     let keyspace = find(&client, name).await?;
+    close_and_print(client, &keyspace, output.output, console).await
+}
+
+/// Prints a keyspace with all its settings.
+async fn close_and_print(
+    client: Client,
+    report: &KeyspaceReport,
+    format: ReportFormat,
+    console: &mut Console,
+) -> Result<(), Error> {
+    // A change that was made must not be reported as failed.
+    let settings = client.keyspace_settings().await.unwrap_or_else(|error| {
+        console.talk(format!("some settings may be missing below: {error}"));
+        Default::default()
+    });
     client.close().await;
-    print_report(&keyspace, output.output, console)
+    print_report(report, &settings, format, console)
 }
 
 /// The keyspace `name`, which is in use.
@@ -259,10 +263,4 @@ pub(super) fn parse_replicas(text: &str) -> Result<(Name, u8), String> {
     let dc = Name::new(dc.trim()).map_err(|error| error.to_string())?;
     let count = count.trim().parse::<u8>().map_err(|_| wrong())?;
     Ok((dc, count))
-}
-
-/// Reads a size that the definition can hold; whether it is allowed is for the node to say.
-fn parse_record_bytes(text: &str) -> Result<u32, String> {
-    let bytes = parse_size(text).map_err(|error| error.to_string())?;
-    u32::try_from(bytes).map_err(|_| format!("`{text}` is too much: 1MiB is the most"))
 }

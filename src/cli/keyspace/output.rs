@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use atoll_client::{KeyspaceDefinition, KeyspaceReport};
+use atoll_client::{KeyspaceDefinition, KeyspaceId, KeyspaceReport, KeyspaceSettings};
 use atoll_protocol::ids::Name;
 use atoll_protocol::token::Grouping;
 use serde::Serialize;
@@ -12,6 +12,8 @@ use serde::Serialize;
 use crate::cli::exit::Error;
 use crate::cli::output::{Align, Columns, Console, NOTHING, ReportFormat, wall_moment};
 use crate::cli::topology::PendingFactors;
+
+type SettingsById = BTreeMap<KeyspaceId, KeyspaceSettings>;
 
 /// A definition as JSON.
 #[derive(Serialize)]
@@ -28,6 +30,8 @@ pub(super) struct KeyspaceJson<'a> {
     /// Keys with the same prefix of this many bytes are stored together.
     #[serde(skip_serializing_if = "Option::is_none")]
     group_bytes: Option<u8>,
+    #[serde(flatten)]
+    extended: KeyspaceSettings,
 }
 
 /// A keyspace as JSON, with what only nodes tell that know it.
@@ -57,6 +61,7 @@ struct ListedJson<'a> {
 
 pub(super) fn list<'a>(
     all: &[&'a KeyspaceDefinition],
+    settings: &SettingsById,
     pending: &[PendingFactors],
     format: ReportFormat,
     console: &mut Console,
@@ -66,7 +71,7 @@ pub(super) fn list<'a>(
     let others = listed.iter().map(|keyspace| other_definition_of(keyspace, all));
     if format == ReportFormat::Json {
         let row = |(keyspace, other_definition_of): (&'a KeyspaceDefinition, _)| ListedJson {
-            keyspace: json(keyspace),
+            keyspace: KeyspaceJson { extended: extended(keyspace, settings), ..json(keyspace) },
             other_definition_of,
             next_replication_factor: pending
                 .iter()
@@ -106,13 +111,20 @@ pub(super) fn other_definition_of<'a>(
 /// Prints a keyspace and who may use it.
 pub(super) fn print_report(
     report: &KeyspaceReport,
+    settings: &SettingsById,
     format: ReportFormat,
     console: &mut Console,
 ) -> Result<(), Error> {
+    let extended = extended(&report.definition, settings);
     if format == ReportFormat::Json {
-        return console.json(&report_json(report));
+        let mut document = report_json(report);
+        document.keyspace.extended = extended;
+        return console.json(&document);
     }
     console.data(table(&[&report.definition]).render(0))?;
+    for (name, value) in extended.members() {
+        console.data(format!("{name}: {value}"))?;
+    }
     let Some(grants) = &report.grants else { return Ok(()) };
     let mut clients = Columns::new(&[("CLIENT", Align::Left), ("MAY", Align::Left)]);
     for (client, right) in grants {
@@ -188,5 +200,11 @@ pub(super) fn json(keyspace: &KeyspaceDefinition) -> KeyspaceJson<'_> {
         record_bytes_max: keyspace.record_bytes_max,
         group_by,
         group_bytes,
+        extended: KeyspaceSettings::default(),
     }
+}
+
+/// The settings that the definition has no field for.
+fn extended(keyspace: &KeyspaceDefinition, settings: &SettingsById) -> KeyspaceSettings {
+    settings.get(&keyspace.id).map(KeyspaceSettings::extended).unwrap_or_default()
 }

@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use super::output::{is_second_name, json, other_definition_of, table};
 use super::*;
 

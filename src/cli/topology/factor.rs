@@ -2,7 +2,7 @@
 
 use atoll_admin::plan::alter_keyspace;
 use atoll_admin::plan::syntax::parse_replicas;
-use atoll_client::{Client, KeyspaceEdit, KeyspaceReport, Name, Role};
+use atoll_client::{AlterKeyspace, Name, Role};
 use clap::Args;
 
 use crate::cli::common::ReachArgs;
@@ -30,18 +30,9 @@ pub(super) struct FactorArgs {
 pub(super) async fn change(args: FactorArgs, console: &mut Console) -> Result<(), Error> {
     let FactorArgs { keyspace: name, factors, reach: ReachArgs { output, connect: reach } } = args;
     let client = connect(&reach, Role::Admin).await?;
-    let changed = alter(&client, &name, Vec::new(), factors, console).await?;
+    let mut params = AlterKeyspace::new(name, Default::default());
+    params.replication_factor = factors;
+    let changed = alter_keyspace(&client, &params, &mut |line| console.talk(line)).await?;
     client.close().await;
     print(&changed.definition, output.output, console)
-}
-
-/// Runs [`alter_keyspace`], and prints its progress.
-pub(in crate::cli) async fn alter(
-    client: &Client,
-    name: &Name,
-    edits: Vec<KeyspaceEdit>,
-    factors: Vec<(Name, u8)>,
-    console: &mut Console,
-) -> Result<KeyspaceReport, Error> {
-    Ok(alter_keyspace(client, name, edits, factors, &mut |line| console.talk(line)).await?)
 }

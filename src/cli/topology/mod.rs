@@ -25,7 +25,6 @@ mod show;
 pub(super) use atoll_admin::operator::{PendingFactors, pending_factors};
 use datacenter::{AddDcArgs, RemoveDcArgs};
 use factor::FactorArgs;
-pub(super) use factor::alter;
 use plan::{Changes, PlanArgs, Purpose};
 
 /// Show and change which nodes the cluster has

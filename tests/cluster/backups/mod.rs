@@ -237,3 +237,17 @@ async fn siblings_beyond_a_message_are_backed_up_and_what_cannot_be_put_is_repor
         16
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_brings_extended_settings_back() {
+    let vault = Vault::new().await;
+    let cluster = Cluster::single().await;
+    let cli = vault.with(cluster.cli());
+    run_all(&cli, &["keyspace create mail --comment saved", "backup create"]).await;
+    run_all(
+        &cli,
+        &["keyspace alter mail --comment later", "backup restore --keyspace mail --as copy"],
+    )
+    .await;
+    assert_eq!(run(&cli, "keyspace show copy -o json").await.json()["comment"], "saved");
+}

@@ -6,7 +6,10 @@ use atoll_protocol::frame::{FRAME_VERSION, Frame, HEADER_BYTES};
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::limits::{META_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use atoll_protocol::quorum::Level;
-use atoll_protocol::wire::{self, Envelope, Failure, GetRequest, Invalid, Kind, Reply, Request};
+use atoll_protocol::wire::methods::CreateKeyspace;
+use atoll_protocol::wire::{
+    self, Call, Envelope, ErrorCode, Failure, GetRequest, Invalid, Kind, Reply, Request,
+};
 use atoll_quic::{Alpn, CloseCode, Connection, Endpoint};
 use bytes::Bytes;
 use quinn::ConnectionError;
@@ -42,9 +45,13 @@ impl Bystander {
     }
 
     async fn ask(&self, frame: Frame) -> Reply {
+        wire::from_frame(&self.exchange(frame).await).unwrap()
+    }
+
+    async fn exchange(&self, frame: Frame) -> Frame {
         self.connection.send(frame).unwrap();
         let frame = tokio::time::timeout(PATIENCE, self.connection.recv()).await.unwrap();
-        wire::from_frame(&frame.expect("the connection lives")).unwrap()
+        frame.expect("the connection lives")
     }
 
     async fn assert_served(&self) {
@@ -126,4 +133,36 @@ async fn a_frame_that_is_no_request_ends_the_connection_and_one_without_sense_is
     assert!(ended.reason.contains("is not a client request"), "{ended}");
     cluster.node(0).prints(&["client broke the protocol", "atoll://reef/client/client"]).await;
     bystander.assert_served().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unsupported_extensions_and_calls_are_refused_with_a_code() {
+    let cluster = Cluster::single().await;
+    let client = Bystander::connect(&cluster).await;
+    let ask = async |request: &Request, fields: &[u8]| {
+        let mut frame = wire::to_frame(request, Bytes::new(), ENVELOPE).unwrap();
+        frame.meta = [&frame.meta, fields].concat().into();
+        wire::from_extended_frame::<Reply>(&client.exchange(frame).await).unwrap()
+    };
+    let skipped = ask(&Request::Features, &[99, 0, 1, 0, 0, 0, 7]).await.message;
+    assert!(matches!(skipped, Reply::Features(_)), "{skipped:?}");
+    // An unknown critical extension, and an expected epoch on a request that is no change.
+    for tag in [99, 4] {
+        let field = [tag, 0x80, 8, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0];
+        let refused = ask(&Request::Features, &field).await.message;
+        assert!(matches!(&refused, Reply::Failed(why) if why.to_string().contains("critical")));
+    }
+
+    let mut call = Call::new(&CreateKeyspace::new(name("carts")));
+    let denied = ask(&Request::Call(call.clone()), &[]).await.message;
+    assert!(matches!(denied, Reply::Failed(Failure::Denied { .. })), "{denied:?}");
+    for (method, params) in [("later", "{}"), ("keyspace.create", "{"), ("keyspace.alter", "{}")] {
+        call.method = method.to_owned();
+        call.params = params.to_owned();
+        let request = Request::Call(call.clone());
+        let accepted = ask(&request, &[1, 0, 0, 0, 0, 0]).await;
+        assert_eq!(accepted.extensions.error_code, Some(ErrorCode::Unsupported), "{accepted:?}");
+        assert_eq!(ask(&request, &[]).await, accepted.message.into(), "for a released client");
+    }
+    client.assert_served().await;
 }

@@ -15,8 +15,8 @@ pub mod syntax;
 mod tests;
 
 use atoll_client::{
-    Change, Client, Error as ClientError, Invalid, KeyspaceEdit, KeyspaceReport, Name, Topology,
-    TopologyEdit,
+    AlterKeyspace, Change, ChangeReport, Client, Error as ClientError, Invalid, KeyspaceReport,
+    Topology, TopologyEdit,
 };
 
 use crate::blocking::on_blocking_thread;
@@ -40,26 +40,39 @@ pub async fn refuse_full_disks(client: &Client, change: &Change) -> Result<(), E
     check_space(client, edits).await
 }
 
-/// Makes `edits` to keyspace `name` and gives it `factors` in some datacenters, as one change. Waits until the new replicas count, and
-/// returns the keyspace as it is then.
+/// Alters a keyspace atomically, waits until any new replicas are in use, and returns the keyspace.
 pub async fn alter_keyspace(
     client: &Client,
-    name: &Name,
-    edits: Vec<KeyspaceEdit>,
-    factors: Vec<(Name, u8)>,
+    params: &AlterKeyspace,
     progress: &mut impl FnMut(&str),
 ) -> Result<KeyspaceReport, Error> {
+    let AlterKeyspace { name, replication_factor: factors, .. } = params;
+    let unknown = || Error::Read(Invalid::UnknownKeyspace { name: name.clone() }.into());
+    if factors.is_empty() {
+        return send_alter(client, params).await?.0.keyspace.ok_or_else(unknown);
+    }
     let keyspaces = client.keyspaces().await.map_err(Error::Read)?;
     let keyspace = named(&keyspaces, name)?;
-    check_space(client, vec![replication(keyspace, &factors)]).await?;
-    let change = Change::Keyspace { keyspace: name.clone(), edits, factors };
-    let (report, topology) = operator::send(client, &change).await.map_err(Error::Change)?;
+    check_space(client, vec![replication(keyspace, factors)]).await?;
+    let (report, topology) = send_alter(client, params).await?;
     report.actions.iter().for_each(|action| progress(&action.detail));
     let id = report.keyspace.map_or(keyspace.id, |changed| changed.definition.id);
     operator::await_factors(client, name, id, topology, progress).await?;
     let reports = client.keyspace_reports().await.map_err(Error::Unfinished)?;
     let changed = reports.into_iter().find(|report| report.definition.id == id);
-    changed.ok_or_else(|| Error::Read(Invalid::UnknownKeyspace { name: name.clone() }.into()))
+    changed.ok_or_else(unknown)
+}
+
+/// Sends `params` in a form that the node supports; returns the result, and the topology afterwards.
+async fn send_alter(
+    client: &Client,
+    params: &AlterKeyspace,
+) -> Result<(ChangeReport, Topology), Error> {
+    if let Some(change) = params.to_released() {
+        return operator::send(client, &change).await.map_err(Error::Change);
+    }
+    let report = client.alter_keyspace(params).await.map_err(Error::Change)?;
+    Ok((report, client.topology().await.map_err(Error::Unfinished)?))
 }
 
 /// Checks only disk space. If no plan can be made, the node reports why when it gets the change.

@@ -36,6 +36,7 @@ pub(super) async fn describe(
     }
     let (mut keyspaces, mut warnings) = (Vec::new(), Vec::new());
     let databases = cluster.databases().await?;
+    let settings = cluster.settings().await?;
     for catalog in catalogs {
         for KeyspaceReport { definition, grants, .. } in catalog.keyspaces {
             let name = &definition.name;
@@ -57,7 +58,15 @@ pub(super) async fn describe(
             }
             let database =
                 databases.iter().copied().find(|database| database.keyspace == definition.id);
-            keyspaces.push(KeyspaceBackup { definition, grants, database, segments: Vec::new() });
+            let settings =
+                settings.get(&definition.id).map(|all| all.extended()).unwrap_or_default();
+            keyspaces.push(KeyspaceBackup {
+                definition,
+                grants,
+                database,
+                settings,
+                segments: Vec::new(),
+            });
         }
     }
     if keyspaces.is_empty() {

@@ -6,7 +6,7 @@ use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::scan::Segment;
 use atoll_protocol::time::WallTime;
-use atoll_protocol::topology::{Database, Right, StoredPassword};
+use atoll_protocol::topology::{Database, KeyspaceSettings, Right, StoredPassword};
 use serde::{Deserialize, Serialize};
 
 use super::entry::{Entry, State};
@@ -46,6 +46,9 @@ pub struct KeyspaceBackup {
     /// Its Redis database number and modes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database: Option<Database>,
+    /// The settings that `definition` has no field for.
+    #[serde(default, skip_serializing_if = "KeyspaceSettings::is_empty")]
+    pub settings: KeyspaceSettings,
     /// They cover all tokens, in order.
     pub(crate) segments: Vec<SegmentBackup>,
 }

@@ -180,6 +180,7 @@ impl Job<'_> {
             report.keyspaces.push(self.fill(target).await?);
             report.warnings.extend(target.changed_factors());
             report.warnings.extend(self.number(target).await?);
+            report.warnings.extend(self.restore_settings(target).await?);
         }
         if report.keyspaces.iter().all(|counts| counts.keys == 0) {
             report.warnings.push("no key was restored; check --prefix, and the number of keys in `atoll backup list`".to_owned());

@@ -9,8 +9,9 @@ use atoll_protocol::limits::NAME_BYTES_MAX;
 use atoll_protocol::scan::Segment;
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::{Database, DatabaseEdit, Right};
+use atoll_protocol::wire::methods::AlterKeyspace;
 use atoll_protocol::wire::{
-    Catalog, Failure, KeyspaceReport, KeyspaceRequest, RecordDetail, Request,
+    Catalog, Failure, KeyspaceReport, KeyspaceRequest, RecordDetail, Request, to_json,
 };
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -52,6 +53,26 @@ impl Job<'_> {
             database.modes.across_keys.name(),
             database.modes.if_absent.name()
         )))
+    }
+
+    /// Gives `target` its extended settings. Returns a warning if the cluster refuses them.
+    pub(super) async fn restore_settings(
+        &self,
+        target: &Target<'_>,
+    ) -> Result<Option<String>, Error> {
+        let settings = &target.backup.settings;
+        if settings.is_empty() {
+            return Ok(None);
+        }
+        let alter = AlterKeyspace::new(target.keyspace.name.clone(), settings.clone());
+        match self.cluster.call(&alter).await {
+            Err(SendError::Failed(Failure::Invalid(reason))) => Ok(Some(format!(
+                "keyspace `{0}` did not get the settings {1} ({reason}); upgrade all nodes, and set them with `atoll keyspace alter {0}`",
+                target.name,
+                to_json(settings)
+            ))),
+            result => Ok(result.map(|_| None)?),
+        }
     }
 
     /// Checks that the final name is free, or is that of an empty `default`.

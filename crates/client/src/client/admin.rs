@@ -10,6 +10,7 @@ use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::Keyspace as KeyspaceDefinition;
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::{Edit as TopologyEdit, KeyspaceEdit, PasswordHash, Topology};
+use atoll_protocol::wire::methods::CreateKeyspace;
 use atoll_protocol::wire::{
     ActivityReport, ClusterView, ConditionsReport, Explanation, FaultCommand, HintsCommand,
     HintsReport, Invalid, KeyspaceReport, KeyspaceRequest, ListenersReport, NodeReport,
@@ -60,11 +61,12 @@ impl Client {
         self.create(Request::CreateSerialKeyspace(request, grouping)).await
     }
 
-    async fn create(&self, request: Request) -> Result<u16, Error> {
+    pub(super) async fn create(&self, request: Request) -> Result<u16, Error> {
         let job = self.control(request, Operation::Write);
         let answer = self.dispatcher.run(&job).await?;
-        let Reply::KeyspaceCreated { known_by } = answer.reply else {
-            return Err(answer.unexpected());
+        let known_by = match answer.reply {
+            Reply::KeyspaceCreated { known_by } => known_by,
+            _ => answer.result_of::<CreateKeyspace>()?.known_by,
         };
         // The keyspace exists even if this refresh fails; its first request refreshes again.
         if let Err(error) = self.dispatcher.refresh().await {

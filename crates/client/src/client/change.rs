@@ -1,7 +1,7 @@
 //! Administrative commands that a node validates and applies atomically.
 
-use atoll_protocol::change::Change;
-use atoll_protocol::ids::Name;
+use atoll_protocol::change::{Change, check_epoch};
+use atoll_protocol::ids::{Epoch, Name};
 use atoll_protocol::topology::{PasswordEdit, PasswordReport, Topology};
 use atoll_protocol::wire::{ChangeReport, DatabaseReport, Reply, Request};
 
@@ -24,7 +24,37 @@ impl Client {
     /// Returns [`Error::Rejected`] with the reason if the change is rejected.
     /// [`Error::is_not_understood`] is true if the node runs release `4bece52` or older.
     pub async fn change(&self, change: Change) -> Result<(ChangeReport, Topology), Error> {
-        let job = Job::control(Request::Change(change), Operation::Write, &self.profile);
+        self.send_change(change, None).await
+    }
+
+    /// Applies `change` only if the topology is still at `epoch`, for which it was planned.
+    ///
+    /// The check and the change are atomic. A node of release 0.1.0 cannot do that; with one, the client checks the epoch just before
+    /// it sends the change. To poll a removal afterwards, use [`change`](Self::change).
+    ///
+    /// # Errors
+    /// [`Error::Rejected`] with [`StalePlan`](crate::admin::RejectionReason::StalePlan) at any other epoch, and the errors of
+    /// [`change`](Self::change).
+    pub async fn change_at(
+        &self,
+        epoch: Epoch,
+        change: Change,
+    ) -> Result<(ChangeReport, Topology), Error> {
+        match self.send_change(change.clone(), Some(epoch)).await {
+            Err(error) if error.is_not_understood() => {}
+            result => return result,
+        }
+        check_epoch(Some(epoch), &self.topology().await?).map_err(Error::Rejected)?;
+        self.change(change).await
+    }
+
+    async fn send_change(
+        &self,
+        change: Change,
+        expected: Option<Epoch>,
+    ) -> Result<(ChangeReport, Topology), Error> {
+        let mut job = Job::control(Request::Change(change), Operation::Write, &self.profile);
+        job.extensions.expected_epoch = expected;
         let answer = self.dispatcher.run(&job).await?;
         match &answer.reply {
             Reply::Changed(Ok(report)) => {

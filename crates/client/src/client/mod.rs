@@ -16,6 +16,7 @@ use crate::runtime;
 mod admin;
 mod builder;
 mod change;
+mod methods;
 mod raw;
 mod session;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::scan::Cursor;
 use atoll_protocol::token::Token;
-use atoll_protocol::wire::{RecordSelection, Reply, Request, TypedRead};
+use atoll_protocol::wire::{Extensions, RecordSelection, Reply, Request, TypedRead};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
@@ -65,7 +65,14 @@ impl Client {
         Box::pin(async move {
             let answer = self
                 .dispatcher
-                .run(&Job { request, payload, operation, aim, limits, trace: None })
+                .run(&Job {
+                    request,
+                    payload,
+                    operation,
+                    aim,
+                    limits,
+                    extensions: Extensions::NONE,
+                })
                 .await?;
             Ok((answer.reply, answer.payload))
         })

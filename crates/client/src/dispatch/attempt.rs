@@ -8,9 +8,8 @@ use std::time::{Duration, Instant};
 
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Epoch;
-use atoll_protocol::wire::{self, Envelope, Failure, Kind, Reply};
+use atoll_protocol::wire::{self, Envelope, Extended, Failure, Feature, Features, Kind, Reply};
 
-use super::traced::traced;
 use super::{Answer, Job};
 use crate::error::Error;
 use crate::link::{CallError, Link, Silence};
@@ -42,18 +41,30 @@ pub(super) async fn attempt(
     link: &Link,
     job: &Job,
     epoch: Epoch,
-    now: Instant,
+    mut now: Instant,
     until: Instant,
 ) -> Attempt {
-    let (traced, now) = match job.trace {
-        None => (None, now),
-        Some(_) => (Box::pin(traced(link, job, epoch, until)).await.map(Box::new), runtime::now()),
-    };
-    let request = traced.as_deref().unwrap_or(&job.request);
+    let mut features = link.features();
+    if features.is_none() && job.depends_on_features() {
+        // The request itself needs the other half.
+        let patience = until.saturating_duration_since(now) / 2;
+        features = Box::pin(link.wait_for_features(patience)).await;
+        now = runtime::now();
+    }
+    if job.needs_extensions() {
+        match features {
+            Some(features) if features.has(Feature::Extensions) => {}
+            Some(_) => {
+                let detail = "the node's release does not support this request";
+                return Attempt::Failed(Failure::unsupported(detail), epoch);
+            }
+            None => return Attempt::NotSent("the node has not reported its features".to_owned()),
+        }
+    }
     let left = until.saturating_duration_since(now);
     let budget = Some(budget_for(left, link.rtt()));
     let envelope = Envelope { request: 0, epoch, budget };
-    let frame = match wire::to_frame(request, job.payload.clone(), envelope) {
+    let frame = match job.to_frame(features.unwrap_or(Features::NONE), envelope) {
         Ok(frame) => frame,
         Err(error) => return Attempt::Hopeless(Error::message(&error)),
     };
@@ -76,9 +87,14 @@ fn read(link: &Link, job: &Job, frame: Frame) -> Attempt {
         let detail = format!("frame kind {}", frame.kind);
         return Attempt::Hopeless(Error::Malformed { node, operation, detail });
     }
-    match wire::from_frame(&frame) {
-        Ok(Reply::Failed(failure)) => Attempt::Failed(failure, epoch),
-        Ok(reply) => {
+    match wire::from_extended_frame(&frame).and_then(Extended::refuse_critical) {
+        Ok(Extended { message: Reply::Failed(failure), extensions, .. }) => {
+            match extensions.error_code {
+                Some(code) => Attempt::Failed(failure.with_code(code), epoch),
+                None => Attempt::Failed(failure, epoch),
+            }
+        }
+        Ok(Extended { message: reply, .. }) => {
             Attempt::Answered(Answer { node, operation, reply, payload: frame.payload }, epoch)
         }
         Err(error) => {

@@ -4,8 +4,7 @@ use std::time::{Duration, Instant};
 
 use atoll_protocol::ids::Name;
 use atoll_protocol::token::Token;
-use atoll_protocol::trace::TraceContext;
-use atoll_protocol::wire::{Reply, Request};
+use atoll_protocol::wire::{Extensions, Method, Reply, Request, from_json};
 use bytes::Bytes;
 
 use crate::cluster::Key;
@@ -26,8 +25,7 @@ pub(crate) struct Job {
     pub(crate) operation: Operation,
     pub(crate) aim: Aim,
     pub(crate) limits: Limits,
-    /// The trace that it is a part of.
-    pub(crate) trace: Option<TraceContext>,
+    pub(crate) extensions: Extensions,
 }
 
 /// Which nodes may answer.
@@ -93,7 +91,14 @@ impl Job {
     /// An operator's request without a payload.
     pub(crate) fn control(request: Request, operation: Operation, profile: &Profile) -> Self {
         let (aim, limits) = (Aim::Anyone, Limits::control(profile));
-        Self { request, payload: Bytes::new(), operation, aim, limits, trace: None }
+        Self {
+            request,
+            payload: Bytes::new(),
+            operation,
+            aim,
+            limits,
+            extensions: Extensions::NONE,
+        }
     }
 }
 
@@ -116,6 +121,17 @@ impl Aim {
 }
 
 impl Answer {
+    /// Decodes the reply to a call of `M`.
+    pub(crate) fn result_of<M: Method>(&self) -> Result<M::Reply, Error> {
+        match &self.reply {
+            Reply::Call(json) => {
+                from_json(json).map_err(|error| self.malformed(&error.to_string()))
+            }
+            Reply::Changed(Err(rejection)) => Err(Error::Rejected(rejection.clone())),
+            _ => Err(self.unexpected()),
+        }
+    }
+
     /// The error for a reply of another kind than the request's.
     pub(crate) fn unexpected(&self) -> Error {
         self.malformed("a reply of another kind than the request")

@@ -34,7 +34,7 @@ mod connect;
 mod refresh;
 mod run;
 mod attempt;
-mod traced;
+mod encode;
 mod seeds;
 mod job;
 

@@ -27,13 +27,15 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{self, Failure, Features, NOTICE, Reply};
 use atoll_quic::{IDLE_TIMEOUT, SendError};
 use parking_lot::Mutex;
-use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::connection::Connection;
 use crate::runtime;
+use features::NodeFeatures;
 use pending::Pending;
 
 mod dial;
+mod features;
 mod peer;
 mod pending;
 mod refused;
@@ -75,8 +77,6 @@ pub(crate) struct Link {
     requests: Semaphore,
     /// Value bytes that may still be sent.
     bytes: Semaphore,
-    /// The node's supported features, fetched on first use.
-    features: OnceCell<Features>,
     /// When to replace the link, ahead of certificate expiry.
     replace_at: Option<Instant>,
     /// When it was made: the times of `burst` count from here.
@@ -95,6 +95,7 @@ pub(crate) struct RequestSlot<'a> {
 #[derive(Debug)]
 struct Shared {
     pending: Pending,
+    features: NodeFeatures,
     /// Why it ended, once it has.
     ended: OnceLock<String>,
     /// Batches of replies that have come.
@@ -129,16 +130,19 @@ impl Link {
         let (dc, node) = (dc.clone(), node.clone());
         let shared = Arc::new(Shared {
             pending: Pending::default(),
+            features: NodeFeatures::default(),
             ended: OnceLock::new(),
             heard: AtomicU64::new(0),
             is_stopping: AtomicBool::new(false),
         });
         runtime::spawn(read_replies(connection.clone(), Arc::clone(&shared)));
+        if connection.send(features::request()).is_err() {
+            shared.features.set(None);
+        }
         let requests = Semaphore::new(REQUESTS_MAX);
         let bytes = Semaphore::new(REQUEST_BYTES_MAX as usize);
         let timed_out = Mutex::new(None);
-        let (features, replace_at) =
-            (OnceCell::new(), connection.expires_at().map(renewal::replace_at));
+        let replace_at = connection.expires_at().map(renewal::replace_at);
         Some(Arc::new(Self {
             node,
             dc,
@@ -147,7 +151,6 @@ impl Link {
             timed_out,
             requests,
             bytes,
-            features,
             replace_at,
             started: runtime::now(),
             burst: Mutex::default(),
@@ -223,9 +226,20 @@ impl Link {
         &self.dc
     }
 
-    /// The node's supported features, fetched on first use.
-    pub(crate) fn features(&self) -> &OnceCell<Features> {
-        &self.features
+    /// The node's features, once it has reported them.
+    pub(crate) fn features(&self) -> Option<Features> {
+        self.shared.features.get()
+    }
+
+    /// Waits up to `timeout` for the node's features. If the link's own request has failed, it asks again.
+    pub(crate) async fn wait_for_features(&self, timeout: Duration) -> Option<Features> {
+        let features = async {
+            match self.shared.features.wait().await {
+                None => features::read(&self.call(features::request()).await.ok()?),
+                known => known,
+            }
+        };
+        tokio::time::timeout(timeout, features).await.ok().flatten()
     }
 
     /// QUIC's estimate of the round trip.
@@ -319,6 +333,13 @@ async fn read_replies(connection: Arc<impl Connection>, shared: Arc<Shared>) {
         if let Err(reason) = connection.receive(&mut frames, BATCH_FRAMES).await {
             break reason;
         }
+        for reply in frames.extract_if(.., |frame| frame.request == features::REQUEST_ID) {
+            shared.features.set(features::read(&reply));
+        }
+        // That reply does not show that the node serves requests.
+        if frames.is_empty() {
+            continue;
+        }
         shared.heard.fetch_add(1, Ordering::Relaxed);
         if frames.iter().any(|frame| frame.request == NOTICE && says_stopping(frame)) {
             shared.is_stopping.store(true, Ordering::Relaxed);
@@ -329,4 +350,5 @@ async fn read_replies(connection: Arc<impl Connection>, shared: Arc<Shared>) {
     // Only this task sets it, and before it fails the requests that will read it.
     let _ = shared.ended.set(reason);
     shared.pending.end();
+    shared.features.set(None);
 }

@@ -20,7 +20,7 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::serial::{Change, Precondition};
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::wire::{
-    GetRequest, Invalid, PutBody, PutRequest, QuorumKind, Reply, Request, TypedRead,
+    Extensions, GetRequest, Invalid, PutBody, PutRequest, QuorumKind, Reply, Request, TypedRead,
 };
 use bytes::Bytes;
 
@@ -370,7 +370,8 @@ impl Target {
         }
         let reach = routing::reach(level, self.keyspace.profile.dc_failover);
         let aim = Aim::Key { keyspace, key, token: None, reach };
-        Ok(Job { request, payload, operation, aim, limits, trace: self.trace })
+        let extensions = Extensions::traced(self.trace.filter(|trace| trace.is_sampled()));
+        Ok(Job { request, payload, operation, aim, limits, extensions })
     }
 }
 

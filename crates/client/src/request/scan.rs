@@ -11,7 +11,9 @@ use std::time::Duration;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::scan::{KeyFilter, Segment};
 use atoll_protocol::token::Token;
-use atoll_protocol::wire::{Pace, Reply, Request, ScanItem, ScanRequest, TypedRead, Wanted};
+use atoll_protocol::wire::{
+    Extensions, Pace, Reply, Request, ScanItem, ScanRequest, TypedRead, Wanted,
+};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
@@ -220,7 +222,14 @@ impl Scan {
         let limits = Limits::begin(profile, self.deadline);
         let limits = Limits { attempt_timeout: self.deadline / 2, ..limits };
         let operation = Operation::Read;
-        let mut job = Job { request, payload: Bytes::new(), operation, aim, limits, trace: None };
+        let mut job = Job {
+            request,
+            payload: Bytes::new(),
+            operation,
+            aim,
+            limits,
+            extensions: Extensions::NONE,
+        };
         let answer = match self.keyspace.dispatcher.run(&job).await {
             // A cluster with an older node has no types.
             Err(error) if self.has_types && error.is_not_understood() => {

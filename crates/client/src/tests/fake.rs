@@ -36,6 +36,8 @@ pub(super) enum Act {
     Overtake(Bytes),
     /// Answer that it failed.
     Fail(Failure),
+    /// Answer with this code, and a text that no release uses.
+    FailWithCode(wire::ErrorCode),
     /// Close the connection without an answer.
     Break,
     /// Never answer.
@@ -228,6 +230,7 @@ impl Shared {
             Request::Change(_)
             | Request::Passwords
             | Request::ConsoleLink(_)
+            | Request::Call(_)
             | Request::Catalog { .. }
             | Request::Serial(_)
             | Request::Redis(_)
@@ -355,18 +358,35 @@ async fn accept(endpoint: Endpoint, node: Name, shared: Arc<Shared>) {
 
 async fn serve(connection: Connection, node: Name, shared: Arc<Shared>) {
     while let Some(frame) = connection.recv().await {
-        let request: Request = wire::from_frame(&frame).unwrap();
+        let request = decode(&frame, shared.features.lock().unwrap_or_default());
         shared.log.send_modify(|log| log.push((node.clone(), request.clone())));
         match shared.answer(&node, &request, &frame.payload) {
             Ok((reply, payload)) => {
                 // A client that is gone needs no answer.
                 let _ = connection.send(reply_to(&frame, shared.epoch(), &reply, payload));
             }
+            Err(Act::FailWithCode(code)) => {
+                let invalid = wire::Invalid::Keyspace { detail: "reworded".to_owned() };
+                let mut reply = wire::Extended::from(Reply::Failed(invalid.into()));
+                reply.extensions.error_code = Some(code);
+                let envelope =
+                    Envelope { request: frame.request, epoch: shared.epoch(), budget: None };
+                connection.send(reply.as_ref().to_frame(Bytes::new(), envelope).unwrap()).unwrap();
+            }
             Err(Act::Break) => connection.close(CloseCode::Internal, "scripted"),
             Err(_) => {}
         }
     }
     shared.ended.send_modify(|count| *count += 1);
+}
+
+/// Decodes as a node with `features` does. A trace context is embedded, so that the log has it.
+fn decode(frame: &Frame, features: Features) -> Request {
+    if !features.has(wire::Feature::Extensions) {
+        return atoll_protocol::codec::decode(&frame.meta).unwrap();
+    }
+    let request = wire::from_extended_frame(frame).unwrap();
+    request.extensions.trace.into_iter().fold(request.message, wire::Message::embed_trace)
 }
 
 fn reply_to(frame: &Frame, epoch: Epoch, reply: &Reply, payload: Bytes) -> Frame {

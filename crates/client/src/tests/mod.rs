@@ -6,6 +6,7 @@
 mod cluster;
 mod context;
 mod dispatch;
+mod extensions;
 mod fake;
 mod pki;
 mod profile;

@@ -23,10 +23,16 @@ fn questions(cluster: &FakeCluster) -> usize {
 
 #[tokio::test]
 async fn a_traceparent_reaches_nodes_that_know_it() {
+    for features in [Features(0xffff), Features::OWN] {
+        check_traces(features).await;
+    }
+}
+
+async fn check_traces(features: Features) {
     let cluster = FakeCluster::three();
+    *cluster.shared.features.lock() = Some(features);
     let users = within(cluster.client()).await.keyspace("default");
     users.put("k", "v").await.unwrap();
-    assert_eq!(questions(&cluster), 0, "only who traces asks");
     let trace: TraceContext = TRACEPARENT.parse().unwrap();
     users.put("k", "w").trace(trace).await.unwrap();
     users.get("k").trace(trace).await.unwrap();

@@ -198,6 +198,19 @@ pub fn plan(
     Ok(plan)
 }
 
+/// Checks that `topology` is the one that a change was planned for, if the change names an epoch.
+///
+/// # Errors
+/// [`Reason::StalePlan`].
+pub fn check_epoch(expected: Option<Epoch>, topology: &Topology) -> Result<(), Rejection> {
+    let current = topology.epoch();
+    let Some(expected) = expected.filter(|expected| *expected != current) else { return Ok(()) };
+    let detail = format!(
+        "the plan was made for epoch {expected}, but the topology is at epoch {current}; nothing was changed. Make a new plan"
+    );
+    Err(Rejection::new(Reason::StalePlan, detail))
+}
+
 /// The plan that makes `edits` to `keyspace`, and gives it `factors` in some datacenters.
 ///
 /// # Errors

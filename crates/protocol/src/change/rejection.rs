@@ -34,6 +34,8 @@ pub enum Reason {
     Undecided = 5,
     /// The change was accepted, but a later change undid it before it completed.
     Cancelled = 6,
+    /// The topology is not at the epoch that the change was planned for. Plan it again.
+    StalePlan = 7,
 }
 
 impl Rejection {
@@ -57,8 +59,11 @@ impl From<Reason> for u16 {
 
 impl From<u16> for Reason {
     fn from(number: u16) -> Self {
-        use Reason::{Cancelled, LastReplicas, NeedsUpgrade, NodeAnswers, Overtaken, Undecided};
-        let known = [NodeAnswers, LastReplicas, NeedsUpgrade, Overtaken, Undecided, Cancelled];
+        use Reason::{
+            Cancelled, LastReplicas, NeedsUpgrade, NodeAnswers, Overtaken, StalePlan, Undecided,
+        };
+        let known =
+            [NodeAnswers, LastReplicas, NeedsUpgrade, Overtaken, Undecided, Cancelled, StalePlan];
         known.into_iter().find(|reason| u16::from(*reason) == number).unwrap_or(Self::Invalid)
     }
 }

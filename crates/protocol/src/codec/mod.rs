@@ -1,8 +1,8 @@
 //! The control-plane codec: the one place that knows bincode.
 //!
 //! Messages are `serde` types; their bytes are bincode 2.0.1 in its fixed-width legacy configuration, which other
-//! codecs can read. Frames bound what is decoded; this module also refuses bytes after the end, so that every
-//! truncation and every extension of a message is an error.
+//! codecs can read. Frames bound what is decoded; [`decode`] also refuses trailing bytes, while
+//! [`decode_prefix`] leaves them to the caller.
 //!
 //! Invariants
 //! - Decoding never panics and never allocates beyond [`META_BYTES_MAX`].
@@ -52,13 +52,25 @@ fn configuration() -> impl bincode::config::Config {
 /// # Errors
 /// [`CodecError::TooLarge`] if it does not fit the meta part of a frame.
 pub fn encode<M: Serialize>(message: &M) -> Result<Bytes, CodecError> {
+    encode_with_suffix(message, &[])
+}
+
+/// Encodes `message`, and appends `suffix`.
+pub(crate) fn encode_with_suffix<M: Serialize>(
+    message: &M,
+    suffix: &[u8],
+) -> Result<Bytes, CodecError> {
     let mut short = [0; SHORT_BYTES];
     let length = bincode::serde::encode_into_slice(message, &mut short, configuration());
-    if let Some(encoded) = length.ok().and_then(|length| short.get(..length)) {
-        return Ok(Bytes::copy_from_slice(encoded));
-    }
-    let bytes = bincode::serde::encode_to_vec(message, configuration())
-        .map_err(|error| CodecError::Malformed { detail: error.to_string() })?;
+    let bytes = match length.ok().and_then(|length| short.get(..length)) {
+        Some(encoded) => [encoded, suffix].concat(),
+        None => {
+            let mut bytes = bincode::serde::encode_to_vec(message, configuration())
+                .map_err(|error| CodecError::Malformed { detail: error.to_string() })?;
+            bytes.extend_from_slice(suffix);
+            bytes
+        }
+    };
     if bytes.len() > META_BYTES_MAX {
         return Err(CodecError::TooLarge { part: "meta", got: bytes.len(), limit: META_BYTES_MAX });
     }

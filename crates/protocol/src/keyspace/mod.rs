@@ -27,8 +27,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{DcIndex, KeyspaceId, Name};
 use crate::limits::RECORD_BYTES_MAX_DEFAULT;
-use crate::topology::Topology;
 use crate::topology::digest::Canonical;
+use crate::topology::{KeyspaceSettings, Topology};
 use crate::units::is_word;
 
 mod check;
@@ -53,7 +53,7 @@ pub const DEFAULT_RECORD_BYTES_MAX: u32 = RECORD_BYTES_MAX_DEFAULT as u32;
 
 const _: () = assert!(DEFAULT_RECORD_BYTES_MAX as usize == RECORD_BYTES_MAX_DEFAULT);
 
-/// What becomes of concurrent writes to one key.
+/// How concurrent writes to one key are resolved.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -78,25 +78,25 @@ pub struct ConflictError {
 /// The definition of one keyspace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Keyspace {
-    /// Part of every token. It follows from the definition ([`Self::derive_id`]); nodes of commit `3dc9da8` minted it by
-    /// chance.
+    /// Part of every token. It follows from the definition ([`Self::derive_id`]); nodes of commit `3dc9da8` chose it
+    /// randomly.
     pub id: KeyspaceId,
-    /// What people call it.
+    /// Its name.
     pub name: Name,
     /// Hybrid timestamp of the definition in microseconds. It orders definitions; equal ones take the least.
     pub created: u64,
     /// Replicas by datacenter; a datacenter that is missing has none.
     pub replication_factor: BTreeMap<Name, u8>,
-    /// What becomes of concurrent writes.
+    /// How concurrent writes are resolved.
     pub conflict: Conflict,
-    /// Lifetime of records that are put without one; `None` is for ever.
+    /// The default TTL; `None` for no expiry.
     pub ttl: Option<Duration>,
-    /// Cap on key plus value in bytes.
+    /// The maximum size of key plus value in bytes.
     pub record_bytes_max: u32,
 }
 
 impl Keyspace {
-    /// The keyspace that exists from birth: siblings, no TTL, each datacenter's own replication factor.
+    /// The `default` keyspace: siblings, no TTL, each datacenter's own replication factor.
     ///
     /// # Panics
     /// Never: `default` is a legal name.
@@ -136,13 +136,13 @@ impl Keyspace {
         changed.chain(defined).filter(move |_| !is_erased)
     }
 
-    /// The same of the replicas that it is to have; none if that does not change.
+    /// The target replication factors of a change in progress; empty without one.
     pub fn next_pairs(&self, topology: &Topology) -> impl Iterator<Item = (DcIndex, u8)> {
         let next = topology.next_factors(self.id);
         next.into_iter().flat_map(|next| &next.factors).map(|(dc, factor)| (*dc, *factor))
     }
 
-    /// The definition, with the name, the settings and the replication factors that count now.
+    /// The definition, with the current name, settings and replication factors.
     pub fn as_changed(&self, topology: &Topology) -> Self {
         let name = |(dc, factor)| Some((topology.dc(dc)?.name.clone(), factor));
         let replication_factor = match topology.factors_of(self.id) {
@@ -155,6 +155,16 @@ impl Keyspace {
             ttl: topology.ttl_of(self.id, self.ttl),
             record_bytes_max: topology.record_bytes_max_of(self.id, self.record_bytes_max),
             ..self.clone()
+        }
+    }
+
+    /// The current settings. The extended ones are in a node's topology only.
+    #[doc(hidden)]
+    pub fn settings(&self, topology: &Topology) -> KeyspaceSettings {
+        KeyspaceSettings {
+            ttl: Some(topology.ttl_of(self.id, self.ttl)),
+            record_bytes_max: Some(topology.record_bytes_max_of(self.id, self.record_bytes_max)),
+            ..topology.extended_settings(self.id).cloned().unwrap_or_default()
         }
     }
 

@@ -78,6 +78,7 @@ impl TopologyFile {
                 intents: Arc::default(),
                 passwords: Arc::default(),
                 databases: Arc::default(),
+                settings: Arc::default(),
             };
             topology.dcs.sort_by(|a, b| a.name.cmp(&b.name));
             topology.nodes = nodes

@@ -48,6 +48,13 @@ pub enum InternalEdit {
     Password(PasswordEdit),
     /// Changes the Redis databases. Needs [`Feature::Redis`](crate::wire::Feature::Redis), too.
     Database(DatabaseEdit),
+    /// Changes extended keyspace settings. Needs [their features](crate::wire::Feature::required_by), too.
+    Settings {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// The [settings](super::KeyspaceSettings) to change.
+        json: String,
+    },
 }
 
 /// Keys whose last replicas were declared lost.
@@ -135,6 +142,7 @@ impl Topology {
             }
             InternalEdit::Password(edit) => self.change_passwords(edit)?,
             InternalEdit::Database(edit) => self.change_databases(*edit)?,
+            InternalEdit::Settings { keyspace, json } => self.change_settings(*keyspace, json)?,
             InternalEdit::AcknowledgeLosses => intents.losses.clear(),
             InternalEdit::MarkRevert => {
                 assert!(self.epoch.0 > 0, "edits are made in the next epoch");

@@ -51,6 +51,7 @@ mod databases;
 pub(crate) mod problem;
 mod raw;
 mod scaling;
+mod settings;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -64,6 +65,7 @@ use keyspaces::KeyspaceChanges;
 use member::Membership;
 use owners::Owners;
 use passwords::Passwords;
+use settings::StoredSettings;
 use weight_history::Aims;
 
 pub use check::Addresses;
@@ -80,6 +82,7 @@ pub use passwords::{PasswordEdit, PasswordHash, PasswordId, PasswordReport, Stor
 pub use problem::{Problem, Problems};
 pub use raw::TopologyInvalid;
 pub use scaling::Provided;
+pub use settings::KeyspaceSettings;
 pub use tables::Placement;
 
 /// The released name of [`DcPartition`].
@@ -112,6 +115,7 @@ pub struct Topology {
     intents: Arc<Intents>,
     passwords: Arc<Passwords>,
     databases: Arc<Databases>,
+    settings: Arc<StoredSettings>,
 }
 
 /// A datacenter.
@@ -306,6 +310,7 @@ impl Topology {
         self.intents.describe(&mut canonical);
         self.passwords.describe(&mut canonical);
         self.databases.describe(&mut canonical);
+        self.settings.describe(&mut canonical);
         if self.epoch > Epoch(1) {
             let Membership { parent, members, voters } = &*self.membership;
             canonical.number(*parent).number(voters.len() as u64);

@@ -108,6 +108,7 @@ impl RawTopology {
             intents: Arc::default(),
             passwords: Arc::default(),
             databases: Arc::default(),
+            settings: Arc::default(),
         }
     }
 }

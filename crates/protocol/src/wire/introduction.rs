@@ -1,13 +1,13 @@
-//! How nodes introduce themselves on a new connection, and what they understand.
+//! The handshake between nodes, and feature negotiation.
 //!
-//! Released nodes refuse messages that they do not know, and messages that are longer than they expect. So whatever is new
-//! travels in new messages, and only to nodes that have said that they know them ([`Feature`]). A node that refuses the
-//! introduction itself knows none.
+//! A node announces its [`Features`] on every new connection, and is sent only messages that it supports. A node that refuses the
+//! introduction has no features.
 
 use serde::{Deserialize, Serialize};
 
 use crate::directory::Presented;
 use crate::time::WallTime;
+use crate::topology::KeyspaceSettings;
 
 /// Something that not every released node understands. Numbers are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +45,8 @@ pub enum Feature {
     Bulk = 14,
     /// Node summaries and login links for the web console.
     Console = 15,
+    /// Message extensions, administrative calls, and topology documents with sections.
+    Extensions = 16,
 }
 
 /// A set of [features](Feature).
@@ -60,6 +62,15 @@ pub struct Introduction {
     pub directory: Presented,
     /// What its machine's clock says.
     pub wall: WallTime,
+}
+
+impl Feature {
+    /// The features that every node needs before the extended ones among `settings` are stored.
+    pub fn required_by(settings: &KeyspaceSettings) -> impl Iterator<Item = Self> + use<> {
+        // Exhaustive, so that a new setting does not compile without its feature.
+        let KeyspaceSettings { ttl: _, record_bytes_max: _, comment, unknown: _ } = settings;
+        [comment.is_some().then_some(Self::Extensions)].into_iter().flatten()
+    }
 }
 
 impl Features {
@@ -86,7 +97,8 @@ impl Features {
         .with(Feature::Serial)
         .with(Feature::Redis)
         .with(Feature::Bulk)
-        .with(Feature::Console);
+        .with(Feature::Console)
+        .with(Feature::Extensions);
 
     /// These, and `feature`.
     #[must_use]
@@ -112,12 +124,12 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0xffff));
+        assert_eq!(Features::OWN, Features(0x1_ffff));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");
         // A later version knows more.
-        assert_eq!(Features(0x1_ffff).common(Features::OWN), Features::OWN);
-        assert_eq!(Features(0x1_0000).common(Features::OWN), Features::NONE);
+        assert_eq!(Features(0x3_ffff).common(Features::OWN), Features::OWN);
+        assert_eq!(Features(0x2_0000).common(Features::OWN), Features::NONE);
     }
 }

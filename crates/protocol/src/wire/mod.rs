@@ -1,44 +1,27 @@
-//! The messages: what clients ask of nodes, and nodes of each other.
+//! The messages between clients and nodes, and between nodes.
 //!
-//! A message is the meta part of a frame; its value or record, if it has one, is the frame's payload. [`Kind`] says
-//! which of the five families the meta part belongs to.
+//! The meta part of a frame holds a message followed by optional [`Extensions`]. The payload holds its value or record. The frame's
+//! [`Kind`] identifies the message family.
 //!
 //! ```text
-//! ALPN atoll-client/1   client → node   Request        client.rs
-//!                       node → client   Reply          client.rs
-//! ALPN atoll-peer/1     node → node     PeerRequest    peer.rs     answered by
-//!                       node → node     PeerReply      peer.rs
-//!                       node → node     PeerNotice     peer.rs     one way
+//! ALPN atoll-client/1   client → node   Request
+//!                       node → client   Reply
+//! ALPN atoll-peer/1     node → node     PeerRequest, PeerReply
+//!                       node → node     PeerNotice (no reply)
 //! ```
 //!
+//! The five enums are frozen. The protocol grows through [`Extensions`] and [`methods`], which need [`Feature::Extensions`].
+//!
 //! Invariants
-//! - Nothing in a message says who its sender is: identity comes from the certificate.
-//! - `NodeIndex` travels only beside the epoch in the frame header.
+//! - No message identifies its sender: identity comes from the certificate.
+//! - A `NodeIndex` is interpreted under the epoch in the frame header.
 
-mod access;
-mod traced;
-mod activity;
-mod backup;
-mod bulk;
-mod client;
-mod condition;
+pub mod methods;
+mod call;
+mod extensions;
+mod released;
 mod datagram;
-mod failure;
-mod handoff;
 mod introduction;
-mod listeners;
-mod moves;
-mod peer;
-mod purge;
-mod redis;
-mod repair;
-mod revocations;
-mod scaling;
-mod scan;
-mod serial;
-mod status;
-mod storage;
-mod summary;
 
 #[cfg(test)]
 mod tests;
@@ -49,58 +32,18 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::codec::{self, CodecError};
+use crate::codec::CodecError;
 use crate::frame::Frame;
 use crate::ids::Epoch;
-use crate::limits::{META_BYTES_MAX, PAYLOAD_BYTES_MAX};
+use crate::limits::META_BYTES_MAX;
+use crate::trace::TraceContext;
 
-pub use access::{Access, Class, Rule};
-pub use activity::{Activity, ActivityReport, CounterStatus, Unit, WorkerError, WorkerStatus};
-pub use backup::{
-    Catalog, FETCH_KEYS_MAX, RecordDetail, RecordItem, RecordSelection, RecordsReply,
-    RecordsRequest,
-};
-pub use bulk::{BATCH_KEYS_MAX, BatchRequest, BatchedPut, decode_piece, encode_piece};
-pub use client::{
-    Acknowledged, CellMeta, ChangeReport, ClusterView, Explanation, GetRequest, KeyspaceReport,
-    KeyspaceRequest, PutBody, PutRequest, QuorumKind, ReplicaReport, ReplicaState, Reply, Request,
-    VersionSummary,
-};
-pub use condition::{CONDITIONS_MAX, Condition, ConditionsReport, Severity};
+pub use call::{Call, Effect, Method, NodeMethod, NodeReply, from_json, to_json};
 pub use datagram::{DATAGRAM_HEADER_BYTES, DATAGRAM_VERSION, Datagram, DatagramError, Pool};
-pub use failure::{Failure, Invalid};
-pub use handoff::{
-    HandoffReply, HandoffRequest, HintsCommand, HintsReport, HintsStatus, HintsWaiting,
-};
+pub use extensions::{ErrorCode, Extended, Extensions};
 pub use introduction::{Feature, Features, Introduction};
-pub use listeners::{
-    ADMIN_LISTENER, HTTP_LISTENER, HTTPS_LISTENER, ListenerStatus, ListenersReport,
-    MEMCACHED_LISTENER, MEMCACHED_TLS_LISTENER, REDIS_LISTENER, REDIS_TLS_LISTENER,
-};
-pub use moves::{KeyspaceProgress, MoveProgress, MoveReply, MoveRequest};
-pub use peer::{ApplyOutcome, Gossip, Known, PeerNotice, PeerReply, PeerRequest};
-pub use purge::{
-    Cut, OBSTACLES_MAX, PURGE_PARTITIONS_MAX, PurgeObstacle, PurgeReply, PurgeRequest,
-    TombstonesReport, TombstonesStatus,
-};
-pub use redis::{DatabaseReport, RedisRequest, TypedRead};
-pub use repair::{
-    HOLDINGS_BYTES_MAX, KnownFrontier, Purged, RECORDS_BYTES_MAX, RECORDS_MAX, ROOTS_MAX,
-    RepairCommand, RepairReply, RepairReport, RepairRequest, RepairStatus,
-};
-pub use revocations::{Revocations, RevocationsReport};
-pub use scaling::{ScaleReply, ScaleRequest, ScalingStatus};
-pub use scan::{Pace, RangeEntry, RangeReply, RangeRequest, ScanItem, ScanRequest, Told, Wanted};
-pub use serial::{SerialReply, SerialRequest};
-pub use status::{
-    FaultCommand, LinkFault, NodeReport, NodeState, NodeStatus, PathStatus, PeerStatus,
-    SpeculationStatus, SuspicionState, SuspicionStatus,
-};
-pub use storage::{
-    CacheUsageStatus, FilesStatus, LEVELS_MAX, REASON_BYTES_MAX, ScrubStatus, StorageReport,
-    StorageStatus, SyncKind, SyncSpans, SyncStatus, WorkStatus, cut_reason,
-};
-pub use summary::{DcLinks, NodeSummary, RequestCounts};
+// The module is frozen, so this publishes nothing by accident.
+pub use released::*;
 
 /// The family of a message; the `kind` byte of its frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -146,12 +89,39 @@ impl Kind {
 pub trait Message: Serialize + DeserializeOwned {
     /// The family.
     const KIND: Kind;
+
+    /// Encodes the message, followed by `extensions`.
+    ///
+    /// # Errors
+    /// [`CodecError::TooLarge`] if they do not fit the meta part of a frame.
+    fn encode_meta(&self, extensions: &Extensions) -> Result<Bytes, CodecError> {
+        extensions::encode(self, extensions)
+    }
+
+    /// Decodes a message and its extensions.
+    ///
+    /// # Errors
+    /// [`CodecError`] if `meta` is malformed, or has an unknown critical extension.
+    fn decode_meta(meta: &[u8]) -> Result<Extended<Self>, CodecError> {
+        extensions::decode(meta)
+    }
+
+    /// Separates the trace context from a variant that embeds one.
+    fn extract_trace(self) -> (Self, Option<TraceContext>) {
+        (self, None)
+    }
+
+    /// Converts to the variant that embeds `trace`, if there is one.
+    #[must_use]
+    fn embed_trace(self, _trace: TraceContext) -> Self {
+        self
+    }
 }
 
 /// The request id of messages that answer none. A [`Reply`] with it tells a client that the node stops: [`Failure::NotServing`].
 pub const NOTICE: u64 = 0;
 
-/// What surrounds a message in its frame.
+/// The frame header fields that the sender chooses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Envelope {
     /// Request id; a reply repeats it, a notice has [`NOTICE`].
@@ -171,26 +141,31 @@ pub fn to_frame<M: Message>(
     payload: Bytes,
     envelope: Envelope,
 ) -> Result<Frame, CodecError> {
-    if payload.len() > PAYLOAD_BYTES_MAX {
-        let (part, got) = ("payload", payload.len());
-        return Err(CodecError::TooLarge { part, got, limit: PAYLOAD_BYTES_MAX });
-    }
-    Ok(Frame {
-        kind: M::KIND.as_byte(),
-        budget: envelope.budget,
-        request: envelope.request,
-        epoch: envelope.epoch,
-        meta: codec::encode(message)?,
-        payload,
-    })
+    Extended::from(message).to_frame(payload, envelope)
 }
 
-/// Reads the message of a frame whose kind the caller has checked.
+/// Decodes the message of a frame whose kind the caller has checked, and ignores its optional extensions.
 ///
 /// # Errors
-/// [`CodecError`] if the meta part is not such a message.
+/// [`CodecError`] if the meta part is not such a message, or has a critical extension.
 pub fn from_frame<M: Message>(frame: &Frame) -> Result<M, CodecError> {
+    Ok(decode_meta::<M>(frame)?.refuse_critical()?.message)
+}
+
+/// Decodes a message with its extensions, and converts a `Traced…` variant to the plain one. The caller takes the critical extensions
+/// that it implements, and then calls [`Extended::refuse_critical`].
+///
+/// # Errors
+/// [`CodecError`] if the meta part is not such a message, or has an unknown critical extension.
+pub fn from_extended_frame<M: Message>(frame: &Frame) -> Result<Extended<M>, CodecError> {
+    let Extended { message, mut extensions } = decode_meta::<M>(frame)?;
+    let (message, embedded) = message.extract_trace();
+    extensions.trace = extensions.trace.or(embedded);
+    Ok(Extended { message, extensions })
+}
+
+fn decode_meta<M: Message>(frame: &Frame) -> Result<Extended<M>, CodecError> {
     debug_assert_eq!(Kind::from_byte(frame.kind), Some(M::KIND));
     debug_assert!(frame.meta.len() <= META_BYTES_MAX, "the header was checked");
-    codec::decode(&frame.meta)
+    M::decode_meta(&frame.meta)
 }

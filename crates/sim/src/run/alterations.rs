@@ -9,10 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_node::store::replica::StoredKey;
-use atoll_protocol::ids::{Name, NodeIndex};
+use atoll_protocol::change::Reason;
+use atoll_protocol::ids::{KeyspaceId, Name, NodeIndex};
 use atoll_protocol::keyspace::{Conflict, Keyspace};
-use atoll_protocol::topology::KeyspaceEdit;
-use atoll_protocol::wire::{Reply, Request};
+use atoll_protocol::topology::{KeyspaceEdit, KeyspaceSettings};
+use atoll_protocol::wire::methods::{AlterKeyspace, GetKeyspaceSettings};
+use atoll_protocol::wire::{Call, Reply, Request, from_json};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
@@ -60,7 +62,8 @@ impl<T: PartialEq> Possible<T> {
 
     fn note(&mut self, wanted: T, reply: Option<&Reply>) {
         match reply {
-            Some(Reply::Keyspaces(_)) => self.acknowledged = wanted,
+            Some(Reply::Keyspaces(_) | Reply::Call(_)) => self.acknowledged = wanted,
+            Some(Reply::Changed(Err(rejection))) if rejection.reason != Reason::Undecided => {}
             Some(Reply::Failed(failure)) if !failure.may_have_applied() => {}
             _ => self.unknown.push(wanted),
         }
@@ -75,6 +78,8 @@ struct Alterer {
     admin: Admin,
     recorder: Recorder,
     nodes: usize,
+    /// Whether all nodes support extended settings from the start.
+    sets_comments: bool,
     kept: Keyspace,
     erased: Keyspace,
     limit: Possible<u32>,
@@ -96,6 +101,7 @@ pub(super) fn alter_keyspaces(world: &World, span: Duration) -> Altered {
         admin,
         recorder: world.recorder.clone(),
         nodes: world.members().len(),
+        sets_comments: world.plan().knobs.old_nodes.is_empty(),
         kept: define("altered")?,
         erased: define("erased")?,
         limit: Possible::new(LIMITS[0]),
@@ -125,6 +131,9 @@ pub(super) fn alter_keyspaces(world: &World, span: Duration) -> Altered {
         alterer.check_erased().await;
         alterer.check_kept().await;
         alterer.passwords.check(&mut alterer.admin, alterer.nodes, &alterer.recorder).await;
+        if alterer.sets_comments {
+            alterer.check_comments().await;
+        }
         *shared.lock() = Stage::Checked;
     };
     world.exec.spawn(owner, "admin", Box::pin(work));
@@ -141,6 +150,11 @@ pub(super) fn check_altered(world: &mut World, altered: &Altered) {
     if !world.run_until(end, |_| *stage.lock() == Stage::Checked) {
         world.recorder.find("I13 liveness", "keyspaces cannot be changed".to_owned());
     }
+}
+
+/// One limit has no comment, so the topology document changes its version in both directions.
+fn comment_for(limit: u32) -> Option<&'static str> {
+    (limit != LIMITS[0]).then_some("raised")
 }
 
 impl Alterer {
@@ -187,12 +201,39 @@ impl Alterer {
             self.is_dropped.note(true, reply.as_ref());
         } else {
             let limit = LIMITS[0] + LIMITS[1] - self.limit.acknowledged;
-            let edit = KeyspaceEdit::RecordBytesMax(limit);
-            reply = self.ask_any(&Request::ChangeKeyspace { keyspace, edit }).await;
+            reply = self.ask_any(&self.set_limit(limit)).await;
             self.limit.note(limit, reply.as_ref());
         }
-        if matches!(reply, Some(Reply::Keyspaces(_))) {
+        if matches!(reply, Some(Reply::Keyspaces(_) | Reply::Call(_))) {
             self.recorder.reach("keyspace changed under faults");
+        }
+    }
+
+    /// Sets the limit, and atomically the comment that belongs to it.
+    fn set_limit(&self, limit: u32) -> Request {
+        let keyspace = self.kept.name.clone();
+        if !self.sets_comments {
+            return Request::ChangeKeyspace { keyspace, edit: KeyspaceEdit::RecordBytesMax(limit) };
+        }
+        let mut alter = AlterKeyspace::new(keyspace, KeyspaceSettings::default());
+        alter.settings.record_bytes_max = Some(limit);
+        alter.settings.comment = Some(comment_for(limit).unwrap_or_default().to_owned());
+        Request::Call(Call::new(&alter))
+    }
+
+    async fn check_comments(&mut self) {
+        let request = Request::Call(Call::new(&GetKeyspaceSettings::default()));
+        for node in 0..self.nodes {
+            let Some((Reply::Call(json), _)) = self.admin.ask(node, &request, Bytes::new()).await
+            else {
+                continue;
+            };
+            let all: BTreeMap<KeyspaceId, KeyspaceSettings> = from_json(&json).expect("a result");
+            if let Some(found) = all.get(&self.kept.id)
+                && found.comment.as_deref() != found.record_bytes_max.and_then(comment_for)
+            {
+                return self.recorder.find(INVARIANT, format!("n{node} has {found:?}"));
+            }
         }
     }
 

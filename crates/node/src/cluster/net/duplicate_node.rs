@@ -148,7 +148,7 @@ impl Peers {
         request: &PeerRequest,
         deadline: MonoTime,
     ) -> Result<Answered, CallError> {
-        self.call_on((to.id, &*to.link), self.epoch(), (request, Bytes::new()), deadline).await
+        self.call_on((to.id, &*to.link), self.epoch(), request.into(), Bytes::new(), deadline).await
     }
 
     /// Notes how far the store of a peer is. What a process says before it was [judged](Peers::reset_sequence) does not count: it would

@@ -239,7 +239,10 @@ pub trait Handler: Send + Sync + 'static {
     fn admit_peer(&self, identity: &Identity) -> Result<NodeIndex, String>;
 
     /// Takes a peer link that was not admitted, and closes it soon with the reason.
-    fn on_stranger(&self, link: Arc<dyn Link>);
+    fn on_stranger(&self, link: Arc<dyn Link>) {
+        let reason = self.admit_peer(link.identity()).err().unwrap_or_default();
+        link.close(LinkClose::Denied(reason));
+    }
     /// A client's link was opened or closed.
     fn on_client_link(&self, change: LinkChange);
 }

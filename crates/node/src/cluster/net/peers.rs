@@ -20,7 +20,7 @@ use std::time::Duration;
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{self, Envelope, PeerNotice};
+use atoll_protocol::wire::{Envelope, Extended, PeerNotice};
 use atoll_quic::PathStatistics;
 use bytes::Bytes;
 use parking_lot::RwLock;
@@ -221,9 +221,20 @@ impl Peers {
         notice: &PeerNotice,
         payload: Bytes,
     ) -> Result<(), SendFailure> {
+        self.notify_extended(to, planned, notice.into(), payload)
+    }
+
+    /// [`notify_planned`](Peers::notify_planned) with extensions.
+    pub(crate) fn notify_extended(
+        &self,
+        to: NodeIndex,
+        planned: Epoch,
+        notice: Extended<&PeerNotice>,
+        payload: Bytes,
+    ) -> Result<(), SendFailure> {
         let open = self.newest(to).ok_or(SendFailure::Closed)?;
         let envelope = Envelope { epoch: self.epoch_of(planned), ..self.envelope_of_notice() };
-        let frame = wire::to_frame(notice, payload, envelope);
+        let frame = notice.to_frame(payload, envelope);
         open.link.send(frame.map_err(|_| SendFailure::TooLarge)?)
     }
 

@@ -3,7 +3,7 @@
 use atoll_protocol::frame::{Frame, HEADER_BYTES};
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{self, Envelope, PeerReply, PeerRequest, cut_reason};
+use atoll_protocol::wire::{self, Envelope, Extended, PeerReply, PeerRequest, cut_reason};
 use bytes::Bytes;
 
 use super::Link;
@@ -53,9 +53,21 @@ impl Peers {
         payload: Bytes,
         deadline: MonoTime,
     ) -> Result<(PeerReply, Bytes), CallError> {
+        self.call_extended(to, planned, request.into(), payload, deadline).await
+    }
+
+    /// [`call_planned`](Peers::call_planned) with extensions.
+    pub(crate) async fn call_extended(
+        &self,
+        to: NodeIndex,
+        planned: Epoch,
+        request: Extended<&PeerRequest>,
+        payload: Bytes,
+        deadline: MonoTime,
+    ) -> Result<(PeerReply, Bytes), CallError> {
         let open = self.newest(to).ok_or(CallError::NotSent)?;
         let link = (open.id, &*open.link);
-        let answered = self.call_on(link, planned, (request, payload), deadline).await?;
+        let answered = self.call_on(link, planned, request, payload, deadline).await?;
         Ok((answered.reply, answered.payload))
     }
 
@@ -92,7 +104,7 @@ impl Peers {
     ) -> Result<Answered, CallError> {
         let open = self.newest(to).ok_or(CallError::NotSent)?;
         let link = (open.id, &*open.link);
-        self.call_on(link, self.epoch(), (request, payload), deadline).await
+        self.call_on(link, self.epoch(), request.into(), payload, deadline).await
     }
 
     /// The same on a certain link.
@@ -100,14 +112,15 @@ impl Peers {
         &self,
         (link_id, link): (LinkId, &dyn Link),
         planned: Epoch,
-        (request, payload): (&PeerRequest, Bytes),
+        request: Extended<&PeerRequest>,
+        payload: Bytes,
         deadline: MonoTime,
     ) -> Result<Answered, CallError> {
         let (id, reply) = self.calls.register_waiting(link_id);
         let _forget = Forget { calls: &self.calls, id };
         let budget = Some(deadline.since(self.env.mono()));
         let envelope = Envelope { request: id, epoch: self.epoch_of(planned), budget };
-        let frame = wire::to_frame(request, payload, envelope).map_err(|_| CallError::NotSent)?;
+        let frame = request.to_frame(payload, envelope).map_err(|_| CallError::NotSent)?;
         let sent_bytes = bytes_of(&frame);
         link.send(frame).map_err(|_| CallError::NotSent)?;
         let frame = match self.env.until(deadline, reply).await {

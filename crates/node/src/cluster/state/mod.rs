@@ -131,7 +131,12 @@ impl Cluster {
     /// Whether every node of the cluster, those that are away included, understands `feature`. Until then nothing is stored or
     /// sent that needs it.
     pub fn all_know(&self, feature: Feature) -> bool {
-        Features(self.common.load(Ordering::Relaxed)).has(feature)
+        self.common_features().has(feature)
+    }
+
+    /// The features that every node supports.
+    pub(crate) fn common_features(&self) -> Features {
+        Features(self.common.load(Ordering::Relaxed))
     }
 
     /// Notes what every node understands.

@@ -13,7 +13,7 @@ mod probe;
 use std::sync::Arc;
 
 use atoll_protocol::change::{self, Change, Plan, Reason, Rejection, Removal};
-use atoll_protocol::ids::{Name, NodeIndex};
+use atoll_protocol::ids::{Epoch, Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, Topology};
 use atoll_protocol::wire::{ChangeReport, Feature};
@@ -50,7 +50,18 @@ impl Changes {
         change: &Change,
         deadline: MonoTime,
     ) -> Result<(ChangeReport, Arc<Topology>), ChangeError> {
+        self.execute_at(change, None, deadline).await
+    }
+
+    /// [`execute`](Self::execute), if the topology is at the `expected` epoch when the voters decide.
+    pub(crate) async fn execute_at(
+        &self,
+        change: &Change,
+        expected: Option<Epoch>,
+        deadline: MonoTime,
+    ) -> Result<(ChangeReport, Arc<Topology>), ChangeError> {
         let plan = |view: &View| {
+            change::check_epoch(expected, &view.topology)?;
             let plan = change::plan(change, &view.topology, &view.keyspaces)?;
             self.check_dc_runs(change, view, &plan)?;
             Ok(plan)

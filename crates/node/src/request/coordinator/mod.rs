@@ -55,7 +55,8 @@ use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::put::{Liveness, Replica as ReplicaSlot};
 use atoll_protocol::quorum::{Level, Membership, QuorumSpec};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{Failure, Feature, Invalid};
+use atoll_protocol::trace::TraceContext;
+use atoll_protocol::wire::{Extended, Extensions, Failure, Invalid, Message};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::cluster::net::Peers;
@@ -161,9 +162,17 @@ impl Coordinator {
         self.inner.cluster.admits(target.keyspace.id, target.partition, target.planned())
     }
 
-    /// Whether messages with the context of a trace may be sent: every node understands them.
-    fn may_pass_traces_on(&self) -> bool {
-        self.inner.cluster.all_know(Feature::Traces)
+    /// `message` with its trace context, in a form that every node decodes.
+    pub(crate) fn traced<M: Message>(
+        &self,
+        message: M,
+        trace: Option<TraceContext>,
+    ) -> Extended<M> {
+        Extended::for_receiver(
+            message,
+            Extensions::traced(trace),
+            self.inner.cluster.common_features(),
+        )
     }
 
     /// The replicas of a target as this node sees them now: itself first, then by datacenter, the nearest first, within

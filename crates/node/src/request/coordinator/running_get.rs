@@ -219,16 +219,18 @@ impl RunningGet {
         let Get { target, deadline, .. } = &self.operation;
         let (keyspace, key) = (target.keyspace.id, target.key.clone());
         let trace = run.timeline.ask(what, to, None);
-        let request = match trace.filter(|_| self.coordinator.may_pass_traces_on()) {
-            None => PeerRequest::Read { keyspace, key, known },
-            Some(trace) => PeerRequest::TracedRead { trace, keyspace, key, known },
-        };
+        let request = self.coordinator.traced(PeerRequest::Read { keyspace, key, known }, trace);
         run.state.replacements.get_or_insert_with(|| inner.operations.replacements());
         let (this, since) = (self.clone(), run.timeline.now);
-        let planned = (to, target.planned());
-        let begun = inner.peers.begin_read(planned, &request, *deadline, move |answer| {
-            this.take_answer(to, answer);
-        });
+        let begun = inner.peers.begin_extended_read(
+            to,
+            target.planned(),
+            request.as_ref(),
+            *deadline,
+            move |answer| {
+                this.take_answer(to, answer);
+            },
+        );
         match begun {
             Ok(call) => {
                 run.state.reads.push(PeerRead { node: to, since, call: Some(call) });

@@ -21,7 +21,7 @@ use atoll_protocol::record::{CellBody, Record};
 use atoll_protocol::serial::{Proposal, Vote};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::{Acknowledged, Failure, Invalid, PeerNotice};
+use atoll_protocol::wire::{Acknowledged, Extended, Failure, Invalid, PeerNotice};
 use parking_lot::Mutex;
 
 use super::Target;
@@ -145,24 +145,14 @@ impl Operation for PutOperation {
                     run.timeline.ask(CallKind::Apply, neighbour, Some(to));
                 }
                 let key = target.key.clone();
-                let notice = match trace.filter(|_| put.coordinator.may_pass_traces_on()) {
-                    None => PeerNotice::Apply { operation, coordinator, keyspace, key, relay_to },
-                    Some(trace) => PeerNotice::TracedApply {
-                        trace,
-                        operation,
-                        coordinator,
-                        keyspace,
-                        key,
-                        relay_to,
-                    },
-                };
-                put.send(run, to, &notice);
+                let notice = PeerNotice::Apply { operation, coordinator, keyspace, key, relay_to };
+                put.send(run, to, &put.coordinator.traced(notice, trace));
             }
             PutEffect::Hold { to, owner } => {
                 run.timeline.ask(CallKind::Hold, to, None);
                 let key = target.key.clone();
                 let notice = PeerNotice::Hold { operation, coordinator, owner, keyspace, key };
-                put.send(run, to, &notice);
+                put.send(run, to, &notice.into());
             }
             PutEffect::Missed { owner, miss } => {
                 put.coordinator.inner.counters.increment(Counter::ReplicasMissed);
@@ -290,10 +280,16 @@ impl RunningPut {
         self.operation.minted.get().expect("the machine gets no input before the mint")
     }
 
-    fn send(&self, run: &mut Run<PutOperation>, to: NodeIndex, notice: &PeerNotice) {
+    fn send(&self, run: &mut Run<PutOperation>, to: NodeIndex, notice: &Extended<PeerNotice>) {
         let record = self.own_mint().bytes.clone();
-        let to_planned = (to, self.operation.target.planned());
-        if self.coordinator.inner.peers.notify_planned(to_planned, notice, record).is_err() {
+        let planned = self.operation.target.planned();
+        if self
+            .coordinator
+            .inner
+            .peers
+            .notify_extended(to, planned, notice.as_ref(), record)
+            .is_err()
+        {
             run.push(Some(PutInput::Failed { from: to }));
         }
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use atoll_protocol::codec;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Name;
 use atoll_protocol::record::CellBody;
@@ -10,7 +11,7 @@ use atoll_protocol::time::WallTime;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{
-    self, Features, Kind, Pace, PeerNotice, PeerRequest, QuorumKind, Wanted,
+    self, Feature, Features, Kind, Pace, PeerNotice, PeerRequest, QuorumKind, Wanted,
 };
 use atoll_storage::Options;
 use bytes::Bytes;
@@ -64,19 +65,20 @@ pub(super) fn requests(deps: &Deps, trace: Option<TraceContext>) -> (Get, Put) {
 }
 
 /// The trace in a message to a replica: of a put or a read.
-fn trace_of(frame: &Frame) -> Option<TraceContext> {
+fn trace_of(frame: &Frame, features: Features) -> Option<TraceContext> {
+    fn read<M: Message>(frame: &Frame, features: Features) -> Extended<M> {
+        let is_positional = codec::decode::<M>(&frame.meta).is_ok();
+        assert!(is_positional || features.has(Feature::Extensions), "{features:?}");
+        wire::from_extended_frame(frame).unwrap()
+    }
     if Kind::from_byte(frame.kind) == Some(Kind::PeerNotice) {
-        return match wire::from_frame(frame).unwrap() {
-            PeerNotice::Apply { .. } => None,
-            PeerNotice::TracedApply { trace, .. } => Some(trace),
-            other => panic!("{other:?}"),
-        };
+        let notice = read(frame, features);
+        assert!(matches!(notice.message, PeerNotice::Apply { .. }), "{notice:?}");
+        return notice.extensions.trace;
     }
-    match wire::from_frame(frame).unwrap() {
-        PeerRequest::Read { .. } => None,
-        PeerRequest::TracedRead { trace, .. } => Some(trace),
-        other => panic!("{other:?}"),
-    }
+    let request = read(frame, features);
+    assert!(matches!(request.message, PeerRequest::Read { .. }), "{request:?}");
+    request.extensions.trace
 }
 
 #[tokio::test]
@@ -91,9 +93,10 @@ async fn traces_are_passed_on_only_when_every_node_understands_them() {
     let coordinator = coordinator(&folder, &deps);
     let trace: TraceContext = TRACEPARENT.parse().unwrap();
     let table = [
-        // Commit `3dc9da8`; a later one without traces; this one; one that knows more.
+        // Commit `3dc9da8`; a later one without traces; `e788ebc1`; this one; one that knows more.
         (Features::NONE, Some(trace), None),
         (Features::NONE.with(Feature::Introductions), Some(trace), None),
+        (Features(0xffff), Some(trace), Some(trace.trace)),
         (Features::OWN, Some(trace), Some(trace.trace)),
         (Features(u64::MAX), Some(trace), Some(trace.trace)),
         (Features::OWN, None, None),
@@ -109,7 +112,7 @@ async fn traces_are_passed_on_only_when_every_node_understands_them() {
                 deps.env.sleep(Duration::from_millis(1)).await;
             }
             let sent: Vec<_> = link.sent.lock().drain(..).collect();
-            let traces = sent.iter().map(|frame| trace_of(frame).map(|trace| trace.trace));
+            let traces = sent.iter().map(|frame| trace_of(frame, common).map(|trace| trace.trace));
             assert!(traces.eq([expected; 2]), "{common:?}: {sent:?}");
         }
     }

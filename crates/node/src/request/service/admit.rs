@@ -1,8 +1,7 @@
-//! Who may do what: members of the topology on peer links, roles on client links.
+//! Admits only members of the topology to peer links.
 
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::wire::{Failure, Request, Rule};
 
 use crate::cluster::state::{Cluster, removal_reason};
 
@@ -40,24 +39,4 @@ pub(super) fn admit_peer(cluster: &Cluster, identity: &Identity) -> Result<NodeI
         return Err(format!("{identity} is this node itself"));
     }
     Ok(index)
-}
-
-/// Checks that the role of `identity` allows `request`.
-///
-/// # Errors
-/// [`Failure::Denied`] names what would be needed.
-pub(super) fn authorize(identity: &Identity, request: &Request) -> Result<(), Failure> {
-    let operation = match request.access().rule {
-        Rule::Anyone | Rule::Grant(..) => return Ok(()),
-        Rule::Admin(operation) => operation,
-    };
-    if identity.is_admin() {
-        return Ok(());
-    }
-    Err(Failure::Denied {
-        operation: operation.to_owned(),
-        needed: format!(
-            "an admin certificate (this one is {identity}); make one with `atoll cert admin`"
-        ),
-    })
 }

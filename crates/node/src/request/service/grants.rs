@@ -5,7 +5,7 @@
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::topology::{Right, Topology};
-use atoll_protocol::wire::{Condition, Failure, Invalid, Request, Rule};
+use atoll_protocol::wire::{Condition, Failure, Invalid};
 
 use crate::cluster::state::View;
 use crate::telemetry::conditions::ConditionKind;
@@ -28,16 +28,16 @@ pub(super) fn hides_keyspaces(topology: &Topology, identity: &Identity) -> bool 
     topology.has_grants() && !identity.is_admin()
 }
 
-/// Checks that `identity` has the right that `request` needs to the keyspace that it names.
+/// Checks that `identity` has the right `needed` to the keyspace `name`.
 ///
 /// # Errors
 /// As [`check_right`], and [`Invalid::UnknownKeyspace`] for a name that no keyspace has.
-pub(super) fn check_grants(
+pub(super) fn check_grant(
     view: &View,
     identity: &Identity,
-    request: &Request,
+    name: &Name,
+    needed: Right,
 ) -> Result<(), Failure> {
-    let Rule::Grant(name, needed) = request.access().rule else { return Ok(()) };
     if needed < Right::Administer && !view.topology.has_changed_keyspaces() {
         return Ok(());
     }

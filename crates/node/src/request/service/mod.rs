@@ -9,8 +9,7 @@
 //! 1. What memory can answer is answered where its frame arrives. Every other request runs in a task of its own, which owns
 //!    it: a client that goes away loses only its answer.
 //! 2. The remaining time budget in the frame becomes a deadline the moment the frame is read.
-//! 3. `Request::access` gives the rule of every request. It is checked after decoding and before anything else: the role of the client
-//!    in `admit.rs`, and its grants in `grants.rs`.
+//! 3. A request is decoded into one internal form (`client/decode.rs`), and then admitted (`client/admission.rs`).
 //!
 //! Invariants
 //! - Every request gets exactly one reply (`reply.rs`), unless its link is gone or its sender cancelled it.

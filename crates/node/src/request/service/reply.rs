@@ -16,7 +16,7 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::record::PIECE_BYTES_MAX;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::{self, Acknowledged, Envelope, Failure, Reply};
+use atoll_protocol::wire::{self, Acknowledged, Envelope, Extended, Failure, Reply};
 use bytes::Bytes;
 
 use super::ServiceParts;
@@ -43,11 +43,13 @@ pub(super) struct ReplyTo {
     permit: Option<RequestPermit>,
     request: u64,
     context: Arc<ReplyContext>,
+    /// Whether the reply may have extensions.
+    pub(super) accepts_extensions: bool,
 }
 
 impl ReplyTo {
     pub(super) fn new(permit: RequestPermit, request: u64, context: Arc<ReplyContext>) -> Self {
-        Self { permit: Some(permit), request, context }
+        Self { permit: Some(permit), request, context, accepts_extensions: false }
     }
 
     /// Who asked.
@@ -166,7 +168,14 @@ impl ReplyTo {
         let envelope = Envelope { request: self.request, epoch, budget: None };
         let failed = |failure| wire::to_frame(&Reply::Failed(failure), Bytes::new(), envelope);
         let kept = if *reply == Reply::Redis { payload.clone() } else { Bytes::new() };
-        let frame = wire::to_frame(reply, payload, envelope)
+        let mut extended = Extended::<&Reply>::from(reply);
+        if self.accepts_extensions
+            && let Reply::Failed(failure) = reply
+        {
+            extended.extensions.error_code = failure.code();
+        }
+        let frame = extended
+            .to_frame(payload, envelope)
             .or_else(|error| failed(Failure::Internal { detail: error.to_string() }));
         let Ok(frame) = frame else { return };
         let link = permit.link();
@@ -176,7 +185,7 @@ impl ReplyTo {
                 Reply::Get { .. } | Reply::Page { .. } | Reply::Records(_) | Reply::Cluster(_) => {
                     failed(overloaded(Limit::OutboxFrames))
                 }
-                _ => wire::to_frame(reply, kept, envelope),
+                _ => extended.to_frame(kept, envelope),
             };
             return again.map_or((), |frame| self.send_late(permit, frame));
         }

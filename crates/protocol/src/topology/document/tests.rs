@@ -117,8 +117,8 @@ fn what_is_no_topology_is_refused() {
     for length in 0..document.len() {
         assert!(Topology::from_document(&document[..length]).is_err(), "{length} bytes");
     }
-    let later = [&[8], &document[1..]].concat();
-    assert_eq!(Topology::from_document(&later), Err(DocumentError::Version(8)));
+    let later = [&[9], &document[1..]].concat();
+    assert_eq!(Topology::from_document(&later), Err(DocumentError::Version(9)));
     let mut damaged = document.to_vec();
     damaged[30] ^= 1;
     assert_eq!(Topology::from_document(&damaged), Err(DocumentError::Damaged));

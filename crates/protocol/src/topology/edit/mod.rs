@@ -41,7 +41,7 @@ pub enum Edit {
         /// Its name.
         node: Name,
     },
-    /// Has the others reach a node elsewhere.
+    /// Changes a node's address.
     Move {
         /// Its name.
         node: Name,
@@ -58,12 +58,12 @@ pub enum Edit {
         /// Relative capacity in hundredths; with 0 it hands all of its data over.
         capacity: u32,
     },
-    /// Gives up a node whose machine and data are gone for good: others take its data over from the replicas that are left.
+    /// Declares a node permanently lost. Its data is rebuilt from the remaining replicas.
     Lose {
         /// Its name.
         node: Name,
     },
-    /// Has levels met among the old and the new owners of these partitions.
+    /// Starts joint quorums of the old and new owners of these partitions.
     Join(Vec<DcPartition>),
     /// Only the new owners of these partitions count from now on. Each has been joint since the epoch beside it.
     Settle(Vec<(DcPartition, Epoch)>),
@@ -81,15 +81,15 @@ pub enum Edit {
         /// Its name.
         dc: Name,
     },
-    /// Has levels of this keyspace met among its present and its next replicas.
+    /// Starts joint quorums of the current and next replicas of this keyspace.
     JoinKeyspace(KeyspaceId),
     /// Only the next replicas of this keyspace count from now on. It has been joint since that epoch.
     SettleKeyspace(KeyspaceId, Epoch),
     /// Only the present replicas of this keyspace count again.
     TakeBackKeyspace(KeyspaceId, Epoch),
-    /// Copies no more data to new owners. What is joint is finished.
+    /// Pauses data transfers. Partitions with joint quorums still complete their move.
     Pause,
-    /// Copies on.
+    /// Resumes data transfers.
     Resume,
     /// Gives nodes the shares that they had in an earlier epoch. Nodes that came later hand their data over.
     Revert {
@@ -111,7 +111,7 @@ pub enum Edit {
         /// What changes.
         edit: KeyspaceEdit,
     },
-    /// Has the moves that the other edits cause planned with [`Handing::Scattered`]. It is an edit because every node must compute
+    /// Plans the moves that the other edits cause with [`Handing::Scattered`]. It is an edit because every node must compute
     /// the same epoch from the same edits. The proposer adds it, if all have [`Feature::Scatter`](crate::wire::Feature::Scatter).
     Scatter,
     /// An edit that only nodes propose. They refuse it from clients.
@@ -238,6 +238,7 @@ impl Topology {
             && self.intents == other.intents
             && self.passwords == other.passwords
             && self.databases == other.databases
+            && self.settings == other.settings
     }
 
     fn make(&mut self, edit: &Edit, counting: Counting) -> Result<(), Refusal> {

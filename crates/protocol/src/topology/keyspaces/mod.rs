@@ -17,9 +17,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::Topology;
 use super::digest::Canonical;
 use super::edit::{Edit, Refusal};
+use super::{InternalEdit, Topology};
 use crate::codec;
 use crate::ids::{DEFAULT_KEYSPACE_ID, Epoch, KeyspaceId, Name};
 use crate::limits::{GRANTS_MAX, RECORD_BYTES_MAX_CEILING};
@@ -50,21 +50,21 @@ impl Right {
 /// A change of one keyspace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyspaceEdit {
-    /// Has values expire after this time that are put without one; `None` for never. Stored values keep theirs.
+    /// Sets the default TTL; `None` for no expiry. Stored values keep their expiry time.
     Ttl(Option<Duration>),
-    /// Changes the most bytes that key and value may have together. Longer ones that are stored stay.
+    /// Sets the maximum size of key plus value in bytes. Larger stored records remain readable.
     RecordBytesMax(u32),
-    /// Lets the client of this name in. Clients without a grant may do nothing from then on.
+    /// Grants a client access. After the first grant, clients without one are denied.
     Grant(Name, Right),
-    /// Takes the grant of this client back.
+    /// Revokes a client's grant.
     Revoke(Name),
-    /// Lets every client certificate in, as before the first grant.
+    /// Opens the keyspace to all clients, as before the first grant.
     Open,
-    /// Takes the keyspace away from clients. Its data stays until this moment.
+    /// Drops the keyspace. Its data is retained until this time.
     Drop(WallTime),
-    /// Has clients reach it under this name. A dropped keyspace is in use again.
+    /// Restores a dropped keyspace under this name.
     Name(Name),
-    /// Has all nodes drop the data of a dropped keyspace.
+    /// Permanently deletes the data of a dropped keyspace.
     Erase,
 }
 
@@ -72,7 +72,7 @@ impl Edit {
     /// Whether it changes a keyspace that exists: only nodes with [`Feature::Keyspaces`](crate::wire::Feature::Keyspaces)
     /// understand that.
     pub fn changes_keyspace(&self) -> bool {
-        matches!(self, Self::Keyspace { .. })
+        matches!(self, Self::Keyspace { .. } | Self::Internal(InternalEdit::Settings { .. }))
     }
 }
 
@@ -137,7 +137,7 @@ impl Topology {
 
     /// Whether both say the same of keyspaces.
     pub fn has_same_keyspaces(&self, other: &Self) -> bool {
-        self.keyspaces == other.keyspaces
+        self.keyspaces == other.keyspaces && self.settings == other.settings
     }
 
     fn changed(&self, keyspace: KeyspaceId) -> Option<&Changed> {
@@ -159,7 +159,7 @@ impl Topology {
         })
     }
 
-    /// Whether the data of a keyspace is given up for good.
+    /// Whether the data of a keyspace was permanently deleted.
     pub fn is_erased(&self, keyspace: KeyspaceId) -> bool {
         self.changed(keyspace).is_some_and(|changed| changed.stage == Stage::Erased)
     }
@@ -182,7 +182,7 @@ impl Topology {
         self.changed(keyspace)?.name.as_ref()
     }
 
-    /// When values of a keyspace expire that are put without a time; `defined` if that was not changed.
+    /// The default TTL of a keyspace; `defined` if that was not changed.
     pub fn ttl_of(&self, keyspace: KeyspaceId, defined: Option<Duration>) -> Option<Duration> {
         match self.changed(keyspace).and_then(|changed| changed.ttl) {
             None => defined,
@@ -191,7 +191,7 @@ impl Topology {
         }
     }
 
-    /// The most bytes of key and value together in a keyspace; `defined` if that was not changed.
+    /// The maximum size of key plus value in a keyspace; `defined` if that was not changed.
     pub fn record_bytes_max_of(&self, keyspace: KeyspaceId, defined: u32) -> u32 {
         self.changed(keyspace).and_then(|changed| changed.record_bytes_max).unwrap_or(defined)
     }
@@ -223,6 +223,9 @@ impl Topology {
         if changed.stage == Stage::Erased && self.next_factors(keyspace).is_some() {
             let fix = "repeat this once that has ended";
             return Err(Refusal::new("the replicas of the keyspace are being changed", fix));
+        }
+        if changed.stage == Stage::Erased {
+            self.remove_settings(keyspace);
         }
         if self.changed(keyspace) != Some(&changed) {
             Arc::make_mut(&mut self.keyspaces).0.insert(keyspace, changed);

@@ -6,6 +6,7 @@ mod bulk;
 mod changes;
 mod console;
 mod epochs;
+mod extensions;
 mod introduction;
 mod keyspaces;
 mod listeners;
@@ -133,7 +134,7 @@ fn requests() -> Vec<Request> {
     all.extend(serial::requests());
     all.extend(redis::requests());
     all.extend(bulk::requests());
-    all.push(console::REQUEST);
+    all.extend([console::REQUEST, Request::Call(extensions::call())]);
     all
 }
 
@@ -385,7 +386,7 @@ fn replies() -> Vec<Reply> {
     all.push(Reply::Serial(serial::reply()));
     all.extend(redis::replies());
     all.extend(bulk::replies());
-    all.push(console::REPLY);
+    all.extend([console::REPLY, Reply::Call("{}".to_owned())]);
     all
 }
 
@@ -518,7 +519,7 @@ fn peer_requests() -> Vec<PeerRequest> {
         .chain(scan::peer_requests())
         .chain([keyspaces::peer_request(), PeerRequest::FetchTopology])
         .chain([PeerRequest::Reach(NodeIndex(1)), PeerRequest::Features, serial::peer_request()])
-        .chain([redis::PEER_REQUEST, PeerRequest::Summary])
+        .chain([redis::PEER_REQUEST, PeerRequest::Summary, PeerRequest::Call(extensions::call())])
         .collect()
 }
 
@@ -557,6 +558,7 @@ fn peer_replies() -> Vec<PeerReply> {
     all.extend(scaling::replies().into_iter().map(PeerReply::Scale));
     all.extend(changes::peer_replies());
     all.extend([PeerReply::Decided(serial::reply()), console::peer_reply()]);
+    all.push(PeerReply::Call("{}".to_owned()));
     all
 }
 
@@ -617,6 +619,10 @@ fn check<M: Message + PartialEq + std::fmt::Debug>(messages: &[M]) {
         }
         let longer = [&meta[..], &[0]].concat();
         assert!(codec::decode::<M>(&longer).is_err(), "{message:?} extended");
+        let with = |field: &[u8]| M::decode_meta(&[meta, field].concat()).map(|read| read.message);
+        assert_eq!(with(extensions::UNKNOWN).as_ref(), Ok(message));
+        assert!(with(extensions::UNKNOWN_CRITICAL).is_err(), "{message:?}");
+        assert!(with(&[0]).is_err(), "{message:?}");
     }
     let unknown = u32::try_from(variants::count::<M>()).unwrap();
     assert_eq!(numbers, (0..unknown).collect(), "numbers on the wire have no gaps");

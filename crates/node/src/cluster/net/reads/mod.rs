@@ -19,7 +19,7 @@ use std::time::Duration;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{self, Envelope, PeerNotice, PeerReply, PeerRequest};
+use atoll_protocol::wire::{self, Envelope, Extended, PeerNotice, PeerReply, PeerRequest};
 use bytes::Bytes;
 
 use super::peers::Peers;
@@ -52,6 +52,18 @@ impl Peers {
         deadline: MonoTime,
         then: impl FnOnce(ReadAnswer) + Send + 'static,
     ) -> Result<ReadCall, SendFailure> {
+        self.begin_extended_read(to, planned, request.into(), deadline, then)
+    }
+
+    /// [`begin_read`](Peers::begin_read) with extensions.
+    pub(crate) fn begin_extended_read(
+        self: &Arc<Self>,
+        to: NodeIndex,
+        planned: Epoch,
+        request: Extended<&PeerRequest>,
+        deadline: MonoTime,
+        then: impl FnOnce(ReadAnswer) + Send + 'static,
+    ) -> Result<ReadCall, SendFailure> {
         let open = self.newest(to).ok_or(SendFailure::Closed)?;
         let began = self.env.mono();
         let peers = self.clone();
@@ -66,8 +78,7 @@ impl Peers {
             epoch: self.epoch_of(planned),
             budget: Some(deadline.since(began)),
         };
-        let frame =
-            wire::to_frame(request, Bytes::new(), envelope).map_err(|_| SendFailure::TooLarge)?;
+        let frame = request.to_frame(Bytes::new(), envelope).map_err(|_| SendFailure::TooLarge)?;
         call.link.send(frame)?;
         Ok(call)
     }

@@ -9,14 +9,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::change::{Plan, plan_keyspace};
+use atoll_protocol::change::{Plan, check_epoch, plan_keyspace};
 use atoll_protocol::identity::Identity;
-use atoll_protocol::ids::{KeyspaceId, Name};
+use atoll_protocol::ids::{Epoch, KeyspaceId, Name};
 use atoll_protocol::keyspace::{Keyspace, KeyspaceExists};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Grouping;
-use atoll_protocol::topology::{Edit, KeyspaceEdit, Right, Topology};
+use atoll_protocol::topology::{Edit, KeyspaceEdit, KeyspaceSettings, Right, Topology};
 use atoll_protocol::wire::{
     ChangeReport, Failure, Feature, Invalid, KeyspaceReport, PeerRequest, Reply,
 };
@@ -33,18 +33,39 @@ use crate::request::service::grants::{check_right, right_to};
 /// Longest wait until other nodes have a change: two round trips of 300 ms and a sync. Gossip tells those that take longer.
 const SPREAD_MAX: Duration = Duration::from_secs(1);
 
+/// A change of one keyspace.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Alteration<'a> {
+    pub(super) edits: &'a [KeyspaceEdit],
+    pub(super) factors: &'a [(Name, u8)],
+    /// Only its extended settings are used; the others are among `edits`.
+    pub(super) settings: Option<&'a KeyspaceSettings>,
+    /// The epoch that it was planned for.
+    pub(super) expected: Option<Epoch>,
+}
+
 impl AdminService {
-    /// Changes, drops, restores or erases the keyspace `name` for `client`, and gives it `factors`: all of that, or nothing.
+    /// Checks that the extended ones among `settings` are valid, and that all nodes support them.
+    pub(super) fn check_settings(&self, settings: &KeyspaceSettings) -> Result<(), Failure> {
+        settings
+            .check_extended()
+            .map_err(|refusal| Invalid::Keyspace { detail: refusal.to_string() })?;
+        Feature::required_by(settings).try_for_each(|feature| self.parts.check_versions(feature))
+    }
+
+    /// Atomically alters, drops, restores or erases the keyspace `name` for `client`.
     pub(super) async fn change_keyspace(
         &self,
         client: &Identity,
         name: &Name,
-        edits: &[KeyspaceEdit],
-        factors: &[(Name, u8)],
+        alteration: Alteration<'_>,
         deadline: MonoTime,
     ) -> Result<(ChangeReport, Arc<Topology>), ChangeError> {
+        let Alteration { edits, factors, settings, expected } = alteration;
+        settings.map_or(Ok(()), |settings| self.check_settings(settings))?;
         let changed = Mutex::new(None);
         let plan = |view: &View| {
+            check_epoch(expected, &view.topology)?;
             let mut meant =
                 edits.iter().map(|edit| keyspace_to_change(view, client, name, Some(edit)));
             let id =
@@ -55,7 +76,10 @@ impl AdminService {
                 return Err(Failure::from(Invalid::Keyspace { detail }).into());
             }
             *changed.lock() = view.keyspaces.by_id(id).cloned();
-            Ok(plan_keyspace(id, edits, factors, &view.topology, &view.keyspaces)?)
+            let mut plan = plan_keyspace(id, edits, factors, &view.topology, &view.keyspaces)?;
+            plan.edits
+                .extend(settings.and_then(|settings| Edit::for_extended_settings(id, settings)));
+            Ok(plan)
         };
         let (Plan { actions, .. }, topology) = self.parts.changes.decide(plan, deadline).await?;
         self.spread(&topology, deadline).await;

@@ -1,40 +1,59 @@
 //! Creates a keyspace: checks the definition against the topology, stores it, and pushes it to every connected peer.
 //!
+//! Extended settings are stored afterwards, by a decision of the voters.
+//!
 //! If an earlier, different definition has the name, the client is told the name that its own keyspace got.
 
-use atoll_protocol::ids::Name;
+use atoll_protocol::change::Plan;
+use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::keyspace::{Conflict, DEFAULT_RECORD_BYTES_MAX, Keyspace};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::{GROUP_BYTES_MAX, Grouping};
-use atoll_protocol::topology::Topology;
-use atoll_protocol::wire::{Failure, Feature, Invalid, KeyspaceRequest, Reply};
+use atoll_protocol::topology::{Edit, Topology};
+use atoll_protocol::wire::methods::CreateKeyspace;
+use atoll_protocol::wire::{Failure, Feature, Invalid};
 
 use super::AdminService;
-use crate::cluster::state::ChangeError;
+use crate::cluster::state::{ChangeError, View};
 use crate::request::service::keyspace_sync::METADATA;
 use crate::telemetry::conditions::ConditionKind;
 
-/// Whether a new keyspace is serial.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
-    Ordinary,
-    Serial,
-}
-
 impl AdminService {
+    /// Returns the number of nodes that know the new keyspace.
     pub(super) async fn create_keyspace(
         &self,
-        request: KeyspaceRequest,
-        grouping: Grouping,
-        kind: Kind,
+        request: CreateKeyspace,
         deadline: MonoTime,
-    ) -> Result<Reply, Failure> {
+    ) -> Result<u16, Failure> {
+        self.check_settings(&request.settings)?;
+        let (keyspace, known_by) = self.add_definition(&request, deadline).await?;
+        let Some(edit) = Edit::for_extended_settings(keyspace, &request.settings) else {
+            return Ok(known_by);
+        };
+        let plan = |_: &View| Ok(Plan { edits: vec![edit.clone()], ..Plan::default() });
+        let (_, topology) = self.parts.changes.decide(plan, deadline).await.map_err(|error| {
+            let name = &request.name;
+            let settings = Vec::from_iter(request.settings.extended().members().into_keys()).join(", ");
+            let detail = format!("keyspace `{name}` was created, but may lack these settings: {settings}. Set them with `atoll keyspace alter {name}`. Cause: {error}");
+            // Of the failures that may have been applied, only this one has a text.
+            Failure::Internal { detail }
+        })?;
+        self.spread(&topology, deadline).await;
+        Ok(known_by)
+    }
+
+    async fn add_definition(
+        &self,
+        request: &CreateKeyspace,
+        deadline: MonoTime,
+    ) -> Result<(KeyspaceId, u16), Failure> {
+        let grouping = request.grouping;
         if grouping != Grouping::WholeKey {
             self.parts.check_versions(Feature::Scans)?;
         }
         let name = request.name.clone();
-        let mut wanted = self.define(request, grouping)?;
-        if kind == Kind::Serial {
+        let mut wanted = self.define(request.clone())?;
+        if request.serial {
             self.parts.check_versions(Feature::Serial)?;
             wanted.conflict = Conflict::Lww;
             wanted.id = wanted.derive_grouped_id(grouping).to_serial();
@@ -64,7 +83,7 @@ impl AdminService {
         let told = u16::try_from(told).unwrap_or(u16::MAX);
         if defined_as != name {
             self.name_keyspace(id, &name, deadline).await?;
-            return Ok(Reply::KeyspaceCreated { known_by: 1 + told });
+            return Ok((id, 1 + told));
         }
         // Another client may have defined it otherwise earlier, elsewhere; then the caller is told where the own one is.
         let stands = self.parts.deps.cluster.view().keyspace(&name).map(|keyspace| keyspace.id);
@@ -75,11 +94,12 @@ impl AdminService {
             );
             return Err(Invalid::Keyspace { detail }.into());
         }
-        Ok(Reply::KeyspaceCreated { known_by: 1 + told })
+        Ok((id, 1 + told))
     }
 
     /// The definition that a request asks for; datacenters that it does not name take the topology's default.
-    fn define(&self, request: KeyspaceRequest, grouping: Grouping) -> Result<Keyspace, Failure> {
+    fn define(&self, request: CreateKeyspace) -> Result<Keyspace, Failure> {
+        let grouping = request.grouping;
         if !grouping.is_legal() {
             let detail = format!(
                 "keys are grouped by what stands before an ASCII character, or by 1 to {GROUP_BYTES_MAX} bytes"
@@ -103,8 +123,9 @@ impl AdminService {
         keyspace.name = request.name;
         keyspace.created = self.parts.deps.env.wall().as_micros();
         keyspace.conflict = request.conflict;
-        keyspace.ttl = request.ttl;
-        keyspace.record_bytes_max = request.record_bytes_max.unwrap_or(DEFAULT_RECORD_BYTES_MAX);
+        keyspace.ttl = request.settings.ttl.flatten();
+        keyspace.record_bytes_max =
+            request.settings.record_bytes_max.unwrap_or(DEFAULT_RECORD_BYTES_MAX);
         keyspace.id = keyspace.derive_grouped_id(grouping);
         Ok(keyspace)
     }

@@ -1,5 +1,7 @@
 //! Requests of clients that are about the cluster and its keyspaces, not about the values of keys.
 
+mod methods;
+mod calls;
 mod catalog;
 mod create;
 mod topology;
@@ -8,14 +10,12 @@ mod alterations;
 use std::sync::Arc;
 
 use atoll_protocol::change::Change;
-use atoll_protocol::ids::Name;
+use atoll_protocol::ids::{Epoch, Name};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::{PasswordHash, Topology};
-use atoll_protocol::wire::{
-    ClusterView, DatabaseReport, Failure, FaultCommand, Invalid, KeyspaceRequest, Reply, Request,
-};
+use atoll_protocol::wire::methods::CreateKeyspace;
+use atoll_protocol::wire::{ClusterView, DatabaseReport, Failure, FaultCommand, Invalid, Reply};
 use bytes::Bytes;
 
 use super::ServiceParts;
@@ -23,10 +23,30 @@ use super::console_links::{ConsoleLinks, LINK_LIFETIME};
 use super::grants::{hides_keyspaces, right_to, visible_to, without_names};
 use super::keyspace_sync::KeyspaceSync;
 use super::reply::ReplyTo;
-use super::reports::Reports;
-use create::Kind;
+use super::reports::{Report, Reports};
+use calls::ClientCall;
 
-use topology::Form;
+pub(super) use calls::{decode_call, serve_peer_call};
+pub(super) use topology::Form;
+
+/// An administrative request. A new one is a method (`methods.rs`), not a variant.
+pub(super) enum AdminRequest {
+    Call(Box<dyn ClientCall>),
+    Features,
+    Cluster,
+    Topology(Form),
+    Change { change: Change, expected: Option<Epoch>, form: Form },
+    ReplaceVoters { lost: Vec<Name> },
+    Report(Report),
+    Create(CreateKeyspace),
+    Keyspaces,
+    Passwords,
+    Databases,
+    Catalog { keyspace: Option<Name>, level: Level },
+    Explain { keyspace: Name, key: Bytes },
+    ConsoleLink(PasswordHash),
+    Fault(FaultCommand),
+}
 
 /// Serves administrative requests.
 pub(super) struct AdminService {
@@ -37,71 +57,35 @@ pub(super) struct AdminService {
 }
 
 impl AdminService {
-    /// Executes a request that has been authorized.
-    pub(super) fn execute(self: &Arc<Self>, request: Request, deadline: MonoTime, to: ReplyTo) {
+    /// Executes a request that has been admitted.
+    pub(super) fn execute(
+        self: &Arc<Self>,
+        request: AdminRequest,
+        deadline: MonoTime,
+        to: ReplyTo,
+    ) {
         match request {
-            Request::Features => {
+            AdminRequest::Call(call) => self.call(call, deadline, to),
+            AdminRequest::Features => {
                 to.send(&Reply::Features(self.parts.deps.env.features()), Bytes::new())
             }
-            Request::Cluster => self.send_cluster(to),
-            Request::Topology => self.edit_topology(Vec::new(), Form::Nodes, deadline, to),
-            Request::ChangeTopology(edits) => self.edit_topology(edits, Form::Nodes, deadline, to),
-            Request::EditTopology(edits) => {
-                self.edit_topology(edits, Form::WithoutScaling, deadline, to)
+            AdminRequest::Cluster => self.send_cluster(to),
+            AdminRequest::Topology(form) => self.send_topology(form, to),
+            AdminRequest::Change { change, expected, form } => {
+                self.change(change, expected, form, deadline, to)
             }
-            Request::EditTopologyWithScaling(edits) => {
-                self.edit_topology(edits, Form::WithScaling, deadline, to)
-            }
-            Request::Change(change) => self.change(change, Form::Report, deadline, to),
-            Request::ReplaceVoters { lost } => self.replace_voters(lost, deadline, to),
-            request @ (Request::Status
-            | Request::Repair(_)
-            | Request::Hints(_)
-            | Request::Tombstones
-            | Request::Conditions
-            | Request::Activity
-            | Request::Listeners
-            | Request::Revocations { .. }
-            | Request::Scaling
-            | Request::Storage) => self.report(request, deadline, to),
-            Request::Passwords => self.send_passwords(to),
-            Request::Catalog { keyspace, level } => {
+            AdminRequest::ReplaceVoters { lost } => self.replace_voters(lost, deadline, to),
+            AdminRequest::Report(report) => self.report(report, deadline, to),
+            AdminRequest::Passwords => self.send_passwords(to),
+            AdminRequest::Catalog { keyspace, level } => {
                 self.send_catalog(keyspace, level, deadline, to)
             }
-            Request::ConsoleLink(token) => self.add_console_link(token, to),
-            Request::Databases => self.send_databases(to),
-            Request::Keyspaces => self.send_keyspace_reports(to),
-            Request::ChangeKeyspace { keyspace, edit } => {
-                let change = Change::Keyspace { keyspace, edits: vec![edit], factors: Vec::new() };
-                self.change(change, Form::Keyspace, deadline, to);
-            }
-            Request::DropKeyspace { keyspace, keep } => {
-                let change = Change::DropKeyspace { keyspace, keep };
-                self.change(change, Form::Keyspace, deadline, to);
-            }
-            Request::Explain { keyspace, key } => self.explain(keyspace, key, deadline, to),
-            Request::CreateKeyspace(request) => {
-                self.create(request, Grouping::WholeKey, Kind::Ordinary, deadline, to);
-            }
-            Request::CreateGroupedKeyspace(request, grouping) => {
-                self.create(request, grouping, Kind::Ordinary, deadline, to);
-            }
-            Request::CreateSerialKeyspace(request, grouping) => {
-                self.create(request, grouping, Kind::Serial, deadline, to);
-            }
-            Request::Fault(command) => self.fault(&command, to),
-            Request::Get(_)
-            | Request::TracedGet(..)
-            | Request::Touch(..)
-            | Request::Put(_)
-            | Request::TracedPut(..)
-            | Request::Records(_)
-            | Request::Serial(_)
-            | Request::Redis(_)
-            | Request::Contexts(_)
-            | Request::Puts(_)
-            | Request::Typed(_)
-            | Request::Scan(_) => unreachable!("the client service executes data requests"),
+            AdminRequest::ConsoleLink(token) => self.add_console_link(token, to),
+            AdminRequest::Databases => self.send_databases(to),
+            AdminRequest::Keyspaces => self.send_keyspace_reports(to),
+            AdminRequest::Explain { keyspace, key } => self.explain(keyspace, key, deadline, to),
+            AdminRequest::Create(request) => self.create(request, deadline, to),
+            AdminRequest::Fault(command) => self.fault(&command, to),
         }
     }
 
@@ -166,7 +150,7 @@ impl AdminService {
     }
 
     /// Asks all nodes for the report that `request` names.
-    fn report(self: &Arc<Self>, request: Request, deadline: MonoTime, reply_to: ReplyTo) {
+    fn report(self: &Arc<Self>, request: Report, deadline: MonoTime, reply_to: ReplyTo) {
         let hides_names =
             hides_keyspaces(&self.parts.deps.cluster.view().topology, reply_to.client());
         let service = self.clone();
@@ -194,18 +178,11 @@ impl AdminService {
         reply_to.ask_all(ask, deadline, late());
     }
 
-    fn create(
-        self: &Arc<Self>,
-        request: KeyspaceRequest,
-        grouping: Grouping,
-        kind: Kind,
-        deadline: MonoTime,
-        reply_to: ReplyTo,
-    ) {
+    fn create(self: &Arc<Self>, request: CreateKeyspace, deadline: MonoTime, reply_to: ReplyTo) {
         let service = self.clone();
         let ask = async move {
-            let created = service.create_keyspace(request, grouping, kind, deadline).await;
-            created.unwrap_or_else(Reply::Failed)
+            let created = service.create_keyspace(request, deadline).await;
+            created.map_or_else(Reply::Failed, |known_by| Reply::KeyspaceCreated { known_by })
         };
         reply_to.ask_all(ask, deadline, unknown());
     }

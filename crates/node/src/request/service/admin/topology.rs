@@ -4,52 +4,63 @@ use std::sync::Arc;
 
 use atoll_protocol::change::Change;
 use atoll_protocol::identity::Role;
-use atoll_protocol::ids::Name;
+use atoll_protocol::ids::{Epoch, Name};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::{Edit, KeyspaceEdit, Topology};
+use atoll_protocol::topology::{KeyspaceEdit, Topology};
 use atoll_protocol::wire::{ChangeReport, Failure, Reply};
 use bytes::Bytes;
 
 use super::AdminService;
+use super::alterations::Alteration;
 use crate::control::topology::ChangeError;
+use crate::deps::Deps;
 use crate::request::service::grants::visible_to;
 use crate::request::service::reply::ReplyTo;
 
 impl AdminService {
-    /// Answers with the topology, once it has `edits`.
-    pub(super) fn edit_topology(
-        self: &Arc<Self>,
-        edits: Vec<Edit>,
-        form: Form,
-        deadline: MonoTime,
-        reply_to: ReplyTo,
-    ) {
-        if edits.is_empty() {
-            let topology = self.parts.deps.cluster.view().topology.clone();
-            return form.answer(Ok((ChangeReport::default(), topology)), reply_to);
-        }
-        self.change(Change::Edits(edits), form, deadline, reply_to);
+    pub(super) fn send_topology(&self, form: Form, reply_to: ReplyTo) {
+        let topology = self.parts.deps.cluster.view().topology.clone();
+        form.answer(Ok((ChangeReport::default(), topology)), reply_to);
     }
 
-    /// Carries out an operator's command.
+    /// Carries out an operator's command, if the topology is at the `expected` epoch.
     pub(super) fn change(
         self: &Arc<Self>,
         change: Change,
+        expected: Option<Epoch>,
         form: Form,
         deadline: MonoTime,
         reply_to: ReplyTo,
     ) {
         let (service, client) = (self.clone(), reply_to.client().clone());
         reply_to.in_turn(move |reply_to| async move {
+            if let Some(expected) = expected {
+                service.catch_up(expected, deadline).await;
+            }
+            let base = Alteration { expected, ..Alteration::default() };
             let changed = match &change {
                 Change::Keyspace { keyspace, edits, factors } => {
-                    service.change_keyspace(&client, keyspace, edits, factors, deadline).await
+                    service
+                        .change_keyspace(
+                            &client,
+                            keyspace,
+                            Alteration { edits, factors, ..base },
+                            deadline,
+                        )
+                        .await
                 }
                 Change::DropKeyspace { keyspace, keep } => {
                     let drop = KeyspaceEdit::Drop(service.parts.deps.env.wall().after(*keep));
-                    service.change_keyspace(&client, keyspace, &[drop], &[], deadline).await
+                    service
+                        .change_keyspace(
+                            &client,
+                            keyspace,
+                            Alteration { edits: &[drop], ..base },
+                            deadline,
+                        )
+                        .await
                 }
-                change => service.parts.changes.execute(change, deadline).await,
+                change => service.parts.changes.execute_at(change, expected, deadline).await,
             };
             if let (Change::Password(_) | Change::Restore(_), Ok((_, topology))) =
                 (&change, &changed)
@@ -70,6 +81,14 @@ impl AdminService {
         });
     }
 
+    /// Waits for `epoch` for up to half of the remaining time: the client may have planned with another node's topology.
+    async fn catch_up(&self, epoch: Epoch, deadline: MonoTime) {
+        let Deps { env, cluster, .. } = &self.parts.deps;
+        let now = env.mono();
+        let reached = cluster.later_epoch(Epoch(epoch.0.saturating_sub(1)));
+        env.until(now.after(deadline.since(now) / 2), reached).await;
+    }
+
     /// Has other nodes vote in place of `lost` ones.
     pub(super) fn replace_voters(&self, lost: Vec<Name>, deadline: MonoTime, reply_to: ReplyTo) {
         tracing::warn!(client = %reply_to.client(), ?lost, "voters are to be replaced without a vote");
@@ -84,7 +103,7 @@ impl AdminService {
 
 /// How a change is answered, which depends on the request that asked for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Form {
+pub(in crate::request::service) enum Form {
     /// With what it has done, or a typed rejection; and the topology as for [`Form::WithScaling`].
     Report,
     /// With the changed keyspace.
@@ -106,10 +125,7 @@ impl Form {
         let (report, topology) = match changed {
             Ok(changed) => changed,
             Err(error) if self == Self::Report => {
-                let reply = error
-                    .into_rejection()
-                    .map_or_else(Reply::Failed, |rejection| Reply::Changed(Err(rejection)));
-                return reply_to.send(&reply, Bytes::new());
+                return reply_to.send(&rejected(error), Bytes::new());
             }
             Err(error) => return reply_to.fail(error.into()),
         };
@@ -131,4 +147,9 @@ impl Form {
             Err(error) => reply_to.fail(Failure::Internal { detail: error.to_string() }),
         }
     }
+}
+
+/// The reply to a failed change, for a client that reads typed rejections.
+pub(super) fn rejected(error: ChangeError) -> Reply {
+    error.into_rejection().map_or_else(Reply::Failed, |rejection| Reply::Changed(Err(rejection)))
 }

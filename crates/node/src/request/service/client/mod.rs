@@ -4,30 +4,26 @@ mod batch;
 mod redis;
 mod records;
 mod scan;
+mod decode;
+mod admission;
 mod removed;
 mod stopping;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::directory::ServingState;
 use atoll_protocol::frame::Frame;
-use atoll_protocol::limits::Limit;
-use atoll_protocol::quorum::Level;
 use atoll_protocol::serial::{Action, write_level};
-use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::time::WallTime;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{
-    self, Class, Failure, Feature, GetRequest, Invalid, PutBody, PutRequest, Reply, Request,
-    SerialRequest, TypedRead,
+    Failure, Feature, GetRequest, PutBody, PutRequest, Reply, SerialRequest,
 };
 use bytes::Bytes;
 
 use super::ServiceParts;
 use super::admin::AdminService;
-use super::admit::authorize;
 use super::check::{check_key, check_session};
-use super::grants::check_grants;
 use super::params::RequestParams;
 use super::put::{Origin, PutRouter};
 use super::reply::{ReplyContext, ReplyTo};
@@ -36,6 +32,8 @@ use crate::cluster::net::ClientLink;
 use crate::request::coordinator::{Get, Target, overloaded};
 use crate::telemetry::request_latency::RequestKind;
 
+use admission::NotAdmitted;
+use decode::{ClientRequest, Operation, decode};
 use records::BusyUntil;
 use stopping::Stopping;
 
@@ -71,120 +69,52 @@ impl ClientService {
     /// Begins gets and puts where their frame arrives; everything else gets a task of its own.
     pub(super) fn serve_client(self: &Arc<Self>, client: &Arc<ClientLink>, frame: Frame) {
         let (permit, admitted) = client.enter(frame.payload.len());
-        let reply_to = ReplyTo::new(permit, frame.request, self.replies.clone());
+        let mut reply_to = ReplyTo::new(permit, frame.request, self.replies.clone());
         if let Err(limit) = admitted {
             return reply_to.fail(overloaded(limit));
         }
-        let (request, trace) = match wire::from_frame::<Request>(&frame) {
-            Ok(request) => request.split_trace(),
-            Err(error) => {
-                let invalid = Invalid::Message { detail: error.to_string() };
-                return reply_to.fail(invalid.into());
-            }
+        let ClientRequest { operation, requirements, trace } = match decode(&frame, &mut reply_to) {
+            Ok(request) => request,
+            Err(failure) => return reply_to.fail(failure),
         };
-        if let Err(failure) = authorize(client.link().identity(), &request) {
-            tracing::warn!(client = %client.link().identity(), %failure, "request denied");
-            return reply_to.fail(failure);
-        }
-        if self.is_draining() {
-            return self.refuse_late(reply_to);
-        }
-        let trace = trace.filter(|trace| trace.is_sampled());
         let params = RequestParams::new(&self.parts.deps, &frame, trace);
-        let class = request.access().class;
-        let is_data = class == Class::Data;
-        if is_data && let Some(refused) = self.beyond_cap(&request, params.arrival.at) {
-            return reply_to.fail(refused);
-        }
-        let is_on_hold = class != Class::Discovery && self.parts.directory.is_on_hold();
-        if !is_on_hold
-            && (!is_data || self.parts.deps.replica.standing() != ServingState::Undecided)
-        {
-            return self.execute(request, frame.payload, params, reply_to);
+        let view = self.parts.deps.cluster.view();
+        let refusal = match self.admit(&view, reply_to.client(), &requirements, params.arrival.at) {
+            Ok(()) => return self.execute(operation, frame.payload, params, reply_to),
+            Err(NotAdmitted::Stopping) => return self.refuse_late(reply_to),
+            Err(obstacle) => self.refusal(obstacle, params.arrival.at),
+        };
+        if let Some(failure) = refusal {
+            return reply_to.fail(failure);
         }
         let service = self.clone();
         self.parts.deps.tasks.spawn("early-request", async move {
-            match is_on_hold {
-                true => service.parts.deps.replica.decided(params.deadline).await,
-                false => service.parts.wait_for_peers(params.deadline).await,
+            match service.admit_after_start(reply_to.client(), &requirements, params.deadline).await
+            {
+                Ok(()) => service.execute(operation, frame.payload, params, reply_to),
+                Err(failure) => reply_to.fail(failure),
             }
-            service.execute(request, frame.payload, params, reply_to);
         });
-    }
-
-    fn check_cap(&self, at: MonoTime) -> Result<(), Failure> {
-        if self.parts.scaling.admits(at) {
-            Ok(())
-        } else {
-            Err(overloaded(Limit::OperationsInflight))
-        }
-    }
-
-    /// Why a get or put is refused that came at `at`, if this node is to carry out only so many in a second.
-    fn beyond_cap(&self, request: &Request, at: MonoTime) -> Option<Failure> {
-        let refused = self.check_cap(at).err()?;
-        let asked = match request {
-            Request::Put(put) => RequestKind::Put(put.level),
-            Request::Serial(serial) => RequestKind::Put(write_level(serial.level)),
-            Request::Get(get) | Request::Touch(get, _) => RequestKind::Get(get.level),
-            Request::Redis(redis) => {
-                redis::kind_of(redis.right, redis.level.unwrap_or(Level::Quorum))
-            }
-            _ => return None,
-        };
-        self.parts.record_latency(asked, at, Some(&refused));
-        Some(refused)
     }
 
     fn execute(
         self: &Arc<Self>,
-        request: Request,
+        operation: Operation,
         payload: Bytes,
         params: RequestParams,
         reply_to: ReplyTo,
     ) {
-        let view = self.parts.deps.cluster.view();
-        let checked = self
-            .check_membership(&view, &request)
-            .and_then(|()| check_grants(&view, reply_to.client(), &request));
-        if let Err(failure) = checked {
-            return reply_to.fail(failure);
+        match operation {
+            Operation::Get { get, form, touch } => self.get(get, touch, form, params, reply_to),
+            Operation::Put(put) => self.put_for(put, payload, params, reply_to),
+            Operation::Contexts(batch) => self.contexts(batch, params, reply_to),
+            Operation::Puts(batch) => self.put_batch(batch, payload, params, reply_to),
+            Operation::Serial(serial) => self.change(serial, payload, params, reply_to),
+            Operation::Scan(scan, form) => self.scan(scan, form, params, reply_to),
+            Operation::Records(records, form) => self.records(records, form, params, reply_to),
+            Operation::Redis(redis) => self.redis_from_frame(redis, &payload, params, reply_to),
+            Operation::Admin(request) => self.admin.execute(*request, params.deadline, reply_to),
         }
-        match request {
-            Request::Get(get) => self.get(get, None, ValueForm::Bytes, params, reply_to),
-            Request::Touch(get, ttl) => self.touch(get, ttl, params, reply_to),
-            Request::Put(put) => self.put_for(put, payload, params, reply_to),
-            Request::Contexts(batch) => self.contexts(batch, params, reply_to),
-            Request::Puts(batch) => self.put_batch(batch, payload, params, reply_to),
-            Request::Serial(serial) => self.change(serial, payload, params, reply_to),
-            Request::Scan(scan) => self.scan(scan, ValueForm::Bytes, params, reply_to),
-            Request::Records(records) => self.records(records, ValueForm::Plain, params, reply_to),
-            Request::Typed(TypedRead::Get(get)) => {
-                self.get(get, None, ValueForm::Tagged, params, reply_to)
-            }
-            Request::Typed(TypedRead::Scan(scan)) => {
-                self.scan(scan, ValueForm::Tagged, params, reply_to)
-            }
-            Request::Typed(TypedRead::Records(records)) => {
-                self.records(records, ValueForm::Tagged, params, reply_to)
-            }
-            Request::Redis(redis) => self.redis_from_frame(redis, &payload, params, reply_to),
-            request => self.admin.execute(request, params.deadline, reply_to),
-        }
-    }
-
-    /// Has the values of a key live longer.
-    fn touch(
-        self: &Arc<Self>,
-        get: GetRequest,
-        ttl: Duration,
-        params: RequestParams,
-        reply_to: ReplyTo,
-    ) {
-        if let Err(failure) = self.parts.check_versions(Feature::Keyspaces) {
-            return reply_to.fail(failure);
-        }
-        self.get(get, Some(ttl), ValueForm::Bytes, params, reply_to);
     }
 
     /// Checks a get, then has the coordinator run it. With `ttl` the values that it finds live so long at least.
@@ -196,6 +126,11 @@ impl ClientService {
         params: RequestParams,
         reply_to: ReplyTo,
     ) {
+        if ttl.is_some()
+            && let Err(failure) = self.parts.check_versions(Feature::Keyspaces)
+        {
+            return reply_to.fail(failure);
+        }
         let RequestParams { local, deadline, arrival } = params;
         self.busy.extend(arrival.at);
         let target = check_key(&get.key)

@@ -1,12 +1,11 @@
 //! Requests of Redis databases, from a frame or directly from a gateway.
 //!
-//! Invariant: both ways check the rule of `Request::access`, and take the modes of a database from the topology.
+//! Invariant: both ways pass `ClientService::admit`, and take the modes of a database from the topology.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::codec;
-use atoll_protocol::directory::ServingState;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::quorum::Level;
@@ -14,17 +13,18 @@ use atoll_protocol::redis::{Kind, Operation, Reply, Rules, ScanOptions, Step, en
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Database, Right};
 use atoll_protocol::wire::{
-    self, Failure, Invalid, Pace, PeerRequest, RedisRequest, Request, ScanRequest, Wanted,
+    self, Failure, Invalid, Pace, PeerRequest, RedisRequest, ScanRequest, Wanted,
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::sync::oneshot;
 
 use super::ClientService;
+use super::admission::{Requirements, kind_of};
 use crate::cluster::state::View;
 use crate::request::coordinator::{Get, RedisCall, RedisScan, ScriptId, Scripts, Target};
 use crate::request::service::check::check_key;
-use crate::request::service::grants::{check_grants, right_to};
+use crate::request::service::grants::right_to;
 use crate::request::service::params::RequestParams;
 use crate::request::service::reply::ReplyTo;
 use crate::telemetry::Arrival;
@@ -88,7 +88,9 @@ impl RedisService {
         operations: Vec<Operation>,
         deadline: MonoTime,
     ) -> Result<Vec<Reply>, Failure> {
-        let params = self.admit(client, &Request::Redis(request.clone()), deadline).await?;
+        let kind = kind_of(request.right, request.level.unwrap_or(Level::Quorum));
+        let requirements = Requirements::data(&request.keyspace, request.right, Some(kind));
+        let params = self.admit(client, &requirements, deadline).await?;
         let (sender, replies) = oneshot::channel();
         self.0.redis(request, operations, params, move |result| drop(sender.send(result)));
         replies.await.unwrap_or_else(|_| {
@@ -108,11 +110,7 @@ impl RedisService {
     ) -> Option<Reply> {
         let (service, parts) = (&self.0, &self.0.parts);
         let (cluster, at) = (&parts.deps.cluster, parts.deps.env.mono());
-        if operation.right() != Right::Read
-            || service.is_draining()
-            || parts.directory.is_on_hold()
-            || cluster.is_removed()
-        {
+        if operation.right() != Right::Read {
             return None;
         }
         let target = check_key(key)
@@ -123,7 +121,6 @@ impl RedisService {
             .topology
             .database(open.database.number)
             .filter(|database| database.keyspace == target.keyspace.id)?;
-        right_to(&target.view.topology, database.keyspace, client)?;
         let level = level.unwrap_or_else(|| {
             service.default_level(&target.view, &target.keyspace, database, Right::Read)
         });
@@ -138,9 +135,12 @@ impl RedisService {
             arrival: Arrival { at, trace: None },
         };
         let reply = parts.coordinator.redis_read_alone(&get, rules, operation)?;
-        service.check_cap(at).ok()?;
+        // Admission is last, so that a read that falls back to `execute` counts once against the rate limit.
+        let kind = RequestKind::Get(level);
+        let requirements = Requirements::data(&open.keyspace.name, Right::Read, Some(kind));
+        service.admit(&get.target.view, client, &requirements, at).ok()?;
         service.busy.extend(at);
-        parts.record_latency(RequestKind::Get(level), at, None);
+        parts.record_latency(kind, at, None);
         Some(reply)
     }
 
@@ -174,7 +174,8 @@ impl RedisService {
             wanted: if needs_values { Wanted::Values } else { Wanted::Keys },
             pace: Pace::Prompt,
         };
-        let params = self.admit(client, &Request::Scan(request.clone()), deadline).await?;
+        let requirements = Requirements::data(&request.keyspace, Right::Read, None);
+        let params = self.admit(client, &requirements, deadline).await?;
         let (scan, _) = self.0.begin_scan(request, params)?;
         self.0.parts.coordinator.redis_scan(scan, options).await
     }
@@ -202,23 +203,16 @@ impl RedisService {
     async fn admit(
         &self,
         client: &Identity,
-        request: &Request,
+        request: &Requirements,
         deadline: MonoTime,
     ) -> Result<RequestParams, Failure> {
-        let (service, deps) = (&self.0, &self.0.parts.deps);
-        if service.is_draining() {
-            return Err(service.parts.not_serving("it is stopping"));
-        }
+        let deps = &self.0.parts.deps;
         let at = deps.env.mono();
-        if let Some(refused) = service.beyond_cap(request, at) {
-            return Err(refused);
+        let admitted = self.0.admit(&deps.cluster.view(), client, request, at);
+        if let Err(obstacle) = admitted {
+            self.0.refusal(obstacle, at).map_or(Ok(()), Err)?;
+            Box::pin(self.0.admit_after_start(client, request, deadline)).await?;
         }
-        if deps.replica.standing() == ServingState::Undecided {
-            Box::pin(service.parts.wait_for_peers(deadline)).await;
-        }
-        let view = deps.cluster.view();
-        service.check_membership(&view, request)?;
-        check_grants(&view, client, request)?;
         Ok(RequestParams {
             local: deps.cluster.own_dc(),
             deadline,
@@ -338,9 +332,4 @@ impl ClientService {
             level => level,
         }
     }
-}
-
-/// How a request is counted in the latency metrics.
-pub(super) fn kind_of(right: Right, level: Level) -> RequestKind {
-    if right == Right::Read { RequestKind::Get(level) } else { RequestKind::Put(level) }
 }

@@ -3,19 +3,24 @@
 //! The topology of a removed node stays that of its removal, and profiles may still name it as a seed. A node with a new data directory
 //! knows only the founding file until it has heard from another one. Both send the client to another node.
 
-use atoll_protocol::wire::{Class, Failure, Request};
+use atoll_protocol::wire::{Class, Failure};
 
 use super::ClientService;
 use crate::cluster::state::View;
 
 impl ClientService {
+    /// Whether requests of `class` must wait because the data directory is new.
+    pub(super) fn is_on_hold(&self, class: Class) -> bool {
+        class != Class::Discovery && self.parts.directory.is_on_hold()
+    }
+
     /// Has the client ask another node, if this one was removed.
     ///
     /// # Errors
     /// [`Failure::NotServing`] for all that a removed node cannot answer correctly.
-    pub(super) fn check_membership(&self, view: &View, request: &Request) -> Result<(), Failure> {
-        let (deps, class) = (&self.parts.deps, request.access().class);
-        if class != Class::Discovery && self.parts.directory.is_on_hold() {
+    pub(super) fn check_membership(&self, view: &View, class: Class) -> Result<(), Failure> {
+        let deps = &self.parts.deps;
+        if self.is_on_hold(class) {
             return Err(self.parts.not_serving(
                 "its data directory is new, and it waits for calls from an existing cluster",
             ));

@@ -69,7 +69,7 @@ impl ClientService {
         });
     }
 
-    fn is_stopping(&self) -> Failure {
+    pub(super) fn is_stopping(&self) -> Failure {
         let node = self.parts.facts.node.clone();
         Failure::NotServing { node, reason: "it is stopping".to_owned() }
     }

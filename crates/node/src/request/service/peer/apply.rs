@@ -93,9 +93,14 @@ impl PeerService {
         let Deps { tracer, peers, .. } = &self.parts.deps;
         let span = incoming.trace.map(|trace| tracer.open_now(trace));
         for &neighbour in &incoming.relay_to {
-            let copy = incoming.copy(span.map(|span| span.context()));
-            let planned = (neighbour, incoming.planned);
-            let sent = peers.notify_planned(planned, &copy, incoming.record.clone());
+            let copy =
+                self.parts.coordinator.traced(incoming.copy(), span.map(|span| span.context()));
+            let sent = peers.notify_extended(
+                neighbour,
+                incoming.planned,
+                copy.as_ref(),
+                incoming.record.clone(),
+            );
             if let Err(error) = sent {
                 // The coordinator notices by the missing acknowledgement and asks another relay.
                 tracing::debug!(?neighbour, %error, "relayed copy not sent");
@@ -196,15 +201,15 @@ impl PeerService {
 }
 
 impl Incoming {
-    /// What a neighbour is sent. The sender of a trace has made sure that all nodes understand it.
-    fn copy(&self, trace: Option<TraceContext>) -> PeerNotice {
+    /// The notice for a neighbour.
+    fn copy(&self) -> PeerNotice {
         let Self { operation, coordinator, keyspace, .. } = *self;
-        let (key, relay_to) = (self.key.clone(), Vec::new());
-        match trace {
-            None => PeerNotice::Apply { operation, coordinator, keyspace, key, relay_to },
-            Some(trace) => {
-                PeerNotice::TracedApply { trace, operation, coordinator, keyspace, key, relay_to }
-            }
+        PeerNotice::Apply {
+            operation,
+            coordinator,
+            keyspace,
+            key: self.key.clone(),
+            relay_to: Vec::new(),
         }
     }
 }

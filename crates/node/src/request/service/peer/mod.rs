@@ -18,13 +18,14 @@ use atoll_protocol::ids::{Epoch, KeyspaceId};
 use atoll_protocol::record::{PIECE_BYTES_MAX, Record};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{
-    self, Envelope, Failure, HandoffRequest, Invalid, Kind, Known, PeerNotice, PeerReply,
+    self, Envelope, Extended, Failure, HandoffRequest, Invalid, Kind, Known, PeerNotice, PeerReply,
     PeerRequest, PutRequest,
 };
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::ServiceParts;
+use super::admin::serve_peer_call;
 use super::keyspace_sync::KeyspaceSync;
 use super::params::RequestParams;
 use super::put::{Forwarded, Origin, PutRouter};
@@ -67,7 +68,7 @@ impl PeerService {
 
     pub(super) fn serve_peer(self: &Arc<Self>, from: &PeerLink, frame: Frame) {
         if Kind::from_byte(frame.kind) == Some(Kind::PeerNotice) {
-            match wire::from_frame::<PeerNotice>(&frame) {
+            match wire::from_extended_frame(&frame).and_then(Extended::refuse_critical) {
                 Ok(notice) => {
                     // How far the sender's store is (`Peers::envelope_of_notice`).
                     self.parts.deps.peers.note_sequence(from, frame.request);
@@ -87,8 +88,9 @@ impl PeerService {
         if self.cancelled.take(to.from.id, to.request) {
             return;
         }
-        let (request, trace) = match wire::from_frame::<PeerRequest>(&frame) {
-            Ok(request) => request.split_trace(),
+        let decoded = wire::from_extended_frame::<PeerRequest>(&frame);
+        let (request, trace) = match decoded.and_then(Extended::refuse_critical) {
+            Ok(decoded) => (decoded.message, decoded.extensions.trace),
             Err(error) => {
                 let invalid = Invalid::Message { detail: error.to_string() };
                 return to.tell(peers, &PeerReply::Failed(invalid.into()), Bytes::new());
@@ -125,15 +127,16 @@ impl PeerService {
         self: &Arc<Self>,
         from: &PeerLink,
         epoch: Epoch,
-        notice: PeerNotice,
+        notice: Extended<PeerNotice>,
         payload: Bytes,
     ) {
+        let trace = notice.extensions.trace;
+        let notice = notice.message;
         let view = self.parts.deps.cluster.view();
         if !notice.names_only(|node| view.topology.node(node).is_some()) {
             tracing::warn!(from = ?from.peer, "a notice names a node that does not exist");
             return;
         }
-        let (notice, trace) = notice.split_trace();
         match notice {
             PeerNotice::Apply { operation, coordinator, keyspace, key, relay_to } => {
                 self.on_apply(Incoming {
@@ -260,8 +263,9 @@ impl PeerService {
             PeerRequest::Status => PeerReply::Status(self.reports.own_status()),
             PeerRequest::Summary => PeerReply::Summary(self.reports.own_summary()),
             PeerRequest::Storage => PeerReply::Storage(self.reports.own_storage().await),
-            PeerRequest::Keyspaces(theirs) => {
-                PeerReply::Keyspaces(self.keyspaces.merge_keyspaces(theirs).await)
+            PeerRequest::Call(call) => serve_peer_call(&self.reports, &call, deadline).await,
+            PeerRequest::Keyspaces(map) => {
+                PeerReply::Keyspaces(self.keyspaces.merge_keyspaces(map).await)
             }
         };
         (reply, Bytes::new())

@@ -12,9 +12,7 @@ use std::time::Duration;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::limits::Limit;
 use atoll_protocol::put::Liveness;
-use atoll_protocol::wire::{
-    Acknowledged, Failure, Feature, Invalid, PeerReply, PeerRequest, PutRequest,
-};
+use atoll_protocol::wire::{Acknowledged, Failure, Invalid, PeerReply, PeerRequest, PutRequest};
 use bytes::Bytes;
 
 use super::PutRouter;
@@ -40,12 +38,11 @@ impl PutRouter {
         };
         let level = put.level;
         let (mut is_any_full, mut refused) = (false, None);
-        let Deps { tracer, cluster, .. } = &self.parts.deps;
+        let Deps { tracer, peers, .. } = &self.parts.deps;
         let span = arrival.trace.map(|trace| tracer.open(trace, arrival.at));
-        let request = match span.filter(|_| cluster.all_know(Feature::Traces)) {
-            None => PeerRequest::Forward { request: put, local },
-            Some(span) => PeerRequest::TracedForward { trace: span.context(), request: put, local },
-        };
+        let trace = span.map(|span| span.context());
+        let request =
+            self.parts.coordinator.traced(PeerRequest::Forward { request: put, local }, trace);
         let mut candidates = self.forward_candidates(&target, local);
         while let Some(node) =
             self.parts.coordinator.next_candidate(&mut candidates, deadline).await
@@ -54,9 +51,9 @@ impl PutRouter {
                 is_any_full = true;
                 continue;
             }
-            let planned = (node, target.planned());
-            let peers = &self.parts.deps.peers;
-            let reply = peers.call_planned(planned, &request, value.clone(), deadline).await;
+            let reply = peers
+                .call_extended(node, target.planned(), request.as_ref(), value.clone(), deadline)
+                .await;
             let result = match reply {
                 Ok((PeerReply::Forwarded(acknowledged), _)) => Ok(acknowledged),
                 // It has not heard of the keyspace yet, and has written nothing.

@@ -16,12 +16,13 @@ mod tombstones;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use atoll_protocol::ids::Name;
+use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{PeerReply, PeerRequest, Reply, Request};
+use atoll_protocol::wire::{Feature, HintsCommand, PeerReply, PeerRequest, RepairCommand, Reply};
 use futures_util::future::{join, join_all};
 
 use super::ServiceParts;
+use crate::cluster::net::CallError;
 use crate::telemetry::protocols::Protocols;
 
 pub use metrics::metric_definitions;
@@ -35,32 +36,46 @@ pub(super) struct Reports {
     pub(super) protocols: Protocols,
 }
 
+/// The cluster-wide reports of wire format 1. A new one is a [`NodeMethod`](atoll_protocol::wire::NodeMethod).
+pub(super) enum Report {
+    Status,
+    Storage,
+    Repair(RepairCommand),
+    Hints(HintsCommand),
+    Tombstones,
+    Conditions,
+    Activity,
+    Listeners,
+    Scaling,
+    Revocations { lists: String },
+}
+
 /// What one node said, or why it said nothing.
-struct NodeAnswer<T> {
-    node: Name,
-    dc: Name,
-    told: Result<T, String>,
+pub(super) struct NodeAnswer<T> {
+    pub(super) node: Name,
+    pub(super) dc: Name,
+    pub(super) told: Result<T, String>,
 }
 
 impl Reports {
     /// Gathers the reports that `request` is for.
-    pub(super) async fn gather(&self, request: Request, deadline: MonoTime) -> Reply {
+    pub(super) async fn gather(&self, request: Report, deadline: MonoTime) -> Reply {
         match request {
-            Request::Repair(command) => self.repair(command, deadline).await,
-            Request::Hints(command) => self.hints(&command, deadline).await,
-            Request::Tombstones => self.tombstones(deadline).await,
-            Request::Conditions => self.conditions(deadline).await,
-            Request::Activity => self.activity(deadline).await,
-            Request::Listeners => self.listeners(deadline).await,
-            Request::Storage => self.storage(deadline).await,
-            Request::Scaling => self.scaling(deadline).await,
-            Request::Revocations { lists } => self.revocations(&lists, deadline).await,
-            _ => self.status(deadline).await,
+            Report::Repair(command) => self.repair(command, deadline).await,
+            Report::Hints(command) => self.hints(&command, deadline).await,
+            Report::Tombstones => self.tombstones(deadline).await,
+            Report::Conditions => self.conditions(deadline).await,
+            Report::Activity => self.activity(deadline).await,
+            Report::Listeners => self.listeners(deadline).await,
+            Report::Storage => self.storage(deadline).await,
+            Report::Scaling => self.scaling(deadline).await,
+            Report::Revocations { lists } => self.revocations(&lists, deadline).await,
+            Report::Status => self.status(deadline).await,
         }
     }
 
     /// What every node says to `request`, this one in its `own` words, in the order of the topology.
-    async fn everyone<T>(
+    pub(super) async fn everyone<T>(
         &self,
         request: &PeerRequest,
         deadline: MonoTime,
@@ -70,8 +85,10 @@ impl Reports {
         let view = self.parts.deps.cluster.view();
         let (own_index, peers) = (self.parts.deps.cluster.own(), &self.parts.deps.peers);
         let others = view.topology.node_indices().filter(|&index| index != own_index);
-        let asked =
-            others.map(async |index| (index, peers.query(index, request, deadline, &read).await));
+        let asked = others.map(async |index| match self.check_supports(index, request) {
+            Ok(()) => (index, peers.query(index, request, deadline, &read).await),
+            Err(reason) => (index, Err(reason)),
+        });
         let (own, mut told) = join(own, join_all(asked)).await;
         told.push((own_index, Ok(own)));
         told.sort_unstable_by_key(|(index, _)| *index);
@@ -80,6 +97,18 @@ impl Reports {
             Some(NodeAnswer { node: node.name.clone(), dc: view.dc_name(node.dc)?.clone(), told })
         };
         told.into_iter().filter_map(named).collect()
+    }
+
+    /// Checks that a call is sent only to a node that decodes it.
+    fn check_supports(&self, node: NodeIndex, request: &PeerRequest) -> Result<(), String> {
+        let directory = &self.parts.directory;
+        if !matches!(request, PeerRequest::Call(_)) || directory.knows(node, Feature::Extensions) {
+            return Ok(());
+        }
+        Err(match directory.is_known(node) {
+            true => "its release does not support this request".to_owned(),
+            false => CallError::NotSent.to_string(),
+        })
     }
 
     /// Connections of clients.

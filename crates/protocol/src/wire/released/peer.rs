@@ -1,17 +1,17 @@
 //! Messages between nodes.
 //!
-//! Writes travel as notices: the coordinator (or a relay for it) sends `Apply`, and every replica acknowledges with
-//! `Applied` straight to the coordinator, also when a relay sent it the record. Everything else is request and reply.
+//! Writes are one-way notices. The coordinator or a relay sends `Apply`, and each replica acknowledges directly to the coordinator with
+//! `Applied`. Most other messages are requests with a reply.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Acknowledged, Activity, Condition, Failure, Features, HandoffReply, HandoffRequest,
-    HintsCommand, HintsStatus, Introduction, Kind, ListenerStatus, Message, MoveReply, MoveRequest,
-    NodeStatus, NodeSummary, PurgeReply, PurgeRequest, PutRequest, RangeReply, RangeRequest,
-    RepairCommand, RepairReply, RepairRequest, RepairStatus, ScaleReply, ScaleRequest, SerialReply,
-    SerialRequest, StorageStatus, TombstonesStatus,
+    Acknowledged, Activity, Call, Condition, Failure, Features, HandoffReply, HandoffRequest,
+    HintsCommand, HintsStatus, Introduction, ListenerStatus, MoveReply, MoveRequest, NodeStatus,
+    NodeSummary, PurgeReply, PurgeRequest, PutRequest, RangeReply, RangeRequest, RepairCommand,
+    RepairReply, RepairRequest, RepairStatus, ScaleReply, ScaleRequest, SerialReply, SerialRequest,
+    StorageStatus, TombstonesStatus,
 };
 use crate::ballot::{BallotReply, BallotRequest};
 use crate::directory::Verdict;
@@ -149,6 +149,8 @@ pub enum PeerRequest {
     Script(Option<[u8; 20]>),
     /// The summary of the asked node. Only for nodes with [`Feature::Console`](super::Feature::Console).
     Summary,
+    /// A call of a named method. Needs [`Feature::Extensions`](super::Feature::Extensions).
+    Call(Call),
 }
 
 /// What a node answers another.
@@ -228,6 +230,8 @@ pub enum PeerReply {
     Decided(SerialReply),
     /// The answer to [`PeerRequest::Summary`].
     Summary(Box<NodeSummary>),
+    /// The result of a call, as JSON.
+    Call(String),
 }
 
 /// The record that the sender of a read knows.
@@ -341,16 +345,4 @@ impl PeerNotice {
             Self::Applied { .. } | Self::Cancel { .. } | Self::Voted { .. } => true,
         }
     }
-}
-
-impl Message for PeerRequest {
-    const KIND: Kind = Kind::PeerRequest;
-}
-
-impl Message for PeerReply {
-    const KIND: Kind = Kind::PeerReply;
-}
-
-impl Message for PeerNotice {
-    const KIND: Kind = Kind::PeerNotice;
 }

@@ -9,9 +9,7 @@ use crate::keyspace::Keyspace;
 use crate::quorum::Level;
 use crate::record::ValueType;
 use crate::topology::{Database, Right};
-
-/// How the failure of an untyped read of a typed value begins.
-const TYPED_VALUE: &str = "the value has a type: ";
+use crate::wire::ErrorCode;
 
 /// Runs operations on one key. The payload is a list of [`Operation`](crate::redis::Operation)s, and that of the reply has a
 /// [`Reply`](crate::redis::Reply) for each.
@@ -58,14 +56,14 @@ impl Failure {
             _ => format!("a Redis {}", value_type.name()),
         };
         let detail = format!(
-            "{TYPED_VALUE}key `{}` holds {held}; read it with a Redis client, or with `atoll export` or `atoll backup` of the nodes' release",
+            "key `{}` holds {held}; read it with a Redis client, or with `atoll export` or `atoll backup` of the nodes' release",
             key.escape_ascii()
         );
-        Invalid::Keyspace { detail }.into()
+        Self::from(Invalid::Keyspace { detail }).with_code(ErrorCode::TypedValue)
     }
 
     /// Whether the read can be repeated as a [`TypedRead`].
     pub fn is_typed_value(&self) -> bool {
-        matches!(self, Self::Invalid(Invalid::Keyspace { detail }) if detail.starts_with(TYPED_VALUE))
+        self.code() == Some(ErrorCode::TypedValue)
     }
 }

@@ -1,4 +1,4 @@
-//! Requests of clients and the replies to them.
+//! Client requests and their replies.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use super::bulk::{BatchRequest, BatchedPut};
 use super::{
-    ActivityReport, Catalog, ConditionsReport, DatabaseReport, Failure, FaultCommand, Features,
-    HintsCommand, HintsReport, Kind, ListenersReport, Message, NodeReport, RecordsReply,
-    RecordsRequest, RedisRequest, RepairCommand, RepairReport, Revocations, ScalingStatus,
-    ScanItem, ScanRequest, SerialReply, SerialRequest, StorageReport, TombstonesReport, TypedRead,
+    ActivityReport, Call, Catalog, ConditionsReport, DatabaseReport, Failure, FaultCommand,
+    Features, HintsCommand, HintsReport, ListenersReport, NodeReport, RecordsReply, RecordsRequest,
+    RedisRequest, RepairCommand, RepairReport, Revocations, ScalingStatus, ScanItem, ScanRequest,
+    SerialReply, SerialRequest, StorageReport, TombstonesReport, TypedRead,
 };
 use crate::change::{Action, Change, Rejection};
 use crate::ids::Name;
@@ -142,6 +142,8 @@ pub enum Request {
     /// Accept the token with this hash for one login to the asked node's web console. Needs an admin certificate, and
     /// [`Feature::Console`](super::Feature::Console).
     ConsoleLink(PasswordHash),
+    /// A call of a named method. Needs [`Feature::Extensions`](super::Feature::Extensions).
+    Call(Call),
 }
 
 /// Read a key.
@@ -204,7 +206,7 @@ pub enum PutBody {
     Typed(ValueType, Option<WallTime>),
 }
 
-/// Create a keyspace.
+/// The parameters for creating a keyspace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyspaceRequest {
     /// Its name.
@@ -213,20 +215,20 @@ pub struct KeyspaceRequest {
     pub replication_factor: Vec<(Name, u8)>,
     /// How concurrent writes are resolved.
     pub conflict: Conflict,
-    /// Default time to live.
+    /// The default TTL; `None` for no expiry.
     pub ttl: Option<Duration>,
-    /// Cap on key plus value in bytes; `None` takes the default.
+    /// The maximum size of key plus value in bytes; `None` for the default of 10 KiB.
     pub record_bytes_max: Option<u32>,
 }
 
-/// A keyspace as it is now.
+/// The current state of a keyspace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyspaceReport {
-    /// Its definition, with what was changed since.
+    /// Its definition, with the current settings.
     pub definition: Keyspace,
-    /// Who may use it, by the name in a client's certificate. `None` if all may.
+    /// The grants, by client certificate name; `None` if it is open to all clients.
     pub grants: Option<BTreeMap<Name, Right>>,
-    /// How long it can be restored, if it was dropped.
+    /// If it was dropped, the time until which it can be restored.
     pub dropped_until: Option<WallTime>,
 }
 
@@ -314,16 +316,18 @@ pub enum Reply {
     Puts(Vec<Result<Acknowledged, Failure>>),
     /// The answer to [`Request::ConsoleLink`]: how long the token is valid.
     ConsoleLink(Duration),
+    /// The result of a call, as JSON.
+    Call(String),
 }
 
-/// What an operator's command has done.
+/// The result of an administrative change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeReport {
-    /// What this request has changed, or has found; empty if everything was as asked already.
+    /// The changes and findings of this request; empty if there was nothing to do.
     pub actions: Vec<Action>,
-    /// Nodes that are still to be removed. The cluster does that by itself; repeating the request tells when it has.
+    /// Nodes that are still to be removed. The cluster removes them automatically; repeat the request to poll.
     pub departing: Vec<Name>,
-    /// The keyspace as it is now, after a change of one.
+    /// After a keyspace change, its new state.
     pub keyspace: Option<KeyspaceReport>,
 }
 
@@ -353,7 +357,7 @@ pub struct CellMeta {
     pub expires_at: Option<WallTime>,
 }
 
-/// What a client needs for routing.
+/// The cluster metadata that a client routes by.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterView {
     /// The topology.
@@ -394,7 +398,7 @@ pub struct ReplicaReport {
     pub local_order: u16,
 }
 
-/// What a replica holds of a key.
+/// The state of a key on one replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplicaState {
     /// A record.
@@ -406,7 +410,7 @@ pub enum ReplicaState {
     },
     /// Nothing.
     Absent,
-    /// It could not be asked, or could not read.
+    /// The replica is unreachable, or its read failed.
     Unreachable {
         /// Why.
         reason: String,
@@ -422,12 +426,4 @@ pub struct VersionSummary {
     pub timestamp: Timestamp,
     /// Length of the value in bytes; `None` for a tombstone.
     pub length: Option<u32>,
-}
-
-impl Message for Request {
-    const KIND: Kind = Kind::Request;
-}
-
-impl Message for Reply {
-    const KIND: Kind = Kind::Reply;
 }

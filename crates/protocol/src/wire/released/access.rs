@@ -1,4 +1,4 @@
-//! Who may send which request.
+//! The authorization rule of each request.
 //!
 //! Invariant: every `match` here is exhaustive, so a new request or command does not compile until it has a rule.
 
@@ -101,6 +101,8 @@ impl Request {
             Self::Hints(HintsCommand::Drop { .. }) => Rule::Admin("dropping hints"),
             Self::Passwords => Rule::Admin("listing passwords"),
             Self::ConsoleLink(_) => Rule::Admin("creating a console link"),
+            // The node decodes the call, and applies `Method::rule` instead.
+            Self::Call(_) => Rule::Admin("calling a method"),
             Self::Change(change) => rule_of(change),
         };
         Access { rule, class: Class::Control }

@@ -1,11 +1,19 @@
-//! Reduces a traced message to its plain form and a trace context, so that a node handles one form of each message.
+//! Converts between a `Traced…` variant and the plain message with a trace context.
 //!
-//! Traced messages are separate variants on the wire because released nodes refuse unknown fields.
+//! These variants are sent only to nodes without extensions.
 
 use super::{PeerNotice, PeerRequest, Request};
 use crate::trace::TraceContext;
 
 impl Request {
+    pub(super) fn join_trace(self, trace: TraceContext) -> Self {
+        match self {
+            Self::Get(get) => Self::TracedGet(trace, get),
+            Self::Put(put) => Self::TracedPut(trace, put),
+            other => other,
+        }
+    }
+
     /// The untraced form of this request, and its trace context.
     pub fn split_trace(self) -> (Self, Option<TraceContext>) {
         match self {
@@ -21,6 +29,14 @@ impl Request {
 }
 
 impl PeerRequest {
+    pub(super) fn join_trace(self, trace: TraceContext) -> Self {
+        match self {
+            Self::Read { keyspace, key, known } => Self::TracedRead { trace, keyspace, key, known },
+            Self::Forward { request, local } => Self::TracedForward { trace, request, local },
+            other => other,
+        }
+    }
+
     /// The untraced form of this request, and its trace context.
     pub fn split_trace(self) -> (Self, Option<TraceContext>) {
         match self {
@@ -40,6 +56,15 @@ impl PeerRequest {
 }
 
 impl PeerNotice {
+    pub(super) fn join_trace(self, trace: TraceContext) -> Self {
+        match self {
+            Self::Apply { operation, coordinator, keyspace, key, relay_to } => {
+                Self::TracedApply { trace, operation, coordinator, keyspace, key, relay_to }
+            }
+            other => other,
+        }
+    }
+
     /// The untraced form of this notice, and its trace context.
     pub fn split_trace(self) -> (Self, Option<TraceContext>) {
         match self {

@@ -1,7 +1,6 @@
-//! What can go wrong with a client's request, by what the client can conclude and do.
+//! The failures that a node reports to a client.
 //!
-//! The most important bit of a write error is *not applied* versus *unknown* (promise P11):
-//! [`Failure::may_have_applied`].
+//! [`Failure::may_have_applied`] distinguishes a write that was not applied from one with an unknown outcome.
 
 use std::time::Duration;
 
@@ -14,15 +13,15 @@ use crate::quorum::Level;
 /// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Failure {
-    /// The request itself is wrong. Nothing was written; repeating it is useless.
+    /// The request is invalid. Nothing was written, and a retry cannot succeed.
     #[error(transparent)]
     Invalid(Invalid),
     /// The certificate does not allow it. Nothing was written.
     #[error("not allowed: {operation} needs {needed}")]
     Denied {
-        /// What was asked.
+        /// The operation that was denied.
         operation: String,
-        /// What would be needed.
+        /// The certificate or grant that it needs.
         needed: String,
     },
     /// The live replicas cannot satisfy the level. Nothing was written.
@@ -70,7 +69,7 @@ pub enum Failure {
         /// Answers received.
         answered: u16,
     },
-    /// The node had too much to do and did not begin. Nothing was written.
+    /// The node is overloaded, and refused the request. Nothing was written.
     #[error("overloaded: too many {what}; retry after {retry_after:?}")]
     Overloaded {
         /// The bound that was reached.
@@ -86,13 +85,13 @@ pub enum Failure {
         /// Why.
         reason: String,
     },
-    /// A replica could not read its storage and no other could stand in.
+    /// A replica could not read its storage and no other replica was available.
     #[error("storage error: {detail}")]
     Storage {
-        /// What storage says.
+        /// The storage error.
         detail: String,
     },
-    /// A defect of Atoll.
+    /// An internal error. A write may have been applied.
     #[error("internal error: {detail}")]
     Internal {
         /// What happened.
@@ -110,7 +109,7 @@ pub enum Failure {
     },
 }
 
-/// Why a request is wrong.
+/// Why a request is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Invalid {
     /// Keys are at least one byte.
@@ -187,12 +186,12 @@ impl Failure {
         Self::Unknown { level, dc: None, needed: 1, acked: 0 }
     }
 
-    /// True if the write may have been applied, now or later (promise P11).
+    /// True if the write may have been applied, now or later.
     pub fn may_have_applied(&self) -> bool {
         matches!(self, Self::Unknown { .. } | Self::Internal { .. })
     }
 
-    /// True if repeating the same request, perhaps elsewhere or later, can succeed without a change to it.
+    /// True if a retry of the same request can succeed, later or on another node.
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Invalid(_) | Self::Denied { .. } | Self::Internal { .. } => false,

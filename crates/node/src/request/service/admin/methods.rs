@@ -1,0 +1,60 @@
+//! The table of administrative methods, and their handlers. `protocol::wire::methods` defines them.
+
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::methods::{
+    AlterKeyspace, Build, CreateKeyspace, GetBuild, GetKeyspaceSettings, KeyspaceCreated,
+};
+
+use super::alterations::Alteration;
+use super::calls::{Context, Handler, NodeHandler, Route};
+use crate::build;
+use crate::control::topology::ChangeError;
+use crate::request::service::grants::right_to;
+use crate::request::service::reports::Reports;
+
+pub(super) const METHODS: &[Route] = &[
+    Route::new::<AlterKeyspace>(),
+    Route::new::<CreateKeyspace>(),
+    Route::new::<GetKeyspaceSettings>(),
+    Route::on_every_node::<GetBuild>(),
+];
+
+impl Handler for AlterKeyspace {
+    async fn handle(&self, context: &Context) -> Result<Self::Reply, ChangeError> {
+        let Context { admin, caller, deadline } = context;
+        let edits = self.settings.released_edits();
+        let alteration = Alteration {
+            edits: &edits,
+            factors: &self.replication_factor,
+            settings: Some(&self.settings),
+            expected: None,
+        };
+        let (report, _) = admin.change_keyspace(caller, &self.name, alteration, *deadline).await?;
+        Ok(report)
+    }
+}
+
+impl Handler for CreateKeyspace {
+    async fn handle(&self, context: &Context) -> Result<Self::Reply, ChangeError> {
+        let mut created = KeyspaceCreated::default();
+        created.known_by = context.admin.create_keyspace(self.clone(), context.deadline).await?;
+        Ok(created)
+    }
+}
+
+impl Handler for GetKeyspaceSettings {
+    async fn handle(&self, context: &Context) -> Result<Self::Reply, ChangeError> {
+        let view = context.admin.parts.deps.cluster.view();
+        let visible = view
+            .in_use
+            .iter()
+            .filter(|keyspace| right_to(&view.topology, keyspace.id, &context.caller).is_some());
+        Ok(visible.map(|keyspace| (keyspace.id, keyspace.settings(&view.topology))).collect())
+    }
+}
+
+impl NodeHandler for GetBuild {
+    async fn handle_locally(&self, reports: &Reports, _deadline: MonoTime) -> Build {
+        Build::new(reports.parts.facts.version.clone(), build::commit().map(str::to_owned))
+    }
+}

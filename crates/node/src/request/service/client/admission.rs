@@ -1,0 +1,164 @@
+//! Admission: the checks that every client request passes, whether it came over QUIC, from the in-process SDK or from a gateway.
+//!
+//! 1. The caller's role allows the request.
+//! 2. The node is not stopping, and is below its rate limit.
+//! 3. A node that has just started delays the request until it has heard from its peers.
+//! 4. The node is a member of the cluster, and the caller has the grant.
+
+use atoll_protocol::directory::ServingState;
+use atoll_protocol::identity::Identity;
+use atoll_protocol::ids::Name;
+use atoll_protocol::limits::Limit;
+use atoll_protocol::quorum::Level;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::Right;
+use atoll_protocol::wire::{Access, Class, Failure, Rule};
+
+use super::ClientService;
+use crate::cluster::state::View;
+use crate::request::coordinator::overloaded;
+use crate::request::service::grants::check_grant;
+use crate::telemetry::request_latency::RequestKind;
+
+/// What admission knows about a request.
+pub(super) struct Requirements {
+    permission: Permission,
+    class: Class,
+    /// Its label in the latency metrics. The rate limit refuses only requests that have one.
+    pub(super) kind: Option<RequestKind>,
+}
+
+/// An owned [`Rule`].
+enum Permission {
+    Anyone,
+    Grant(Name, Right),
+    Admin(&'static str),
+}
+
+/// Why a request cannot be executed now.
+pub(super) enum NotAdmitted {
+    Refused(Failure),
+    RateLimited(RequestKind),
+    Stopping,
+    /// [`ClientService::admit_after_start`] may still admit it.
+    Starting,
+}
+
+impl From<Access<'_>> for Requirements {
+    fn from(Access { rule, class }: Access<'_>) -> Self {
+        let permission = match rule {
+            Rule::Anyone => Permission::Anyone,
+            Rule::Grant(keyspace, right) => Permission::Grant(keyspace.clone(), right),
+            Rule::Admin(operation) => Permission::Admin(operation),
+        };
+        Self { permission, class, kind: None }
+    }
+}
+
+impl Requirements {
+    /// For a request that reads or writes the records of `keyspace`.
+    pub(super) fn data(keyspace: &Name, right: Right, kind: Option<RequestKind>) -> Self {
+        let permission = Permission::Grant(keyspace.clone(), right.min(Right::Write));
+        Self { permission, class: Class::Data, kind }
+    }
+}
+
+impl ClientService {
+    /// Decides whether a request of `caller` that arrived at `at` is executed now.
+    pub(super) fn admit(
+        &self,
+        view: &View,
+        caller: &Identity,
+        request: &Requirements,
+        at: MonoTime,
+    ) -> Result<(), NotAdmitted> {
+        if let Permission::Admin(operation) = request.permission
+            && !caller.is_admin()
+        {
+            return Err(NotAdmitted::Refused(deny(caller, operation)));
+        }
+        if self.is_draining() {
+            return Err(NotAdmitted::Stopping);
+        }
+        let is_data = request.class == Class::Data;
+        if is_data
+            && !self.parts.scaling.admits(at)
+            && let Some(kind) = request.kind
+        {
+            return Err(NotAdmitted::RateLimited(kind));
+        }
+        if self.is_on_hold(request.class)
+            || is_data && self.parts.deps.replica.standing() == ServingState::Undecided
+        {
+            return Err(NotAdmitted::Starting);
+        }
+        self.check_view(view, caller, request).map_err(NotAdmitted::Refused)
+    }
+
+    /// Waits for the node's start, and completes the admission of a request that got [`NotAdmitted::Starting`].
+    pub(super) async fn admit_after_start(
+        &self,
+        caller: &Identity,
+        request: &Requirements,
+        deadline: MonoTime,
+    ) -> Result<(), Failure> {
+        match self.is_on_hold(request.class) {
+            true => self.parts.deps.replica.decided(deadline).await,
+            false => self.parts.wait_for_peers(deadline).await,
+        }
+        self.check_view(&self.parts.deps.cluster.view(), caller, request)
+    }
+
+    /// The failure to reply with; `None` if the request only has to wait.
+    pub(super) fn refusal(&self, obstacle: NotAdmitted, at: MonoTime) -> Option<Failure> {
+        match obstacle {
+            NotAdmitted::Refused(failure) => Some(failure),
+            NotAdmitted::RateLimited(kind) => {
+                let failure = overloaded(Limit::OperationsInflight);
+                self.parts.record_latency(kind, at, Some(&failure));
+                Some(failure)
+            }
+            NotAdmitted::Stopping => Some(self.is_stopping()),
+            NotAdmitted::Starting => None,
+        }
+    }
+
+    /// Counts one item of an admitted batch against the rate limit.
+    pub(super) fn check_cap(&self, at: MonoTime) -> Result<(), Failure> {
+        self.parts
+            .scaling
+            .admits(at)
+            .then_some(())
+            .ok_or_else(|| overloaded(Limit::OperationsInflight))
+    }
+
+    /// The checks that depend on the topology.
+    fn check_view(
+        &self,
+        view: &View,
+        caller: &Identity,
+        request: &Requirements,
+    ) -> Result<(), Failure> {
+        self.check_membership(view, request.class)?;
+        match &request.permission {
+            Permission::Grant(keyspace, right) => check_grant(view, caller, keyspace, *right),
+            Permission::Anyone | Permission::Admin(_) => Ok(()),
+        }
+    }
+}
+
+/// The metrics label of a request that needs `right`.
+pub(super) fn kind_of(right: Right, level: Level) -> RequestKind {
+    if right == Right::Read { RequestKind::Get(level) } else { RequestKind::Put(level) }
+}
+
+fn deny(caller: &Identity, operation: &str) -> Failure {
+    let failure = Failure::Denied {
+        operation: operation.to_owned(),
+        needed: format!(
+            "an admin certificate (this one is {caller}); make one with `atoll cert admin`"
+        ),
+    };
+    tracing::warn!(client = %caller, %failure, "request denied");
+    failure
+}

@@ -1,0 +1,170 @@
+//! Decodes a client's frame into the internal form of its request.
+//!
+//! Wire format 1 has several variants for most operations. This is the only module of the node that distinguishes them.
+
+use std::time::Duration;
+
+use atoll_protocol::change::Change;
+use atoll_protocol::codec::CodecError;
+use atoll_protocol::frame::Frame;
+use atoll_protocol::ids::Epoch;
+use atoll_protocol::quorum::Level;
+use atoll_protocol::serial::write_level;
+use atoll_protocol::token::Grouping;
+use atoll_protocol::topology::Edit;
+use atoll_protocol::trace::TraceContext;
+use atoll_protocol::wire::methods::CreateKeyspace;
+use atoll_protocol::wire::{
+    self, BatchRequest, BatchedPut, Failure, GetRequest, KeyspaceRequest, PutRequest,
+    RecordsRequest, RedisRequest, Request, ScanRequest, SerialRequest, TypedRead,
+};
+use bytes::Bytes;
+
+use super::admission::{Requirements, kind_of};
+use crate::request::service::admin::{AdminRequest, Form, decode_call};
+use crate::request::service::reply::ReplyTo;
+use crate::request::service::reports::Report;
+use crate::request::service::values::ValueForm;
+use crate::telemetry::request_latency::RequestKind;
+
+/// A decoded request.
+pub(super) struct ClientRequest {
+    pub(super) operation: Operation,
+    pub(super) requirements: Requirements,
+    /// Only if it is sampled.
+    pub(super) trace: Option<TraceContext>,
+}
+
+/// What a client asks for.
+pub(super) enum Operation {
+    /// With `touch`, the get also extends the TTL of the values.
+    Get {
+        get: GetRequest,
+        form: ValueForm,
+        touch: Option<Duration>,
+    },
+    Put(PutRequest),
+    Contexts(BatchRequest<Bytes>),
+    Puts(BatchRequest<BatchedPut>),
+    Serial(SerialRequest),
+    Scan(ScanRequest, ValueForm),
+    Records(RecordsRequest, ValueForm),
+    Redis(RedisRequest),
+    Admin(Box<AdminRequest>),
+}
+
+/// Decodes `frame`, and notes in `reply_to` whether the client accepts extensions.
+pub(super) fn decode(frame: &Frame, reply_to: &mut ReplyTo) -> Result<ClientRequest, Failure> {
+    let malformed = |error: CodecError| Failure::unsupported(error.to_string());
+    let mut request = wire::from_extended_frame::<Request>(frame).map_err(malformed)?;
+    reply_to.accepts_extensions = request.extensions.accepts_extensions;
+    let is_change = matches!(request.message, Request::Change(_));
+    let expected = request.extensions.expected_epoch.take_if(|_| is_change);
+    let request = request.refuse_critical().map_err(malformed)?;
+    let mut requirements = Requirements::from(request.message.access());
+    let operation = convert(request.message, expected)?;
+    requirements.kind = operation.kind();
+    if let Operation::Admin(admin) = &operation
+        && let AdminRequest::Call(call) = &**admin
+    {
+        requirements = call.access().into();
+    }
+    let trace = request.extensions.trace.filter(|trace| trace.is_sampled());
+    Ok(ClientRequest { operation, requirements, trace })
+}
+
+impl Operation {
+    fn kind(&self) -> Option<RequestKind> {
+        match self {
+            Self::Get { get, .. } => Some(RequestKind::Get(get.level)),
+            Self::Put(put) => Some(RequestKind::Put(put.level)),
+            Self::Serial(serial) => Some(RequestKind::Put(write_level(serial.level))),
+            Self::Redis(redis) => Some(kind_of(redis.right, redis.level.unwrap_or(Level::Quorum))),
+            Self::Contexts(_)
+            | Self::Puts(_)
+            | Self::Scan(..)
+            | Self::Records(..)
+            | Self::Admin(_) => None,
+        }
+    }
+}
+
+fn convert(request: Request, expected: Option<Epoch>) -> Result<Operation, Failure> {
+    let read = |get, form, touch| Operation::Get { get, form, touch };
+    let report = |report| admin(AdminRequest::Report(report));
+    let change = |change, form| admin(AdminRequest::Change { change, expected, form });
+    Ok(match request {
+        Request::Get(get) | Request::TracedGet(_, get) => read(get, ValueForm::Bytes, None),
+        Request::Typed(TypedRead::Get(get)) => read(get, ValueForm::Tagged, None),
+        Request::Touch(get, ttl) => read(get, ValueForm::Bytes, Some(ttl)),
+        Request::Put(put) | Request::TracedPut(_, put) => Operation::Put(put),
+        Request::Contexts(batch) => Operation::Contexts(batch),
+        Request::Puts(batch) => Operation::Puts(batch),
+        Request::Serial(serial) => Operation::Serial(serial),
+        Request::Scan(scan) => Operation::Scan(scan, ValueForm::Bytes),
+        Request::Typed(TypedRead::Scan(scan)) => Operation::Scan(scan, ValueForm::Tagged),
+        Request::Records(read) => Operation::Records(read, ValueForm::Plain),
+        Request::Typed(TypedRead::Records(read)) => Operation::Records(read, ValueForm::Tagged),
+        Request::Redis(redis) => Operation::Redis(redis),
+
+        Request::Status => report(Report::Status),
+        Request::Storage => report(Report::Storage),
+        Request::Repair(command) => report(Report::Repair(command)),
+        Request::Hints(command) => report(Report::Hints(command)),
+        Request::Tombstones => report(Report::Tombstones),
+        Request::Conditions => report(Report::Conditions),
+        Request::Activity => report(Report::Activity),
+        Request::Listeners => report(Report::Listeners),
+        Request::Scaling => report(Report::Scaling),
+        Request::Revocations { lists } => report(Report::Revocations { lists }),
+
+        Request::Topology => edit_topology(Vec::new(), Form::Nodes),
+        Request::ChangeTopology(edits) => edit_topology(edits, Form::Nodes),
+        Request::EditTopology(edits) => edit_topology(edits, Form::WithoutScaling),
+        Request::EditTopologyWithScaling(edits) => edit_topology(edits, Form::WithScaling),
+        Request::Change(command) => change(command, Form::Report),
+        Request::ChangeKeyspace { keyspace, edit } => {
+            let edits = vec![edit];
+            change(Change::Keyspace { keyspace, edits, factors: Vec::new() }, Form::Keyspace)
+        }
+        Request::DropKeyspace { keyspace, keep } => {
+            change(Change::DropKeyspace { keyspace, keep }, Form::Keyspace)
+        }
+        Request::CreateKeyspace(new) => admin(AdminRequest::Create(new.into())),
+        Request::CreateGroupedKeyspace(new, by) => admin(AdminRequest::Create(grouped(new, by))),
+        Request::CreateSerialKeyspace(new, by) => {
+            let mut create = grouped(new, by);
+            create.serial = true;
+            admin(AdminRequest::Create(create))
+        }
+
+        Request::Features => admin(AdminRequest::Features),
+        Request::Cluster => admin(AdminRequest::Cluster),
+        Request::Keyspaces => admin(AdminRequest::Keyspaces),
+        Request::Passwords => admin(AdminRequest::Passwords),
+        Request::Databases => admin(AdminRequest::Databases),
+        Request::Catalog { keyspace, level } => admin(AdminRequest::Catalog { keyspace, level }),
+        Request::Explain { keyspace, key } => admin(AdminRequest::Explain { keyspace, key }),
+        Request::ReplaceVoters { lost } => admin(AdminRequest::ReplaceVoters { lost }),
+        Request::Fault(command) => admin(AdminRequest::Fault(command)),
+        Request::ConsoleLink(token) => admin(AdminRequest::ConsoleLink(token)),
+        Request::Call(call) => admin(AdminRequest::Call(decode_call(&call)?)),
+    })
+}
+
+fn admin(request: AdminRequest) -> Operation {
+    Operation::Admin(Box::new(request))
+}
+
+fn edit_topology(edits: Vec<Edit>, form: Form) -> Operation {
+    admin(match edits.is_empty() {
+        true => AdminRequest::Topology(form),
+        false => AdminRequest::Change { change: Change::Edits(edits), expected: None, form },
+    })
+}
+
+fn grouped(request: KeyspaceRequest, grouping: Grouping) -> CreateKeyspace {
+    let mut create = CreateKeyspace::from(request);
+    create.grouping = grouping;
+    create
+}

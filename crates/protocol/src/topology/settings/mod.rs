@@ -1,0 +1,113 @@
+//! Keyspace settings: one type for create, alter, backup and display.
+//!
+//! The TTL and the record size limit are stored in the keyspace definition and in `keyspaces`, where every release reads them. All
+//! other settings are *extended*. They are stored by name (`stored.rs`), so other code handles them without listing them.
+
+mod stored;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::Value;
+
+use super::{KeyspaceEdit, Refusal};
+
+pub(super) use stored::StoredSettings;
+
+/// The longest comment. Those of 1,024 keyspaces fit one message, even if every byte is escaped.
+const COMMENT_BYTES_MAX: usize = 256;
+
+/// The settings of a keyspace that can change after its creation.
+///
+/// A field that is `None` is not specified: creating a keyspace uses the default, and altering one keeps the current value.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct KeyspaceSettings {
+    /// The TTL of values that are written without one. `Some(None)` means no expiry, which is the default.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "specified")]
+    pub ttl: Option<Option<Duration>>,
+    /// The maximum size of key plus value in bytes: 10 KiB by default, and at most 1 MiB.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub record_bytes_max: Option<u32>,
+    /// A description for operators: one line of at most 256 bytes. Empty by default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
+    /// Settings of later releases. Tools display and back them up; a node refuses them.
+    #[serde(flatten)]
+    pub(crate) unknown: BTreeMap<String, Value>,
+}
+
+impl KeyspaceSettings {
+    /// The defaults of the extended settings. A default is not stored.
+    fn extended_defaults() -> Self {
+        Self {
+            ttl: None,
+            record_bytes_max: None,
+            comment: Some(String::new()),
+            unknown: BTreeMap::new(),
+        }
+    }
+
+    /// Validates the extended settings.
+    ///
+    /// # Errors
+    /// The first one that is unknown or invalid.
+    #[doc(hidden)]
+    pub fn check_extended(&self) -> Result<(), Refusal> {
+        if let Some(name) = self.unknown.keys().next() {
+            let found = format!("this release has no keyspace setting `{}`", name.escape_debug());
+            return Err(Refusal::new(found, "check the name, or upgrade the nodes"));
+        }
+        let comment = self.comment.as_deref().unwrap_or_default();
+        if comment.len() > COMMENT_BYTES_MAX {
+            let found = format!("the comment has {} bytes", comment.len());
+            return Err(Refusal::new(found, format!("shorten it to {COMMENT_BYTES_MAX}")));
+        }
+        if comment.contains(char::is_control) {
+            return Err(Refusal::new(
+                "the comment has a control character",
+                "write one line of text",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Whether no setting is specified.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// The settings that a keyspace definition has no field for.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn extended(&self) -> Self {
+        Self { ttl: None, record_bytes_max: None, ..self.clone() }
+    }
+
+    /// The edits for the settings that are not extended.
+    #[doc(hidden)]
+    pub fn released_edits(&self) -> Vec<KeyspaceEdit> {
+        let ttl = self.ttl.map(KeyspaceEdit::Ttl);
+        ttl.into_iter().chain(self.record_bytes_max.map(KeyspaceEdit::RecordBytesMax)).collect()
+    }
+
+    /// The specified settings by name.
+    #[doc(hidden)]
+    pub fn members(&self) -> BTreeMap<String, Value> {
+        match serde_json::to_value(self) {
+            Ok(Value::Object(members)) => members.into_iter().collect(),
+            _ => unreachable!("a struct is a JSON object"),
+        }
+    }
+}
+
+/// Distinguishes `null` from a missing member.
+fn specified<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(deserializer).map(Some)
+}

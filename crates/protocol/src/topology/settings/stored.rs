@@ -1,0 +1,103 @@
+//! The extended keyspace settings in a topology.
+//!
+//! Invariants
+//! - Defaults are not stored. Without other values, a topology has the digest and the document of releases without extensions.
+//! - Settings are encoded in name order, so the digest does not depend on which other settings a release has.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use super::KeyspaceSettings;
+use crate::codec::CodecError;
+use crate::ids::KeyspaceId;
+use crate::topology::digest::Canonical;
+use crate::topology::{Edit, InternalEdit, Refusal, Topology};
+
+/// The extended settings of all keyspaces that have any.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(in crate::topology) struct StoredSettings(BTreeMap<KeyspaceId, KeyspaceSettings>);
+
+impl StoredSettings {
+    pub(in crate::topology) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(in crate::topology) fn describe(&self, canonical: &mut Canonical) {
+        if !self.is_empty() {
+            canonical.text(&self.encode());
+        }
+    }
+
+    pub(in crate::topology) fn encode(&self) -> String {
+        let sorted: BTreeMap<_, _> =
+            self.0.iter().map(|(id, settings)| (id, settings.members())).collect();
+        serde_json::to_string(&sorted).expect("its keys are numbers and strings")
+    }
+
+    pub(in crate::topology) fn decode(json: &[u8]) -> Result<Self, CodecError> {
+        let malformed = |detail| CodecError::Malformed { detail };
+        let stored =
+            Self(serde_json::from_slice(json).map_err(|error| malformed(error.to_string()))?);
+        let checked = stored.0.values().try_for_each(KeyspaceSettings::check_extended);
+        checked.map(|()| stored).map_err(|refusal| malformed(refusal.to_string()))
+    }
+}
+
+impl Edit {
+    /// The edit for the extended ones among `settings`, if there are any.
+    #[doc(hidden)]
+    pub fn for_extended_settings(
+        keyspace: KeyspaceId,
+        settings: &KeyspaceSettings,
+    ) -> Option<Self> {
+        let members = Some(settings.extended().members()).filter(|members| !members.is_empty())?;
+        let json = Value::from_iter(members).to_string();
+        Some(Self::Internal(InternalEdit::Settings { keyspace, json }))
+    }
+}
+
+impl Topology {
+    /// The extended settings of a keyspace that differ from their defaults. A client's topology has none.
+    #[doc(hidden)]
+    pub fn extended_settings(&self, keyspace: KeyspaceId) -> Option<&KeyspaceSettings> {
+        self.settings.0.get(&keyspace)
+    }
+
+    pub(in crate::topology) fn change_settings(
+        &mut self,
+        keyspace: KeyspaceId,
+        json: &str,
+    ) -> Result<(), Refusal> {
+        if self.is_erased(keyspace) {
+            return Err(Refusal::new(
+                "the data of the keyspace was erased",
+                "create a new keyspace",
+            ));
+        }
+        let mut members =
+            self.extended_settings(keyspace).map(KeyspaceSettings::members).unwrap_or_default();
+        members.extend(parse(json)?.extended().members());
+        let defaults = KeyspaceSettings::extended_defaults().members();
+        members.retain(|name, value| defaults.get(name) != Some(value));
+        let changed = parse(&Value::from_iter(members).to_string())?;
+        changed.check_extended()?;
+        assert!(changed.released_edits().is_empty(), "each setting is stored in one place");
+        self.remove_settings(keyspace);
+        if !changed.is_empty() {
+            Arc::make_mut(&mut self.settings).0.insert(keyspace, changed);
+        }
+        Ok(())
+    }
+
+    pub(in crate::topology) fn remove_settings(&mut self, keyspace: KeyspaceId) {
+        Arc::make_mut(&mut self.settings).0.remove(&keyspace);
+    }
+}
+
+fn parse(json: &str) -> Result<KeyspaceSettings, Refusal> {
+    serde_json::from_slice(json.as_bytes()).map_err(|error| {
+        Refusal::new(format!("invalid keyspace settings: {error}"), "correct them")
+    })
+}

@@ -1,0 +1,191 @@
+//! Extensions: optional tagged fields that follow a message in the meta part of its frame.
+//!
+//! A receiver skips an unknown extension. If the extension is critical, it refuses the message instead.
+//!
+//! Invariants
+//! - A message without extensions has the bytes of wire format 1.
+//! - A node is sent extensions only if it has [`Feature::Extensions`], and a client only if its request accepts them.
+//! - Tags and error codes are never reused.
+
+use bytes::Bytes;
+
+use super::{Envelope, Feature, Features, Message};
+use crate::codec::{self, CodecError};
+use crate::frame::Frame;
+use crate::ids::Epoch;
+use crate::limits::{META_BYTES_MAX, PAYLOAD_BYTES_MAX};
+use crate::tagged::{self, CRITICAL, Reader, Writer};
+use crate::trace::TraceContext;
+
+const ACCEPTS_EXTENSIONS: u16 = 1;
+const TRACE: u16 = 2;
+const ERROR_CODE: u16 = 3;
+const EXPECTED_EPOCH: u16 = 4 | CRITICAL;
+
+/// The extensions of one message.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Extensions {
+    /// On a client's request: the reply may have extensions.
+    pub accepts_extensions: bool,
+    /// The trace that the message belongs to.
+    pub trace: Option<TraceContext>,
+    /// On a failure: its code.
+    pub error_code: Option<ErrorCode>,
+    /// On a change: the topology epoch that it was planned for. Critical.
+    pub expected_epoch: Option<Epoch>,
+}
+
+/// Identifies a failure more precisely than its variant does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ErrorCode {
+    /// An untyped read found a Redis collection, or a backup found memcached flags. A typed read returns the value.
+    TypedValue = 1,
+    /// The node cannot decode the request, or its release does not support it.
+    Unsupported = 2,
+}
+
+/// A message with its extensions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Extended<M> {
+    /// The message.
+    pub message: M,
+    /// Its extensions.
+    pub extensions: Extensions,
+}
+
+impl Extensions {
+    /// No extensions.
+    pub const NONE: Self =
+        Self { accepts_extensions: false, trace: None, error_code: None, expected_epoch: None };
+
+    /// Only a trace context, if there is one.
+    pub const fn traced(trace: Option<TraceContext>) -> Self {
+        Self { trace, ..Self::NONE }
+    }
+
+    /// Whether ignoring them would change the meaning of the message.
+    pub const fn has_critical(&self) -> bool {
+        self.expected_epoch.is_some()
+    }
+
+    fn write(&self, fields: &mut Writer) -> Result<(), CodecError> {
+        let Self { accepts_extensions, trace, error_code, expected_epoch } = self;
+        if *accepts_extensions {
+            fields.put(ACCEPTS_EXTENSIONS, &[]);
+        }
+        if let Some(trace) = trace {
+            fields.put(TRACE, &codec::encode(trace)?);
+        }
+        if let Some(code) = error_code {
+            fields.put(ERROR_CODE, &(*code as u16).to_le_bytes());
+        }
+        if let Some(epoch) = expected_epoch {
+            fields.put(EXPECTED_EPOCH, &epoch.0.to_le_bytes());
+        }
+        Ok(())
+    }
+
+    fn read(bytes: &[u8]) -> Result<Self, CodecError> {
+        let mut extensions = Self::NONE;
+        let mut fields = Reader::new(bytes);
+        while let Some((tag, value)) = fields.next_field()? {
+            match tag {
+                ACCEPTS_EXTENSIONS => extensions.accepts_extensions = true,
+                TRACE => extensions.trace = Some(codec::decode(value)?),
+                ERROR_CODE => extensions.error_code = ErrorCode::from_number(codec::decode(value)?),
+                EXPECTED_EPOCH => extensions.expected_epoch = Some(codec::decode(value)?),
+                unknown => tagged::skip(unknown)?,
+            }
+        }
+        Ok(extensions)
+    }
+}
+
+impl ErrorCode {
+    /// `None` for a code of a later release.
+    fn from_number(number: u16) -> Option<Self> {
+        [Self::TypedValue, Self::Unsupported].into_iter().find(|code| *code as u16 == number)
+    }
+}
+
+impl<M: Message> Extended<M> {
+    /// The form of `message` that a node with `features` can decode. For a node without extensions, the trace context is embedded
+    /// where a variant allows that, and other extensions are dropped.
+    ///
+    /// # Panics
+    /// If that would drop a critical extension.
+    #[inline]
+    pub fn for_receiver(message: M, extensions: Extensions, features: Features) -> Self {
+        if features.has(Feature::Extensions) {
+            return Self { message, extensions };
+        }
+        assert!(!extensions.has_critical(), "the sender checks the receiver's features first");
+        let message = match extensions.trace {
+            Some(trace) if features.has(Feature::Traces) => message.embed_trace(trace),
+            _ => message,
+        };
+        message.into()
+    }
+
+    /// Borrows the message.
+    pub fn as_ref(&self) -> Extended<&M> {
+        Extended { message: &self.message, extensions: self.extensions.clone() }
+    }
+
+    /// Checks that no critical extension is left.
+    ///
+    /// # Errors
+    /// One is, so the message must not be executed.
+    #[inline]
+    pub fn refuse_critical(self) -> Result<Self, CodecError> {
+        if self.extensions.has_critical() {
+            let detail = "a critical extension does not apply to this message".to_owned();
+            return Err(CodecError::Malformed { detail });
+        }
+        Ok(self)
+    }
+}
+
+impl<M: Message> Extended<&M> {
+    /// Frames the message with its extensions and `payload`.
+    ///
+    /// # Errors
+    /// [`CodecError::TooLarge`] if they do not fit a frame.
+    pub fn to_frame(&self, payload: Bytes, envelope: Envelope) -> Result<Frame, CodecError> {
+        if payload.len() > PAYLOAD_BYTES_MAX {
+            return Err(CodecError::TooLarge {
+                part: "payload",
+                got: payload.len(),
+                limit: PAYLOAD_BYTES_MAX,
+            });
+        }
+        let Envelope { request, epoch, budget } = envelope;
+        let meta = self.message.encode_meta(&self.extensions)?;
+        debug_assert!(meta.len() <= META_BYTES_MAX, "the limit includes the extensions");
+        Ok(Frame { kind: M::KIND.as_byte(), budget, request, epoch, meta, payload })
+    }
+}
+
+impl<M> From<M> for Extended<M> {
+    fn from(message: M) -> Self {
+        Self { message, extensions: Extensions::NONE }
+    }
+}
+
+pub(super) fn encode<M: Message>(
+    message: &M,
+    extensions: &Extensions,
+) -> Result<Bytes, CodecError> {
+    let mut fields = Writer::default();
+    extensions.write(&mut fields)?;
+    debug_assert_eq!(fields.as_bytes().is_empty(), *extensions == Extensions::NONE);
+    codec::encode_with_suffix(message, fields.as_bytes())
+}
+
+pub(super) fn decode<M: Message>(meta: &[u8]) -> Result<Extended<M>, CodecError> {
+    let (message, used) = codec::decode_prefix(meta)?;
+    Ok(Extended { message, extensions: Extensions::read(meta.split_at(used).1)? })
+}

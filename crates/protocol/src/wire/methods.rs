@@ -1,0 +1,197 @@
+//! The administrative methods: their names, parameters, results and authorization rules.
+//!
+//! A member that is added to a released type needs `#[serde(default)]`. In a command it also needs `skip_serializing_if`, so that
+//! older nodes accept the calls that do not use it.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ChangeReport, Effect, KeyspaceRequest, Method, NodeMethod, NodeReply, Request, Rule};
+use crate::change::Change;
+use crate::ids::{KeyspaceId, Name};
+use crate::keyspace::Conflict;
+use crate::token::Grouping;
+use crate::topology::{KeyspaceSettings, Right};
+
+/// Reports the build of every node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct GetBuild {}
+
+/// The build that a node runs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Build {
+    /// The version, such as `0.1.1`.
+    pub version: String,
+    /// The git commit, if it was known at build time.
+    pub commit: Option<String>,
+}
+
+impl Build {
+    /// A build of `version` from `commit`.
+    pub fn new(version: String, commit: Option<String>) -> Self {
+        Self { version, commit }
+    }
+}
+
+impl Method for GetBuild {
+    const NAME: &'static str = "node.build";
+    const EFFECT: Effect = Effect::Report;
+    type Reply = Vec<NodeReply<Build>>;
+
+    fn rule(&self) -> Rule<'_> {
+        Rule::Anyone
+    }
+}
+
+impl NodeMethod for GetBuild {
+    type Report = Build;
+}
+
+/// The parameters for creating a keyspace of any kind.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct CreateKeyspace {
+    /// Its name.
+    pub name: Name,
+    /// Replicas per datacenter. Unlisted datacenters use the topology's default.
+    #[serde(default)]
+    pub replication_factor: Vec<(Name, u8)>,
+    /// How concurrent writes are resolved. Ignored if the keyspace is serial.
+    #[serde(default)]
+    pub conflict: Conflict,
+    /// Whether writes are ordered by consensus.
+    #[serde(default)]
+    pub serial: bool,
+    /// Which keys are stored together.
+    #[serde(default)]
+    pub grouping: Grouping,
+    /// The settings that can be changed later.
+    #[serde(default)]
+    pub settings: KeyspaceSettings,
+}
+
+/// The result of [`CreateKeyspace`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct KeyspaceCreated {
+    /// The number of nodes that already have the definition.
+    pub known_by: u16,
+}
+
+impl CreateKeyspace {
+    /// A keyspace with all defaults.
+    pub fn new(name: Name) -> Self {
+        Self {
+            name,
+            replication_factor: Vec::new(),
+            conflict: Conflict::default(),
+            serial: false,
+            grouping: Grouping::WholeKey,
+            settings: KeyspaceSettings::default(),
+        }
+    }
+
+    /// The request of wire format 1 with the same meaning; `None` if there are extended settings.
+    #[doc(hidden)]
+    pub fn to_released(&self) -> Option<Request> {
+        let request = KeyspaceRequest {
+            name: self.name.clone(),
+            replication_factor: self.replication_factor.clone(),
+            conflict: self.conflict,
+            ttl: self.settings.ttl.flatten(),
+            record_bytes_max: self.settings.record_bytes_max,
+        };
+        self.settings.extended().is_empty().then_some(match self.grouping {
+            grouping if self.serial => Request::CreateSerialKeyspace(request, grouping),
+            Grouping::WholeKey => Request::CreateKeyspace(request),
+            grouping => Request::CreateGroupedKeyspace(request, grouping),
+        })
+    }
+}
+
+impl From<KeyspaceRequest> for CreateKeyspace {
+    fn from(request: KeyspaceRequest) -> Self {
+        let KeyspaceRequest { name, replication_factor, conflict, ttl, record_bytes_max } = request;
+        let settings = KeyspaceSettings {
+            ttl: ttl.map(Some),
+            record_bytes_max,
+            ..KeyspaceSettings::default()
+        };
+        debug_assert!(settings.extended().is_empty(), "a released request needs no new feature");
+        Self { replication_factor, conflict, settings, ..Self::new(name) }
+    }
+}
+
+impl Method for CreateKeyspace {
+    const NAME: &'static str = "keyspace.create";
+    const EFFECT: Effect = Effect::Command;
+    type Reply = KeyspaceCreated;
+
+    fn rule(&self) -> Rule<'_> {
+        Rule::Admin("creating a keyspace")
+    }
+}
+
+/// The parameters for changing the settings and replication factors of a keyspace atomically.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct AlterKeyspace {
+    /// Its name.
+    pub name: Name,
+    /// Replicas per datacenter. Unlisted datacenters are unchanged.
+    #[serde(default)]
+    pub replication_factor: Vec<(Name, u8)>,
+    /// The settings to change.
+    #[serde(default)]
+    pub settings: KeyspaceSettings,
+}
+
+impl AlterKeyspace {
+    /// Changes only `settings`.
+    pub fn new(name: Name, settings: KeyspaceSettings) -> Self {
+        Self { name, replication_factor: Vec::new(), settings }
+    }
+
+    /// The change of wire format 1 with the same meaning; `None` if there are extended settings.
+    #[doc(hidden)]
+    pub fn to_released(&self) -> Option<Change> {
+        self.settings.extended().is_empty().then(|| Change::Keyspace {
+            keyspace: self.name.clone(),
+            edits: self.settings.released_edits(),
+            factors: self.replication_factor.clone(),
+        })
+    }
+}
+
+impl Method for AlterKeyspace {
+    const NAME: &'static str = "keyspace.alter";
+    const EFFECT: Effect = Effect::Command;
+    type Reply = ChangeReport;
+
+    fn rule(&self) -> Rule<'_> {
+        match self.replication_factor.is_empty() {
+            true => Rule::Grant(&self.name, Right::Administer),
+            false => Rule::Admin("changing replication factors"),
+        }
+    }
+}
+
+/// Reports the settings of the keyspaces in use that the client has a right to.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct GetKeyspaceSettings {}
+
+impl Method for GetKeyspaceSettings {
+    const NAME: &'static str = "keyspace.settings";
+    const EFFECT: Effect = Effect::Report;
+    type Reply = BTreeMap<KeyspaceId, KeyspaceSettings>;
+
+    fn rule(&self) -> Rule<'_> {
+        Rule::Anyone
+    }
+}

@@ -1,0 +1,44 @@
+//! How a [`Failure`] holds an [`ErrorCode`].
+//!
+//! `Failure` is an exhaustive type of the SDK, and cannot gain a field. It holds a code as a fixed prefix of its text, which is what
+//! programs without extensions send and expect. No other module knows these prefixes.
+
+use super::{Failure, Invalid};
+use crate::wire::ErrorCode;
+
+const TYPED_VALUE: &str = "the value has a type: ";
+const UNSUPPORTED: &str = "malformed message: ";
+
+impl Failure {
+    /// Refuses a request that the node cannot decode or does not support.
+    pub fn unsupported(detail: impl Into<String>) -> Self {
+        Self::from(Invalid::Message { detail: detail.into() }).with_code(ErrorCode::Unsupported)
+    }
+
+    /// The error code, if the failure has one.
+    pub fn code(&self) -> Option<ErrorCode> {
+        match self {
+            Self::Invalid(Invalid::Keyspace { detail }) if detail.starts_with(TYPED_VALUE) => {
+                Some(ErrorCode::TypedValue)
+            }
+            Self::Invalid(Invalid::Message { detail }) if detail.starts_with(UNSUPPORTED) => {
+                Some(ErrorCode::Unsupported)
+            }
+            _ => None,
+        }
+    }
+
+    /// Attaches `code` to an [`Invalid`] failure, whatever its text. Other failures are returned unchanged.
+    #[must_use]
+    pub fn with_code(self, code: ErrorCode) -> Self {
+        if self.code() == Some(code) || !matches!(self, Self::Invalid(_)) {
+            return self;
+        }
+        let coded = Self::Invalid(match code {
+            ErrorCode::TypedValue => Invalid::Keyspace { detail: format!("{TYPED_VALUE}{self}") },
+            ErrorCode::Unsupported => Invalid::Message { detail: format!("{UNSUPPORTED}{self}") },
+        });
+        debug_assert_eq!(coded.code(), Some(code));
+        coded
+    }
+}

@@ -1,0 +1,42 @@
+//! Implements [`Message`] for the five families.
+//!
+//! The encoders and decoders are instantiated here once. With the trait's default methods, every crate would compile its own copy.
+
+use bytes::Bytes;
+
+use super::{PeerNotice, PeerReply, PeerRequest, Reply, Request};
+use crate::codec::CodecError;
+use crate::trace::TraceContext;
+use crate::wire::{Extended, Extensions, Kind, Message, extensions};
+
+macro_rules! family {
+    ($name:ident $(, $extract:ident, $embed:ident)?) => {
+        impl Message for $name {
+            const KIND: Kind = Kind::$name;
+
+            fn encode_meta(&self, extensions: &Extensions) -> Result<Bytes, CodecError> {
+                extensions::encode(self, extensions)
+            }
+
+            fn decode_meta(meta: &[u8]) -> Result<Extended<Self>, CodecError> {
+                extensions::decode(meta)
+            }
+
+            $(
+                fn extract_trace(self) -> (Self, Option<TraceContext>) {
+                    self.$extract()
+                }
+
+                fn embed_trace(self, trace: TraceContext) -> Self {
+                    self.$embed(trace)
+                }
+            )?
+        }
+    };
+}
+
+family!(Request, split_trace, join_trace);
+family!(Reply);
+family!(PeerRequest, split_trace, join_trace);
+family!(PeerReply);
+family!(PeerNotice, split_trace, join_trace);

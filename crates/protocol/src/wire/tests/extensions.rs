@@ -1,0 +1,130 @@
+//! Extensions, error codes and calls.
+
+use bytes::Bytes;
+
+use super::{ENVELOPE, SECOND, name, put_request, variants};
+use crate::codec;
+use crate::ids::Epoch;
+use crate::record::ValueType;
+use crate::token::Grouping;
+use crate::topology::KeyspaceSettings;
+use crate::trace::{TraceContext, TraceId};
+use crate::wire::methods::{AlterKeyspace, Build, CreateKeyspace, GetBuild};
+use crate::wire::{
+    Call, ErrorCode, Extended, Extensions, Failure, Features, Invalid, Message, PeerNotice,
+    PeerReply, PeerRequest, Reply, Request, from_extended_frame, from_frame, from_json, to_json,
+};
+
+pub(super) const UNKNOWN: &[u8] = &[0xff, 0x7f, 2, 0, 0, 0, 1, 2];
+pub(super) const UNKNOWN_CRITICAL: &[u8] = &[0xff, 0xff, 2, 0, 0, 0, 1, 2];
+
+const TRACE: TraceContext = TraceContext::begin(TraceId(7));
+const ALL: Extensions = Extensions {
+    accepts_extensions: true,
+    trace: Some(TRACE),
+    error_code: Some(ErrorCode::TypedValue),
+    expected_epoch: Some(Epoch(9)),
+};
+
+pub(super) fn call() -> Call {
+    Call::new(&GetBuild::default())
+}
+
+fn status_with(fields: &[u8]) -> Option<Extensions> {
+    Request::decode_meta(&[&[3, 0, 0, 0], fields].concat()).ok().map(|read| read.extensions)
+}
+
+// format: extensions v1
+#[test]
+fn golden_bytes_of_extensions_and_calls() {
+    let meta = Request::Status.encode_meta(&ALL).unwrap();
+    let call = codec::encode(&Request::Call(call())).unwrap();
+    assert_eq!(format!("{meta:x}\n{call:x}\n"), include_str!("extensions.hex"));
+    assert_eq!(Request::decode_meta(&meta).unwrap().extensions, ALL);
+}
+
+#[test]
+fn the_message_enums_are_frozen() {
+    let counts = [
+        variants::count::<Request>(),
+        variants::count::<Reply>(),
+        variants::count::<PeerRequest>(),
+        variants::count::<PeerReply>(),
+        variants::count::<PeerNotice>(),
+    ];
+    assert_eq!(counts, [43, 32, 34, 32, 7], "add an extension or a method instead");
+}
+
+#[test]
+fn malformed_extensions_are_refused() {
+    let accepts = [1, 0, 0, 0, 0, 0];
+    assert!(status_with(&[&accepts, UNKNOWN].concat()).unwrap().accepts_extensions);
+    assert_eq!(status_with(&[accepts, accepts].concat()), None, "repeated");
+    assert_eq!(status_with(&[UNKNOWN, &accepts].concat()), None, "out of order");
+    assert_eq!(status_with(&[0; 6]), None, "padding");
+    assert_eq!(status_with(&[9, 0, 0xff, 0xff, 0xff, 0xff]), None, "longer than the frame");
+    assert_eq!(status_with(&[3, 0, 1, 0, 0, 0, 1]), None, "a short value");
+    assert!((1..UNKNOWN.len()).all(|length| status_with(&UNKNOWN[..length]).is_none()));
+}
+
+#[test]
+fn a_reader_that_ignores_extensions_refuses_a_critical_one() {
+    let request = Extended { message: &Request::Status, extensions: ALL };
+    assert!(from_frame::<Request>(&request.to_frame(Bytes::new(), ENVELOPE).unwrap()).is_err());
+}
+
+#[test]
+fn each_release_gets_a_trace_in_a_form_that_it_decodes() {
+    let put = Request::Put(put_request());
+    for (features, positional, trace) in [
+        (Features::NONE, Some(put.clone()), None),
+        (Features(0xffff), Some(Request::TracedPut(TRACE, put_request())), Some(TRACE)),
+        (Features::OWN, None, Some(TRACE)),
+    ] {
+        let sent = Extended::for_receiver(put.clone(), Extensions::traced(Some(TRACE)), features);
+        let frame = sent.as_ref().to_frame(Bytes::new(), ENVELOPE).unwrap();
+        assert_eq!(codec::decode(&frame.meta).ok(), positional);
+        let read = from_extended_frame::<Request>(&frame).unwrap();
+        assert_eq!((&read.message, read.extensions.trace), (&put, trace));
+    }
+}
+
+#[test]
+fn an_error_code_does_not_depend_on_the_text() {
+    let reworded = Failure::from(Invalid::Keyspace { detail: "WRONGTYPE".to_owned() });
+    assert_eq!(reworded.code(), None);
+    assert!(reworded.with_code(ErrorCode::TypedValue).is_typed_value());
+    let released = Failure::typed_value(b"k", ValueType::String(1));
+    assert!(released.to_string().starts_with("the value has a type: key `k`"));
+    assert_eq!(released.clone().with_code(ErrorCode::TypedValue), released);
+    assert_eq!(status_with(&[3, 0, 2, 0, 0, 0, 99, 0]), Some(Extensions::NONE), "a later code");
+}
+
+#[test]
+fn commands_refuse_unknown_members_and_results_ignore_them() {
+    assert_eq!(from_json(r#"{"name":"a"}"#), Ok(CreateKeyspace::new(name("a"))));
+    let later = r#"{"name":"a","dry_run":true}"#;
+    assert!(from_json::<CreateKeyspace>(later).is_err());
+    assert!(from_json::<AlterKeyspace>(later).is_err());
+    assert_eq!(from_json(r#"{"version":"9","os":"x"}"#), Ok(Build::new("9".to_owned(), None)));
+}
+
+#[test]
+fn golden_json_of_keyspace_commands() {
+    let mut create = CreateKeyspace::new(name("a"));
+    create.replication_factor = vec![(name("eu"), 3)];
+    create.grouping = Grouping::Before(b'/');
+    create.settings.ttl = Some(Some(SECOND));
+    assert!(matches!(create.to_released(), Some(Request::CreateGroupedKeyspace(..))));
+    create.settings.comment = Some("c".to_owned());
+    assert_eq!(create.to_released(), None);
+    let json = r#"{"name":"a","replication_factor":[["eu",3]],"conflict":"siblings","serial":false,"grouping":{"Before":47},"settings":{"ttl":{"secs":1,"nanos":0},"comment":"c"}}"#;
+    assert_eq!(to_json(&create), json);
+    assert_eq!(from_json(json), Ok(create));
+
+    let alter =
+        AlterKeyspace::new(name("a"), KeyspaceSettings { ttl: Some(None), ..Default::default() });
+    let json = r#"{"name":"a","replication_factor":[],"settings":{"ttl":null}}"#;
+    assert_eq!(to_json(&alter), json);
+    assert_eq!(from_json(json), Ok(alter));
+}

@@ -1,0 +1,65 @@
+//! Messages with extensions, the JSON of calls, and topology documents: what decodes survives a round trip.
+
+#![no_main]
+
+use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::topology::{Edit, KeyspaceSettings, Topology};
+use atoll_protocol::wire::methods::{AlterKeyspace, CreateKeyspace, GetBuild, GetKeyspaceSettings};
+use atoll_protocol::wire::{
+    Message, Method, PeerNotice, PeerReply, PeerRequest, Reply, Request, from_json, to_json,
+};
+use libfuzzer_sys::fuzz_target;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use xxhash_rust::xxh3::xxh3_64;
+
+fn message<M: Message>(data: &[u8]) {
+    let Ok(first) = M::decode_meta(data) else { return };
+    let encoded = first.message.encode_meta(&first.extensions).expect("it was decoded");
+    let second = M::decode_meta(&encoded).expect("it was encoded");
+    assert_eq!(second.extensions, first.extensions);
+    assert_eq!(second.message.encode_meta(&second.extensions), Ok(encoded));
+}
+
+fn json<T: Serialize + DeserializeOwned>(data: &[u8]) -> Option<T> {
+    let value: T = from_json(str::from_utf8(data).ok()?).ok()?;
+    Some(from_json(&to_json(&value)).expect("it was encoded"))
+}
+
+fn method<M: Method>(data: &[u8]) {
+    json::<M>(data);
+    json::<M::Reply>(data);
+}
+
+fn settings(data: &[u8]) {
+    let Some(settings) = json::<KeyspaceSettings>(data) else { return };
+    let edit = Edit::for_extended_settings(KeyspaceId(1), &settings);
+    assert_eq!(edit.is_none(), settings.extended().is_empty());
+    assert!(edit.is_some() || settings.check_extended().is_ok());
+}
+
+/// `body` gets the header of version 8, with a correct checksum.
+fn document(body: &[u8]) {
+    let document = [&[8][..], &xxh3_64(body).to_le_bytes(), body].concat();
+    let Ok(first) = Topology::from_document(&document) else { return };
+    let encoded = first.to_document().expect("it was decoded");
+    let second = Topology::from_document(&encoded).expect("it was encoded");
+    assert_eq!(second.digest(), first.digest());
+}
+
+fuzz_target!(|data: &[u8]| {
+    let Some((decoder, data)) = data.split_first() else { return };
+    match decoder % 11 {
+        0 => message::<Request>(data),
+        1 => message::<Reply>(data),
+        2 => message::<PeerRequest>(data),
+        3 => message::<PeerReply>(data),
+        4 => message::<PeerNotice>(data),
+        5 => method::<GetBuild>(data),
+        6 => method::<CreateKeyspace>(data),
+        7 => method::<AlterKeyspace>(data),
+        8 => method::<GetKeyspaceSettings>(data),
+        9 => settings(data),
+        _ => document(data),
+    }
+});

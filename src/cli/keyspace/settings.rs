@@ -1,0 +1,49 @@
+//! The options for keyspace settings, shared by `create` and `alter`.
+
+use std::time::Duration;
+
+use atoll_client::admin::KeyspaceSettings;
+use atoll_protocol::units::{parse_positive_span, parse_size};
+use clap::Args;
+
+#[derive(Debug, Args)]
+pub(super) struct SettingsArgs {
+    /// Default TTL for values written without one, such as 30d; `none` for no expiry
+    #[arg(long, value_name = "DURATION", value_parser = parse_ttl)]
+    ttl: Option<Ttl>,
+    /// Maximum record size (key plus value), such as 64KiB; up to 1MiB. A new keyspace defaults to 10KiB
+    #[arg(long, value_name = "BYTES", value_parser = parse_record_bytes)]
+    record_bytes_max: Option<u32>,
+    /// Description for operators, up to 256 bytes; '' removes it
+    #[arg(long, value_name = "TEXT")]
+    comment: Option<String>,
+}
+
+impl From<SettingsArgs> for KeyspaceSettings {
+    fn from(args: SettingsArgs) -> Self {
+        let mut settings = Self::default();
+        settings.ttl = args.ttl.map(|Ttl(ttl)| ttl);
+        settings.record_bytes_max = args.record_bytes_max;
+        settings.comment = args.comment;
+        settings
+    }
+}
+
+/// A TTL, or no expiry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Ttl(Option<Duration>);
+
+fn parse_ttl(text: &str) -> Result<Ttl, String> {
+    match text {
+        "none" => Ok(Ttl(None)),
+        text => {
+            parse_positive_span(text).map(|ttl| Ttl(Some(ttl))).map_err(|error| error.to_string())
+        }
+    }
+}
+
+/// Reads a size that the definition can hold; whether it is allowed is for the node to say.
+fn parse_record_bytes(text: &str) -> Result<u32, String> {
+    let bytes = parse_size(text).map_err(|error| error.to_string())?;
+    u32::try_from(bytes).map_err(|_| format!("`{text}` is too much: 1MiB is the most"))
+}
