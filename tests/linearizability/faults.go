@@ -12,7 +12,7 @@ import (
 var faults = []string{"partition", "kill", "pause", "add a node", "empty a disk", "kill all", "remove the node"}
 
 // injectFaults runs whole cycles of all faults for at least span. The cluster recovers between two faults.
-func (c *cluster) injectFaults(ctx context.Context, span time.Duration, random *rand.Rand) error {
+func (c *cluster) injectFaults(ctx context.Context, w *workload, span time.Duration, random *rand.Rand) error {
 	for began, cycle := time.Now(), 2; time.Since(began) < span; cycle++ {
 		extra := fmt.Sprintf("%s-%d", datacenters[random.Intn(len(datacenters))], cycle)
 		for _, fault := range faults {
@@ -23,7 +23,7 @@ func (c *cluster) injectFaults(ctx context.Context, span time.Duration, random *
 			}
 			fmt.Printf("%4.0f s: %s\n", time.Since(began).Seconds(), fault)
 			lasts := time.Duration(1000+random.Intn(5000)) * time.Millisecond
-			if err := c.inject(ctx, fault, nodes[random.Intn(len(nodes))], extra, lasts); err != nil {
+			if err := c.inject(ctx, w, fault, nodes[random.Intn(len(nodes))], extra, lasts); err != nil {
 				return err
 			}
 			if err := c.run(ctx, "status --check"); err != nil {
@@ -34,14 +34,20 @@ func (c *cluster) injectFaults(ctx context.Context, span time.Duration, random *
 	return nil
 }
 
-func (c *cluster) inject(ctx context.Context, fault string, victim node, extra string, lasts time.Duration) error {
+func (c *cluster) inject(ctx context.Context, w *workload, fault string, victim node, extra string, lasts time.Duration) error {
 	if victim.Pid <= 0 {
 		return fmt.Errorf("%s has ended unexpectedly", victim.ID)
 	}
 	begin, end := []string{"dev kill " + victim.ID}, []string{"dev start " + victim.ID}
 	switch fault {
 	case "partition":
-		begin, end = []string{"fault partition " + victim.ID}, []string{"fault heal"}
+		askStaleProposers := w.prepareStaleProposers()
+		if err := c.run(ctx, "fault partition "+victim.ID); err != nil {
+			return err
+		}
+		askStaleProposers()
+		pause(ctx, lasts)
+		return c.run(ctx, "fault heal")
 	case "kill all":
 		for _, dc := range datacenters {
 			begin, end = append(begin, "dev kill "+dc), append(end, "dev start "+dc)

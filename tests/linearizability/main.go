@@ -90,7 +90,7 @@ func record(ctx context.Context, c *cluster) (*workload, error) {
 			w.runClient(loadCtx, id, own)
 		}()
 	}
-	err := c.injectFaults(ctx, time.Duration(*seconds)*time.Second, random)
+	err := c.injectFaults(ctx, w, time.Duration(*seconds)*time.Second, random)
 	endLoad()
 	running.Wait()
 	if err == nil {
