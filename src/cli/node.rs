@@ -159,7 +159,7 @@ fn dev_cluster(dir: &Path) -> DevCluster {
     DevCluster {
         dir: layout.root().to_owned(),
         profile: layout.profile(),
-        log_variable: super::log::VARIABLE,
+        log_variable: log::VARIABLE,
     }
 }
 

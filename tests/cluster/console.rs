@@ -1,12 +1,13 @@
 //! The web console: its logins, its guards, its routes, and its pages in a browser.
 
-use atoll_client::ErrorKind;
+use atoll_admin::plan::{ChangeSet, Proposal};
 use atoll_client::admin::Password;
+use atoll_client::{ErrorKind, ProfileFile, Role};
 use serde_json::{Value, json};
 
 use crate::gateway::{Gateway, Response, atoll};
 use crate::harness::{
-    CLUSTER, Cli, Cluster, DevCluster, ROOT, Seats, is_available, name, shell, until,
+    CLUSTER, Cli, Cluster, DevCluster, ROOT, Seats, connect, is_available, name, shell, until,
 };
 use crate::openapi::OpenApi;
 
@@ -522,6 +523,61 @@ async fn a_plan_is_applied_only_with_its_epoch_and_the_clusters_name() {
     })
     .await;
     admin.sees("the node has left", |all| all["nodes"][2].is_null()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_one_of_two_concurrent_plans_is_applied() {
+    let (_cluster, admin) = dev(&["eu", "us"]).await;
+    for round in 0..3 {
+        let epoch = admin.get("admin/topology").await["epoch"].as_u64().unwrap();
+        let apply = async |dc: &str| {
+            let changes = json!({"add_dc": [format!("{dc}{round}")]});
+            let body = json!({"changes": changes, "epoch": epoch, "confirm": CLUSTER});
+            admin.post("admin/topology/apply", body).await
+        };
+        let mut replies = <[Response; 2]>::from(tokio::join!(apply("a"), apply("b")));
+        replies.sort_by_key(|reply| reply.status);
+        let [winner, loser] = replies;
+        winner.is(200);
+        loser.refused(409, "stale-plan");
+        assert_eq!(admin.get("admin/topology").await["epoch"], epoch + 1);
+    }
+}
+
+/// The steps of `atoll topology apply`, with another command between them.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commands_plan_survives_only_unrelated_changes() {
+    let (cluster, _) = dev(&["eu", "us"]).await;
+    let client = connect(&ProfileFile::load(&cluster.profile_path()).unwrap(), Role::Admin).await;
+    for (dc, concurrent, is_applied) in [
+        ("a", "topology pause", true),
+        ("b", "topology add-dc b", true),
+        ("c", "topology add-dc other", false),
+        ("d", "topology weigh eu-1 2", false),
+    ] {
+        let changes = ChangeSet { add_dc: vec![name(dc)], ..ChangeSet::default() };
+        let proposal = Proposal::new(&client, &changes).await.unwrap();
+        atoll(&cluster.cli(), concurrent).await;
+        match proposal.apply(&client).await {
+            Ok(_) => assert!(is_applied, "{concurrent}"),
+            Err(atoll_admin::Error::StalePlan(_)) => assert!(!is_applied, "{concurrent}"),
+            Err(error) => panic!("{concurrent}: {error}"),
+        }
+        assert_eq!(client.topology().await.unwrap().dc_by_name(&name(dc)).is_some(), is_applied);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_http_and_console_show_the_build() {
+    let (cluster, cli, app) = single("").await;
+    let build = &cluster.client().await.builds().await.unwrap()[&name("eu-0")];
+    let overview =
+        app.sees("the commit", |all| all["nodes"][0]["commit"] == json!(build.commit)).await;
+    for document in [overview, app.get("status").await, atoll(&cli, "status -o json").await.json()]
+    {
+        assert_eq!(document["nodes"][0]["version"], env!("CARGO_PKG_VERSION"));
+        assert_eq!(document["nodes"][0]["commit"], json!(build.commit));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

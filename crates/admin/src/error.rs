@@ -19,6 +19,9 @@ pub enum Error {
     /// A change failed or was refused.
     #[error(transparent)]
     Change(ClientError),
+    /// The topology has changed since the plan was made.
+    #[error(transparent)]
+    StalePlan(ClientError),
     /// The change was made, but a later step failed.
     #[error(transparent)]
     Unfinished(ClientError),

@@ -6,6 +6,7 @@ use atoll_admin::operator;
 use atoll_admin::plan::{Proposal, TopologyChanges};
 use atoll_client::{Change, TopologyEdit};
 use atoll_gateway::console::{Call, Route, RouteError};
+use atoll_protocol::ids::Epoch;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -68,13 +69,7 @@ async fn apply(call: Call) -> Reply<TopologyDocument> {
     let client = &call.client;
     let proposal = Proposal::new(client, &changes.parse()?).await?;
     check_confirmation(&confirm, proposal.cluster())?;
-    if proposal.epoch().0 != epoch {
-        return Err(RouteError::StalePlan(format!(
-            "the plan is for epoch {epoch}, but the topology is at epoch {}; plan again, after any moves have finished or are paused",
-            proposal.epoch()
-        )));
-    }
-    let applied = proposal.apply(client).await?;
+    let applied = proposal.apply_at(client, Epoch(epoch)).await?;
     let removing = proposal.start_removals(client).await.map_err(|error| {
         RouteError::Incomplete(format!(
             "the changes are applied, but a drained node may stay a member: {error}; remove it again"

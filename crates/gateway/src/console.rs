@@ -161,6 +161,7 @@ impl From<AdminError> for RouteError {
         match error {
             AdminError::Read(error) | AdminError::Change(error) => Self::Client(error),
             AdminError::Invalid { .. } => Self::Invalid(error.to_string()),
+            AdminError::StalePlan(_) => Self::StalePlan(error.to_string()),
             AdminError::Unfinished(_) => Self::Incomplete(error.to_string()),
         }
     }

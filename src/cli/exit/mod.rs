@@ -147,7 +147,7 @@ impl From<AdminError> for Error {
         match error {
             AdminError::Invalid { cause, fix } => Self::usage(cause, fix),
             AdminError::Read(error) => Self::read(error),
-            AdminError::Change(error) => Self::change(error),
+            AdminError::Change(error) | AdminError::StalePlan(error) => Self::change(error),
             AdminError::Unfinished(error) => Self::Unfinished(error),
         }
     }

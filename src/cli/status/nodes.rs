@@ -88,7 +88,7 @@ fn table(cluster: &Status) -> Columns {
     let reference = reference(cluster);
     for dc in &cluster.dcs {
         for report in cluster.answers.statuses.iter().filter(|report| report.dc == dc.dc) {
-            table.row(row(report, reference));
+            table.row(row(report, cluster.answers.commits.get(&report.node), reference));
         }
     }
     table
@@ -111,14 +111,21 @@ fn heading(dc: &DcReplicas) -> String {
     )
 }
 
-fn row(report: &NodeReport, reference: Option<&NodeReport>) -> [String; 9] {
+fn row(
+    report: &NodeReport,
+    commit: Option<&String>,
+    reference: Option<&NodeReport>,
+) -> [String; 9] {
     let owns = format!("{}.{}%", report.owns_per_mille / 10, report.owns_per_mille % 10);
     let nothing = || NOTHING.to_owned();
     let (state, version, uptime, data, rtt) = match &report.state {
         NodeState::Up(status) => {
             let rtt = reference.and_then(|reference| rtt_to(status, reference));
             let (uptime, data) = (span(status.uptime), size(status.data_bytes));
-            ("UN", status.version.clone(), uptime, data, rtt.map_or_else(nothing, round_trip))
+            // One word, so that scripts can still split the row at spaces.
+            let mut version = status.version.clone();
+            version.extend(commit.map(|commit| format!("+{commit}")));
+            ("UN", version, uptime, data, rtt.map_or_else(nothing, round_trip))
         }
         NodeState::Down { .. } => ("DN", nothing(), nothing(), nothing(), nothing()),
     };

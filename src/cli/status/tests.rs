@@ -317,3 +317,16 @@ fn suspicions_are_told_with_their_observers() {
     ]);
     assert_eq!(document["nodes"][0]["suspicions"], expected);
 }
+
+#[test]
+fn a_commit_is_shown_where_it_is_known() {
+    let commits = [(name("eu-1"), "0123abcd".to_owned())].into();
+    let status = evaluate(Answers { commits, ..status(&[]).answers });
+    let lines = nodes::lines(&status);
+    let versions = [5, 6].map(|row| lines[row].1.split_whitespace().nth(4).unwrap());
+    assert_eq!(versions, ["0.1.0+0123abcd", "0.1.0"]);
+    let document = serde_json::to_value(status.document()).unwrap();
+    assert_eq!(document["nodes"][0]["version"], "0.1.0");
+    assert_eq!(document["nodes"][0]["commit"], "0123abcd");
+    assert!(document["nodes"][1]["commit"].is_null());
+}

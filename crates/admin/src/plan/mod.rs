@@ -78,18 +78,19 @@ async fn send_alter(
 /// Checks only disk space. If no plan can be made, the node reports why when it gets the change.
 async fn check_space(client: &Client, edits: Vec<TopologyEdit>) -> Result<(), Error> {
     let plan = async { compute(client, client.topology().await?, edits).await };
-    plan.await.map_or(Ok(()), |plan| plan.refuse_full_disks().map_err(Error::Change))
+    plan.await.map_or(Ok(()), |(plan, _)| plan.refuse_full_disks().map_err(Error::Change))
 }
 
+/// Returns the plan, and the topology after `edits`.
 async fn compute(
     client: &Client,
     topology: Topology,
     edits: Vec<TopologyEdit>,
-) -> Result<Plan, ClientError> {
+) -> Result<(Plan, Topology), ClientError> {
     let before = topology.clone();
     let next = on_blocking_thread(move || before.after_proposal(&edits)).await;
     let next = next.map_err(|refusal| Invalid::Message { detail: refusal.to_string() })?;
     let view = client.cluster().await?;
     let measured = nodes::measure(client).await?;
-    Ok(on_blocking_thread(move || Plan::compute(&topology, &next, &view, &measured)).await)
+    Ok(on_blocking_thread(move || (Plan::compute(&topology, &next, &view, &measured), next)).await)
 }

@@ -1,13 +1,25 @@
 //! A set of changes with its plan and the topology that the plan is based on.
 
-use atoll_client::{Change, Client, Topology, TopologyEdit};
+use std::time::Duration;
+
+use atoll_client::{
+    Change, Client, Error as ClientError, Rejection, RejectionReason, Topology, TopologyEdit,
+};
 use atoll_protocol::ids::{Epoch, Name};
+use atoll_protocol::keyspace::KeyspaceMap;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::changes::{ChangeSet, edits};
+use super::rows::target_factors;
 use super::{Plan, compute};
 use crate::{Error, operator};
+
+/// Retries while moves advance the epoch. Each takes two round trips.
+const RETRIES_MAX: u32 = 50;
+
+/// The wait for a node that has not yet received the latest epoch.
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
 
 /// A plan, and the epoch that it was made for.
 #[derive(Serialize, JsonSchema)]
@@ -19,6 +31,8 @@ pub struct Proposal {
     #[serde(skip)]
     base: Topology,
     #[serde(skip)]
+    next: Topology,
+    #[serde(skip)]
     edits: Vec<TopologyEdit>,
     #[serde(skip)]
     remove: Vec<Name>,
@@ -29,8 +43,9 @@ impl Proposal {
     pub async fn new(client: &Client, changes: &ChangeSet) -> Result<Self, Error> {
         let base = client.topology().await.map_err(Error::Change)?;
         let edits = edits(client, changes).await?;
-        let plan = compute(client, base.clone(), edits.clone()).await.map_err(Error::Change)?;
-        Ok(Self { epoch: base.epoch().0, plan, base, edits, remove: changes.remove.clone() })
+        let (plan, next) =
+            compute(client, base.clone(), edits.clone()).await.map_err(Error::Change)?;
+        Ok(Self { epoch: base.epoch().0, plan, base, next, edits, remove: changes.remove.clone() })
     }
 
     /// The name of the cluster.
@@ -38,16 +53,48 @@ impl Proposal {
         self.base.cluster()
     }
 
-    /// The epoch of the plan.
-    pub fn epoch(&self) -> Epoch {
-        self.base.epoch()
+    /// Applies the changes only if the topology is at `epoch`. Nodes that are to be removed are only drained.
+    pub async fn apply_at(&self, client: &Client, epoch: Epoch) -> Result<Topology, Error> {
+        self.plan.refuse_full_disks().map_err(Error::Change)?;
+        let applied = match client.change_at(epoch, Change::Edits(self.edits.clone())).await {
+            // Release `4bece52` takes only edits. The SDK has already compared the epoch.
+            Err(error) if error.is_not_understood() => {
+                client.change_topology(self.edits.clone()).await
+            }
+            answer => answer.map(|(_, topology)| topology),
+        };
+        applied.map_err(|error| match error {
+            ClientError::Rejected(Rejection { reason: RejectionReason::StalePlan, .. }) => {
+                Error::StalePlan(error)
+            }
+            _ => Error::Change(error),
+        })
     }
 
-    /// Applies the changes. Nodes that are to be removed are only drained.
+    /// Applies the changes at the plan's epoch. Every step of a running move also advances the epoch, so it retries at a later one as
+    /// long as no other change has altered the nodes, weights or replication factors.
     pub async fn apply(&self, client: &Client) -> Result<Topology, Error> {
-        self.plan.refuse_full_disks().map_err(Error::Change)?;
-        let change = Change::Edits(self.edits.clone());
-        Ok(operator::send(client, &change).await.map_err(Error::Change)?.1)
+        let mut epoch = self.base.epoch();
+        for _ in 0..RETRIES_MAX {
+            let stale = match self.apply_at(client, epoch).await {
+                Err(stale @ Error::StalePlan(_)) => stale,
+                result => return result,
+            };
+            let (view, current) =
+                tokio::try_join!(client.cluster(), client.topology()).map_err(Error::Read)?;
+            // It equals `next` if an attempt succeeded unnoticed. Repeating the edits is safe.
+            let is_expected = [&self.base, &self.next]
+                .iter()
+                .any(|known| has_same_layout(known, &current, &view.keyspaces));
+            if current.epoch() <= epoch {
+                tokio::time::sleep(CATCH_UP_PAUSE).await;
+            } else if is_expected {
+                epoch = current.epoch();
+            } else {
+                return Err(stale);
+            }
+        }
+        self.apply_at(client, epoch).await
     }
 
     /// Starts the removals of an applied plan, which the cluster then completes. Returns the resulting topology, if there are any.
@@ -59,4 +106,11 @@ impl Proposal {
         }
         Ok(topology)
     }
+}
+
+/// Whether both have the same datacenters, nodes, weights and target replication factors.
+fn has_same_layout(one: &Topology, other: &Topology, keyspaces: &KeyspaceMap) -> bool {
+    one.dcs() == other.dcs()
+        && one.nodes() == other.nodes()
+        && keyspaces.iter().all(|of| target_factors(of, one) == target_factors(of, other))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use atoll_client::{ClusterView, Topology};
+use atoll_client::{ClusterView, KeyspaceDefinition, Topology};
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::{Factors, Placement};
@@ -22,9 +22,7 @@ pub(super) fn rows(topology: &Topology, next: &Topology, view: &ClusterView) -> 
     let mut groups = BTreeSet::<(Factors, Factors)>::new();
     for keyspace in view.keyspaces.iter() {
         let before: Factors = keyspace.pairs(topology).collect();
-        let wanted: Factors = keyspace.next_pairs(next).collect();
-        let after = if wanted.is_empty() { keyspace.pairs(next).collect() } else { wanted };
-        groups.insert((before, after));
+        groups.insert((before, target_factors(keyspace, next)));
     }
     let pairs = |factors: &Factors| factors.clone().into_iter().collect::<Vec<_>>();
     let now = Placement::compute(topology, groups.iter().flat_map(|(before, _)| pairs(before)));
@@ -62,6 +60,12 @@ pub(super) fn rows(topology: &Topology, next: &Topology, view: &ClusterView) -> 
         }
     }
     rows
+}
+
+/// The replication factors of `keyspace` once any change in progress is complete.
+pub(super) fn target_factors(keyspace: &KeyspaceDefinition, topology: &Topology) -> Factors {
+    let pending: Factors = keyspace.next_pairs(topology).collect();
+    if pending.is_empty() { keyspace.pairs(topology).collect() } else { pending }
 }
 
 fn present(

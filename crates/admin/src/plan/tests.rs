@@ -1,5 +1,6 @@
 //! How places, shares and factors are written.
 
+use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::topology::{Addresses, TopologyFile};
 

@@ -13,16 +13,22 @@ pub struct Answers {
     pub statuses: Vec<NodeReport>,
     /// Conditions by node.
     pub conditions: BTreeMap<Name, Vec<Condition>>,
+    /// The commit of each node's build, where known.
+    pub commits: BTreeMap<Name, String>,
 }
 
 impl Answers {
     /// Asks one node, which queries all others.
     pub async fn fetch(client: &Client) -> Result<Self, Error> {
-        let (statuses, conditions) = tokio::join!(client.status(), client.conditions());
+        let (statuses, conditions, builds) =
+            tokio::join!(client.status(), client.conditions(), client.builds());
         let statuses = statuses?;
         let conditions =
             optional(conditions)?.into_iter().filter_map(|of| Some((of.node, of.told.ok()?)));
-        Ok(Self { statuses, conditions: conditions.collect() })
+        // The health of the cluster does not depend on builds.
+        let commits =
+            builds.into_iter().flatten().filter_map(|(node, build)| Some((node, build.commit?)));
+        Ok(Self { statuses, commits: commits.collect(), conditions: conditions.collect() })
     }
 
     /// The state of each member of `topology`. One without a status counts as down.
@@ -36,6 +42,7 @@ impl Answers {
                     let missing = missing.map(|peer| peer.node.clone()).collect();
                     node.liveness = Liveness::Up;
                     node.version = Some(status.version.clone());
+                    node.commit = self.commits.get(&node.name).cloned();
                     node.connections = Some(Connections::Missing(missing));
                 }
                 Some(NodeState::Down { silent_for, .. }) => node.silent_for = *silent_for,
@@ -58,6 +65,7 @@ impl Answers {
                 self.statuses.iter_mut().find(|own| own.node == status.node && !is_up(own))
             {
                 self.conditions.extend(other.conditions.remove_entry(&status.node));
+                self.commits.extend(other.commits.remove_entry(&status.node));
                 *own = status;
             }
         }

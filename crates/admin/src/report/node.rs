@@ -25,6 +25,8 @@ pub struct NodeHealth {
     pub silent_for: Option<Duration>,
     /// Its release, if it has answered.
     pub version: Option<String>,
+    /// The commit of its build, if known.
+    pub commit: Option<String>,
     /// Its connections, if it has reported them.
     pub connections: Option<Connections>,
     /// The conditions that it reports.
@@ -64,6 +66,7 @@ impl NodeHealth {
             liveness: Liveness::Down,
             silent_for: None,
             version: None,
+            commit: None,
             connections: None,
             conditions: Vec::new(),
         })

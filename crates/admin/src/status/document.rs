@@ -53,6 +53,7 @@ enum StateJson<'a> {
 #[derive(Serialize)]
 struct UpJson<'a> {
     version: &'a str,
+    commit: Option<&'a String>,
     pid: u32,
     uptime_ms: u64,
     epoch: u64,
@@ -140,7 +141,9 @@ impl Status {
 fn node<'a>(report: &'a NodeReport, cluster: &'a Status) -> NodeJson<'a> {
     let sockets = || cluster.listeners.get(&report.node).into_iter().flatten();
     let state = match &report.state {
-        NodeState::Up(status) => StateJson::Up(up(status)),
+        NodeState::Up(status) => {
+            StateJson::Up(up(status, cluster.answers.commits.get(&report.node)))
+        }
         NodeState::Down { silent_for, reason } => {
             StateJson::Down { silent_for_ms: silent_for.map(millis), reason }
         }
@@ -157,7 +160,7 @@ fn node<'a>(report: &'a NodeReport, cluster: &'a Status) -> NodeJson<'a> {
     }
 }
 
-fn up(status: &NodeStatus) -> UpJson<'_> {
+fn up<'a>(status: &'a NodeStatus, commit: Option<&'a String>) -> UpJson<'a> {
     let peers = status.peers.iter().map(|peer| PeerJson {
         node: peer.node.as_str(),
         rtt_us: peer.rtt.map(micros),
@@ -183,6 +186,7 @@ fn up(status: &NodeStatus) -> UpJson<'_> {
     });
     UpJson {
         version: &status.version,
+        commit,
         pid: status.pid,
         uptime_ms: millis(status.uptime),
         epoch: status.epoch.0,

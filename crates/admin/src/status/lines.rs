@@ -17,7 +17,11 @@ impl Status {
     /// The problems that make the cluster unhealthy: nodes, then links, quorums and conditions.
     pub fn degraded(&self) -> Vec<String> {
         let mut problems = Vec::from_iter(self.problems.iter().filter(|of| of.is_degraded()));
-        problems.sort_by_key(|problem| !matches!(problem.cause, Cause::Nodes(_)));
+        let nodes = &self.report.nodes;
+        problems.sort_by_cached_key(|problem| match &problem.cause {
+            Cause::Nodes(names) => nodes.iter().position(|node| names.contains(&node.name)),
+            _ => Some(nodes.len()),
+        });
         problems.into_iter().flat_map(|problem| self.describe(problem)).collect()
     }
 

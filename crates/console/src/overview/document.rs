@@ -70,6 +70,9 @@ struct NodeOverview {
     rack: Name,
     state: Liveness,
     version: Option<String>,
+    /// The commit of its build; absent if unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    commit: Option<String>,
     uptime_seconds: Option<u64>,
     data_bytes: Option<u64>,
     requests_per_second: Option<f64>,
@@ -188,6 +191,7 @@ fn node(sample: &Sample, node: &NodeHealth) -> NodeOverview {
         rack: node.rack.clone(),
         state: node.liveness,
         version: node.version.clone(),
+        commit: node.commit.clone(),
         uptime_seconds: summary.map(|of| of.uptime.as_secs()),
         data_bytes: summary.map(|of| of.data_bytes),
         requests_per_second: rate.map(|of| of.per_second),

@@ -8,6 +8,7 @@
 
 mod document;
 mod links;
+mod commits;
 mod sample;
 mod rates;
 
@@ -55,7 +56,7 @@ pub(super) fn routes(host: &GatewayHost) -> Vec<Route> {
 }
 
 async fn overview(sampler: Arc<Sampler>, call: Call) -> Reply<Overview> {
-    let sample = sampler.current().await;
+    let sample = sampler.current(&call.client).await;
     let mut visible = sample.report.clone();
     for node in &mut visible.nodes {
         sampler.host.redact_conditions(&call.role, &mut node.conditions);
@@ -63,8 +64,8 @@ async fn overview(sampler: Arc<Sampler>, call: Call) -> Reply<Overview> {
     Ok(document::of(&sample, visible.problems()))
 }
 
-async fn certificates(sampler: Arc<Sampler>, _: Call) -> Reply<Vec<NodeResult<Certificate>>> {
-    let sample = sampler.current().await;
+async fn certificates(sampler: Arc<Sampler>, call: Call) -> Reply<Vec<NodeResult<Certificate>>> {
+    let sample = sampler.current(&call.client).await;
     let entry = |node: &NodeHealth| {
         let warnings = node.conditions.iter().filter(|of| of.code.starts_with("certificate"));
         let certificate = match sample.summary(node) {

@@ -5,17 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_admin::report::{ClusterReport, NodeHealth};
-use atoll_client::Name;
+use atoll_client::{Client, Name};
 use atoll_node::request::service::SummaryAnswer;
 use atoll_node::server::node::GatewayHost;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::NodeSummary;
 use tokio::sync::Mutex;
 
+use super::commits::Commits;
 use super::rates::Rates;
 
 /// The wait for a node's summary: over twice the longest round trip on Earth.
-const TIMEOUT: Duration = Duration::from_millis(900);
+pub(super) const TIMEOUT: Duration = Duration::from_millis(900);
 
 /// The time between samples of up to 50 nodes.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -30,6 +31,7 @@ pub(super) struct Sampler {
     pub(super) host: GatewayHost,
     /// The last sample, and when it is due for replacement. The lock is held while one is taken.
     last: Mutex<Option<(Arc<Sample>, MonoTime)>>,
+    commits: Mutex<Commits>,
 }
 
 pub(super) struct Sample {
@@ -42,17 +44,19 @@ pub(super) struct Sample {
 
 impl Sampler {
     pub(super) fn new(host: GatewayHost) -> Self {
-        Self { host, last: Mutex::default() }
+        Self { host, last: Mutex::default(), commits: Mutex::default() }
     }
 
-    pub(super) async fn current(&self) -> Arc<Sample> {
+    pub(super) async fn current(&self, client: &Client) -> Arc<Sample> {
         let env = self.host.env();
         let mut last = self.last.lock().await;
         if let Some((sample, _)) = last.as_ref().filter(|(_, due)| env.mono() < *due) {
             return sample.clone();
         }
         let previous = last.as_ref().map(|(sample, _)| sample.as_ref());
-        let sample = Arc::new(self.take(previous).await);
+        let mut sample = self.take(previous).await;
+        self.commits.lock().await.add_to(&mut sample, client).await;
+        let sample = Arc::new(sample);
         *last = Some((sample.clone(), env.mono().after(sample.interval() - SLACK)));
         sample
     }

@@ -127,7 +127,7 @@ export interface Overview {
 
 /** Commands in `detail` and `remedy` are in backticks. */
 export interface ClusterProblem {
-  /** `dc-down`, `dc-cut-off`, `node-down`, `node-silent`, `link-down`, `moves-paused`, `older-release`, or the code of a node's condition. */
+  /** Such as `node-down` or `disk-full`; docs/status.md lists them. */
   code: string;
   severity: "degraded" | "notice";
   /** The node, datacenter, link or cluster. */
@@ -180,6 +180,8 @@ export interface NodeOverview {
   /** `silent`: it has not answered in time, but is not marked down yet. */
   state: "up" | "silent" | "down";
   version: string | null;
+  /** The commit of its build, if known. */
+  commit?: string;
   uptime_seconds: number | null;
   data_bytes: number | null;
   requests_per_second: number | null;

@@ -60,6 +60,8 @@ struct Node {
     up: bool,
     /// Its release; null if it is down.
     version: Option<String>,
+    /// The commit of its build; null if unknown.
+    commit: Option<String>,
     /// The nodes that it has no connection to.
     disconnected_from: Vec<String>,
     conditions: Vec<Condition>,
@@ -107,6 +109,7 @@ pub(super) async fn status(host: &GatewayHost, client: &Client) -> Result<Reply,
         rack: node.rack.to_string(),
         up: node.liveness == Liveness::Up,
         version: node.version.clone(),
+        commit: node.commit.clone(),
         disconnected_from: node.disconnected_from().iter().map(Name::to_string).collect(),
         conditions: Vec::from_iter(node.conditions.iter().map(|of| Condition {
             code: of.code.clone(),

@@ -15,7 +15,7 @@ export function Nodes({ nodes }: { nodes: NodeOverview[] }) {
           { title: "Node", cell: (row) => row.node },
           { title: "State", cell: ({ state }) => <Badge tone={TONES[state]}>{state}</Badge> },
           { title: "Rack", cell: (row) => `${row.dc} / ${row.rack}` },
-          { title: "Version", cell: (row) => row.version ?? "–" },
+          { title: "Version", cell: ({ version, commit }) => (commit ? `${version}+${commit}` : (version ?? "–")) },
           { title: "Requests/s", measure: (row) => row.requests_per_second, format: short },
           { title: "p99", measure: (row) => row.p99_us, format: micros },
           { title: "Data", measure: (row) => row.data_bytes, format: bytes },
