@@ -17,7 +17,9 @@
 mod dev;
 mod process;
 mod poll;
+mod ports;
 
 pub use dev::DevCluster;
 pub use poll::{PATIENCE, until};
+pub use ports::free_address;
 pub use process::{Process, Start, is_running};

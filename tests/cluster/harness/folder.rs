@@ -21,8 +21,7 @@ use atoll_node::server::config::{
 use atoll_protocol::identity::{Identity, Role};
 use tempfile::TempDir;
 
-use super::ports::free_address;
-use super::{Cli, Outcome, name, now};
+use super::{Cli, Outcome, free_address, name, now};
 
 /// Name of every test's cluster.
 pub(crate) const CLUSTER: &str = "reef";

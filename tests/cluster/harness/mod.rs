@@ -25,7 +25,6 @@ mod folder;
 mod http;
 mod load;
 mod node;
-mod ports;
 pub(crate) mod raw;
 mod seats;
 mod strace;
@@ -34,7 +33,7 @@ mod tools;
 
 use std::time::Duration;
 
-pub(crate) use atoll_launcher::{PATIENCE, Process, Start, is_running, until};
+pub(crate) use atoll_launcher::{PATIENCE, Process, Start, free_address, is_running, until};
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
 use rustls_pki_types::UnixTime;
@@ -47,7 +46,6 @@ pub(crate) use folder::{CLUSTER, Folder};
 pub(crate) use http::{admin_port, http};
 pub(crate) use load::Load;
 pub(crate) use node::{spawn_node, started};
-pub(crate) use ports::free_address;
 pub(crate) use seats::Seats;
 pub(crate) use strace::Strace;
 pub(crate) use tls::tls;

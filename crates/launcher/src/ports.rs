@@ -5,7 +5,8 @@
 //! process. Another process may still be faster: then the node says so, and the start is repeated with other ports.
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::hash::{BuildHasher, RandomState};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::sync::{Mutex, PoisonError};
 
 /// Below this are the ports of well-known services.
@@ -17,7 +18,10 @@ const SYSTEM_RANGE_BEGINS: u16 = 32_768;
 static HANDED_OUT: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
 /// An address on the loopback interface that no process listens on.
-pub(crate) fn free_address() -> SocketAddr {
+///
+/// # Panics
+/// No port is free for both UDP and TCP.
+pub fn free_address() -> SocketAddr {
     let highest = system_range_begins();
     for _ in 0..1_000 {
         let wanted = match highest > LOWEST + 1_000 {
@@ -25,14 +29,14 @@ pub(crate) fn free_address() -> SocketAddr {
             false => 0,
         };
         let Ok(socket) = UdpSocket::bind((Ipv4Addr::LOCALHOST, wanted)) else { continue };
-        let address = socket.local_addr().unwrap();
+        let Ok(address) = socket.local_addr() else { continue };
         // A test that panics must not take the others with it.
         let mut handed_out = HANDED_OUT.lock().unwrap_or_else(PoisonError::into_inner);
-        if handed_out.insert(address.port()) {
+        if handed_out.insert(address.port()) && TcpListener::bind(address).is_ok() {
             return address;
         }
     }
-    panic!("no free UDP port in 1000 draws");
+    panic!("no free port in 1000 draws");
 }
 
 fn system_range_begins() -> u16 {
@@ -43,6 +47,6 @@ fn system_range_begins() -> u16 {
 
 /// A number that no other process draws at the same time.
 fn draw() -> u16 {
-    let [a, b, ..] = atoll_quic::random_secret();
+    let [a, b, ..] = RandomState::new().hash_one(0).to_le_bytes();
     u16::from_le_bytes([a, b])
 }
