@@ -19,7 +19,7 @@ use crate::workload::value::Lengths;
 
 /// Load generator of Atoll: open loop, free of coordinated omission
 #[derive(Debug, Parser)]
-#[command(name = "loadgen", version, disable_help_subcommand = true)]
+#[command(name = "loadgen", version = env!("ATOLL_BUILD_VERSION"), disable_help_subcommand = true)]
 pub(super) struct Cli {
     #[command(subcommand)]
     pub(super) command: Command,

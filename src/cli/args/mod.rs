@@ -20,7 +20,8 @@ const AFTER_HELP: &str = "Exit codes: 0 success, 1 internal error, 2 usage error
 
 /// Atoll: a geo-replicated key-value store.
 #[derive(Debug, Parser)]
-#[command(name = "atoll", version, color = ColorChoice::Never, max_term_width = 110, after_help = AFTER_HELP)]
+#[command(name = "atoll", version = env!("ATOLL_BUILD_VERSION"))]
+#[command(color = ColorChoice::Never, max_term_width = 110, after_help = AFTER_HELP)]
 pub(super) struct Cli {
     #[command(subcommand)]
     pub(super) command: Command,
