@@ -1,0 +1,117 @@
+//! A listing describes an interface as facts about subjects, such as the flags of a command or the methods of a type.
+//!
+//! ```text
+//! atoll get
+//!   --keyspace: takes a value
+//! ```
+//!
+//! An interface is compatible if every released fact still holds. Where an addition is a break, as in an exhaustive enum, one fact
+//! names all members. The fact `NAME: DETAIL` implies the fact `NAME`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+pub(crate) type Facts = BTreeSet<String>;
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Listing(BTreeMap<String, Facts>);
+
+impl Listing {
+    pub(crate) fn parse(text: &str) -> Self {
+        let mut listing = Self::default();
+        let mut subject = "";
+        for line in text.lines() {
+            let fact = line.strip_prefix("  ");
+            if fact.is_none() {
+                subject = line;
+            }
+            listing.add(subject, fact.map(str::to_owned));
+        }
+        listing
+    }
+
+    pub(crate) fn add(&mut self, subject: &str, facts: impl IntoIterator<Item = String>) {
+        self.0.entry(subject.to_owned()).or_default().extend(facts);
+    }
+
+    pub(crate) fn facts(&self, subject: &str) -> Option<&Facts> {
+        self.0.get(subject)
+    }
+
+    /// The number of subjects and facts.
+    pub(crate) fn size(&self) -> usize {
+        self.0.values().map(|facts| 1 + facts.len()).sum()
+    }
+
+    /// Keeps what also holds in `other`: a fact, or else its name without the detail.
+    pub(crate) fn intersect(&mut self, other: &Self) {
+        self.0.retain(|subject, facts| {
+            let Some(others) = other.facts(subject) else { return false };
+            let common = facts.iter().filter_map(|fact| {
+                [fact, name(fact)].into_iter().find(|fact| holds(fact, others)).map(str::to_owned)
+            });
+            *facts = common.collect();
+            true
+        });
+    }
+
+    /// Describes each subject and fact of this listing that `current` lacks.
+    pub(crate) fn breaks(&self, current: &Self) -> Vec<String> {
+        let mut breaks = Vec::new();
+        for (subject, released) in &self.0 {
+            let Some(facts) = current.facts(subject) else {
+                breaks.push(format!("{subject} is missing"));
+                continue;
+            };
+            for fact in released.iter().filter(|fact| !holds(fact, facts)) {
+                breaks.push(match facts.difference(released).find(|new| name(new) == name(fact)) {
+                    Some(new) => format!("{subject}: `{fact}` became `{new}`"),
+                    None => format!("{subject}: `{fact}` is missing"),
+                });
+            }
+        }
+        breaks
+    }
+}
+
+impl fmt::Display for Listing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (subject, facts) in &self.0 {
+            writeln!(f, "{subject}")?;
+            facts.iter().try_for_each(|fact| writeln!(f, "  {fact}"))?;
+        }
+        Ok(())
+    }
+}
+
+/// Whether `facts` imply `fact`.
+pub(crate) fn holds(fact: &str, facts: &Facts) -> bool {
+    facts.contains(fact) || facts.iter().any(|other| name(other) == fact)
+}
+
+fn name(fact: &str) -> &str {
+    fact.split_once(": ").map_or(fact, |(name, _)| name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Listing;
+
+    #[test]
+    fn additions_pass_and_removals_and_changes_do_not() {
+        let released = Listing::parse("a\n  x\n  y: 1\nb\n");
+        assert_eq!(Listing::parse(&released.to_string()), released);
+        assert!(released.breaks(&Listing::parse("a\n  x: 5\n  y: 1\n  z\nb\nc")).is_empty());
+        assert_eq!(
+            released.breaks(&Listing::parse("a\n  xx\n  y: 2")),
+            ["a: `x` is missing", "a: `y: 1` became `y: 2`", "b is missing"]
+        );
+    }
+
+    #[test]
+    fn an_intersection_keeps_the_name_of_a_varying_fact() {
+        let mut listing = Listing::parse("a\n  x: 1\n  y: 1\n  z\nb");
+        listing.intersect(&Listing::parse("a\n  x: 1\n  y"));
+        assert_eq!(listing.to_string(), "a\n  x: 1\n  y\n");
+    }
+}

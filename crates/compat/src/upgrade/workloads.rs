@@ -1,0 +1,50 @@
+//! The workloads that run throughout the upgrade. To add one, add a row to [`WORKLOADS`], and its keyspace to [`SETUP`].
+
+use super::cluster::Build::{self, New, Old};
+use super::history::Model::{self, Counter, Members, Register};
+use Client::{Cli, Redis};
+
+/// Commands of the old build that prepare the cluster.
+pub(super) const SETUP: &[&str] = &[
+    "keyspace create serial --conflict serial",
+    "keyspace create load --conflict lww",
+    "redis create 0 redis",
+    "redis create 1 available --available",
+];
+
+pub(super) const WORKLOADS: &[Workload] = &[
+    row(Cli(Old), Members, "set old/{n} v{n}", "export old/"),
+    row(Cli(New), Members, "set new/{n} v{n}", "export new/"),
+    row(Cli(Old), Members, "set once/{n} v{n} -k serial --if-absent", "export once/ -k serial"),
+    row(Cli(Old), Counter, "add old 1 -k serial", "get old -k serial -o raw"),
+    row(Cli(New), Register, "set new {n} -k serial", "get new -k serial -o raw"),
+    row(Redis(0), Counter, "INCR counter", "GET counter"),
+    row(Redis(0), Register, "SET string {n}", "GET string"),
+    row(Redis(0), Members, "HSET hash {n} v{n}", "HVALS hash"),
+    row(Redis(0), Members, "RPUSH list v{n}", "LRANGE list 0 -1"),
+    row(Redis(0), Members, "ZADD sorted {n} v{n}", "ZRANGE sorted 0 -1"),
+    row(Redis(1), Members, "HSET fields {n} v{n}", "HVALS fields"),
+    row(Redis(1), Members, "SADD set v{n}", "SMEMBERS set"),
+];
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Client {
+    /// The command line of a build, and thus its SDK.
+    Cli(Build),
+    /// A Redis database, through each founding node in turn.
+    Redis(u16),
+}
+
+#[derive(Debug)]
+pub(super) struct Workload {
+    pub(super) client: Client,
+    pub(super) model: Model,
+    /// One write; `{n}` is its number.
+    pub(super) write: &'static str,
+    /// Reads the result of all writes.
+    pub(super) read: &'static str,
+}
+
+const fn row(client: Client, model: Model, write: &'static str, read: &'static str) -> Workload {
+    Workload { client, model, write, read }
+}
