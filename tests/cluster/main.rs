@@ -29,6 +29,7 @@
 //! | `lost_machines` | they are replaced, and one that comes back serves nothing |
 //! | `operator` | commands are checked as a whole, lose no data silently, and lead out of every state |
 //! | `storage` | `atoll storage` verifies and shows a store, and changes nothing |
+//! | `released_data` | a data directory of a release opens |
 //! | `broken_disk` | a disk that fails stops the node or the request, and nothing acknowledged is lost |
 //! | `unwritable_log` | a log that cannot be written holds up neither requests nor the end of a node |
 //! | `admin` | health and metrics over HTTP, whatever port there is |
@@ -76,6 +77,7 @@ mod divergence;
 mod faults;
 
 mod storage;
+mod released_data;
 
 mod broken_disk;
 mod corruption;

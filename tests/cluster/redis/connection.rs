@@ -12,7 +12,7 @@ pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Stream for S {}
 
-pub(super) struct Connection(BufReader<Box<dyn Stream>>);
+pub(crate) struct Connection(BufReader<Box<dyn Stream>>);
 
 /// A RESP value. It is displayed with its type: `+OK`, `*[$text :1 nil$]`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,7 +56,7 @@ impl Connection {
         Self(BufReader::new(Box::new(stream)))
     }
 
-    pub(super) async fn to(address: &str) -> Self {
+    pub(crate) async fn to(address: &str) -> Self {
         let stream = TcpStream::connect(address).await.unwrap();
         stream.set_nodelay(true).unwrap();
         Self::over(stream)
@@ -145,7 +145,7 @@ impl Connection {
     }
 
     /// Repeats `command` until it has the `expected` reply.
-    pub(super) async fn becomes(&mut self, command: &str, expected: &str) {
+    pub(crate) async fn becomes(&mut self, command: &str, expected: &str) {
         until(&format!("{command} answers {expected}"), async || {
             let reply = self.call(command).await.to_string();
             if fits(&reply, expected) { Ok(()) } else { Err(reply) }

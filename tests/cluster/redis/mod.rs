@@ -9,7 +9,7 @@ mod moving;
 mod nodes;
 
 mod grammar;
-mod connection;
+pub(crate) mod connection;
 
 use std::process::Command;
 
