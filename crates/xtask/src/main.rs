@@ -1,6 +1,7 @@
 //! Developer commands, run as `cargo xtask COMMAND`; nothing here ships.
 //!
 //! - `ci [--fast | --all]` runs what CI runs.
+//! - `compat` and `upgrade-test` check compatibility with the last release.
 //! - `dist` makes packages.
 //! - `lint-scripts` lints Python and shell scripts.
 //! - `monitoring` makes the alerts and the dashboard.
@@ -15,6 +16,7 @@ use std::process::ExitCode;
 mod test;
 
 mod ci;
+mod compat;
 mod dist;
 mod scripts;
 mod sim;
@@ -31,8 +33,9 @@ mod source;
 const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
-  ci [--fast | --all]    everything that CI checks; --fast leaves out tests and simulation, --all adds packages
-                         and Terraform deployments
+  ci [--fast | --all]    everything that CI checks; --fast leaves out tests and simulation, --all adds packages,
+                         Terraform deployments, the upgrade test, all seeded bugs and Porcupine on a cluster
+  compat [--record]      compare the public interfaces with those of the last release; see --help
   dist [--out DIR]       build the Debian package, the archive and the container file, in target/dist
   dist --binary PATH     the same from a program that is built, and those beside it
   lint-scripts           ruff, mypy and shellcheck
@@ -45,6 +48,7 @@ usage: cargo xtask COMMAND
   test [FILTER]          unit tests of the changed crates, and scenarios; with FILTER also black-box tests
   tidy                   check the project's own rules
   timezones SOURCE_DIR   rebuild data/time-zones.tsv (SOURCE_DIR: usually /usr/share/zoneinfo)
+  upgrade-test           upgrade a cluster of the last release under load; see --help
 ";
 
 /// Exit code of a command line that was not understood.
@@ -59,8 +63,9 @@ fn main() -> ExitCode {
     };
     match arguments.as_slice() {
         ["ci"] => ci::run(&root, ci::Scope::Full),
-        ["ci", "--all"] => ci::run(&root, ci::Scope::WithPackages),
+        ["ci", "--all"] => ci::run(&root, ci::Scope::All),
         ["ci", "--fast"] => ci::run(&root, ci::Scope::WithoutTests),
+        ["compat" | "upgrade-test", ..] => ExitCode::from(compat::run(&root, &arguments)),
         ["dist", arguments @ ..] => dist::run(&root, arguments).unwrap_or_else(refuse),
         ["monitoring", arguments @ ..] => monitoring::run(&root, arguments).unwrap_or_else(refuse),
         ["sim", arguments @ ..] => sim::run(arguments).unwrap_or_else(refuse),

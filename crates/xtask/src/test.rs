@@ -11,12 +11,13 @@ use crate::process::{cargo, exit_code};
 use crate::say;
 
 /// Folders with their packages, and whether the simulator runs their code.
-const PACKAGES: [(&str, &str, Simulated); 20] = [
+const PACKAGES: [(&str, &str, Simulated); 21] = [
     ("src/", "atolldb", Simulated::No),
     ("crates/node/", "atoll-node", Simulated::Yes),
+    ("crates/admin/", "atoll-admin", Simulated::No),
+    ("crates/compat/", "atoll-compat", Simulated::No),
     ("crates/lua/", "atoll-lua", Simulated::No),
     ("crates/gateway/", "atoll-gateway", Simulated::No),
-    ("crates/admin/", "atoll-admin", Simulated::No),
     ("crates/console/", "atoll-console", Simulated::No),
     ("crates/backup/", "atoll-backup", Simulated::Yes),
     ("crates/format/", "atoll-format", Simulated::No),
@@ -34,8 +35,8 @@ const PACKAGES: [(&str, &str, Simulated); 20] = [
     ("loadgen/", "atoll-loadgen", Simulated::No),
 ];
 
-/// The node is optimized for the simulator. Its unit tests do not need that, and compile faster without.
-const UNOPTIMIZED_NODE: &str = "--config=profile.dev.package.atoll-node.opt-level=0";
+/// Some crates are optimized for the simulator. Unit tests do not need that, and compile faster without.
+const UNOPTIMIZED: &str = "--config=.cargo/fast.toml";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Simulated {
@@ -70,13 +71,14 @@ fn commands<'a>(changed: &[&str], filter: Option<&'a str>) -> Vec<Vec<&'a str>> 
     let mut commands: Vec<Vec<&str>> = packages
         .iter()
         .map(|package| match *package {
-            "xtask" => vec!["test", "-p", package, "--bins"],
-            "atoll-node" => vec!["test", "-p", package, "--lib", UNOPTIMIZED_NODE],
-            _ => vec!["test", "-p", package, "--lib"],
+            "xtask" | "atoll-compat" | "atoll-loadgen" => {
+                vec!["test", "-p", package, "--bins", UNOPTIMIZED]
+            }
+            _ => vec!["test", "-p", package, "--lib", UNOPTIMIZED],
         })
         .collect();
     if packages.is_empty() {
-        commands.push(vec!["test", "--workspace", "--lib"]);
+        commands.push(vec!["test", "--workspace", "--lib", UNOPTIMIZED]);
     }
     if packages.is_empty() || changed.iter().any(is_simulated) {
         commands.push(vec!["test", "-p", "atoll-sim", "--test", "scenarios"]);
@@ -96,10 +98,16 @@ mod tests {
 
     #[test]
     fn only_the_changed_crates_are_tested() {
-        assert_eq!(lines(&["src/cli/ring.rs", "README.md"], None), ["test -p atolldb --lib"]);
+        assert_eq!(
+            lines(&["src/cli/ring.rs", "README.md"], None),
+            ["test -p atolldb --lib --config=.cargo/fast.toml"]
+        );
         assert_eq!(
             lines(&["crates/storage/src/wal.rs"], None),
-            ["test -p atoll-storage --lib", "test -p atoll-sim --test scenarios"]
+            [
+                "test -p atoll-storage --lib --config=.cargo/fast.toml",
+                "test -p atoll-sim --test scenarios"
+            ]
         );
     }
 
@@ -108,7 +116,10 @@ mod tests {
         assert!(lines(&[], None).iter().all(|line| !line.contains("cluster")));
         assert_eq!(
             lines(&["crates/client/src/lib.rs"], Some("grants")),
-            ["test -p atoll-client --lib grants", "test -p atolldb --test cluster grants"]
+            [
+                "test -p atoll-client --lib --config=.cargo/fast.toml grants",
+                "test -p atolldb --test cluster grants"
+            ]
         );
     }
 }

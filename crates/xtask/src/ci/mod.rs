@@ -1,6 +1,6 @@
 //! `cargo xtask ci`: everything that CI checks. It needs a C compiler, and a registry for cargo.
 //!
-//! 1. The quick checks run first, and then the tests are built.
+//! 1. The quick checks run first, and then the tests are built. Checks that start real clusters follow, at normal priority.
 //! 2. `cargo test --workspace` runs in one lane. Its black-box tests mostly wait for timers.
 //! 3. All other checks run in a second lane at the lowest CPU priority, and stop at their first failure.
 //!
@@ -14,15 +14,15 @@ use std::process::{Command, ExitCode};
 use std::time::Instant;
 
 use crate::process::{cargo, exit_code, is_installed};
-use crate::{say, scripts, target_dir, tidy};
+use crate::{compat, say, scripts, target_dir, tidy};
 
 /// How much of the plan to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
     /// Everything.
     Full,
-    /// Everything, and the packages: a release build, and machines to install it on.
-    WithPackages,
+    /// Everything, and the slow checks: packages, deployments, the upgrade test, seeded bugs and Porcupine.
+    All,
     /// Everything but the tests: a minute between two edits.
     WithoutTests,
 }
@@ -44,8 +44,12 @@ enum Step {
     Beside(&'static str, &'static [&'static str]),
     /// The simulator that was built with the tests, with these arguments.
     Simulator(&'static [&'static str]),
+    /// The compatibility checker, with these arguments.
+    Compat(&'static [&'static str]),
     /// A script of the repository, and its arguments. It says itself what it lacks, and succeeds then.
     Script(&'static str),
+    /// Porcupine on a cluster of the `atoll` that was built with the tests.
+    Porcupine,
     /// cargo-deny with these arguments; it is installed first where it is missing.
     Deny(&'static [&'static str]),
 }
@@ -58,6 +62,8 @@ const RUSTDOCFLAGS: &str =
 /// The command of the first lane.
 const TESTS: [&str; 3] = ["test", "--workspace", "--no-fail-fast"];
 
+const PORCUPINE: &str = "tests/linearizability/run";
+
 /// The niceness of the second lane.
 const LOWEST_PRIORITY: i32 = 19;
 
@@ -65,7 +71,7 @@ const LOWEST_PRIORITY: i32 = 19;
 pub(crate) fn run(root: &Path, scope: Scope) -> ExitCode {
     let result = run_steps(root, &first_steps(scope)).and_then(|()| match scope {
         Scope::WithoutTests => run_steps(root, &second_lane(scope)),
-        Scope::Full | Scope::WithPackages => run_lanes(root, scope).unwrap_or_else(|error| {
+        Scope::Full | Scope::All => run_lanes(root, scope).unwrap_or_else(|error| {
             eprintln!("ci: cannot run the tests: {error}");
             Err(1)
         }),
@@ -113,7 +119,7 @@ fn first_steps(scope: Scope) -> Vec<Step> {
         Step::Features,
         Step::LintScripts,
     ];
-    if scope == Scope::WithPackages {
+    if scope == Scope::All {
         steps.extend([
             Step::Cargo(&["xtask", "dist"]),
             Step::Script("tests/packages/ten-steps.sh"),
@@ -125,6 +131,14 @@ fn first_steps(scope: Scope) -> Vec<Step> {
     if scope != Scope::WithoutTests {
         steps.push(Step::Cargo(&["test", "--workspace", "--no-run"]));
         steps.push(Step::Script("bindings/python/tests/install"));
+        steps.push(Step::Compat(&["compat"]));
+    }
+    if scope == Scope::All {
+        steps.extend([
+            Step::Compat(&["upgrade-test"]),
+            Step::Porcupine,
+            Step::Simulator(&["mutants"]),
+        ]);
     }
     steps
 }
@@ -138,6 +152,7 @@ fn second_lane(scope: Scope) -> Vec<Step> {
             Step::Simulator(&["run", "--tier", "quic", "--seeds", "100"]),
             Step::Simulator(&["run", "--with", "serial", "--seeds", "200"]),
             Step::Simulator(&["run", "--with", "redis,serial", "--seeds", "100"]),
+            Step::Simulator(&["run", "--with", "mixed", "--seeds", "200"]),
             Step::Simulator(&["enumerate", "--images", "30000"]),
             Step::Script("terraform/tests/run quick"),
             // `services` has no tests, and its drivers take minutes to build.
@@ -169,6 +184,8 @@ impl Step {
             Self::Tidy => "cargo xtask tidy".to_owned(),
             Self::Features => "cargo tree: one set of features".to_owned(),
             Self::Simulator(arguments) => format!("cargo xtask sim {}", arguments.join(" ")),
+            Self::Compat(arguments) => format!("cargo xtask {}", arguments.join(" ")),
+            Self::Porcupine => format!("{PORCUPINE} target/debug/atoll"),
             Self::Script(line) => line.to_owned(),
             Self::LintScripts => "cargo xtask lint-scripts".to_owned(),
             Self::Beside(folder, arguments) => {
@@ -189,6 +206,11 @@ impl Step {
             Self::Simulator(arguments) => {
                 let mut simulator = Command::new(target_dir(root).join("debug/atoll-sim"));
                 exit_code(simulator.args(arguments).current_dir(root))
+            }
+            Self::Compat(arguments) => compat::run(root, arguments),
+            Self::Porcupine => {
+                let mut script = Command::new(root.join(PORCUPINE));
+                exit_code(script.arg(target_dir(root).join("debug/atoll")))
             }
             Self::Script(line) => {
                 let (path, arguments) = line.split_once(' ').unwrap_or((line, ""));

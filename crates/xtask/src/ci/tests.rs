@@ -12,20 +12,22 @@ fn fast_leaves_out_the_tests_and_nothing_else() {
         let described = step.describe();
         described.contains("cargo test")
             || described.starts_with("cargo xtask sim")
+            || described == "cargo xtask compat"
             || described == "terraform/tests/run quick"
             || described == "bindings/python/tests/install"
     };
     let mut full = plan(Scope::Full);
-    assert_eq!(full.iter().filter(|step| is_test(step)).count(), 9);
+    assert_eq!(full.iter().filter(|step| is_test(step)).count(), 11);
     full.retain(|step| !is_test(step));
     assert_eq!(full, plan(Scope::WithoutTests));
 }
 
 #[test]
-fn packages_come_before_the_tests_and_only_if_asked_for() {
+fn slow_checks_come_before_the_tests_and_only_if_asked_for() {
     let full = plan(Scope::Full);
-    let mut all = plan(Scope::WithPackages);
+    let mut all = plan(Scope::All);
     assert_eq!(all.last(), full.last());
+    assert_eq!(all.len(), full.len() + 8);
     all.retain(|step| {
         !matches!(
             step.describe().as_str(),
@@ -34,6 +36,9 @@ fn packages_come_before_the_tests_and_only_if_asked_for() {
                 | "packaging/tests/run"
                 | "terraform/tests/run full"
                 | "monitoring/tests/run full"
+                | "cargo xtask upgrade-test"
+                | "tests/linearizability/run target/debug/atoll"
+                | "cargo xtask sim mutants"
         )
     });
     assert_eq!(all, full);
@@ -49,10 +54,12 @@ fn every_step_says_what_it_runs() {
         "cargo xtask lint-scripts",
         "cargo test --workspace --no-run",
         "bindings/python/tests/install",
+        "cargo xtask compat",
         "cargo xtask sim run --seeds 1000",
         "cargo xtask sim run --tier quic --seeds 100",
         "cargo xtask sim run --with serial --seeds 200",
         "cargo xtask sim run --with redis,serial --seeds 100",
+        "cargo xtask sim run --with mixed --seeds 200",
         "cargo xtask sim enumerate --images 30000",
         "terraform/tests/run quick",
         "cd benches/rivals && cargo test -p engines --no-default-features",
