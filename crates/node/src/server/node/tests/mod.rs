@@ -30,12 +30,9 @@ use crate::server::config::{
     Config, HandoffConfig, RepairConfig, ScaleConfig, StorageConfig, TelemetryConfig,
 };
 
-/// Ports that a node gets back after a restart.
-#[path = "../../../../../../tests/cluster/harness/ports.rs"]
-mod ports;
 mod released;
 
-use ports::free_address;
+use atoll_launcher::free_address;
 
 /// Guards against a hang; nothing is expected to take this long.
 const PATIENCE: Duration = Duration::from_secs(60);
