@@ -10,5 +10,8 @@ use mimalloc::MiMalloc;
 static ALLOCATOR: MiMalloc = MiMalloc;
 
 fn main() -> ExitCode {
+    if let Some(commit) = option_env!("ATOLL_BUILD_COMMIT") {
+        atoll_node::build::set_commit(commit);
+    }
     atolldb::cli::run(std::env::args_os())
 }

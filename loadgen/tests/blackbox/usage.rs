@@ -67,7 +67,9 @@ fn the_generator_alone_needs_no_cluster() {
 #[test]
 fn help_and_version_are_data() {
     assert!(run(&["--help"]).expect(0).text().contains("sweep"));
-    assert!(run(&["--version"]).expect(0).text().starts_with("loadgen "));
+    let commit = option_env!("ATOLL_BUILD_COMMIT").map(|commit| format!(" ({commit})"));
+    let version = format!("loadgen {}{}", env!("CARGO_PKG_VERSION"), commit.unwrap_or_default());
+    assert_eq!(run(&["--version"]).expect(0).text().trim(), version);
     assert!(!run(&["--help"]).text().contains("agent"), "it is not for people");
 }
 
