@@ -66,7 +66,7 @@ async fn check_keyspaces(http: &Gateway) {
     assert_eq!(values, ["apples", "pears"]);
     let mail = get("mail").await.is(200).json();
     assert_eq!(mail["conflict"], "lww", "{mail}");
-    assert_eq!(mail["ttl_seconds"], 3600, "{mail}");
+    assert_eq!(mail["ttl_seconds"], 3600.0, "{mail}");
     assert_eq!(mail["record_bytes_max"], 20, "{mail}");
     http.send("PUT /v1/keyspaces/mail/keys/ada/2", "v").await.refused(403, "denied");
 }

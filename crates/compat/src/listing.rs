@@ -55,6 +55,16 @@ impl Listing {
         });
     }
 
+    /// Removes the facts that contain `text`, but keeps their names unless those contain it too.
+    pub(crate) fn omit(&mut self, text: &str) {
+        for facts in self.0.values_mut() {
+            let kept = facts.iter().filter_map(|fact| {
+                [fact, name(fact)].into_iter().find(|fact| !fact.contains(text)).map(str::to_owned)
+            });
+            *facts = kept.collect();
+        }
+    }
+
     /// Describes each subject and fact of this listing that `current` lacks.
     pub(crate) fn breaks(&self, current: &Self) -> Vec<String> {
         let mut breaks = Vec::new();

@@ -56,6 +56,9 @@ pub(crate) async fn record(programs: &Programs) -> Result<Listing> {
     for _ in 1..RECORDINGS {
         listing.intersect(&list(programs, &Listing::default()).await?);
     }
+    for volatile in fs::read_to_string(SCRIPT)?.lines().filter_map(|line| line.strip_prefix("! ")) {
+        listing.omit(volatile);
+    }
     Ok(listing)
 }
 
@@ -78,7 +81,7 @@ async fn run_script(programs: &Programs, home: &Path, released: &Listing) -> Res
     let mut listing = Listing::default();
     let mut section = "";
     let script = fs::read_to_string(SCRIPT)?;
-    for line in script.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+    for line in script.lines().filter(|line| !line.is_empty() && !line.starts_with(['#', '!'])) {
         if line.starts_with('[') {
             section = line;
             continue;

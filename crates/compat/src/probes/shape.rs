@@ -64,13 +64,14 @@ fn routes(document: &Value, facts: &mut Facts) {
                 let need = if parameter["required"] == true { "" } else { ": optional" };
                 facts.insert(format!("{route} parameter {}{need}", parameter["name"]));
             }
-            let responses = entries(&operation["responses"]);
+            // All routes share the error responses, which the probes of errors cover.
+            let responses =
+                entries(&operation["responses"]).filter(|(status, _)| status.starts_with('2'));
             for (name, body) in responses.chain(operation.get("requestBody").map(|it| ("body", it)))
             {
                 let prefix = format!("{route} {name}");
                 let body = resolve(document, body);
                 facts.extend(entries(&body["headers"]).map(|(name, _)| format!("{prefix} {name}")));
-                // All routes share one error schema, which the probes of errors cover.
                 let json = &body["content"]["application/json"]["schema"];
                 schema(document, &format!("{prefix} $"), json, 0, facts);
                 facts.insert(prefix);

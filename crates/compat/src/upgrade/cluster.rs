@@ -105,7 +105,8 @@ impl Nodes {
         let mut command = cluster.programs(build).command(&cluster.home, &line);
         let log = cluster.home.join(format!("n{node}.log"));
         let mut process = Process::spawn(command.stdin(Stdio::piped()), &log)?;
-        if let Start::Ended { status, output } = process.started(" serving").await {
+        let sign = if node < FOUNDERS { " serving" } else { "waiting to join" };
+        if let Start::Ended { status, output } = process.started(sign).await {
             return Err(format!("n{node} ({build:?}) ended with {status}:\n{output}").into());
         }
         self.0.insert(node, process);
