@@ -25,7 +25,9 @@ pub(crate) async fn list(programs: &Programs) -> Result<Listing> {
 fn parse(help: &str) -> Facts {
     let help = help.split_once("Usage: ").map_or("", |(_, rest)| rest);
     let mut lines = help.lines().filter(|line| !line.trim().is_empty()).peekable();
-    let mut facts = Facts::from([requirements(lines.next().unwrap_or_default())]);
+    let usage = lines.next().unwrap_or_default();
+    let mut facts = Facts::from([requirements(usage)]);
+    facts.extend((!usage.contains("<-")).then(|| "requires no choice of flags".to_owned()));
     let mut heading = "";
     let mut position = 0;
     while let Some(line) = lines.next() {
@@ -58,18 +60,18 @@ fn parse(help: &str) -> Facts {
     facts
 }
 
-/// What a usage line requires. Names of values are omitted, and so are the members of a choice, which may grow.
+/// What a usage line requires. Names of values are omitted, and so is a choice of flags, which may grow or become optional.
 fn requirements(usage: &str) -> String {
     let mut outline = String::new();
     let mut depth = 0;
-    for letter in usage.chars() {
+    for letter in usage.replace("<-", "[").chars() {
+        if depth == 0 && !matches!(letter, '[' | '.') {
+            outline.push(if letter == '<' { '_' } else { letter });
+        }
         match letter {
             '<' | '[' => depth += 1,
             '>' | ']' => depth -= 1,
             _ => {}
-        }
-        if depth == 0 && !matches!(letter, ']' | '.') {
-            outline.push(if letter == '>' { '_' } else { letter });
         }
     }
     format!("requires: {}", Vec::from_iter(outline.split_whitespace()).join(" "))
@@ -135,6 +137,7 @@ Options:
             ("one replica", "faster\n      --new  More", false),
             ("--fast", "--quick", true),
             ("--fast", "--fast <N>", true),
+            ("[OPTIONS]", "[OPTIONS] <--a <A>|--b>", true),
             ("-o,", "   ", true),
             (", json", "", true),
             ("...", "", true),

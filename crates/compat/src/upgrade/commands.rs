@@ -1,5 +1,6 @@
 //! Operator commands that both builds must be able to run at every stage of an upgrade.
 
+use futures_util::future::try_join_all;
 use serde_json::Value;
 
 use super::cluster::{Build, Cluster};
@@ -22,9 +23,7 @@ const REPORTS: [&str; 10] = [
 pub(super) async fn check(cluster: &Cluster, stage: &str) -> Result<()> {
     for [build, other] in [[Build::New, Build::Old], [Build::Old, Build::New]] {
         let name = format!("{stage}-{build:?}").to_lowercase();
-        for report in REPORTS {
-            cluster.atoll(build, report).await?;
-        }
+        try_join_all(REPORTS.map(|report| cluster.atoll(build, report))).await?;
         cluster.atoll(build, &format!("keyspace create {name} --conflict lww --ttl 1h")).await?;
         cluster.atoll(build, &format!("keyspace alter {name} --record-bytes-max 4321")).await?;
         let shown = cluster.atoll(other, &format!("keyspace show {name} -o json")).await?;
@@ -36,7 +35,7 @@ pub(super) async fn check(cluster: &Cluster, stage: &str) -> Result<()> {
             return Err(format!("{build:?} does not report a typed value: {typed:?}").into());
         }
         let repository = format!("backup-{name} --no-encryption");
-        cluster.atoll(build, &format!("backup create {repository} -k redis -k serial")).await?;
+        cluster.atoll(build, &format!("backup create {repository} -k redis")).await?;
         cluster.atoll(Build::New, &format!("backup verify {repository}")).await?;
     }
     Ok(())

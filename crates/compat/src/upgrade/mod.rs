@@ -8,6 +8,7 @@
 //! Every acknowledged write is verified after each step. If the test fails, its directory is kept.
 
 mod commands;
+mod loadgen;
 mod writer;
 mod workloads;
 mod history;
@@ -16,19 +17,13 @@ mod cluster;
 use std::fs;
 use std::path::PathBuf;
 
-use atoll_launcher::Process;
 use futures_util::future::{join_all, try_join_all};
-use rustix::process::Signal;
-use serde_json::Value;
 
 use crate::programs::Programs;
 use crate::{Result, release};
 use cluster::{Build, Cluster, FOUNDERS, Nodes};
+use loadgen::Loadgen;
 use writer::Writer;
-
-/// An old SDK that stays connected, and checks that its reads are neither stale nor corrupt.
-const LOADGEN: &str = "loadgen run --keyspace load --keys 500 --rate 100 --workload a --validate \
-    --level QUORUM --warmup 0s --duration 1h --out load";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -43,6 +38,7 @@ pub(crate) struct Args {
 struct Upgrade<'a> {
     cluster: &'a Cluster,
     writers: &'a [Writer<'a>],
+    loadgen: Loadgen,
     nodes: Nodes,
 }
 
@@ -60,10 +56,9 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     for command in workloads::SETUP {
         cluster.atoll(Build::Old, command).await?;
     }
-    let mut loadgen = cluster.programs(Build::Old).command(&cluster.home, LOADGEN);
-    let loadgen = Process::spawn(&mut loadgen, &cluster.home.join("loadgen.log"))?;
+    let loadgen = Loadgen::start(&cluster)?;
     let writers = Vec::from_iter(workloads::WORKLOADS.iter().map(|it| Writer::new(&cluster, it)));
-    let mut upgrade = Upgrade { cluster: &cluster, writers: &writers, nodes };
+    let mut upgrade = Upgrade { cluster: &cluster, writers: &writers, loadgen, nodes };
     tokio::select! {
         result = upgrade.run() => result?,
         _ = join_all(writers.iter().map(Writer::run)) => unreachable!("writers never end"),
@@ -71,7 +66,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     for writer in &writers {
         eprintln!("{}", writer.summary().await);
     }
-    finish_loadgen(&cluster, loadgen).await?;
+    upgrade.loadgen.finish(&cluster).await?;
     for node in 0..=FOUNDERS {
         upgrade.nodes.stop(node).await?;
     }
@@ -112,26 +107,9 @@ impl Upgrade<'_> {
 
     async fn verify(&self, stage: &str) -> Result<()> {
         self.cluster.healthy().await;
-        try_join_all(self.writers.iter().map(Writer::verify)).await?;
+        let writers = try_join_all(self.writers.iter().map(Writer::verify));
+        tokio::join!(writers, self.loadgen.progress()).0?;
         eprintln!("verified: {stage}");
         Ok(())
     }
-}
-
-async fn finish_loadgen(cluster: &Cluster, mut loadgen: Process) -> Result<()> {
-    loadgen.signal(Signal::INT);
-    let (status, output) = loadgen.ended().await;
-    if status.code() != Some(130) {
-        return Err(format!("loadgen ended early with {status}:\n{output}").into());
-    }
-    let report =
-        cluster.programs(Build::Old).stdout(&cluster.home, "loadgen show load -o json").await?;
-    let report: Value = serde_json::from_str(&report)?;
-    let series = report.pointer("/total/series").and_then(Value::as_object);
-    let sum =
-        |name: &str| -> Option<u64> { series?.values().map(|it| it.get(name)?.as_u64()).sum() };
-    if sum("stale") != Some(0) || sum("corrupt") != Some(0) || sum("bytes_read") < Some(1) {
-        return Err(format!("loadgen read stale or corrupt values, or none:\n{output}").into());
-    }
-    Ok(())
 }

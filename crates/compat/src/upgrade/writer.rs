@@ -10,8 +10,9 @@ use super::history::History;
 use super::workloads::{Client, Workload};
 use crate::{Result, clients};
 
-/// The pause between two writes, which bounds the load.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The pauses between two writes, which bound the load. A command also costs a process and TLS handshakes.
+const REDIS_PAUSE: Duration = Duration::from_millis(200);
+const CLI_PAUSE: Duration = Duration::from_secs(1);
 
 /// The writes that each stage must acknowledge: two through each gateway.
 const STAGE_WRITES: usize = 2 * FOUNDERS;
@@ -30,9 +31,13 @@ impl<'a> Writer<'a> {
 
     /// Writes until the future is dropped. Failures are expected while a node restarts.
     pub(super) async fn run(&self) {
+        let pause = match self.workload.client {
+            Client::Cli(_) => CLI_PAUSE,
+            Client::Redis(_) => REDIS_PAUSE,
+        };
         loop {
             let _ = self.write(&mut *self.history.lock().await).await;
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(pause).await;
         }
     }
 

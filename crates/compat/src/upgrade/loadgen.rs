@@ -1,0 +1,53 @@
+//! The old `loadgen`: a client that stays connected throughout the upgrade, and validates what it reads.
+
+use atoll_launcher::{Process, until};
+use rustix::process::Signal;
+use serde_json::Value;
+
+use super::cluster::{Build, Cluster};
+use crate::Result;
+
+/// Few requests in flight, so that it cannot overload debug builds on a busy machine.
+const COMMAND: &str = "loadgen run --keyspace load --keys 100 --rate 25 --max-inflight 16 \
+    --workload a --validate --level QUORUM --warmup 0s --duration 1h --out load";
+
+const EXIT_INTERRUPTED: i32 = 130;
+
+pub(super) struct Loadgen(Process);
+
+impl Loadgen {
+    pub(super) fn start(cluster: &Cluster) -> Result<Self> {
+        let mut command = cluster.programs(Build::Old).command(&cluster.home, COMMAND);
+        Ok(Self(Process::spawn(&mut command, &cluster.home.join("loadgen.log"))?))
+    }
+
+    /// Waits for a new progress line with successful requests and no error.
+    pub(super) async fn progress(&self) {
+        let seen = self.0.output().lines().count();
+        let is_served = |line: &str| line.contains(" errors 0 ") && !line.contains(" 0/s ");
+        until("the old loadgen is served without errors", async || {
+            let output = self.0.output();
+            if output.lines().skip(seen).any(is_served) { Ok(()) } else { Err(output) }
+        })
+        .await;
+    }
+
+    /// Stops it, and checks its report.
+    pub(super) async fn finish(&mut self, cluster: &Cluster) -> Result<()> {
+        self.0.signal(Signal::INT);
+        let (status, output) = self.0.ended().await;
+        if status.code() != Some(EXIT_INTERRUPTED) {
+            return Err(format!("loadgen ended early with {status}:\n{output}").into());
+        }
+        let show = cluster.programs(Build::Old).stdout(&cluster.home, "loadgen show load -o json");
+        let report: Value = serde_json::from_str(&show.await?)?;
+        let series = report.get("series").and_then(Value::as_array);
+        let sum = |name: &str| -> Option<u64> {
+            series?.iter().map(|it| it.get("facts")?.get(name)?.as_u64()).sum()
+        };
+        if sum("stale") != Some(0) || sum("corrupt") != Some(0) || sum("bytes_read") < Some(1) {
+            return Err(format!("loadgen read stale or corrupt values, or none:\n{output}").into());
+        }
+        Ok(())
+    }
+}
