@@ -7,7 +7,8 @@ use Client::{Cli, Redis};
 /// Commands of the old build that prepare the cluster.
 pub(super) const SETUP: &[&str] = &[
     "keyspace create serial --conflict serial",
-    "keyspace create load --conflict lww",
+    // Not `lww`: there the earlier of two concurrent puts can win, which loadgen counts as a stale read.
+    "keyspace create load",
     "redis create 0 redis",
     "redis create 1 available --available",
 ];
