@@ -29,6 +29,20 @@ async fn check_copy(gateways: &Gateways) {
     );
 }
 
+/// Checks [`READ`], allowing expiry times to differ by 1 s: an import copies the TTL, so they shift by the latency of the source.
+async fn check_imported(database: &mut Connection) {
+    for line in READ.lines().map(str::trim) {
+        let (command, expected) = line.split_once(" => ").unwrap();
+        if command.starts_with("PEXPIRETIME") {
+            let millis = |reply: &str| reply.trim_start_matches(':').parse::<i64>().unwrap();
+            let reply = database.call(command).await.head;
+            assert!(millis(&reply).abs_diff(millis(expected)) <= 1_000, "{line}, but got {reply}");
+        } else {
+            database.check(line).await;
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn exports_and_backups_keep_everything() {
     let vault = tempfile::TempDir::new().unwrap();
@@ -89,8 +103,6 @@ async fn an_import_copies_a_running_redis_and_lists_the_rest() {
         run(&cli, &format!("redis import redis://:secret@{}/3 --database {options}", real.address))
             .await
     };
-    // An import copies the remaining time, so an expiry shifts by the latency of the source.
-    let read = READ.replace("500123", "…");
     target.check("SET text mine => +OK").await;
     import("0").await.expect_code(0);
     target.check(&format!("GET text => $mine\n{READ_SERIAL}")).await;
@@ -102,9 +114,12 @@ async fn an_import_copies_a_running_redis_and_lists_the_rest() {
         printed.contains("events") && printed.contains("oversized") && !printed.contains("secret"),
         "{outcome}"
     );
-    target.check(&format!("{read}\n{READ_SERIAL}\nDBSIZE => :5")).await;
+    check_imported(&mut target).await;
+    target.check(&format!("{READ_SERIAL}\nDBSIZE => :5")).await;
 
     atoll(&cli, "redis create 1 near --available").await;
     import("1").await.expect_code(2);
-    gateways.database(1).await.check(&format!("{read}\nDBSIZE => :3")).await;
+    let mut available = gateways.database(1).await;
+    check_imported(&mut available).await;
+    available.check("DBSIZE => :3").await;
 }
