@@ -25,7 +25,7 @@ const SCAN_ITEMS_MAX: u32 = 2;
 /// Pause before a page is asked for again.
 const SCAN_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
-/// Pages that may fail before a scan under faults is given up.
+/// Retries of one page before a scan under faults is abandoned. The SDK also counts attempts per page.
 const FAILURES_MAX: u32 = 3;
 
 /// The keys of the workload that a scan has asked for, and has not found yet.
@@ -110,7 +110,10 @@ impl Client {
             }
             match self.page(&request, local, sample, &mut unseen).await {
                 Some(None) => break,
-                Some(cursor) => request.cursor = cursor,
+                Some(cursor) => {
+                    request.cursor = cursor;
+                    failures = 0;
+                }
                 None => failures += 1,
             }
         }

@@ -1,12 +1,14 @@
 //! Nodes that die, stand still, stop, or forget.
 
+use std::time::Duration;
+
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wire::Failure;
 use atoll_sim::check::permitted_losses;
 use atoll_sim::history::{Op, Outcome};
 
 use crate::builder::{Scenario, acked_writes};
-use crate::trouble::{cut, disk_stall, kill, pause, power_loss, restore, stop, wipe};
+use crate::trouble::{cut, disk_full, disk_stall, kill, pause, power_loss, restore, stop, wipe};
 
 /// P1: with `fsync` durability an acknowledged write is on the disks of its quorum, so that even a power loss of the
 /// whole cluster takes nothing.
@@ -145,22 +147,73 @@ fn an_owner_that_is_wiped_while_nodes_join_loses_no_write() {
     }
 }
 
-/// A node whose disk stalls cannot store the next topology, and asks the old owners of partitions. They must refuse.
+/// Scans complete beside a stalled replica. With one replica per key they could not: every scan needs the stalled disk.
 #[test]
-fn a_scan_at_a_node_that_missed_a_move_leaves_no_key_out() {
-    let stalled_from = |from_ms| {
+fn scans_complete_while_a_disk_stalls() {
+    for from_ms in [1_000, 3_500] {
+        let runs = Scenario::nodes(4)
+            .replicas(3)
+            .with_scans()
+            .lasting(30_000)
+            .during(from_ms..30_000, disk_stall(3, 30_000))
+            .run();
+        runs.all_had(&["disk stall", "keyspace scanned under faults"]);
+        for (seed, report) in &runs.reports {
+            let history = &report.history;
+            let stalled = history.ops[0].start.after(Duration::from_millis(from_ms));
+            assert!(
+                history.scans.iter().any(|scan| scan.start > stalled),
+                "seed {seed}: no scan during the stall"
+            );
+        }
+    }
+}
+
+#[test]
+fn nodes_that_join_beside_a_stalled_disk_answer_scans() {
+    for from_ms in [200, 10_000] {
         Scenario::nodes(4)
             .scans_while_nodes_join()
             .lasting(30_000)
             .during(from_ms..30_000, disk_stall(3, 30_000))
-    };
-    // A scan gives up after a few failed pages. With some seeds, such as 7, none ends before the faults do.
-    for from_ms in [1_000, 3_500] {
-        let runs = stalled_from(from_ms).seeds(1..=6).run();
-        runs.all_had(&["disk stall", "keyspace scanned under faults"]);
+            .run()
+            .all_had(&["disk stall", "node that joined answered a scan"]);
     }
-    // These schedules find `given-away-is-empty`.
-    for from_ms in [200, 10_000] {
-        stalled_from(from_ms).run().all_had(&["disk stall", "node that joined answered a scan"]);
-    }
+}
+
+/// Node 3 cannot store the next topology, because its disk is full. It can still read, and asks the former owners of partitions.
+fn node_3_misses_a_move() -> Scenario {
+    Scenario::nodes(4)
+        .scans_while_nodes_join()
+        .lasting(20_000)
+        .during(0..20_000, disk_full(3))
+        // The node retries as fast as its disk fails, which is expensive to simulate.
+        .during(0..20_000, disk_stall(3, 100))
+}
+
+/// The former owners must refuse.
+#[test]
+fn a_scan_at_a_node_that_missed_a_move_leaves_no_key_out() {
+    node_3_misses_a_move().run().all_had(&["disk full", "keyspace scanned under faults"]);
+}
+
+/// The SDK retries `NotServing` at another node, whereas `Unavailable` ends a scan in a single datacenter.
+#[test]
+fn a_node_that_missed_a_move_redirects_scans() {
+    let runs = node_3_misses_a_move().seeds(1..=3).run();
+    let pages = runs.reports.iter().flat_map(|(_, report)| &report.history.failed_pages);
+    let outcomes: Vec<_> =
+        pages.filter(|page| page.node == NodeIndex(3)).map(|page| &page.outcome).collect();
+    assert!(
+        outcomes
+            .iter()
+            .any(|outcome| matches!(outcome, Outcome::Failed(Failure::NotServing { .. }))),
+        "{outcomes:?}"
+    );
+    assert!(
+        !outcomes
+            .iter()
+            .any(|outcome| matches!(outcome, Outcome::Failed(Failure::Unavailable { .. }))),
+        "{outcomes:?}"
+    );
 }
