@@ -254,7 +254,7 @@ atoll_seeded_bug::mutants! {
 
     /// A record that was shipped and then refused by the engine is forgotten (`store/replica/stripe`).
     /// Circumstance: a full disk, and another put of the key through the same node. The simulator found it in Atoll itself.
-    RefusedMintForgotten = "refused-mint-forgotten", "Atoll 2026-11", "P2", Cluster,
+    RefusedMintForgotten = "refused-mint-forgotten", "Atoll 2026-11", "P2", Tests("atoll_node", "a_refused_put_does_not_block_cuts"),
         "a context claims a write that its coordinator shipped and never stored";
 
     /// A shipped record whose write failed is tried again only after a full disk (`store/replica/refusal.rs`).

@@ -162,7 +162,7 @@ pub(crate) struct MutantsArgs {
     #[arg(long, value_name = "N", default_value_t = 20_000)]
     pub(crate) seeds: u64,
     /// Time for each mutant at most
-    #[arg(long, value_name = "SPAN", default_value = "5m", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "SPAN", default_value = "30m", value_parser = humantime::parse_duration)]
     pub(crate) time_per: Duration,
     /// What the network is made of
     #[arg(long, value_enum, default_value_t = TierName::Messages)]

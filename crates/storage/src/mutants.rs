@@ -81,7 +81,7 @@ atoll_seeded_bug::mutants! {
 
     /// Operands that are folded above older entries become a put, which hides those (`storage/fold`).
     /// Circumstance: two operands of one key in one memtable or compaction, and older siblings of it in a table.
-    OperandsBecomePut = "operands-become-put", "B14 CASSANDRA-14513", "P2", Cluster,
+    OperandsBecomePut = "operands-become-put", "B14 CASSANDRA-14513", "P2", Tests("atoll_storage", "table_of_folds"),
         "folding merge operands hides the older entries of the key below them";
 
     /// A compaction that moves down does not check the levels below its outputs (`storage/compaction/pick`).

@@ -67,12 +67,17 @@ const NEEDS: &[(&str, &[&str])] = &[
     ("no-read-write-back", &["split", "swizzle_clog", "partial_partition"]),
     ("old-plan-counts", &[ELASTIC, MOVES, PURGES]),
     ("purged-while-moving", &[MOVES, PURGES]),
-    ("refused-mint-forgotten", &["disk_full"]),
     ("relay-acks-before-write", &[THREE_REGIONS, "disk_full"]),
     ("stale-node-skips-change", &[ALTERATIONS]),
     ("revoke-takes-both", &[ALTERATIONS]),
     ("stray-frontier-kept", &[ELASTIC, MOVES, PURGES]),
     ("touch-shortens", &[TOUCHES]),
+    ("clean-marker-early", &["stop"]),
+    ("expired-put-applied", &["disk_stall"]),
+    ("outdated-directory-confirmed", &["restore"]),
+    ("pause-unguarded", &["pause"]),
+    ("purge-while-away", &[PURGES, "isolate_one"]),
+    ("value-digest-skipped", &["bit_rot"]),
     ("trim-not-synced", &["kill_at_disk_call"]),
 ];
 
