@@ -14,7 +14,8 @@ use crate::plan::Release;
 impl Recorder {
     /// Checks a frame from a peer that arrives at `node`, which runs `release`.
     pub(super) fn receive_as(&self, node: NodeIndex, release: Release, frame: &mut Frame) {
-        if release == Release::Current || required_by(frame) <= release {
+        let is_erased = frame.meta.is_empty();
+        if release == Release::Current || is_erased || required_by(frame) <= release {
             return;
         }
         if is_probe(frame) {
@@ -27,7 +28,7 @@ impl Recorder {
     /// Checks a frame that a node of `release` sends.
     pub(super) fn send_as(&self, release: Release, frame: &mut Frame) {
         if Kind::from_byte(frame.kind) == Some(Kind::Reply) {
-            // The simulated clients send released requests without extensions.
+            // The simulated clients do not accept extensions.
             if required_by(frame) == Release::Current {
                 self.report_undecodable("a released client", frame);
             }

@@ -5,9 +5,11 @@
 use std::time::Duration;
 
 use atoll_protocol::ids::Name;
-use atoll_protocol::keyspace::Conflict;
+use atoll_protocol::keyspace::{Conflict, DEFAULT_KEYSPACE_NAME};
 use atoll_protocol::token::Grouping;
-use atoll_protocol::wire::{Reply, Request};
+use atoll_protocol::topology::KeyspaceSettings;
+use atoll_protocol::wire::methods::{AlterKeyspace, GetBuild};
+use atoll_protocol::wire::{Call, Reply, Request};
 use bytes::Bytes;
 
 use super::admin::Admin;
@@ -27,8 +29,10 @@ pub(super) fn try_new_features(world: &World, span: Duration) {
     let Some((mut admin, owner)) = Admin::new(world) else { return };
     let nodes = world.members().len();
     let recorder = world.recorder.clone();
-    let name = Name::new("early").expect("it is a name");
-    let mut passwords = Rotation::new(name.clone());
+    let name = Name::new("adopter").expect("it is a name");
+    // Plans with keyspace changes have their own rotation, which uses the same password ids.
+    let mut passwords =
+        (world.plan().workload.data.keyspace_changes == 0).then(|| Rotation::new(name.clone()));
     let create = Request::CreateSerialKeyspace(definition(name, Conflict::Lww), Grouping::WholeKey);
     let env = admin.env.clone();
     let attempts = async move {
@@ -38,13 +42,27 @@ pub(super) fn try_new_features(world: &World, span: Duration) {
             if let Some((Reply::KeyspaceCreated { .. }, _)) =
                 admin.ask(node, &create, Bytes::new()).await
             {
-                recorder.reach("new feature accepted");
+                recorder.reach("serial keyspace accepted");
             }
-            passwords.step(&mut admin, nodes).await;
+            if let Some((Reply::Call(_), _)) = admin.ask(node, &set_comment(), Bytes::new()).await {
+                recorder.reach("extended setting accepted");
+            }
+            admin.ask(node, &Request::Call(Call::new(&GetBuild::default())), Bytes::new()).await;
+            if let Some(passwords) = &mut passwords {
+                passwords.step(&mut admin, nodes).await;
+            }
         }
     };
     let work = async move {
         env.until(env.mono().after(span), attempts).await;
     };
     world.exec.spawn(owner, "admin", Box::pin(work));
+}
+
+/// A change that needs topology document 8.
+fn set_comment() -> Request {
+    let mut settings = KeyspaceSettings::default();
+    settings.comment = Some("upgraded".to_owned());
+    let keyspace = Name::new(DEFAULT_KEYSPACE_NAME).expect("it is a name");
+    Request::Call(Call::new(&AlterKeyspace::new(keyspace, settings)))
 }

@@ -20,6 +20,7 @@ fn quiet(seed: u64) -> Plan {
             partitions: 16,
         },
         knobs: Knobs {
+            old_nodes: Vec::new(),
             periodic_ms: None,
             memtable_bytes: 4_096,
             segment_bytes: 8_192,

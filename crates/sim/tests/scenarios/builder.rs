@@ -9,7 +9,7 @@ use atoll_protocol::quorum::Level;
 use atoll_sim::check::{account, permitted_losses};
 use atoll_sim::history::{History, Op, OpKind, Outcome};
 use atoll_sim::plan::{
-    DcShape, Fault, FaultKind, Incident, Knobs, Mix, Plan, Shape, Tier, Workload,
+    DcShape, Fault, FaultKind, Incident, Knobs, Mix, OldNode, Plan, Release, Shape, Tier, Workload,
 };
 use atoll_sim::run::{Report, Trace, run};
 
@@ -204,6 +204,15 @@ impl Scenario {
     pub(crate) fn with(mut self, incident: Incident) -> Self {
         self.plan.workload.incident = Some(incident);
         self
+    }
+
+    /// `node` runs `release`, and is upgraded with a clean restart at `upgrade_ms`.
+    pub(crate) fn old_node(mut self, node: u16, release: Release, upgrade_ms: Option<u64>) -> Self {
+        self.plan.knobs.old_nodes.push(OldNode::new(node, release, upgrade_ms));
+        match upgrade_ms {
+            Some(at_ms) => self.at(at_ms, FaultKind::Stop { node }),
+            None => self,
+        }
     }
 
     /// How far each node's wall clock is off.

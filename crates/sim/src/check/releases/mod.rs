@@ -24,7 +24,6 @@ pub(crate) const DECODABLE: &str = "I36 older releases can decode what they are 
 type Variants = [u32; 3];
 
 const RELEASES: [Release; 3] = [Release::First, Release::Second, Release::Third];
-const REPLIES: Variants = [12, 21, 31];
 const PEER_REQUESTS: Variants = [12, 28, 33];
 const PEER_REPLIES: Variants = [16, 27, 31];
 const PEER_NOTICES: Variants = [5, 6, 7];
@@ -33,6 +32,7 @@ const REPAIR_REQUESTS: Variants = [9, 9, 14];
 const REPAIR_REPLIES: Variants = [9, 9, 13];
 const REPAIR_COMMANDS: Variants = [3, 3, 4];
 const EDITS: Variants = [0, 20, 21];
+const INTERNAL_EDITS: Variants = [0, 0, 11];
 
 /// The oldest release that decodes `frame`, which a node has sent.
 pub(crate) fn required_by(frame: &Frame) -> Release {
@@ -76,10 +76,11 @@ pub(crate) fn describe(frame: &Frame) -> String {
 }
 
 fn of_client_reply(reply: &Reply, payload: &[u8]) -> Release {
-    variant(reply, REPLIES).max(match reply {
+    match reply {
         Reply::Topology => of_document(payload),
+        // A client that can send a request knows the variant of its reply.
         _ => Release::First,
-    })
+    }
 }
 
 fn of_request(request: &PeerRequest, payload: &[u8]) -> Release {
@@ -114,7 +115,11 @@ fn of_notice(notice: &PeerNotice, payload: &[u8]) -> Release {
 }
 
 fn of_edits(edits: &[Edit]) -> Release {
-    edits.iter().map(|edit| variant(edit, EDITS)).fold(Release::First, Release::max)
+    let required = |edit: &Edit| match edit {
+        Edit::Internal(internal) => variant(internal, INTERNAL_EDITS),
+        _ => variant(edit, EDITS),
+    };
+    edits.iter().map(required).fold(Release::First, Release::max)
 }
 
 /// An older release would decode these keyspace ids, but ignore the modes that are packed into them.

@@ -1,5 +1,6 @@
 use atoll_protocol::ids::{Epoch, NodeIndex};
-use atoll_protocol::wire::{self, Envelope, Message, RepairCommand};
+use atoll_protocol::wire::methods::GetBuild;
+use atoll_protocol::wire::{self, Call, Envelope, Message, RepairCommand};
 use bytes::Bytes;
 
 use super::*;
@@ -17,6 +18,7 @@ fn a_request_needs_the_release_that_added_it() {
         (PeerRequest::FetchTopology, Release::Second),
         (PeerRequest::Reach(NodeIndex(0)), Release::Third),
         (PeerRequest::Summary, Release::Third),
+        (PeerRequest::Call(Call::new(&GetBuild::default())), Release::Current),
         (PeerRequest::Repairs(RepairCommand::Pause), Release::First),
         (PeerRequest::Repairs(RepairCommand::Restore), Release::Third),
     ] {
