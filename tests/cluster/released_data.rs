@@ -23,7 +23,7 @@ async fn a_data_directory_of_e788ebc1_opens() {
     let config = fs::read_to_string(folder.config("eu-0")).unwrap();
     let config = folder.write("eu-0.toml", format!("{config}\n{GATEWAYS}"));
     // The second start reads what the first one has recovered and written.
-    for sum in ["43", "44"] {
+    for sum in ["43\n", "44\n"] {
         folder.cli().ok(&["storage", "verify", "eu-0"]).await;
         let mut node = spawn_node(&config, &folder.log("eu-0"), &[]);
         let start = started(&mut node).await;
