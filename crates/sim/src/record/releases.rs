@@ -4,7 +4,7 @@
 //! their message is erased: the receiver rejects it as malformed, and the sender falls back to the older protocol.
 
 use atoll_protocol::frame::Frame;
-use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::wire::Kind;
 
 use super::Recorder;
@@ -14,6 +14,10 @@ use crate::plan::Release;
 impl Recorder {
     /// Checks a frame from a peer that arrives at `node`, which runs `release`.
     pub(super) fn receive_as(&self, node: NodeIndex, release: Release, frame: &mut Frame) {
+        if release == Release::First {
+            // That release has a fixed topology. The current code would fetch a later one.
+            frame.epoch = Epoch(1);
+        }
         let is_erased = frame.meta.is_empty();
         if release == Release::Current || is_erased || required_by(frame) <= release {
             return;
