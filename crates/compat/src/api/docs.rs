@@ -82,13 +82,15 @@ impl Docs {
         }
         let ancestors = [ancestors, &[module]].concat();
         let (_, inner) = tagged(&self.get(module)["inner"]);
+        let start = paths.len();
+        let mut globbed = Vec::new();
         for id in array(&inner["items"]).chain(array(&inner["variants"])) {
             let member = self.member(module, id);
             let export = member["inner"].get("use").unwrap_or(member);
             let path = format!("{prefix}::{}", text(&export["name"]));
             match self.resolve(module, &export["id"]) {
                 Some(item) if export["is_glob"] == true => {
-                    self.walk(item, prefix, &ancestors, paths)
+                    self.walk(item, prefix, &ancestors, &mut globbed);
                 }
                 Some(item) if self.get(item)["inner"]["module"].is_object() => {
                     self.walk(item, &path, &ancestors, paths);
@@ -96,6 +98,9 @@ impl Docs {
                 item => paths.push((path, item)),
             }
         }
+        // An explicit name shadows that of a glob.
+        globbed.retain(|(path, _)| paths.iter().skip(start).all(|(explicit, _)| explicit != path));
+        paths.extend(globbed);
     }
 }
 
