@@ -14,7 +14,6 @@ pub mod dev;
 mod databases;
 mod join;
 
-use atoll_admin::operator;
 pub use atoll_gateway::local;
 #[doc(hidden)]
 pub use compat::*;

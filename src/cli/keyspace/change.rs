@@ -2,6 +2,7 @@
 //!
 //! They need an admin certificate, or a grant to administer the keyspace.
 
+use atoll_admin::operator;
 use atoll_admin::plan::alter_keyspace;
 use atoll_client::{Action, AlterKeyspace, Change, Client, KeyspaceEdit, KeyspaceReport, Right};
 use atoll_protocol::ids::Name;
@@ -13,7 +14,6 @@ use crate::cli::common::ReachArgs;
 use crate::cli::context::connect_as_admin_if_possible;
 use crate::cli::exit::Error;
 use crate::cli::output::Console;
-use crate::operator;
 
 /// Change the settings or the replicas of a keyspace
 ///

@@ -3,6 +3,8 @@
 //! Creating needs the admin certificate of the profile; the node checks the definition against the topology and reports
 //! every problem. If a name was defined twice, `list` shows the other definition under its own name and says of which keyspace it is.
 
+use atoll_admin::operator::pending_factors;
+use atoll_admin::plan::syntax::parse_replicas;
 use atoll_client::{
     Client, Conflict, CreateKeyspace, Error as ClientError, Invalid, KeyspaceDefinition,
     KeyspaceReport, Role,
@@ -15,7 +17,6 @@ use super::common::{ConnectArgs, ReportArg};
 use super::context::{connect, connect_as_admin_if_possible};
 use super::exit::Error;
 use super::output::{Console, ReportFormat};
-use super::topology::pending_factors;
 
 mod change;
 mod drop;
@@ -31,7 +32,6 @@ pub(super) use output::print;
 use output::{list, print_report, report_json};
 use settings::SettingsArgs;
 use usage::UsageArgs;
-pub(super) use usage::estimate;
 
 /// Create, show, change and drop keyspaces, and say who may use them
 #[derive(Debug, Args)]
@@ -254,13 +254,4 @@ fn parse_separator(text: &str) -> Result<u8, String> {
         [separator] if separator.is_ascii() => Ok(*separator),
         _ => Err(format!("`{text}` is not one ASCII character; write for example --group-by /")),
     }
-}
-
-/// Reads one `DC=N`.
-pub(super) fn parse_replicas(text: &str) -> Result<(Name, u8), String> {
-    let wrong = || format!("`{text}` is not DC=N; write for example eu=3");
-    let (dc, count) = text.split_once('=').ok_or_else(wrong)?;
-    let dc = Name::new(dc.trim()).map_err(|error| error.to_string())?;
-    let count = count.trim().parse::<u8>().map_err(|_| wrong())?;
-    Ok((dc, count))
 }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use atoll_admin::operator::PendingFactors;
 use atoll_client::{KeyspaceDefinition, KeyspaceId, KeyspaceReport, KeyspaceSettings};
 use atoll_protocol::ids::Name;
 use atoll_protocol::token::Grouping;
@@ -11,7 +12,6 @@ use serde::Serialize;
 
 use crate::cli::exit::Error;
 use crate::cli::output::{Align, Columns, Console, NOTHING, ReportFormat, wall_moment};
-use crate::cli::topology::PendingFactors;
 
 type SettingsById = BTreeMap<KeyspaceId, KeyspaceSettings>;
 

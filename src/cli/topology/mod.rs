@@ -22,7 +22,6 @@ mod factor;
 mod plan;
 mod show;
 
-pub(super) use atoll_admin::operator::{PendingFactors, pending_factors};
 use datacenter::{AddDcArgs, RemoveDcArgs};
 use factor::FactorArgs;
 use plan::{Changes, PlanArgs, Purpose};
