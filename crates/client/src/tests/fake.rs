@@ -247,11 +247,7 @@ impl Shared {
             Request::Tombstones => return Ok((Reply::Tombstones(Vec::new()), empty)),
             Request::Explain { .. } => return Ok((Reply::KeyspaceCreated { known_by: 0 }, empty)),
             Request::CreateKeyspace(wanted) | Request::CreateGroupedKeyspace(wanted, _) => {
-                let mut keyspace = Keyspace::default_for(&self.topology.lock());
-                keyspace.id = atoll_protocol::ids::KeyspaceId(7);
-                keyspace.name = wanted.name.clone();
-                keyspace.conflict = wanted.conflict;
-                self.keyspaces.lock().insert_new(keyspace).unwrap();
+                self.create(wanted);
                 return Ok((Reply::KeyspaceCreated { known_by: 1 }, empty));
             }
             Request::Keyspaces | Request::ChangeKeyspace { .. } | Request::DropKeyspace { .. } => {
@@ -264,6 +260,14 @@ impl Shared {
             | Request::TracedPut(..) => {}
         }
         self.follow_script(request, payload)
+    }
+
+    fn create(&self, wanted: &wire::KeyspaceRequest) {
+        let mut keyspace = Keyspace::default_for(&self.topology.lock());
+        keyspace.id = atoll_protocol::ids::KeyspaceId(7);
+        keyspace.name = wanted.name.clone();
+        keyspace.conflict = wanted.conflict;
+        self.keyspaces.lock().insert_new(keyspace).unwrap();
     }
 
     /// Does with a request for a key what the test has asked for.
@@ -366,7 +370,7 @@ async fn serve(connection: Connection, node: Name, shared: Arc<Shared>) {
                 let _ = connection.send(reply_to(&frame, shared.epoch(), &reply, payload));
             }
             Err(Act::FailWithCode(code)) => {
-                let invalid = wire::Invalid::Keyspace { detail: "reworded".to_owned() };
+                let invalid = Invalid::Keyspace { detail: "reworded".to_owned() };
                 let mut reply = wire::Extended::from(Reply::Failed(invalid.into()));
                 reply.extensions.error_code = Some(code);
                 let envelope =

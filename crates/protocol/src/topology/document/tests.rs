@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::ballot::{Accepted, Ballot, Parent, Vote};
+use crate::codec;
 use crate::ids::{DirectoryId, Epoch, KeyspaceId, Name, NodeIndex};
 use crate::scale::{Peak, Rules, ScaleEdit};
 use crate::time::WallTime;
