@@ -263,8 +263,8 @@ fn clients_cannot_make_internal_edits_and_unknown_reasons_read_as_invalid() {
             .is_err()
     );
     assert_eq!(
-        [1, 6, 7].map(Reason::from),
-        [Reason::NodeAnswers, Reason::Cancelled, Reason::Invalid]
+        [1, 6, 7, 8].map(Reason::from),
+        [Reason::NodeAnswers, Reason::Cancelled, Reason::StalePlan, Reason::Invalid]
     );
 }
 
