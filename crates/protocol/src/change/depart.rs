@@ -120,6 +120,10 @@ pub(super) fn remove_dc(
         plan.departing.iter().all(|node| topology.has(*node)),
         "removed nodes do not leave again"
     );
+    // Otherwise the link settings are deleted with the last node.
+    if plan.departing.is_empty() {
+        plan.edits.extend(topology.link_resets(dc));
+    }
     if topology.scaling().of(name).is_some() {
         plan.edits.push(Edit::Internal(InternalEdit::EndScaling(name.clone())));
         plan.actions.push(Action::new(

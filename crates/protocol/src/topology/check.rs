@@ -79,6 +79,7 @@ impl TopologyFile {
                 passwords: Arc::default(),
                 databases: Arc::default(),
                 settings: Arc::default(),
+                network: Arc::default(),
             };
             topology.dcs.sort_by(|a, b| a.name.cmp(&b.name));
             topology.nodes = nodes

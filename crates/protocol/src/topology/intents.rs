@@ -55,6 +55,11 @@ pub enum InternalEdit {
         /// The [settings](super::KeyspaceSettings) to change.
         json: String,
     },
+    /// Changes a tagged section of the document. Add new kinds of edits to [`SectionEdit`](super::SectionEdit), not here.
+    Section {
+        /// The encoded edit.
+        json: String,
+    },
 }
 
 /// Keys whose last replicas were declared lost.
@@ -143,6 +148,7 @@ impl Topology {
             InternalEdit::Password(edit) => self.change_passwords(edit)?,
             InternalEdit::Database(edit) => self.change_databases(*edit)?,
             InternalEdit::Settings { keyspace, json } => self.change_settings(*keyspace, json)?,
+            InternalEdit::Section { json } => self.change_section(json)?,
             InternalEdit::AcknowledgeLosses => intents.losses.clear(),
             InternalEdit::MarkRevert => {
                 assert!(self.epoch.0 > 0, "edits are made in the next epoch");

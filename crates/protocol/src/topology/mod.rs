@@ -43,6 +43,7 @@ mod file;
 mod intents;
 mod keyspaces;
 mod member;
+mod network;
 mod node_edits;
 mod numbers;
 mod owners;
@@ -51,6 +52,7 @@ mod databases;
 pub(crate) mod problem;
 mod raw;
 mod scaling;
+mod section_edit;
 mod settings;
 mod tables;
 #[cfg(test)]
@@ -63,6 +65,7 @@ use factors::FactorChanges;
 use intents::Intents;
 use keyspaces::KeyspaceChanges;
 use member::Membership;
+use network::Network;
 use owners::Owners;
 use passwords::Passwords;
 use settings::StoredSettings;
@@ -77,11 +80,13 @@ pub use file::{DcEntry, LinkEntry, NodeEntry, TopologyFile};
 pub use intents::{InternalEdit, Loss};
 pub use keyspaces::{Dropped, KeyspaceEdit, Right};
 pub use member::{DirectoryVersion, Member};
+pub use network::{Bandwidth, LinkChange, LinkSettings};
 pub use owners::{DcPartition, Handover, Move};
 pub use passwords::{PasswordEdit, PasswordHash, PasswordId, PasswordReport, StoredPassword};
 pub use problem::{Problem, Problems};
 pub use raw::TopologyInvalid;
 pub use scaling::Provided;
+pub use section_edit::SectionEdit;
 pub use settings::KeyspaceSettings;
 pub use tables::Placement;
 
@@ -116,6 +121,7 @@ pub struct Topology {
     passwords: Arc<Passwords>,
     databases: Arc<Databases>,
     settings: Arc<StoredSettings>,
+    network: Arc<Network>,
 }
 
 /// A datacenter.
@@ -311,6 +317,7 @@ impl Topology {
         self.passwords.describe(&mut canonical);
         self.databases.describe(&mut canonical);
         self.settings.describe(&mut canonical);
+        self.network.describe(&mut canonical);
         if self.epoch > Epoch(1) {
             let Membership { parent, members, voters } = &*self.membership;
             canonical.number(*parent).number(voters.len() as u64);

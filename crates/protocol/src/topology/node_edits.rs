@@ -29,6 +29,7 @@ impl Topology {
             return Err(Refusal::new(found, "give each node its own name"));
         }
         self.check_address(name, address)?;
+        self.check_local_conflict(name, address, None)?;
         self.nodes.push(Node {
             name: name.clone(),
             dc,
@@ -54,6 +55,7 @@ impl Topology {
             member.removed = Some(self.epoch);
         }
         self.end_retiring(index);
+        self.remove_from_network(index);
         Ok(())
     }
 
@@ -90,6 +92,7 @@ impl Topology {
     pub(super) fn relocate(&mut self, name: &Name, address: &str) -> Result<(), Refusal> {
         let Some((index, _)) = self.node_by_name(name) else { return Err(self.unknown(name)) };
         self.check_address(name, address)?;
+        self.check_local_conflict(name, address, None)?;
         if let Some(node) = self.nodes.get_mut(usize::from(index.0)) {
             node.address = Some(address.to_owned());
         }
@@ -97,7 +100,7 @@ impl Topology {
     }
 
     /// Checks that `address` is one, and no other node's than that called `name`.
-    fn check_address(&self, name: &Name, address: &str) -> Result<(), Refusal> {
+    pub(super) fn check_address(&self, name: &Name, address: &str) -> Result<(), Refusal> {
         if !is_host_and_port(address) {
             let fix = "write a host name or IP address and a port, such as `10.0.0.4:7411`";
             return Err(Refusal::new(format!("`{address}` is not host:port"), fix));

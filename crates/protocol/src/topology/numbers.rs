@@ -92,6 +92,7 @@ impl Topology {
                 "upgrade all nodes first: then empty ones do not count",
             ));
         }
+        self.remove_link_settings(vacant);
         self.links.retain(|link| link.between.0 != vacant && link.between.1 != vacant);
         if let Some(slot) = self.dcs.get_mut(usize::from(vacant.0)) {
             let old = std::mem::replace(slot, added);

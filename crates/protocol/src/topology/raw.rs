@@ -109,6 +109,7 @@ impl RawTopology {
             passwords: Arc::default(),
             databases: Arc::default(),
             settings: Arc::default(),
+            network: Arc::default(),
         }
     }
 }
@@ -188,6 +189,8 @@ pub(super) fn broken_rule(topology: &Topology) -> Option<&'static str> {
             topology.dc_indices().zip(dcs).all(legal_dc),
             "replication factors are at most the nodes of the datacenter, and at least 1 in epoch 1",
         ),
+        (topology.has_legal_link_settings(), "link settings are sorted and within bounds"),
+        (topology.has_legal_local_addresses(), "local addresses are host:port of present nodes"),
         (links.iter().all(legal_link), "links join two datacenters"),
         (links.is_sorted_by(|a, b| a.between < b.between), "links are sorted"),
     ];

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::directory::Presented;
 use crate::time::WallTime;
-use crate::topology::KeyspaceSettings;
+use crate::topology::{KeyspaceSettings, SectionEdit};
 
 /// Something that not every released node understands. Numbers are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +47,8 @@ pub enum Feature {
     Console = 15,
     /// Message extensions, administrative calls, and topology documents with sections.
     Extensions = 16,
+    /// Flow-controlled replication between datacenters, and topologies with link settings and local addresses.
+    Wan = 17,
 }
 
 /// A set of [features](Feature).
@@ -70,6 +72,13 @@ impl Feature {
         // Exhaustive, so that a new setting does not compile without its feature.
         let KeyspaceSettings { ttl: _, record_bytes_max: _, comment, unknown: _ } = settings;
         [comment.is_some().then_some(Self::Extensions)].into_iter().flatten()
+    }
+
+    /// The feature that every node needs before `edit` is proposed.
+    pub fn required_by_edit(edit: &SectionEdit) -> Self {
+        match edit {
+            SectionEdit::Link(_) | SectionEdit::LocalAddress { .. } => Self::Wan,
+        }
     }
 }
 
@@ -98,7 +107,8 @@ impl Features {
         .with(Feature::Redis)
         .with(Feature::Bulk)
         .with(Feature::Console)
-        .with(Feature::Extensions);
+        .with(Feature::Extensions)
+        .with(Feature::Wan);
 
     /// These, and `feature`.
     #[must_use]
@@ -124,12 +134,12 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0x1_ffff));
+        assert_eq!(Features::OWN, Features(0x3_ffff));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");
         // A later version knows more.
-        assert_eq!(Features(0x3_ffff).common(Features::OWN), Features::OWN);
-        assert_eq!(Features(0x2_0000).common(Features::OWN), Features::NONE);
+        assert_eq!(Features(0x7_ffff).common(Features::OWN), Features::OWN);
+        assert_eq!(Features(0x4_0000).common(Features::OWN), Features::NONE);
     }
 }

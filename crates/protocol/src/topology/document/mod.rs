@@ -106,6 +106,7 @@ impl Topology {
             passwords: Arc::default(),
             databases: Arc::default(),
             settings: Arc::default(),
+            network: Arc::default(),
             ..self.clone()
         };
         for (index, dc) in

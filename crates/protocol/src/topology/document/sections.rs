@@ -15,7 +15,7 @@ use crate::codec::{self, CodecError};
 use crate::limits::PAYLOAD_BYTES_MAX;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::tagged::{self, CRITICAL, Reader, Writer};
-use crate::topology::{Owners, StoredSettings, Topology};
+use crate::topology::{Network, Owners, StoredSettings, Topology};
 
 pub(super) const VERSION: u8 = 8;
 
@@ -29,10 +29,12 @@ const INTENTS: u16 = 7 | CRITICAL;
 const PASSWORDS: u16 = 8 | CRITICAL;
 const DATABASES: u16 = 9 | CRITICAL;
 const SETTINGS: u16 = 10 | CRITICAL;
+const NETWORK: u16 = 11 | CRITICAL;
 
 /// Whether `topology` has state that no older version can hold.
 pub(super) fn is_needed(topology: &Topology) -> bool {
-    !topology.settings.is_empty() && !seeded_bug(Mutant::SettingsNotStored)
+    (!topology.settings.is_empty() && !seeded_bug(Mutant::SettingsNotStored))
+        || !topology.network.is_empty()
 }
 
 pub(super) fn encode(topology: &Topology) -> Result<BytesMut, CodecError> {
@@ -53,6 +55,9 @@ pub(super) fn encode(topology: &Topology) -> Result<BytesMut, CodecError> {
     put(&mut sections, DATABASES, &*topology.databases)?;
     if !topology.settings.is_empty() {
         sections.put(SETTINGS, topology.settings.encode().as_bytes());
+    }
+    if !topology.network.is_empty() {
+        sections.put(NETWORK, topology.network.encode().as_bytes());
     }
     match HEADER_BYTES + sections.as_bytes().len() {
         ..=PAYLOAD_BYTES_MAX => Ok(sections.as_bytes().into()),
@@ -79,6 +84,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Topology, DocumentError> {
             PASSWORDS => topology.passwords = codec::decode_payload(section)?,
             DATABASES => topology.databases = codec::decode_payload(section)?,
             SETTINGS => topology.settings = Arc::new(StoredSettings::decode(section)?),
+            NETWORK => topology.network = Arc::new(Network::decode(section)?),
             unknown => tagged::skip(unknown)?,
         }
     }

@@ -239,6 +239,7 @@ impl Topology {
             && self.passwords == other.passwords
             && self.databases == other.databases
             && self.settings == other.settings
+            && self.network == other.network
     }
 
     fn make(&mut self, edit: &Edit, counting: Counting) -> Result<(), Refusal> {

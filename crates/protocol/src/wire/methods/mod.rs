@@ -3,6 +3,8 @@
 //! A member that is added to a released type needs `#[serde(default)]`. In a command it also needs `skip_serializing_if`, so that
 //! older nodes accept the calls that do not use it.
 
+mod replication;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -13,6 +15,8 @@ use crate::ids::{KeyspaceId, Name};
 use crate::keyspace::Conflict;
 use crate::token::Grouping;
 use crate::topology::{KeyspaceSettings, Right};
+
+pub use replication::{GetReplication, ReplicationLink};
 
 /// Reports the build of every node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,0 +1,53 @@
+//! Edits of the tagged sections of the topology document.
+//!
+//! They travel as JSON in [`InternalEdit::Section`], so a new section changes neither the positional wire format nor a type that the
+//! SDK exposes.
+//!
+//! Invariant: an edit is proposed only when all nodes have its [feature](crate::wire::Feature::required_by_edit).
+
+use serde::{Deserialize, Serialize};
+
+use super::{Edit, InternalEdit, LinkChange, Refusal, Topology};
+use crate::ids::Name;
+
+/// A change of one section.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+#[non_exhaustive]
+pub enum SectionEdit {
+    /// Changes the settings of a link between datacenters.
+    Link(LinkChange),
+    /// Changes the address of a node within its datacenter.
+    LocalAddress {
+        /// The node.
+        node: Name,
+        /// `host:port`, or `None` to remove it.
+        address: Option<String>,
+    },
+}
+
+impl SectionEdit {
+    /// The topology edit that carries it.
+    pub fn to_edit(&self) -> Edit {
+        let json = serde_json::to_string(self).expect("it contains no map");
+        debug_assert_eq!(Self::parse(&json).as_ref(), Ok(self), "voters read what was proposed");
+        Edit::Internal(InternalEdit::Section { json })
+    }
+
+    fn parse(json: &str) -> Result<Self, Refusal> {
+        serde_json::from_slice(json.as_bytes()).map_err(|error| {
+            Refusal::new(format!("unsupported topology edit: {error}"), "upgrade this node")
+        })
+    }
+}
+
+impl Topology {
+    pub(super) fn change_section(&mut self, json: &str) -> Result<(), Refusal> {
+        match SectionEdit::parse(json)? {
+            SectionEdit::Link(change) => self.change_link(&change),
+            SectionEdit::LocalAddress { node, address } => {
+                self.set_local_address(&node, address.as_deref())
+            }
+        }
+    }
+}
