@@ -24,7 +24,7 @@ use crate::environment::{Environment, Sources};
 use crate::revocation::Revocations;
 use crate::runtime::{Spawner, SpawnerRuntime};
 use crate::tls::{self, TlsError};
-use crate::transport::transport_config;
+use crate::transport::{Offload, TransportOptions, transport_config};
 use crate::udp;
 
 /// Lanes that a node opens on a connection: three for bursts of small frames, of which a lost packet holds up one, and one for
@@ -58,6 +58,9 @@ pub struct EndpointConfig {
     pub alpns: Vec<Alpn>,
     /// The kind of path that connections take.
     pub profile: Profile,
+    /// Whether to send several datagrams per system call. The environment variable `ATOLL_SEGMENTATION_OFFLOAD=off` overrides
+    /// [`Offload::On`], except in a simulated `environment`.
+    pub segmentation_offload: Offload,
     /// Lanes that this side opens per connection, 1 to [`crate::LANES_MAX`].
     pub lanes: u8,
     /// Frames that each outbox holds.
@@ -131,6 +134,7 @@ impl EndpointConfig {
             credentials,
             alpns: Vec::new(),
             profile: Profile::default(),
+            segmentation_offload: Offload::On,
             lanes: LANES_CLIENT,
             outbox_frames: OUTBOX_FRAMES,
             clients: ClientLimits::default(),
@@ -139,6 +143,15 @@ impl EndpointConfig {
             spawner,
             environment: None,
         }
+    }
+
+    /// The transport settings, after applying the environment variable.
+    pub(crate) fn transport(&self) -> TransportOptions {
+        let is_disabled = self.environment.is_none()
+            && std::env::var_os("ATOLL_SEGMENTATION_OFFLOAD")
+                .is_some_and(|value| value.eq_ignore_ascii_case("off"));
+        let offload = if is_disabled { Offload::Off } else { self.segmentation_offload };
+        TransportOptions { profile: self.profile, offload }
     }
 }
 
@@ -162,7 +175,10 @@ fn emulated(
     config: &EndpointConfig,
     runtime: &Arc<SpawnerRuntime>,
 ) -> Arc<dyn AsyncUdpSocket> {
-    let segments = plain.max_transmit_segments();
+    let segments = match config.transport().offload {
+        Offload::On => plain.max_transmit_segments(),
+        Offload::Off => 1,
+    };
     tracing::debug!(segments, "UDP segmentation offload (1 = off: a packet costs twice as much)");
     let Some(emulator) = &config.emulator else {
         return plain;
@@ -175,12 +191,12 @@ fn emulated(
 pub(crate) fn server_config(
     credentials: (&Credentials, &Revocations),
     alpns: &[Alpn],
-    profile: Profile,
+    transport: TransportOptions,
     sources: &Sources,
 ) -> Result<quinn::ServerConfig, TlsError> {
     let mut config = sources.server_config(tls::server_config(credentials, alpns, sources)?);
     config
-        .transport_config(transport_config(profile))
+        .transport_config(transport_config(transport))
         .migration(false)
         .max_incoming(INCOMING_MAX)
         .incoming_buffer_size(INCOMING_BYTES)
@@ -190,12 +206,12 @@ pub(crate) fn server_config(
 
 pub(crate) fn dialers(
     credentials: (&Credentials, &Revocations),
-    profile: Profile,
+    transport: TransportOptions,
     sources: &Sources,
 ) -> Result<Dialers, TlsError> {
     let dialer = |alpn| {
         let mut config = sources.client_config(tls::client_config(credentials, alpn, sources)?);
-        config.transport_config(transport_config(profile));
+        config.transport_config(transport_config(transport));
         Ok((alpn, config))
     };
     Alpn::ALL.into_iter().map(dialer).collect()

@@ -10,7 +10,7 @@
 //!
 //! Invariants
 //! - The identity comes from the verified certificate and never changes.
-//! - Frames keep no order, and none is lost while the connection lasts.
+//! - Frames keep no order except within a channel ([`Connection::send_on`]), and none is lost while the connection lasts.
 //! - Dropping the last handle closes the connection; what still waits in an outbox is then lost.
 //!
 //! QUIC's encryption is the only integrity check: a frame that arrives is the frame that was sent.
@@ -43,7 +43,7 @@ use crate::lanes::reader::Inbound;
 use crate::lanes::writer::write_lanes;
 use crate::lanes::{LARGE_PAYLOAD_BYTES, Link, OUTBOX_BYTES_MAX, room_of};
 use crate::runtime::Spawner;
-use crate::transport::{DATAGRAM_BYTES_MAX, PathStatistics};
+use crate::transport::{CHANNELS, DATAGRAM_BYTES_MAX, PathStatistics};
 
 /// A handle to a connection. Cheap to clone; dropping the last one closes the connection.
 #[derive(Clone)]
@@ -116,6 +116,8 @@ pub(crate) struct Handle {
     small: Outbox,
     /// Started with the first large frame: most connections never see one.
     large: OnceLock<Outbox>,
+    /// Each is started with its first frame.
+    channels: [OnceLock<Outbox>; CHANNELS],
     inbound: Mutex<Inbound>,
     _slot: Option<ClientSlot>,
 }
@@ -145,6 +147,7 @@ impl Connection {
             spawner: Arc::clone(spawner),
             small,
             large: OnceLock::new(),
+            channels: Default::default(),
             inbound,
             _slot: parts.slot,
         };
@@ -159,21 +162,22 @@ impl Connection {
     /// [`SendError`]; whatever it is, the frame has not been and will not be sent.
     pub fn send(&self, frame: Frame) -> Result<(), SendError> {
         let (outbox, room) = self.prepare(&frame)?;
-        let permits = match self.handle.link.outbox_room.try_acquire_many(room) {
-            Ok(permits) => permits,
-            Err(TryAcquireError::Closed) => return Err(SendError::Closed),
-            Err(TryAcquireError::NoPermits) => {
-                return Err(SendError::FullBytes { limit: OUTBOX_BYTES_MAX });
-            }
-        };
-        match outbox.try_send(Box::new(frame)) {
-            Ok(()) => permits.forget(),
-            Err(TrySendError::Closed(_)) => return Err(SendError::Closed),
-            Err(TrySendError::Full(_)) => {
-                return Err(SendError::Full { limit: self.handle.outbox_frames });
-            }
-        }
-        Ok(())
+        self.enqueue(outbox, room, frame)
+    }
+
+    /// Like [`Self::send`], on a dedicated lane. The frames of one channel arrive in order, whatever their size. All lanes that have
+    /// data take turns packet by packet, so a backlog on a channel does not block other frames while it stays below QUIC's send
+    /// window of 16 MiB.
+    ///
+    /// # Errors
+    /// As [`Self::send`].
+    ///
+    /// # Panics
+    /// If `channel` is not below [`CHANNELS`].
+    pub fn send_on(&self, channel: usize, frame: Frame) -> Result<(), SendError> {
+        let room = checked_room(&frame)?;
+        let outbox = self.handle.channels.get(channel).expect("the channel is below CHANNELS");
+        self.enqueue(outbox.get_or_init(|| self.handle.start_lane()), room, frame)
     }
 
     /// Slots of the outbox: how many are free, and how many there are. A frame of at most
@@ -273,6 +277,11 @@ impl Connection {
         }
     }
 
+    /// The congestion window in bytes. Takes the connection's lock.
+    pub fn congestion_window(&self) -> u64 {
+        self.handle.link.quinn.stats().path.cwnd
+    }
+
     /// The identity in the peer's certificate.
     pub fn identity(&self) -> &Identity {
         &self.handle.certified.identity
@@ -338,10 +347,26 @@ impl Connection {
         self.handle.link.close(code, reason);
     }
 
+    fn enqueue(&self, outbox: &Outbox, room: u32, frame: Frame) -> Result<(), SendError> {
+        let permits = match self.handle.link.outbox_room.try_acquire_many(room) {
+            Ok(permits) => permits,
+            Err(TryAcquireError::Closed) => return Err(SendError::Closed),
+            Err(TryAcquireError::NoPermits) => {
+                return Err(SendError::FullBytes { limit: OUTBOX_BYTES_MAX });
+            }
+        };
+        match outbox.try_send(Box::new(frame)) {
+            Ok(()) => permits.forget(),
+            Err(TrySendError::Closed(_)) => return Err(SendError::Closed),
+            Err(TrySendError::Full(_)) => {
+                return Err(SendError::Full { limit: self.handle.outbox_frames });
+            }
+        }
+        Ok(())
+    }
+
     fn prepare(&self, frame: &Frame) -> Result<(&Outbox, u32), SendError> {
-        check_part("meta", frame.meta.len(), META_BYTES_MAX)?;
-        check_part("payload", frame.payload.len(), PAYLOAD_BYTES_MAX)?;
-        let room = u32::try_from(room_of(frame.encoded_len())).map_err(|_| SendError::Closed)?;
+        let room = checked_room(frame)?;
         let handle = &*self.handle;
         let is_apart = frame.payload.len() >= LARGE_PAYLOAD_BYTES && handle.lanes > 1;
         let outbox = if is_apart { handle.large() } else { &handle.small };
@@ -352,8 +377,12 @@ impl Connection {
 impl Handle {
     /// The outbox of large frames: they share one lane, so that they do not share the path.
     fn large(&self) -> &Outbox {
-        self.large
-            .get_or_init(|| start_writer(&self.link, vec![None], self.outbox_frames, &self.spawner))
+        self.large.get_or_init(|| self.start_lane())
+    }
+
+    /// Starts a writer with a single lane, which keeps frames in order.
+    fn start_lane(&self) -> Outbox {
+        start_writer(&self.link, vec![None], self.outbox_frames, &self.spawner)
     }
 }
 
@@ -376,6 +405,13 @@ fn start_writer(
     let (outbox, waiting) = mpsc::channel(outbox_frames.max(1));
     spawner("quic.writer", Box::pin(write_lanes(Arc::clone(link), lanes, waiting)));
     outbox
+}
+
+/// Checks the size of `frame`, and returns the bytes that it reserves in an outbox.
+fn checked_room(frame: &Frame) -> Result<u32, SendError> {
+    check_part("meta", frame.meta.len(), META_BYTES_MAX)?;
+    check_part("payload", frame.payload.len(), PAYLOAD_BYTES_MAX)?;
+    u32::try_from(room_of(frame.encoded_len())).map_err(|_| SendError::Closed)
 }
 
 fn check_part(part: &'static str, got: usize, limit: usize) -> Result<(), SendError> {

@@ -46,7 +46,7 @@ use crate::revocation::{RevocationError, Revocations, Revoked};
 use crate::runtime::{Spawner, SpawnerRuntime, timeout};
 use crate::steering::socket_of;
 use crate::tls::{self, TlsError};
-use crate::transport::{LANES_MAX, PACKET_BYTES_MAX};
+use crate::transport::{LANES_MAX, PACKET_BYTES_MAX, TransportOptions};
 use crate::validity::{Ended, Look, Open, PeerVerifier};
 
 /// How long an address is waited for before the next one of the same peer is dialled, too. Longer than most round trips, so that a peer
@@ -83,7 +83,7 @@ struct Inner {
     sockets: Vec<quinn::Endpoint>,
     identity: Identity,
     alpns: Vec<Alpn>,
-    profile: Profile,
+    transport: TransportOptions,
     options: LaneOptions,
     spawner: Spawner,
     runtime: Arc<SpawnerRuntime>,
@@ -111,11 +111,12 @@ impl Endpoint {
     /// [`BindError`] names the address and the fix.
     pub fn bind(config: EndpointConfig) -> Result<Self, BindError> {
         let revocations = Revocations::of(config.credentials.revoked());
-        let (credentials, profile) = ((&config.credentials, &revocations), config.profile);
+        let credentials = (&config.credentials, &revocations);
+        let transport = config.transport();
         let sources = Sources::of(config.environment.as_ref());
-        let dialers = dialers(credentials, profile, &sources)?;
+        let dialers = dialers(credentials, transport, &sources)?;
         let server = match config.listen {
-            Some(_) => Some(server_config(credentials, &config.alpns, profile, &sources)?),
+            Some(_) => Some(server_config(credentials, &config.alpns, transport, &sources)?),
             None => None,
         };
         let base = config.environment.as_ref().map(|given| Arc::clone(&given.runtime));
@@ -159,7 +160,7 @@ impl Endpoint {
                 None => EndpointRole::DialsOnly,
             },
             alpns: config.alpns,
-            profile: config.profile,
+            transport,
             options,
             spawner: config.spawner,
             runtime,
@@ -260,10 +261,10 @@ impl Endpoint {
         }
         inner.revocations.add(credentials.revoked())?;
         let both = (credentials, &inner.revocations);
-        let dialers = dialers(both, inner.profile, &inner.sources)?;
+        let dialers = dialers(both, inner.transport, &inner.sources)?;
         let verifier = tls::verifier(credentials, &inner.revocations)?;
         if inner.role == EndpointRole::Listens {
-            let server = server_config(both, &inner.alpns, inner.profile, &inner.sources)?;
+            let server = server_config(both, &inner.alpns, inner.transport, &inner.sources)?;
             inner.sockets.iter().for_each(|socket| socket.set_server_config(Some(server.clone())));
         }
         *inner.dialers.write() = dialers;

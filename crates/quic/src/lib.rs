@@ -75,6 +75,7 @@ pub use revocation::{REVOKED_BYTES_MAX, RevocationError, RevocationList, Revoked
 pub use runtime::{BoxFuture, Spawner};
 pub use tls::{SERVER_NAME, TlsError};
 pub use transport::{
-    DATAGRAM_BUFFER_BYTES, DATAGRAM_BYTES_MAX, IDLE_TIMEOUT, KEEP_ALIVE, LANES_MAX, PathStatistics,
+    CHANNELS, DATAGRAM_BUFFER_BYTES, DATAGRAM_BYTES_MAX, IDLE_TIMEOUT, KEEP_ALIVE, LANES_MAX,
+    Offload, PathStatistics,
 };
 pub use validity::{Ended, Look, PeerVerifier};

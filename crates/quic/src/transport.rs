@@ -6,7 +6,7 @@
 //!
 //! Invariants
 //! - What one connection may pin is bounded: [`RECEIVE_WINDOW_BYTES`] unread plus [`SEND_WINDOW_BYTES`] unsent.
-//! - Segmentation offload stays on: without it a packet costs 2.2 times as much.
+//! - Segmentation offload is on by default: without it a packet costs 2.2 times as much.
 //! - Datagrams that no task takes push out older ones: they never pin more than [`DATAGRAM_BUFFER_BYTES`].
 //! - No bidirectional streams, no migration: nothing that is not used is accepted.
 
@@ -40,7 +40,12 @@ pub(crate) const SEND_WINDOW_BYTES: u64 = 16 * 1_024 * 1_024;
 /// Most lanes that a side may open.
 pub const LANES_MAX: u8 = 8;
 
-/// Streams that a peer may have open at once: its lanes, and as many again while it replaces them.
+/// Ordered channels of a connection; see [`Connection::send_on`](crate::Connection::send_on).
+pub const CHANNELS: usize = 3;
+
+const _: () = assert!(LANES_MAX as usize + CHANNELS <= UNI_STREAMS_MAX as usize);
+
+/// Streams that a peer may have open at once: its lanes, its channels and some spare.
 const UNI_STREAMS_MAX: u32 = 2 * LANES_MAX as u32;
 
 /// Packets that the peer may leave unacknowledged: every tenth instead of every second saves 25 % of the CPU of small
@@ -60,6 +65,23 @@ pub const DATAGRAM_BYTES_MAX: usize = 1_100;
 
 /// Bytes of datagrams that wait on a connection, each way: some sixty of the longest. Older ones make room.
 pub const DATAGRAM_BUFFER_BYTES: usize = 64 * 1_024;
+
+/// Whether one system call may send several datagrams (UDP generic segmentation offload).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Offload {
+    /// Use it where the kernel supports it.
+    #[default]
+    On,
+    /// Send single datagrams, for drivers and tunnels that lose segmented sends.
+    Off,
+}
+
+/// The transport settings that differ between endpoints.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct TransportOptions {
+    pub(crate) profile: Profile,
+    pub(crate) offload: Offload,
+}
 
 /// What went over a path, and what it did to the packets of this side.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -87,8 +109,8 @@ impl std::ops::Add for PathStatistics {
     }
 }
 
-/// The transport settings of a profile.
-pub(crate) fn transport_config(profile: Profile) -> Arc<TransportConfig> {
+/// The transport settings of an endpoint.
+pub(crate) fn transport_config(options: TransportOptions) -> Arc<TransportConfig> {
     let mut ack_frequency = AckFrequencyConfig::default();
     ack_frequency.ack_eliciting_threshold(VarInt::from_u32(ACK_THRESHOLD));
     let idle_timeout = IdleTimeout::from(VarInt::from_u32(IDLE_TIMEOUT_MILLIS));
@@ -105,9 +127,10 @@ pub(crate) fn transport_config(profile: Profile) -> Arc<TransportConfig> {
         .send_window(SEND_WINDOW_BYTES)
         .datagram_receive_buffer_size(Some(DATAGRAM_BUFFER_BYTES))
         .datagram_send_buffer_size(DATAGRAM_BUFFER_BYTES)
+        .enable_segmentation_offload(options.offload == Offload::On)
         .mtu_discovery_config(Some(discovery))
         .ack_frequency_config(Some(ack_frequency));
-    match profile {
+    match options.profile {
         Profile::Lan => {
             config.congestion_controller_factory(Arc::new(CubicConfig::default()));
         }

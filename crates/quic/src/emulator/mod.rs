@@ -1,4 +1,4 @@
-//! Emulated links: delay, loss and partitions per remote address.
+//! Emulated links: delay, loss, rate limits and partitions per remote address.
 //!
 //! Used by `atoll dev` (datacenters on one machine), `atoll demo` and the fault tests of real processes. An endpoint
 //! that is given a [`LinkEmulator`] passes every datagram by it (`socket.rs`); an endpoint without one has the plain
@@ -17,12 +17,16 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use atoll_prng::SplitMix64;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
+use crate::emulator::bottleneck::Bottleneck;
+
+mod bottleneck;
 mod delay;
 pub(crate) mod socket;
 
@@ -59,7 +63,7 @@ pub struct LinkCounts {
     pub lost: u64,
     /// Dropped at a blocked link, in either direction.
     pub blocked: u64,
-    /// Dropped because a delay line was full.
+    /// Dropped because a delay line or the queue of a rate limit was full.
     pub overflowed: u64,
 }
 
@@ -67,6 +71,7 @@ pub struct LinkCounts {
 #[derive(Debug)]
 pub struct LinkEmulator {
     rules: RwLock<BTreeMap<SocketAddr, LinkRule>>,
+    bottlenecks: RwLock<BTreeMap<SocketAddr, Arc<Mutex<Bottleneck>>>>,
     prng: SplitMix64,
     delayed: AtomicU64,
     lost: AtomicU64,
@@ -91,6 +96,7 @@ impl LinkEmulator {
     pub fn new(seed: u64) -> Self {
         Self {
             rules: RwLock::default(),
+            bottlenecks: RwLock::default(),
             prng: SplitMix64::new(seed),
             delayed: AtomicU64::new(0),
             lost: AtomicU64::new(0),
@@ -109,8 +115,22 @@ impl LinkEmulator {
         self.rules.write().remove(&canonical(remote));
     }
 
-    /// Removes all rules.
+    /// Sends all datagrams for `remotes` through one shared bottleneck with a drop-tail queue of about 100 ms. The rate includes IP
+    /// and UDP headers, and zero drops everything. `None` removes the limit. Rate limits are independent of [`LinkRule`]s.
+    pub fn set_rate(&self, remotes: &[SocketAddr], bytes_per_second: Option<u64>) {
+        let shared = bytes_per_second.map(|rate| Arc::new(Mutex::new(Bottleneck::new(rate))));
+        let mut bottlenecks = self.bottlenecks.write();
+        for remote in remotes.iter().copied().map(canonical) {
+            match &shared {
+                Some(shared) => bottlenecks.insert(remote, Arc::clone(shared)),
+                None => bottlenecks.remove(&remote),
+            };
+        }
+    }
+
+    /// Removes all rules and rate limits.
     pub fn clear(&self) {
+        self.bottlenecks.write().clear();
         self.rules.write().clear();
     }
 
@@ -133,6 +153,11 @@ impl LinkEmulator {
     pub(crate) fn rule(&self, remote: SocketAddr) -> Option<LinkRule> {
         let rules = self.rules.read();
         if rules.is_empty() { None } else { rules.get(&canonical(remote)).copied() }
+    }
+
+    /// The rate limit of the link to `remote`, if it has one.
+    fn bottleneck(&self, remote: SocketAddr) -> Option<Arc<Mutex<Bottleneck>>> {
+        self.bottlenecks.read().get(&canonical(remote)).cloned()
     }
 
     /// True when the link to `remote` is cut.

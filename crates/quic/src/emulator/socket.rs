@@ -3,7 +3,7 @@
 //! Sits between quinn and quinn's own socket type. Endpoints without an emulator do not have it at all.
 //!
 //! 1. Send: no rule → straight through; blocked → dropped and reported as sent; otherwise losses are cut out of the
-//!    batch and the rest goes through the delay line.
+//!    batch and the rest goes through the delay line. A rate limit splits the batch and adds queueing delay.
 //! 2. One task sends what is due, and sleeps until the next is (tokio's timer: about 1 ms late).
 //! 3. Receive: datagrams of blocked senders become empty, which quinn skips.
 //!
@@ -19,12 +19,14 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
+use std::time::Instant;
 
 use parking_lot::Mutex;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, Runtime, UdpPoller};
 use tokio::sync::Notify;
 
+use crate::emulator::bottleneck::Bottleneck;
 use crate::emulator::delay::{Batch, DelayLine, Next, Pushed};
 use crate::emulator::{Blocked, LinkEmulator, LinkRule};
 use crate::runtime::{SpawnerRuntime, sleep_until};
@@ -73,21 +75,18 @@ impl AsyncUdpSocket for EmulatedSocket {
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        match self.shared.emulator.rule(transmit.destination) {
-            Some(rule) if rule.blocked == Blocked::Yes => {
-                self.shared.emulator.on_blocked(datagrams(transmit));
-                Ok(())
-            }
-            Some(rule) if rule != LinkRule::default() => {
-                self.shared.delay(&rule, transmit);
-                Ok(())
-            }
-            Some(_) | None if self.shared.holds(transmit.destination) => {
-                self.shared.delay(&LinkRule::default(), transmit);
-                Ok(())
-            }
-            Some(_) | None => self.shared.inner.try_send(transmit),
+        let shared = &*self.shared;
+        let rule = shared.emulator.rule(transmit.destination).unwrap_or_default();
+        if rule.blocked == Blocked::Yes {
+            shared.emulator.on_blocked(datagrams(transmit));
+        } else if let Some(bottleneck) = shared.emulator.bottleneck(transmit.destination) {
+            shared.throttle(&bottleneck, &rule, transmit);
+        } else if rule != LinkRule::default() || shared.holds(transmit.destination) {
+            shared.delay(shared.runtime.now(), &rule, transmit);
+        } else {
+            return shared.inner.try_send(transmit);
         }
+        Ok(())
     }
 
     fn poll_recv(
@@ -137,8 +136,22 @@ impl Shared {
         self.waiting.load(Ordering::Acquire) && self.line.lock().holds(remote)
     }
 
+    /// Passes each datagram of `transmit` through `bottleneck`, then applies `rule`.
+    fn throttle(&self, bottleneck: &Mutex<Bottleneck>, rule: &LinkRule, transmit: &Transmit<'_>) {
+        let now = self.runtime.now();
+        let segment = transmit.segment_size.unwrap_or(transmit.contents.len()).max(1);
+        for contents in transmit.contents.chunks(segment) {
+            let departure = bottleneck.lock().enqueue(now, transmit.destination, contents.len());
+            let single = Transmit { contents, segment_size: None, ..*transmit };
+            match departure {
+                Some(departure) => self.delay(departure, rule, &single),
+                None => self.emulator.on_overflowed(1),
+            }
+        }
+    }
+
     /// Draws the losses of `transmit` and queues what is left of it.
-    fn delay(&self, rule: &LinkRule, transmit: &Transmit<'_>) {
+    fn delay(&self, departure: Instant, rule: &LinkRule, transmit: &Transmit<'_>) {
         let Some(batch) = self.survivors(rule, transmit) else {
             return;
         };
@@ -146,7 +159,7 @@ impl Shared {
         let pushed = {
             let mut line = self.line.lock();
             self.waiting.store(true, Ordering::Release);
-            line.push(self.runtime.now() + rule.delay, batch)
+            line.push(departure + rule.delay, batch)
         };
         match pushed {
             Pushed::First => {

@@ -16,7 +16,7 @@
 //! - Frames that are being collected take at most [`COLLECTED_BYTES_MAX`], outboxes at most [`OUTBOX_BYTES_MAX`] and what
 //!   their small frames take ([`SMALL_FRAME_BYTES`]); what is not collected stays in QUIC's window.
 //! - Any malformed byte closes the connection with [`CloseCode::Frame`] and the reason, and no other connection.
-//! - Frames keep no order: bursts take turns on the lanes.
+//! - Frames keep no order: bursts take turns on the lanes. A channel has a single lane, so its frames stay in order.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
