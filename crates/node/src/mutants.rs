@@ -3,6 +3,26 @@
 pub(crate) use atoll_seeded_bug::seeded_bug;
 
 atoll_seeded_bug::mutants! {
+    /// Hints do not count as replication lag (`request/coordinator/lag`).
+    /// Circumstance: a cut link that returns with a backlog.
+    LagIgnoresHints = "lag-ignores-hints", "Atoll 2026-12", "P7", Tests("scenarios", "wan::"),
+        "the reported lag is too low during a catch-up";
+
+    /// A node assumes after a crash that its hints are complete (`healing/handoff/checkpoint`).
+    /// Circumstance: a crash with writes in transit.
+    LagForgottenAtCrash = "lag-forgotten-at-crash", "Atoll 2026-12", "P7", Tests("scenarios", "wan::"),
+        "the reported lag is too low after a crash";
+
+    /// A pending comparison does not count as replication lag (`healing/repair/pending`).
+    /// Circumstance: hints that overflow or are dropped.
+    LagIgnoresDroppedHints = "lag-ignores-dropped-hints", "Atoll 2026-12", "P7", Tests("scenarios", "wan::"),
+        "the reported lag is too low after hints were dropped";
+
+    /// A delta is applied to any record of its key (`request/delta`).
+    /// Circumstance: a receiver with another version.
+    DeltaBaseUnchecked = "delta-base-unchecked", "Atoll 2026-12", "P2", Tests("atoll_node", "request::delta::"),
+        "a replica stores a value that was never written";
+
     /// A new owner compares itself a last time before the old one refuses older requests (`control/rebalance/take_over`).
     /// Circumstance: a put by a coordinator that has not heard of the move, acknowledged after that comparison.
     CopiedBeforeSeal = "copied-before-seal", "moves scylladb#6126", "P1", Cluster,

@@ -10,6 +10,7 @@
 
 pub mod get;
 pub mod put;
+pub mod wan;
 pub mod wire;
 pub mod serial;
 pub mod redis;

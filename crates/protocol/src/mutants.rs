@@ -3,6 +3,31 @@
 pub(crate) use atoll_seeded_bug::seeded_bug;
 
 atoll_seeded_bug::mutants! {
+    /// A copy that is still in transit counts as failed (`protocol/put/relays`).
+    /// Circumstance: a full link between datacenters.
+    SlowLinkResends = "slow-link-resends", "Atoll 2026-12", "P7", Tests("scenarios", "wan::"),
+        "a full link is sent every write several times, and never drains";
+
+    /// A put stops counting acknowledgements at the client's deadline (`protocol/put/relays`).
+    /// Circumstance: a timeout below the round trip.
+    ReplicationEndsAtDeadline = "replication-ends-at-deadline", "Atoll 2026-12", "P7", Tests("atoll_protocol", "put::tests::relays"),
+        "every put with a short timeout leaves hints";
+
+    /// Requests share the queue of bulk data (`protocol/wan`).
+    /// Circumstance: a request during a catch-up.
+    RequestsQueueBehindBulk = "requests-queue-behind-bulk", "Atoll 2026-12", "P9", Tests("atoll_protocol", "wan::"),
+        "requests between datacenters wait for bulk data";
+
+    /// Replication has strict priority over bulk data (`protocol/wan`).
+    /// Circumstance: writes that fill the link.
+    BulkStarves = "bulk-starves", "Atoll 2026-12", "P7", Tests("atoll_protocol", "wan::"),
+        "catch-up and repair stop on a full link";
+
+    /// The queues to another datacenter have no bound (`protocol/wan`).
+    /// Circumstance: writes above the rate of the link.
+    WanQueueUnbounded = "wan-queue-unbounded", "Atoll 2026-12", "P7", Tests("atoll_protocol", "wan::"),
+        "the replication backlog grows in memory";
+
     /// Of one write, cells with different expiries are both kept (`protocol::record`).
     /// Circumstance: a value whose life is extended.
     ExtensionMakesSibling = "extension-makes-sibling", "Atoll 2026-12", "P2", Cluster,

@@ -4,3 +4,4 @@
 
 pub mod service;
 pub mod coordinator;
+mod delta;

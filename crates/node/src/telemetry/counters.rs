@@ -112,6 +112,10 @@ counters! {
     HintsOverflowed = "hints_overflowed", Count, "atoll.hints.overflowed" "{hint}";
     /// Keys purged in the partitions that this node leads.
     KeysPurged = "keys_purged", Count, "atoll.purge.keys" "{key}";
+    /// Records that were sent to another datacenter as a delta.
+    DeltasSent = "deltas_sent", Count, "atoll.replication.deltas" "{record}";
+    /// Deltas whose receiver lacked the base.
+    DeltasRejected = "deltas_rejected", Count, "atoll.replication.deltas_rejected" "{record}";
 }
 
 /// The counters of one node, since it started. Cheap to clone.

@@ -7,6 +7,7 @@
 use super::{Extension, GetEffect, GetMachine, ReplicaState, Stage};
 use crate::ids::NodeIndex;
 use crate::put::Liveness;
+use crate::record::Record;
 use crate::time::WallTime;
 
 impl GetMachine {
@@ -14,6 +15,12 @@ impl GetMachine {
     /// [`joined`](Self::joined): it may have agreed with others that the value is dead.
     pub fn extended_before(&self) -> Option<WallTime> {
         self.extended_before
+    }
+
+    /// The record as it was before the touch, which most replicas still have.
+    pub fn unextended(&self) -> Option<&Record> {
+        debug_assert_eq!(self.unextended.is_some(), self.extended_before.is_some());
+        self.unextended.as_deref()
     }
 
     /// The time by which a touch tells the values that live from those that have expired; `None` for a get.
@@ -34,9 +41,11 @@ impl GetMachine {
     /// Extends what was read so far. A replica that answers later may bring another value.
     pub(super) fn extend(&mut self) {
         let Some(Extension { now, until }) = self.plan.extension else { return };
+        let before = self.joined.clone();
         let Some(first) = self.joined.extend(now, until) else { return };
         assert!(now < first && first <= until, "only what is alive lives longer");
         self.extended_before = Some(self.extended_before.map_or(first, |known| known.min(first)));
+        self.unextended.get_or_insert_with(|| Box::new(before));
         self.digest = self.joined.digest();
     }
 

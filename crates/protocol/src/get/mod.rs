@@ -112,6 +112,8 @@ pub struct GetMachine {
     seek_until: MonoTime,
     /// When the first value would have expired whose life was extended.
     extended_before: Option<WallTime>,
+    /// The joined record before that.
+    unextended: Option<Box<Record>>,
     stage: Stage,
 }
 
@@ -145,6 +147,7 @@ impl GetMachine {
             speculative: BTreeSet::new(),
             seek_until: MonoTime::ZERO,
             extended_before: None,
+            unextended: None,
             stage: Stage::Pending,
         })
     }

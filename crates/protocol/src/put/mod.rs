@@ -9,11 +9,11 @@
 //!    live local replica and one to a relay per other datacenter, which forwards to its neighbours.
 //! 3. Every replica acknowledges straight to the coordinator. The machine tallies them per datacenter and finishes as
 //!    soon as the spec is met, or cannot be met any more, or the deadline passes.
-//! 4. A remote datacenter that has not fully acknowledged after `rerelay_after` gets the record once more through
-//!    another of its replicas. If the level still needs that datacenter, its remaining replicas get a direct copy.
+//! 4. A remote datacenter gets the record again only if its relay has failed (`relays.rs`).
 //! 5. In a sloppy quorum a fallback of the same datacenter stands in for a replica that is down, fails or does not
 //!    answer (`fallbacks.rs`): it keeps the record for it, and its acknowledgement counts.
-//! 6. After the answer the machine keeps counting: a replica without an acknowledgement by the deadline is `Missed`.
+//! 6. After the answer the machine keeps counting: a replica without an acknowledgement by the deadline is `Missed`,
+//!    unless its copy is still in transit.
 //! 7. Two partners of which one takes the other's place count as one replica ([`Replica::partner`]), without stand-ins.
 //!
 //! Invariants
@@ -27,13 +27,12 @@
 //! Source: DeCandia et al., "Dynamo", SOSP 2007, §4.5–4.6; one copy per remote datacenter with direct acks follows
 //! Cassandra; the split of core and process follows Riak.
 
+mod relays;
 mod fallbacks;
 mod interface;
 
 #[cfg(test)]
 pub(crate) mod tests;
-
-use std::collections::BTreeSet;
 
 use crate::ids::{DcIndex, NodeIndex};
 use crate::mutants::{Mutant, seeded_bug};
@@ -41,6 +40,7 @@ use crate::quorum::{Tally, Verdict};
 use crate::time::MonoTime;
 
 use fallbacks::Fallbacks;
+use relays::Relay;
 
 pub use interface::{Liveness, Miss, PutEffect, PutError, PutInput, PutOutcome, PutPlan, Replica};
 pub(crate) use interface::{count_replicas, down};
@@ -73,7 +73,7 @@ pub struct PutMachine {
     rerelay_at: Option<MonoTime>,
     /// When fallbacks stand in for replicas that have not answered.
     stand_in_at: Option<MonoTime>,
-    relays: Vec<(DcIndex, NodeIndex)>,
+    relays: Vec<Relay>,
     stage: Stage,
     minted: bool,
 }
@@ -124,7 +124,10 @@ impl PutMachine {
         }
         match input {
             PutInput::Minted => self.on_minted(now, out),
-            PutInput::Acked { from } => self.on_acked(from),
+            PutInput::Acked { from } => {
+                self.on_relay_acked(now, from);
+                self.on_acked(from);
+            }
             PutInput::Failed { from } if seeded_bug(Mutant::LostReplicaCountsAsAck) => {
                 self.on_acked(from)
             }
@@ -139,7 +142,7 @@ impl PutMachine {
             PutInput::Tick => {}
         }
         self.decide(now, out);
-        self.rerelay_if_due(now, out);
+        self.check_relays(now, out);
         self.stand_in_if_due(now, out);
         self.close_if_over(now, out);
     }
@@ -204,29 +207,6 @@ impl PutMachine {
         }
     }
 
-    /// Sends the one copy that crosses the ocean to the first replica of `dc` that has not relayed yet.
-    fn send_through_relay(&mut self, dc: DcIndex, out: &mut Vec<PutEffect>) {
-        let waiting: Vec<NodeIndex> = self
-            .plan
-            .replicas
-            .iter()
-            .zip(&self.states)
-            .filter(|(r, state)| {
-                r.dc == dc && r.liveness == Liveness::Alive && **state == ReplicaState::Waiting
-            })
-            .map(|(replica, _)| replica.node)
-            .collect();
-        let has_relayed = |node: &NodeIndex| self.relays.iter().any(|(_, relay)| relay == node);
-        let Some(relay) = waiting.iter().copied().find(|node| !has_relayed(node)) else {
-            return;
-        };
-        let relay_to = waiting.into_iter().filter(|&node| node != relay).collect();
-        debug_assert!(self.coordinator_dc() != Some(dc), "only other datacenters have a relay");
-        debug_assert!(!has_relayed(&relay), "a replica relays once");
-        self.relays.push((dc, relay));
-        out.push(PutEffect::Send { to: relay, relay_to });
-    }
-
     fn miss_if_down(&mut self, index: usize, out: &mut Vec<PutEffect>) {
         let Some(replica) = self.plan.replicas.get(index).copied() else {
             return;
@@ -273,11 +253,7 @@ impl PutMachine {
                 out.push(PutEffect::Missed { owner: from, miss });
             }
             self.stand_in_or_fail(index, out);
-            // What a failed relay was to forward goes through another one at once.
-            let failed_relay = self.relays.iter().find(|(_, relay)| *relay == from).copied();
-            if let Some((dc, _)) = failed_relay {
-                self.send_through_relay(dc, out);
-            }
+            self.on_relay_failed(from, out);
         }
     }
 
@@ -325,47 +301,12 @@ impl PutMachine {
         out.push(PutEffect::Finish(answer));
     }
 
-    fn rerelay_if_due(&mut self, now: MonoTime, out: &mut Vec<PutEffect>) {
-        if self.rerelay_at.is_none_or(|at| now < at) {
-            return;
-        }
-        self.rerelay_at = None;
-        if now >= self.plan.deadline {
-            return;
-        }
-        // A datacenter whose first relay failed stands here twice and still gets one copy.
-        let dcs: BTreeSet<DcIndex> = self.relays.iter().map(|(dc, _)| *dc).collect();
-        for dc in dcs {
-            self.send_through_relay(dc, out);
-        }
-        if self.stage == Stage::Pending && !seeded_bug(Mutant::PutTrustsSecondRelay) {
-            self.send_direct_copies(out);
-        }
-    }
-
-    /// Sends the record to each remote replica that the level needs and that still depends on a relay, which may be silent too.
-    fn send_direct_copies(&mut self, out: &mut Vec<PutEffect>) {
-        let here = self.coordinator_dc();
-        for (replica, state) in self.plan.replicas.iter().zip(&self.states) {
-            let route = (replica.dc, replica.node);
-            let is_relayed = Some(replica.dc) != here && !self.relays.contains(&route);
-            let is_needed =
-                *state == ReplicaState::Waiting && self.plan.spec.wants(&self.tally, replica);
-            if is_relayed && is_needed {
-                debug_assert_eq!(
-                    replica.liveness,
-                    Liveness::Alive,
-                    "the others failed at the mint"
-                );
-                self.relays.push(route);
-                out.push(PutEffect::Send { to: replica.node, relay_to: Vec::new() });
-            }
-        }
-    }
-
     fn close_if_over(&mut self, now: MonoTime, out: &mut Vec<PutEffect>) {
         let any_waiting = self.states.contains(&ReplicaState::Waiting);
         if self.stage == Stage::Pending || (any_waiting && now < self.plan.deadline) {
+            return;
+        }
+        if any_waiting && self.awaits_relays(now, out) {
             return;
         }
         self.stage = Stage::Closed;

@@ -8,11 +8,12 @@
 //! - Tags and error codes are never reused.
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use super::{Envelope, Feature, Features, Message};
 use crate::codec::{self, CodecError};
 use crate::frame::Frame;
-use crate::ids::Epoch;
+use crate::ids::{DcIndex, Epoch, NodeIndex};
 use crate::limits::{META_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use crate::tagged::{self, CRITICAL, Reader, Writer};
 use crate::trace::TraceContext;
@@ -21,10 +22,15 @@ const ACCEPTS_EXTENSIONS: u16 = 1;
 const TRACE: u16 = 2;
 const ERROR_CODE: u16 = 3;
 const EXPECTED_EPOCH: u16 = 4 | CRITICAL;
+const ASYNCHRONOUS: u16 = 5;
+const DELTA: u16 = 6 | CRITICAL;
+const REPLICAS: u16 = 7;
+const WAN: u16 = 8;
 
 /// The extensions of one message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags on the wire")]
 pub struct Extensions {
     /// On a client's request: the reply may have extensions.
     pub accepts_extensions: bool,
@@ -34,6 +40,26 @@ pub struct Extensions {
     pub error_code: Option<ErrorCode>,
     /// On a change: the topology epoch that it was planned for. Critical.
     pub expected_epoch: Option<Epoch>,
+    /// On a write: no client waits for it, so its acknowledgement may be batched.
+    pub is_asynchronous: bool,
+    /// On a write: the payload is a delta to a record that the receiver may have. Critical.
+    pub is_delta: bool,
+    /// On a hint: the replicas to forward it to. On the reply: those that have stored it.
+    pub replicas: Option<Box<[NodeIndex]>>,
+    /// On gossip: the sender's traffic to other datacenters.
+    pub wan: Option<Box<WanGossip>>,
+}
+
+/// What a node announces about its traffic to other datacenters.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct WanGossip {
+    /// The bytes per second that it wants to send to each datacenter with a bandwidth limit.
+    pub demands: Vec<(DcIndex, u64)>,
+    /// The unreachable nodes that it has a backlog for.
+    pub waiting_for: Vec<NodeIndex>,
+    /// The nodes that it is delivering the backlog of an outage to.
+    pub delivering_to: Vec<NodeIndex>,
 }
 
 /// Identifies a failure more precisely than its variant does.
@@ -44,6 +70,9 @@ pub enum ErrorCode {
     TypedValue = 1,
     /// The node cannot decode the request, or its release does not support it.
     Unsupported = 2,
+    /// Between nodes: the receiver of a delta lacks its base, and needs the whole record.
+    #[doc(hidden)]
+    BaseMissing = 3,
 }
 
 /// A message with its extensions.
@@ -58,21 +87,38 @@ pub struct Extended<M> {
 
 impl Extensions {
     /// No extensions.
-    pub const NONE: Self =
-        Self { accepts_extensions: false, trace: None, error_code: None, expected_epoch: None };
+    pub const NONE: Self = Self::traced(None);
 
     /// Only a trace context, if there is one.
     pub const fn traced(trace: Option<TraceContext>) -> Self {
-        Self { trace, ..Self::NONE }
+        Self {
+            accepts_extensions: false,
+            trace,
+            error_code: None,
+            expected_epoch: None,
+            is_asynchronous: false,
+            is_delta: false,
+            replicas: None,
+            wan: None,
+        }
     }
 
     /// Whether ignoring them would change the meaning of the message.
     pub const fn has_critical(&self) -> bool {
-        self.expected_epoch.is_some()
+        self.expected_epoch.is_some() || self.is_delta
     }
 
     fn write(&self, fields: &mut Writer) -> Result<(), CodecError> {
-        let Self { accepts_extensions, trace, error_code, expected_epoch } = self;
+        let Self {
+            accepts_extensions,
+            trace,
+            error_code,
+            expected_epoch,
+            is_asynchronous,
+            is_delta,
+            replicas,
+            wan,
+        } = self;
         if *accepts_extensions {
             fields.put(ACCEPTS_EXTENSIONS, &[]);
         }
@@ -84,6 +130,18 @@ impl Extensions {
         }
         if let Some(epoch) = expected_epoch {
             fields.put(EXPECTED_EPOCH, &epoch.0.to_le_bytes());
+        }
+        if *is_asynchronous {
+            fields.put(ASYNCHRONOUS, &[]);
+        }
+        if *is_delta {
+            fields.put(DELTA, &[]);
+        }
+        if let Some(replicas) = replicas {
+            fields.put(REPLICAS, &codec::encode(replicas)?);
+        }
+        if let Some(wan) = wan {
+            fields.put(WAN, &codec::encode(wan)?);
         }
         Ok(())
     }
@@ -97,6 +155,10 @@ impl Extensions {
                 TRACE => extensions.trace = Some(codec::decode(value)?),
                 ERROR_CODE => extensions.error_code = ErrorCode::from_number(codec::decode(value)?),
                 EXPECTED_EPOCH => extensions.expected_epoch = Some(codec::decode(value)?),
+                ASYNCHRONOUS => extensions.is_asynchronous = true,
+                DELTA => extensions.is_delta = true,
+                REPLICAS => extensions.replicas = Some(codec::decode(value)?),
+                WAN => extensions.wan = Some(codec::decode(value)?),
                 unknown => tagged::skip(unknown)?,
             }
         }
@@ -107,7 +169,9 @@ impl Extensions {
 impl ErrorCode {
     /// `None` for a code of a later release.
     fn from_number(number: u16) -> Option<Self> {
-        [Self::TypedValue, Self::Unsupported].into_iter().find(|code| *code as u16 == number)
+        [Self::TypedValue, Self::Unsupported, Self::BaseMissing]
+            .into_iter()
+            .find(|code| *code as u16 == number)
     }
 }
 

@@ -1,29 +1,105 @@
-//! Tells every peer once a second what this node believes; and at once when a peer falls silent or is heard again, or when the
-//! topology has changed.
+//! Sends gossip to every peer once a second, and immediately when a peer falls silent or the topology changes.
+//!
+//! A peer in another datacenter gets unchanged gossip less often, because its connection has heartbeats. Under a bandwidth limit,
+//! neighbours gossip more often, to divide it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use atoll_protocol::ids::Epoch;
-use atoll_protocol::wire::PeerNotice;
+use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
+use atoll_protocol::put::Liveness;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::Topology;
+use atoll_protocol::wan::{Traffic, UNMET_DEMAND};
+use atoll_protocol::wire::{Envelope, Extended, Extensions, PeerNotice, WanGossip};
 use bytes::Bytes;
 
 use super::Membership;
+use crate::cluster::net::LinkId;
 use crate::runtime::workers::{Next, Report, Worker};
 
 /// Pause between gossip rounds: keyspaces created during a partition spread within a second of its end.
 const GOSSIP_PERIOD: Duration = Duration::from_secs(1);
+
+/// The same under a bandwidth limit.
+const SHARING_PERIOD: Duration = Duration::from_millis(200);
+
+/// Rounds in which a remote peer is sent changed gossip, so that a failed fetch is retried.
+const REPEATS: u32 = 4;
+
+/// The longest time without gossip for a remote peer.
+const REFRESH_PERIOD: Duration = Duration::from_secs(10);
 
 /// Gossips with all peers.
 pub(super) struct Gossiper {
     membership: Membership,
     /// The epoch that the peers have been told.
     told: Epoch,
+    remote: BTreeMap<NodeIndex, Sent>,
+}
+
+/// The last gossip for a remote peer.
+struct Sent {
+    content: (Extended<PeerNotice>, Epoch, Option<LinkId>),
+    sequence: u64,
+    at: MonoTime,
+    repeats: u32,
 }
 
 impl Gossiper {
     pub(super) fn new(membership: Membership) -> Self {
         let told = membership.cluster.view().topology.epoch();
-        Self { membership, told }
+        Self { membership, told, remote: BTreeMap::new() }
+    }
+
+    /// Applies the link settings, and returns this node's demands on the limited links.
+    fn configure_paths(&self, topology: &Topology) -> Vec<(DcIndex, u64)> {
+        let Membership { cluster, peers, .. } = &self.membership;
+        let here = cluster.own_dc();
+        let configure = |dc| {
+            let neighbours =
+                topology.nodes_in(here).filter(|node| peers.liveness(*node) == Liveness::Alive);
+            let demands = neighbours
+                .map(|node| peers.wan.announcements.demand(node, dc).unwrap_or(UNMET_DEMAND));
+            Some((
+                dc,
+                peers
+                    .wan
+                    .path(dc)
+                    .configure(&topology.link_settings(here, dc), demands.collect())?,
+            ))
+        };
+        topology.dc_indices().filter(|dc| *dc != here).filter_map(configure).collect()
+    }
+
+    fn notice(&self, demands: Vec<(DcIndex, u64)>) -> Extended<PeerNotice> {
+        let mut wan = self.membership.peers.wan.announcements.own();
+        wan.demands = demands;
+        let mut extensions = Extensions::NONE;
+        extensions.wan = (wan != WanGossip::default()).then(|| Box::new(wan));
+        Extended::for_receiver(
+            self.membership.gossip(),
+            extensions,
+            self.membership.cluster.common_features(),
+        )
+    }
+
+    /// Whether a remote peer with heartbeats is sent `notice` in this round.
+    fn is_due(&mut self, peer: NodeIndex, notice: &Extended<PeerNotice>) -> bool {
+        let Membership { env, peers, .. } = &self.membership;
+        let Envelope { request: sequence, epoch, .. } = peers.envelope_of_notice();
+        let content = (notice.clone(), epoch, peers.newest_link(peer));
+        let now = env.mono();
+        let mut repeats = 1;
+        if let Some(sent) = self.remote.get(&peer).filter(|sent| sent.content == content) {
+            let is_fresh = sent.repeats < REPEATS || sent.sequence != sequence;
+            if now.since(sent.at) < if is_fresh { GOSSIP_PERIOD } else { REFRESH_PERIOD } {
+                return false;
+            }
+            repeats = sent.repeats.saturating_add(1);
+        }
+        self.remote.insert(peer, Sent { content, sequence, at: now, repeats });
+        true
     }
 }
 
@@ -36,13 +112,28 @@ impl Membership {
 
 impl Worker for Gossiper {
     async fn step(&mut self, _report: &Report) -> Next {
-        let Membership { cluster, peers, .. } = &self.membership;
-        let notice = self.membership.gossip();
-        for peer in cluster.view().topology.node_indices().filter(|&peer| peer != cluster.own()) {
+        let Membership { cluster, peers, .. } = self.membership.clone();
+        let topology = cluster.view().topology.clone();
+        let demands = self.configure_paths(&topology);
+        let period = if demands.is_empty() { GOSSIP_PERIOD } else { SHARING_PERIOD };
+        let local = self.notice(demands);
+        let remote = self.notice(Vec::new());
+        for peer in topology.node_indices().filter(|&peer| peer != cluster.own()) {
+            let notice = match peers.has_receipts(peer) {
+                false => &local,
+                true if self.is_due(peer, &remote) => &remote,
+                true => continue,
+            };
             // A peer without a connection hears the next round.
-            let _ = peers.notify(peer, &notice, Bytes::new());
+            let _ = peers.notify_extended(
+                peer,
+                peers.epoch(),
+                notice.as_ref(),
+                Bytes::new(),
+                Traffic::CONTROL,
+            );
         }
-        Next::Wait(GOSSIP_PERIOD)
+        Next::Wait(period)
     }
 
     async fn woken(&mut self) -> Duration {

@@ -28,8 +28,11 @@ pub fn takes(room: OutboxCapacity, frame: &Frame) -> bool {
 impl Peers {
     /// True if `peer` is connected, and so much waits to be sent to it that nothing new should be begun with it.
     pub fn is_full(&self, peer: NodeIndex) -> bool {
-        let room = self.with_newest(peer, |open| open.link.room());
-        room.is_some_and(|room| room.free <= room.slots / 2)
+        let Some((id, room)) = self.with_newest(peer, |open| (open.id, open.link.room())) else {
+            return false;
+        };
+        room.free <= room.slots / 2
+            || self.wan.path_to(peer).is_some_and(|path| path.is_overloaded(id))
     }
 }
 

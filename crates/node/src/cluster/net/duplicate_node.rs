@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::wan::Traffic;
 use atoll_protocol::wire::PeerRequest;
 use bytes::Bytes;
 
@@ -148,7 +149,8 @@ impl Peers {
         request: &PeerRequest,
         deadline: MonoTime,
     ) -> Result<Answered, CallError> {
-        self.call_on((to.id, &*to.link), self.epoch(), request.into(), Bytes::new(), deadline).await
+        self.call_on(to, self.epoch(), request.into(), Bytes::new(), Traffic::CONTROL, deadline)
+            .await
     }
 
     /// Notes how far the store of a peer is. What a process says before it was [judged](Peers::reset_sequence) does not count: it would

@@ -13,6 +13,7 @@ use std::time::Duration;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::wan::BUNDLE_KIND;
 use atoll_protocol::wire::Kind;
 use tokio::sync::mpsc;
 
@@ -85,6 +86,7 @@ impl LinkServer {
         let id = self.peers.adopt(peer, link.clone());
         let server = self.clone();
         let from = PeerLink { peer, id, link };
+        let path = self.peers.wan.attach(&self.tasks, &from, self.handler.remote_dc(peer));
         self.serve_datagrams(from.clone());
         self.tasks.spawn("peer-link", async move {
             let link = &from.link;
@@ -93,6 +95,9 @@ impl LinkServer {
             server.read_in_parallel(&from).await;
             let why = link.closed().await;
             server.handler.on_peer_closed(&why);
+            if let Some(path) = path {
+                path.detach(id);
+            }
             let after = server.peers.drop_link(peer, id, &why);
             tracing::info!(peer = %link.identity(), why, ?after, "peer disconnected");
             if after != AfterDrop::Unused {
@@ -127,7 +132,7 @@ impl LinkServer {
             }
             let is_burst = frames.len() >= BATCH_FRAMES.get();
             for frame in frames.drain(..) {
-                if let Err(reason) = self.on_peer_frame(from, frame) {
+                if let Err(reason) = self.unbundle(from, frame) {
                     tracing::warn!(peer = %link.identity(), reason, "peer broke the protocol");
                     link.close(LinkClose::Protocol(reason));
                 }
@@ -190,6 +195,15 @@ impl LinkServer {
             server.handler.on_client_link(LinkChange::Closed);
             tracing::debug!(client = %link.identity(), remote = link.remote(), "client disconnected");
         });
+    }
+
+    fn unbundle(&self, from: &PeerLink, frame: Frame) -> Result<(), String> {
+        if frame.kind != BUNDLE_KIND {
+            return self.on_peer_frame(from, frame);
+        }
+        let path =
+            self.peers.wan.path_to(from.peer).ok_or("bundles are only for other datacenters")?;
+        path.receive(from, frame)?.into_iter().try_for_each(|frame| self.on_peer_frame(from, frame))
     }
 
     fn on_peer_frame(&self, from: &PeerLink, frame: Frame) -> Result<(), String> {

@@ -22,10 +22,12 @@ mod renewal;
 mod clients;
 mod backpressure;
 mod reads;
+mod progress;
 mod peer_state;
 mod requests;
 mod epoch;
 mod peers;
+mod wan;
 mod latency;
 mod health;
 mod rpc;
@@ -41,7 +43,8 @@ use std::time::Duration;
 
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Identity;
-use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
+use atoll_protocol::wan::Channel;
 use atoll_quic::PathStatistics;
 use bytes::Bytes;
 use rustls_pki_types::CertificateDer;
@@ -61,6 +64,7 @@ pub use quic::QuicTransport;
 pub use reads::{ReadAnswer, ReadCall};
 pub use requests::Answered;
 pub use rpc::{CallError, LinkId};
+pub(crate) use wan::OutageBacklog;
 
 /// A network that nodes and clients are on.
 pub trait Transport: Send + Sync + 'static {
@@ -101,6 +105,25 @@ pub trait Link: Send + Sync + 'static {
         // A link that knows no better does not wait.
         Box::pin(std::future::ready(self.send(frame)))
     }
+    /// Queues a bundle on its own stream, so that other frames do not wait for it.
+    ///
+    /// # Errors
+    /// [`SendFailure`]; the frame was not sent.
+    fn send_on(&self, _channel: Channel, frame: Frame) -> Result<(), SendFailure> {
+        self.send(frame)
+    }
+
+    /// The bytes that the transport currently allows in flight.
+    fn congestion_window(&self) -> usize {
+        usize::MAX
+    }
+
+    /// Shows an observer, such as the simulator, a frame that will be sent inside a bundle.
+    fn on_bundled(&self, _frame: &Frame) {}
+
+    /// The same for a frame that has arrived inside a bundle.
+    fn on_unbundled(&self, _frame: &mut Frame) {}
+
     /// What the outbox has room for.
     fn room(&self) -> OutboxCapacity {
         OutboxCapacity::UNKNOWN
@@ -237,6 +260,11 @@ pub trait Handler: Send + Sync + 'static {
     /// # Errors
     /// Why it is not, for the close reason.
     fn admit_peer(&self, identity: &Identity) -> Result<NodeIndex, String>;
+
+    /// The datacenter of `peer`, unless it is this node's.
+    fn remote_dc(&self, _peer: NodeIndex) -> Option<DcIndex> {
+        None
+    }
 
     /// Takes a peer link that was not admitted, and closes it soon with the reason.
     fn on_stranger(&self, link: Arc<dyn Link>) {

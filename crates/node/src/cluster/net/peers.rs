@@ -20,15 +20,17 @@ use std::time::Duration;
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::wan::{PeerProgress, Traffic};
 use atoll_protocol::wire::{Envelope, Extended, PeerNotice};
 use atoll_quic::PathStatistics;
 use bytes::Bytes;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use super::health::{AtomicPeerHealth, Greeting, PeerHealth};
 use super::latency::ReadLatency;
 use super::rpc::{Calls, LinkId};
+use super::wan::Wan;
 use super::{Link, LinkClose, SendFailure};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::Env;
@@ -46,6 +48,7 @@ pub struct Peers {
     /// The latest epoch that a peer was heard to have.
     pub(super) latest_epoch: AtomicU64,
     pub(super) calls: Calls,
+    pub(crate) wan: Wan,
     pub(super) slots: PerNode<Slot>,
     /// How far this node's store is: told along with every notice.
     sequence: Box<dyn Fn() -> u64 + Send + Sync>,
@@ -58,12 +61,20 @@ pub(super) struct Slot {
     /// When the last frame or datagram came, in nanoseconds of `MonoTime`.
     pub(super) heard_nanos: AtomicU64,
     reads: ReadLatency,
+    pub(super) probes: Mutex<Probes>,
     /// What failure detection makes of it.
     pub(super) health: AtomicPeerHealth,
     /// How far its store is, as it has told.
     pub(super) sequence: AtomicU64,
     /// The newest link whose process was judged.
     pub(super) judged: AtomicU64,
+}
+
+/// The probes that test whether a peer has stalled (`progress.rs`).
+#[derive(Default)]
+pub(super) struct Probes {
+    pub(super) last_sent: MonoTime,
+    pub(super) progress: PeerProgress,
 }
 
 pub(super) struct SlotState {
@@ -157,13 +168,22 @@ impl Peers {
             changed: Notify::new(),
             heard_nanos: AtomicU64::new(0),
             reads: ReadLatency::new(),
+            probes: Mutex::default(),
             health: AtomicPeerHealth::default(),
             sequence: AtomicU64::new(0),
             judged: AtomicU64::new(0),
         };
         let slots = PerNode::new(count, slot);
         let (latest_epoch, calls) = (AtomicU64::default(), Calls::default());
-        Self { env, epoch, latest_epoch, calls, slots, sequence: Box::new(sequence) }
+        Self {
+            wan: Wan::new(env.clone()),
+            env,
+            epoch,
+            latest_epoch,
+            calls,
+            slots,
+            sequence: Box::new(sequence),
+        }
     }
 
     /// Smoothed round-trip time to `peer`, if it is connected.
@@ -221,21 +241,22 @@ impl Peers {
         notice: &PeerNotice,
         payload: Bytes,
     ) -> Result<(), SendFailure> {
-        self.notify_extended(to, planned, notice.into(), payload)
+        self.notify_extended(to, planned, notice.into(), payload, Traffic::CONTROL)
     }
 
-    /// [`notify_planned`](Peers::notify_planned) with extensions.
+    /// [`notify_planned`](Peers::notify_planned) with extensions and a priority.
     pub(crate) fn notify_extended(
         &self,
         to: NodeIndex,
         planned: Epoch,
         notice: Extended<&PeerNotice>,
         payload: Bytes,
+        traffic: Traffic,
     ) -> Result<(), SendFailure> {
         let open = self.newest(to).ok_or(SendFailure::Closed)?;
         let envelope = Envelope { epoch: self.epoch_of(planned), ..self.envelope_of_notice() };
         let frame = notice.to_frame(payload, envelope);
-        open.link.send(frame.map_err(|_| SendFailure::TooLarge)?)
+        self.wan.send(to, open.id, &*open.link, frame.map_err(|_| SendFailure::TooLarge)?, traffic)
     }
 
     /// What surrounds a notice. It has no answer, so that the place of its number says how far the sender's store is: whatever

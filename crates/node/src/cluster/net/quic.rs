@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::{Identity, Role};
+use atoll_protocol::wan::Channel;
 use atoll_quic::{
     AcceptError, Alpn, CloseCode, Connection, Endpoint, ExpectedPeer, PathStatistics, SendError,
 };
@@ -64,7 +65,7 @@ impl QuicTransport {
         loop {
             match self.endpoint.accept().await? {
                 Ok(connection) if connection.alpn() == Alpn::Bulk => {
-                    // Nothing speaks bulk yet; hints and repair will.
+                    // Bulk data has a channel on the peer connection instead.
                     connection
                         .close(CloseCode::WrongRole, "this version does not serve atoll-bulk/1");
                 }
@@ -130,6 +131,14 @@ impl Link for QuicLink {
 
     fn send_wait(&self, frame: Frame) -> BoxFuture<'_, Result<(), SendFailure>> {
         Box::pin(async move { self.connection.send_wait(frame).await.map_err(failure) })
+    }
+
+    fn send_on(&self, channel: Channel, frame: Frame) -> Result<(), SendFailure> {
+        self.connection.send_on(channel as usize, frame).map_err(failure)
+    }
+
+    fn congestion_window(&self) -> usize {
+        usize::try_from(self.connection.congestion_window()).unwrap_or(usize::MAX)
     }
 
     fn room(&self) -> OutboxCapacity {

@@ -3,12 +3,15 @@
 use atoll_protocol::frame::{Frame, HEADER_BYTES};
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{self, Envelope, Extended, PeerReply, PeerRequest, cut_reason};
+use atoll_protocol::wan::{Class, Traffic};
+use atoll_protocol::wire::{
+    self, Envelope, Extended, Extensions, PeerReply, PeerRequest, cut_reason,
+};
 use bytes::Bytes;
 
-use super::Link;
+use super::PeerLink;
 use super::peers::Peers;
-use super::rpc::{CallError, Calls, LinkId};
+use super::rpc::{CallError, Calls};
 
 /// A peer's answer.
 #[derive(Clone, Debug)]
@@ -19,6 +22,8 @@ pub struct Answered {
     pub payload: Bytes,
     /// Bytes of both frames.
     pub wire_bytes: usize,
+    /// The extensions of the reply.
+    pub extensions: Extensions,
 }
 
 impl Peers {
@@ -65,9 +70,8 @@ impl Peers {
         payload: Bytes,
         deadline: MonoTime,
     ) -> Result<(PeerReply, Bytes), CallError> {
-        let open = self.newest(to).ok_or(CallError::NotSent)?;
-        let link = (open.id, &*open.link);
-        let answered = self.call_on(link, planned, request, payload, deadline).await?;
+        let traffic = Traffic::of_request(request.message, deadline);
+        let answered = self.call_as(to, planned, request, payload, traffic, deadline).await?;
         Ok((answered.reply, answered.payload))
     }
 
@@ -102,35 +106,71 @@ impl Peers {
         payload: Bytes,
         deadline: MonoTime,
     ) -> Result<Answered, CallError> {
+        self.call_as(
+            to,
+            self.epoch(),
+            request.into(),
+            payload,
+            Traffic::of_request(request, deadline),
+            deadline,
+        )
+        .await
+    }
+
+    /// A call with an explicit priority. A bulk transfer to another datacenter outlasts its deadline while it makes progress.
+    pub(crate) async fn call_as(
+        &self,
+        to: NodeIndex,
+        planned: Epoch,
+        request: Extended<&PeerRequest>,
+        payload: Bytes,
+        traffic: Traffic,
+        deadline: MonoTime,
+    ) -> Result<Answered, CallError> {
         let open = self.newest(to).ok_or(CallError::NotSent)?;
-        let link = (open.id, &*open.link);
-        self.call_on(link, self.epoch(), request.into(), payload, deadline).await
+        self.call_on(
+            &PeerLink { peer: to, id: open.id, link: open.link },
+            planned,
+            request,
+            payload,
+            traffic,
+            deadline,
+        )
+        .await
     }
 
     /// The same on a certain link.
     pub(super) async fn call_on(
         &self,
-        (link_id, link): (LinkId, &dyn Link),
+        to: &PeerLink,
         planned: Epoch,
         request: Extended<&PeerRequest>,
         payload: Bytes,
-        deadline: MonoTime,
+        traffic: Traffic,
+        mut deadline: MonoTime,
     ) -> Result<Answered, CallError> {
-        let (id, reply) = self.calls.register_waiting(link_id);
+        let (id, mut reply) = self.calls.register_waiting(to.id);
         let _forget = Forget { calls: &self.calls, id };
-        let budget = Some(deadline.since(self.env.mono()));
-        let envelope = Envelope { request: id, epoch: self.epoch_of(planned), budget };
+        let timeout = deadline.since(self.env.mono());
+        let envelope =
+            Envelope { request: id, epoch: self.epoch_of(planned), budget: Some(timeout) };
         let frame = request.to_frame(payload, envelope).map_err(|_| CallError::NotSent)?;
         let sent_bytes = bytes_of(&frame);
-        link.send(frame).map_err(|_| CallError::NotSent)?;
-        let frame = match self.env.until(deadline, reply).await {
-            None => return Err(CallError::Deadline),
-            Some(Err(_)) => return Err(CallError::Lost),
-            Some(Ok(frame)) => frame,
+        self.wan.send(to.peer, to.id, &*to.link, frame, traffic).map_err(|_| CallError::NotSent)?;
+        let frame = loop {
+            if let Some(frame) = self.env.until(deadline, &mut reply).await {
+                break frame.map_err(|_| CallError::Lost)?;
+            }
+            let path = self.wan.path_to(to.peer).filter(|_| traffic.class == Class::Bulk);
+            let extended =
+                path.and_then(|path| path.bulk_progress(to.id)).map(|at| at.after(timeout));
+            deadline = extended.filter(|at| *at > self.env.mono()).ok_or(CallError::Deadline)?;
         };
-        let reply = wire::from_frame(&frame).map_err(|_| CallError::Malformed)?;
+        let decoded = wire::from_extended_frame(&frame).and_then(Extended::refuse_critical);
+        let Extended { message: reply, extensions, .. } =
+            decoded.map_err(|_| CallError::Malformed)?;
         let wire_bytes = sent_bytes + bytes_of(&frame);
-        Ok(Answered { reply, payload: frame.payload, wire_bytes })
+        Ok(Answered { reply, payload: frame.payload, wire_bytes, extensions })
     }
 
     /// Gives a reply to the call that waits for it.

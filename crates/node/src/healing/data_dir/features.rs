@@ -50,9 +50,11 @@ impl Directory {
             // Older releases cannot be asked about third nodes, so an added node that was never met is trusted with their features.
             // One that never came cannot join with a release that does not read the topology.
             let may_be_older = match feature {
-                Feature::Changes | Feature::Passwords | Feature::Redis | Feature::Extensions => {
-                    !member.never_came()
-                }
+                Feature::Changes
+                | Feature::Passwords
+                | Feature::Redis
+                | Feature::Extensions
+                | Feature::Wan => !member.never_came(),
                 _ => member.added.is_none(),
             };
             !is_gone && (self.inner.others.is_known(*node) || may_be_older)

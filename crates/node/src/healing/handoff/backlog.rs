@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::time::WallTime;
+use atoll_protocol::time::{MonoTime, WallTime};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -16,7 +16,7 @@ pub(super) struct Waiting {
     pub(super) hints: u64,
     /// Bytes that they take.
     pub(super) bytes: u64,
-    /// When the oldest was written, as far as is known.
+    /// A lower bound on their stamps.
     pub(super) oldest: Option<WallTime>,
 }
 
@@ -29,6 +29,10 @@ pub(super) struct Backlogs {
 #[derive(Default)]
 pub(super) struct Backlog {
     waiting: Mutex<Waiting>,
+    /// How many hints of each stamp are queued for the writer.
+    unwritten: Mutex<BTreeMap<WallTime, usize>>,
+    /// Until when the deliveries to its neighbours leave it out.
+    excluded_until: Mutex<MonoTime>,
     /// Told when there is something to deliver, or an operator wants it tried.
     wake: Notify,
 }
@@ -58,6 +62,36 @@ impl Backlogs {
 impl Backlog {
     pub(super) fn waiting(&self) -> Waiting {
         *self.waiting.lock()
+    }
+
+    /// A lower bound on the stamps of the queued and the stored hints.
+    pub(super) fn oldest(&self) -> Option<WallTime> {
+        // In this order, because a hint is stored before it leaves the queue.
+        let unwritten = self.unwritten.lock().keys().next().copied();
+        unwritten.into_iter().chain(self.waiting().oldest).min()
+    }
+
+    pub(super) fn has_unwritten(&self) -> bool {
+        !self.unwritten.lock().is_empty()
+    }
+
+    pub(super) fn add_unwritten(&self, since: WallTime) {
+        *self.unwritten.lock().entry(since).or_default() += 1;
+    }
+
+    pub(super) fn remove_unwritten(&self, since: WallTime) {
+        let mut unwritten = self.unwritten.lock();
+        if let Some(count @ 2..) = unwritten.remove(&since) {
+            unwritten.insert(since, count - 1);
+        }
+    }
+
+    pub(super) fn exclude_until(&self, until: MonoTime) {
+        *self.excluded_until.lock() = until;
+    }
+
+    pub(super) fn is_excluded(&self, now: MonoTime) -> bool {
+        now < *self.excluded_until.lock()
     }
 
     /// One more hint, of `since`.

@@ -1,276 +1,262 @@
-//! Delivers what waits for one target.
+//! The worker that delivers the hints for one target, oldest first.
 //!
-//! 1. While the target is away, or nothing waits, it looks once a second whether anything grew too old.
-//! 2. A page of the oldest hints is read, and their keys are in flight from then on; then the records are read, so that
-//!    a put that misses the target meanwhile is in the record or touches the hint.
-//! 3. Their digests are offered, and what the target asks for is delivered in small messages: one large one would keep its
-//!    processors from requests for milliseconds.
-//! 4. What the target holds durably is settled; what another node is bringing is offered again soon, and what failed after
-//!    a pause that grows.
+//! A pass reads pages in stamp order. To another datacenter, several pages are in flight, and each also serves the target's
+//! neighbours. Repair waits for the backlog of an outage, which it would send a second time, but not for later hints.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use atoll_protocol::ids::{Name, NodeIndex};
-use atoll_protocol::merkle::record_digest;
-use atoll_protocol::put::Liveness;
-use atoll_protocol::record::PIECE_BYTES_MIN;
-use atoll_protocol::wire::{
-    HandoffReply, HandoffRequest, PeerReply, PeerRequest, RECORDS_BYTES_MAX, RECORDS_MAX,
-};
-use bytes::Bytes;
-use tokio::sync::oneshot;
+use atoll_protocol::time::WallTime;
+use atoll_protocol::wan::Class;
+use atoll_protocol::wire::RECORDS_MAX;
+use futures_util::{StreamExt, stream};
+use tokio::sync::SemaphorePermit;
 
 use super::backlog::Backlog;
-use super::store::{Hint, age};
-use super::writer::{Change, HintEnd};
+use super::page::{Delivery, Page};
+use super::store::Hint;
+use super::writer::{HintEnd, Sharing};
 use super::{Handoff, POLL_INTERVAL};
-use crate::healing::repair::RecordBatch;
-use crate::mutants::{Mutant, seeded_bug};
+use crate::cluster::net::OutageBacklog;
 use crate::runtime::workers::{Next, Report, Worker};
-use crate::store::replica::{ReadSource, ReplicaError, StoredKey};
 
-/// How long a record that was just missed may still be on its way.
+/// How long a record that was just missed may still be in flight.
 const STRAGGLE: Duration = Duration::from_millis(500);
 
-/// Longest wait for an answer: the target joins a page on a busy disk, far away.
-const CALL_DEADLINE: Duration = Duration::from_secs(5);
+/// The first and the longest pause after a failed pass.
+const RETRY_FIRST: Duration = Duration::from_millis(100);
+const RETRY_LONGEST: Duration = Duration::from_secs(5);
 
-/// First and longest pause after a page that was not taken.
-const AGAIN_FIRST: Duration = Duration::from_millis(100);
-const AGAIN_LONGEST: Duration = Duration::from_secs(5);
-
-/// Anti-entropy with the target waits for this long after a page, for the next one.
+/// How long repair with the target waits for the next page.
 const REPAIR_WAITS: Duration = Duration::from_secs(5);
 
-/// Records in one message: they keep a processor of the target for a millisecond or two.
-const DELIVERED_AT_ONCE: usize = 64;
-
-/// Pause before what another node is bringing is offered again.
+/// The pause before hints are offered again that another node is delivering.
 const COMING: Duration = Duration::from_millis(250);
 
-/// Longest rest that a target is granted between two messages, below what anti-entropy waits.
-const REST_MAX: Duration = Duration::from_secs(4);
+/// Pages in flight to one remote target. A page of 1 KiB values takes about three round trips, so at 150 ms these are 110 Mbit/s.
+const PAGES_PER_TARGET: usize = 24;
 
-/// A page of hints with what becomes of them, and the records of those that are to be delivered.
-#[derive(Default)]
-struct Page {
-    ends: Vec<(Hint, HintEnd)>,
-    records: Vec<Carried>,
-    bytes: usize,
-}
+/// Pages in flight to all remote targets: 32 MiB.
+pub(super) const PAGES_MAX: usize = 64;
 
-/// A record, its key, and the place of its hint in the page.
-struct Carried {
-    place: usize,
-    key: Bytes,
-    record: Bytes,
-}
+/// A pass ends after this many pages, so that hints which it had to keep are retried.
+const PAGES_PER_PASS: usize = 512;
 
-impl Page {
-    fn is_full(&self) -> bool {
-        self.records.len() >= RECORDS_MAX || self.bytes >= RECORDS_BYTES_MAX
-    }
+/// No page is read while this much bulk data is queued for the datacenter. On disk, later writes of a key still merge.
+const QUEUED_BYTES_MAX: usize = 2 * 1_024 * 1_024;
 
-    fn add(&mut self, hint: Hint, record: Bytes) {
-        self.bytes += record.len();
-        let (place, key) = (self.ends.len(), hint.key.bytes().clone());
-        self.records.push(Carried { place, key, record });
-        self.ends.push((hint, HintEnd::Kept));
-    }
-
-    /// Notes what the target holds already; what it asks for, by the places in the offer that it answered.
-    fn sort(&mut self, lacks: &BTreeSet<usize>, coming: &BTreeSet<usize>) -> Vec<Carried> {
-        let mut lacking = Vec::new();
-        for (offered, carried) in std::mem::take(&mut self.records).into_iter().enumerate() {
-            if lacks.contains(&offered) {
-                lacking.push(carried);
-            } else if !coming.contains(&offered) || seeded_bug(Mutant::ComingCountsAsHeld) {
-                self.held(carried.place);
-            }
-        }
-        lacking
-    }
-
-    /// The target holds the record of the hint at `place`.
-    fn held(&mut self, place: usize) {
-        if let Some((_, end)) = self.ends.get_mut(place) {
-            *end = HintEnd::Delivered;
-        }
-    }
-}
-
-/// How a page went.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Delivery {
-    /// Hints ended.
-    Ended,
-    /// Other nodes are bringing all of it.
-    Coming,
-    /// No hint ended.
-    Failed,
-}
+/// The pause while that queue is full, and after a page without deliverable hints.
+const PAUSE: Duration = Duration::from_millis(20);
 
 /// Delivers to one target.
 pub(super) struct Deliverer {
     handoff: Handoff,
     target: NodeIndex,
-    /// After a page that was not taken.
+    /// The pause after the next failed pass.
     pause: Duration,
+    /// The failed passes since the backlog was empty.
+    failures: usize,
+    /// The stamp at which the target became reachable.
+    reachable_since: Option<WallTime>,
 }
 
 impl Deliverer {
     pub(super) fn new(handoff: Handoff, target: NodeIndex) -> Self {
-        Self { handoff, target, pause: AGAIN_FIRST }
+        Self { handoff, target, pause: RETRY_FIRST, failures: 0, reachable_since: None }
     }
 
-    fn is_alive(&self) -> bool {
-        self.handoff.inner.peers.liveness(self.target) == Liveness::Alive
+    /// Delivers the hints that exist now, until a page fails. Returns the worst result of a page.
+    async fn pass(&self, report: &Report) -> Delivery {
+        let Self { handoff, target, .. } = self;
+        let until = handoff.stamp();
+        let has_failed = &AtomicBool::new(false);
+        let pages = stream::unfold(None, |after| async move {
+            if has_failed.load(Ordering::Relaxed) {
+                return None;
+            }
+            let permit = self.wait_for_turn().await;
+            let (page, last) = self.next_page(after, until).await?;
+            let shipment = async move {
+                let _permit = permit;
+                handoff.ship_page(*target, page).await
+            };
+            Some((shipment, Some(last)))
+        });
+        let depth = if handoff.uses_relays(*target) { PAGES_PER_TARGET } else { 1 };
+        let mut results = pin!(pages.take(PAGES_PER_PASS).buffer_unordered(depth));
+        let mut worst = None;
+        while let Some(delivery) = results.next().await {
+            worst = worst.max(Some(delivery));
+            has_failed.store(worst == Some(Delivery::Failed), Ordering::Relaxed);
+            report.pending(handoff.waiting_for(*target));
+            if delivery != Delivery::Failed {
+                self.announce(OutageBacklog::Delivering);
+            }
+        }
+        worst.unwrap_or(Delivery::Coming)
+    }
+
+    async fn wait_for_turn(&self) -> Option<SemaphorePermit<'_>> {
+        let inner = &self.handoff.inner;
+        if !self.handoff.is_remote(self.target) {
+            return None;
+        }
+        let path = inner.peers.wan.path_to(self.target);
+        // A limited wait, so that other transfers cannot starve this one.
+        let limit = inner.env.mono().after(POLL_INTERVAL);
+        while path.as_ref().is_some_and(|path| path.queued_bytes(Class::Bulk) > QUEUED_BYTES_MAX)
+            && inner.env.mono() < limit
+        {
+            inner.env.sleep(PAUSE).await;
+        }
+        inner.pages.acquire().await.ok()
+    }
+
+    /// Claims and reads the next hints up to the stamp `until`. Returns the page, and the position for the next one.
+    async fn next_page(&self, mut after: Option<Hint>, until: WallTime) -> Option<(Page, Hint)> {
+        let Self { handoff, target, .. } = self;
+        let inner = &handoff.inner;
+        loop {
+            let mut hints = handoff.hints_after(*target, after).await?;
+            hints.retain(|hint| hint.since <= until);
+            let last = hints.last()?.clone();
+            hints = handoff.pass_on(*target, hints).await;
+            if !handoff.is_alive(*target) {
+                hints.retain(|hint| !handoff.relays(*target, &hint.key, &[]).is_empty());
+            }
+            if hints.is_empty() {
+                inner.env.sleep(PAUSE).await;
+            }
+            let claims = handoff.claim(*target, hints, Sharing::WithNeighbours).await;
+            if claims.is_empty() {
+                after = Some(handoff.is_reachable(*target).then_some(last)?);
+                continue;
+            }
+            let began = inner.env.mono();
+            let reader = handoff.clone();
+            let Self { target, failures, .. } = *self;
+            let mut page =
+                inner.env.blocking(move || reader.read_page(target, claims, failures)).await;
+            inner.env.sleep(handoff.rest_after(began)).await;
+            if !page.surplus.is_empty() {
+                handoff.settle(std::mem::take(&mut page.surplus)).await;
+            }
+            let last = page.last.take().unwrap_or(last);
+            return Some((page, last));
+        }
+    }
+
+    /// Tells repair, here and on other nodes, whether the backlog of an outage remains.
+    fn announce(&self, state: OutageBacklog) {
+        let inner = &self.handoff.inner;
+        let oldest = self.handoff.waits_since(self.target);
+        let remains =
+            oldest.is_some_and(|oldest| self.reachable_since.is_none_or(|since| oldest <= since));
+        if self.handoff.is_remote(self.target) {
+            inner.peers.wan.announcements.set_backlog(self.target, remains.then_some(state));
+        } else {
+            let waits = remains && state == OutageBacklog::Delivering;
+            inner.repair.defer(
+                self.target,
+                inner.env.mono().after(if waits { REPAIR_WAITS } else { Duration::ZERO }),
+            );
+        }
     }
 }
 
 impl Worker for Deliverer {
     async fn step(&mut self, report: &Report) -> Next {
-        let (inner, target) = (&self.handoff.inner, self.target);
+        let handoff = self.handoff.clone();
+        let inner = &handoff.inner;
+        let target = self.target;
         if !inner.cluster.view().topology.has(target) {
+            inner.peers.wan.announcements.set_backlog(target, None);
             return Next::End;
         }
-        let backlog = inner.backlogs.of(target);
-        self.handoff.expire(target, backlog).await;
-        report.pending(backlog.waiting().hints);
-        let pause = std::mem::replace(&mut self.pause, AGAIN_FIRST);
-        if !self.is_alive() || backlog.waiting().hints == 0 {
-            if backlog.waiting().hints > 0 {
-                self.handoff.pass_on_oldest(target).await;
+        handoff.expire(target, inner.backlogs.of(target)).await;
+        let waiting = handoff.waiting_for(target);
+        report.pending(waiting);
+        let is_reachable = handoff.is_reachable(target);
+        self.reachable_since =
+            is_reachable.then(|| self.reachable_since.unwrap_or_else(|| handoff.stamp()));
+        let pause = std::mem::replace(&mut self.pause, RETRY_FIRST);
+        if waiting == 0 || !is_reachable {
+            self.failures = 0;
+            self.announce(OutageBacklog::Waiting);
+            if waiting > 0 {
+                handoff.pass_on_oldest(target).await;
             }
             return Next::Wait(inner.env.jitter(POLL_INTERVAL));
         }
-        let delivered = self.handoff.deliver_page(target).await;
-        report.pending(backlog.waiting().hints);
-        match delivered {
-            Delivery::Ended => {
-                if backlog.waiting().hints == 0 {
-                    inner.repair.defer(target, inner.env.mono());
-                }
-                Next::Step
-            }
+        let is_promising = pause == RETRY_FIRST && handoff.is_alive(target);
+        self.announce(if is_promising {
+            OutageBacklog::Delivering
+        } else {
+            OutageBacklog::Waiting
+        });
+        match self.pass(report).await {
+            Delivery::Ended => Next::Step,
             Delivery::Coming => Next::Rest(inner.env.jitter(COMING)),
             Delivery::Failed => {
                 let view = inner.cluster.view();
                 let name = view.node_name(target).map_or("?", Name::as_str);
                 report.error(format!("{name} took none of its hints"));
-                self.pause = (pause * 2).min(AGAIN_LONGEST);
+                self.announce(OutageBacklog::Waiting);
+                self.failures += 1;
+                self.pause = (pause * 2).min(RETRY_LONGEST);
                 Next::Wait(inner.env.jitter(pause))
             }
         }
     }
 
-    /// Something was missed, which may be on its way still; or an operator wants hints delivered.
+    /// A write was missed, an operator wants a delivery, or the target has connected.
     async fn woken(&mut self) -> Duration {
-        if self.is_alive() {
-            self.handoff.inner.backlogs.of(self.target).woken().await;
-            STRAGGLE
-        } else {
-            self.handoff.inner.peers.changed(self.target).await;
-            Duration::ZERO
+        let inner = &self.handoff.inner;
+        tokio::select! {
+            biased;
+            () = inner.peers.changed(self.target) => Duration::ZERO,
+            () = inner.backlogs.of(self.target).woken(), if self.reachable_since.is_some() => STRAGGLE,
         }
     }
 }
 
 impl Handoff {
-    /// Ends what is too old; its partitions are compared instead.
+    /// Ends the hints that are too old. Their partitions are compared instead.
     pub(super) async fn expire(&self, target: NodeIndex, backlog: &Backlog) {
-        let inner = &self.inner;
-        let is_old = |since| age(since, inner.env.wall()) > inner.limits.age_max;
+        let is_old = |since| self.age(since) > self.inner.limits.age_max;
         while backlog.waiting().oldest.is_some_and(is_old) {
-            let Some(page) = self.oldest(target).await else { return };
-            let expired: Arc<[Hint]> = page.into_iter().filter(|hint| is_old(hint.since)).collect();
-            backlog.note_oldest(expired.first().map(|hint| hint.since));
-            expired.iter().for_each(|hint| self.schedule_repair(target, &hint.key));
-            if expired.is_empty() || !self.begin(target, &expired).await {
+            let mut hints = self.hints_after(target, None).await.unwrap_or_default();
+            hints.retain(|hint| is_old(hint.since));
+            let claims = self.claim(target, hints, Sharing::Alone).await;
+            if claims.is_empty() {
                 return;
             }
-            let ends = expired.iter().map(|hint| (hint.clone(), HintEnd::Expired));
-            self.settle(target, ends.collect()).await;
+            self.settle(
+                claims
+                    .into_iter()
+                    .map(|claim| (target, claim.hint.key, HintEnd::Expired))
+                    .collect(),
+            )
+            .await;
         }
     }
 
-    /// Delivers a page.
-    pub(super) async fn deliver_page(&self, target: NodeIndex) -> Delivery {
-        let began = self.inner.env.mono();
-        let Some(hints) = self.oldest(target).await else { return Delivery::Failed };
-        self.inner.backlogs.of(target).note_oldest(hints.first().map(|hint| hint.since));
-        let mut hints: Arc<[Hint]> = hints.into();
-        if hints.is_empty() || !self.begin(target, &hints).await {
-            return Delivery::Failed;
-        }
-        if self.inner.cluster.view().topology.has_moved() {
-            hints = self.pass_on(target, &hints).await;
-            if hints.is_empty() {
-                return Delivery::Coming;
-            }
-        }
-        let handoff = self.clone();
-        let mut page = self.inner.env.blocking(move || handoff.read(target, &hints)).await;
-        let own_rest = self.inner.replica.rest_in_turn_after(began);
-        let carried: Vec<usize> = page.records.iter().map(|carried| carried.place).collect();
-        let coming = self.offer(target, &mut page, own_rest).await;
-        if seeded_bug(Mutant::HintRemovedUnacked) {
-            carried.into_iter().for_each(|place| page.held(place));
-        }
-        let is_any_over = page.ends.iter().any(|(_, end)| *end != HintEnd::Kept);
-        self.settle(target, page.ends).await;
-        match (is_any_over, coming) {
-            (true, _) => Delivery::Ended,
-            (false, 0) => Delivery::Failed,
-            (false, _) => Delivery::Coming,
-        }
-    }
-
-    /// Offers what is in `page`, and delivers what the target lacks; how many records other nodes are bringing.
-    async fn offer(&self, target: NodeIndex, page: &mut Page, own_rest: Duration) -> usize {
-        if page.records.is_empty() {
-            self.inner.env.sleep(own_rest).await;
-            return 0;
-        }
-        let keys = page.records.iter().map(|carried| carried.key.clone()).collect();
-        let digests = page.records.iter().map(|carried| record_digest(&carried.record)).collect();
-        let request = HandoffRequest::Offer { keys, digests };
-        let Some(HandoffReply::Wanted { lacks, coming, rest }) =
-            self.ask(target, request, Bytes::new()).await
-        else {
-            return 0;
-        };
-        let lacking = page.sort(&places(&lacks), &places(&coming));
-        self.inner.env.sleep(own_rest.max(rest.min(REST_MAX))).await;
-        for some in lacking.chunks(DELIVERED_AT_ONCE) {
-            if !self.deliver(target, page, some).await {
-                break;
-            }
-        }
-        coming.len()
-    }
-
-    /// Delivers `some` of the page, and rests; false if they were not taken.
-    async fn deliver(&self, target: NodeIndex, page: &mut Page, some: &[Carried]) -> bool {
-        let mut batch = RecordBatch::default();
-        for carried in some {
-            batch.add(carried.key.clone(), &carried.record);
-        }
-        let RecordBatch { keys, lengths, payload } = batch;
-        let request = HandoffRequest::Deliver { keys, lengths };
-        let reply = self.ask(target, request, Bytes::from(payload)).await;
-        let Some(HandoffReply::Held { rest }) = reply else { return false };
-        some.iter().for_each(|carried| page.held(carried.place));
-        self.inner.env.sleep(rest.min(REST_MAX)).await;
-        true
-    }
-
-    /// The oldest hints for `target`. Hints that cannot be read are dropped: what they cover is compared.
-    pub(super) async fn oldest(&self, target: NodeIndex) -> Option<Vec<Hint>> {
+    /// A page of the hints for `target`, from the oldest or from `after`. Unreadable hints are dropped, and replaced by a comparison.
+    pub(super) async fn hints_after(
+        &self,
+        target: NodeIndex,
+        after: Option<Hint>,
+    ) -> Option<Vec<Hint>> {
         let store = self.inner.store.clone();
-        match self.inner.env.blocking(move || store.oldest(target, RECORDS_MAX)).await {
+        let oldest = self.inner.backlogs.of(target).waiting().oldest.unwrap_or_default();
+        match self
+            .inner
+            .env
+            .blocking(move || store.page(target, oldest, after.as_ref(), RECORDS_MAX))
+            .await
+        {
             Ok(hints) => Some(hints),
             Err(error) => {
                 tracing::error!(?target, %error, "hints cannot be read and are dropped");
@@ -278,119 +264,5 @@ impl Handoff {
                 None
             }
         }
-    }
-
-    /// Reads what `hints` stand for. Blocks on disk.
-    fn read(&self, target: NodeIndex, hints: &[Hint]) -> Page {
-        let mut page = Page::default();
-        for hint in hints {
-            let end = if !self.replicates(target, &hint.key) {
-                HintEnd::Superseded
-            } else if page.is_full() {
-                HintEnd::Kept
-            } else {
-                match self.record_for(target, &hint.key) {
-                    Ok(Some(record)) if record.len() >= PIECE_BYTES_MIN => {
-                        // It moves in pieces, which hints do not have.
-                        self.schedule_repair(target, &hint.key);
-                        HintEnd::Expired
-                    }
-                    Ok(Some(record)) => {
-                        page.add(hint.clone(), record);
-                        continue;
-                    }
-                    Ok(None) => HintEnd::Superseded,
-                    Err(error) => {
-                        tracing::warn!(?target, %error, "a hinted record cannot be read");
-                        HintEnd::Kept
-                    }
-                }
-            };
-            page.ends.push((hint.clone(), end));
-        }
-        page
-    }
-
-    /// What the holder keeps for `target`, or its own record.
-    fn record_for(
-        &self,
-        target: NodeIndex,
-        key: &StoredKey,
-    ) -> Result<Option<Bytes>, ReplicaError> {
-        let entry = self.inner.store.find(target, key);
-        let entry = entry.map_err(|error| ReplicaError::Storage(error.to_string()))?;
-        match entry {
-            Some(entry) if !entry.record.is_empty() => Ok(Some(entry.record)),
-            _ => self.inner.replica.read_encoded(key, ReadSource::Disk),
-        }
-    }
-
-    /// The target's answer; `None` if there is none that helps. Anti-entropy with it waits while hints make progress.
-    async fn ask(
-        &self,
-        target: NodeIndex,
-        request: HandoffRequest,
-        payload: Bytes,
-    ) -> Option<HandoffReply> {
-        let inner = &self.inner;
-        let deadline = inner.env.mono().after(CALL_DEADLINE);
-        let request = PeerRequest::Handoff(request);
-        match inner.peers.call(target, &request, payload, deadline).await {
-            Ok((PeerReply::Handoff(HandoffReply::Busy), _)) => None,
-            Ok((PeerReply::Handoff(reply), _)) => {
-                inner.repair.defer(target, inner.env.mono().after(REPAIR_WAITS));
-                Some(reply)
-            }
-            Ok((PeerReply::Failed(failure), _)) => {
-                tracing::warn!(?target, %failure, "hints were refused; trying again");
-                None
-            }
-            Ok(_) | Err(_) => None,
-        }
-    }
-
-    /// False if the node is stopping.
-    pub(super) async fn begin(&self, target: NodeIndex, hints: &Arc<[Hint]>) -> bool {
-        let change = Change::Begin { target, hints: hints.clone() };
-        self.inner.changes.send(change).await.is_ok()
-    }
-
-    /// Resolves once it is written; what has ended is not read again then.
-    pub(super) async fn settle(&self, target: NodeIndex, ends: Vec<(Hint, HintEnd)>) {
-        let (done, settled) = oneshot::channel();
-        // A node that stops keeps its hints, and a disk that refuses has them delivered once more.
-        if self.inner.changes.send(Change::Settle { target, ends, done }).await.is_ok() {
-            let _ = settled.await;
-        }
-    }
-}
-
-fn places(listed: &[u16]) -> BTreeSet<usize> {
-    listed.iter().map(|place| usize::from(*place)).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use atoll_protocol::ids::KeyspaceId;
-    use atoll_protocol::time::WallTime;
-
-    use super::*;
-
-    /// The node that promised to bring it may be lost before it does.
-    #[test]
-    fn a_hint_stays_while_another_node_is_bringing_its_record() {
-        let hint = |number: u64| {
-            let key = StoredKey::new(KeyspaceId(1), &number.to_be_bytes());
-            Hint { since: WallTime::from_micros(number), key }
-        };
-        let mut page = Page::default();
-        page.ends.push((hint(0), HintEnd::Superseded));
-        for number in 1..4 {
-            page.add(hint(number), Bytes::from_static(b"record"));
-        }
-        let lacking = page.sort(&BTreeSet::from([0]), &BTreeSet::from([1]));
-        assert_eq!(lacking.iter().map(|carried| carried.place).collect::<Vec<_>>(), [1]);
-        let ends: Vec<HintEnd> = page.ends.iter().map(|(_, end)| *end).collect();
-        assert_eq!(ends, [HintEnd::Superseded, HintEnd::Kept, HintEnd::Kept, HintEnd::Delivered]);
     }
 }

@@ -9,15 +9,14 @@
 //! 1. A hint is a target and a key, nothing more: its holder replicates the key, and reads the newest record when it
 //!    delivers. However often a key is written while its target is away, there is one hint.
 //! 2. One worker writes: what has queued up becomes one batch of the hint store.
-//! 3. One worker per target offers a page at a time, oldest first, as keys and digests, and delivers what the target then asks
-//!    for: what it has from another holder, or from a later put, is not shipped (`take.rs`). Between two messages it rests as
-//!    long as they took, and longer beside requests of either side (`runtime/throttle`).
+//! 3. One worker per target offers pages of keys and digests, oldest first, and delivers the records that the target lacks
+//!    (`ship.rs`, `take.rs`). In another datacenter, a relay receives them once for all replicas (`route.rs`, `relay.rs`).
 //! 4. A fallback of a sloppy put does not replicate the key: its hint has the record ([`Handoff::hold`]).
 //! 5. What cannot be hinted (no room, a disk that refuses, a replica that refused) and what ends otherwise than by being
 //!    delivered (too old, dropped) is owed: [`Repair::compare_soon`]. A start compares everything.
 //! 6. Once the target does not own the key any more, the present owners get what was kept (`pass_on.rs`). A node that leaves
 //!    delivers its hints first (`leaver.rs`).
-//! 7. While hints for a peer are being delivered, anti-entropy with it waits, so that nothing is shipped twice.
+//! 7. While the backlog of an outage is being delivered, anti-entropy with its target waits, so that nothing is shipped twice.
 //!
 //! Invariants
 //! - A hint ends exactly once: delivered, superseded, expired or dropped; the latter two owe their partition first.
@@ -27,23 +26,30 @@
 //! Source: DeCandia et al., "Dynamo", SOSP 2007, §4.6; hints without values follow from every coordinator being a replica
 //! (docs/decisions/0010).
 
+mod barrier;
+mod checkpoint;
 mod deliver;
 mod leaver;
 mod pass_on;
+mod page;
+mod relay;
 mod take;
+mod ship;
+mod route;
 mod writer;
-mod backlog;
 mod store;
+mod backlog;
+mod stamps;
 
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::record::Record;
-use atoll_protocol::time::WallTime;
+use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{HintsCommand, HintsStatus, HintsWaiting};
 use bytes::Bytes;
@@ -52,16 +58,20 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use crate::cluster::net::Peers;
 use crate::cluster::state::Cluster;
 use crate::deps::Deps;
-use crate::healing::repair::Repair;
+use crate::healing::repair::{MerkleTreeId, Repair};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::Env;
 use crate::store::replica::{Replica, StoredKey};
 use crate::telemetry::counters::{Counter, Counters};
 
 use backlog::Backlogs;
-use deliver::Deliverer;
+pub(crate) use barrier::BARRIER_METHOD;
+use deliver::{Deliverer, PAGES_MAX};
 pub use leaver::due_before_leaving;
 use pass_on::RemovedTargets;
+use relay::Detours;
+use stamps::Stamps;
+use store::Hint;
 use take::{Awaited, TAKEN_AT_ONCE};
 use writer::{Change, HintWriter};
 
@@ -70,8 +80,8 @@ pub use store::HintStore;
 /// Longest wait of a worker, so that it notices what it is not told.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Changes that wait for the writer: at 40 bytes each a few hundred KiB, and some seconds of misses.
-const CHANGES_MAX: usize = 16_384;
+/// Changes that wait for the writer: a few MiB, and the hints of all puts that a broken link has in flight.
+const CHANGES_MAX: usize = 65_536;
 
 /// Bounds of what a node keeps for one target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,7 +111,17 @@ struct Inner {
     counters: Counters,
     takers: Semaphore,
     awaited: Awaited,
+    detours: Detours,
+    /// Permits for the pages in flight to other datacenters.
+    pages: Semaphore,
+    stamps: Stamps,
+    first_stamp: OnceLock<WallTime>,
+    /// A random number that identifies this process.
+    process: u64,
+    puts: OnceLock<PutsInFlight>,
 }
+
+type PutsInFlight = Box<dyn Fn() -> Vec<(NodeIndex, WallTime)> + Send + Sync>;
 
 impl Handoff {
     /// Starts the writer, and a deliverer for each peer.
@@ -109,8 +129,10 @@ impl Handoff {
         let Deps { env, cluster, peers, replica, counters, .. } = deps.clone();
         let (changes, queue) = mpsc::channel(CHANGES_MAX);
         let topology = cluster.view().topology.clone();
-        let backlogs = Backlogs::new(topology.nodes().len(), store.found().clone());
+        let backlogs = Backlogs::new(topology.nodes().len(), store.found().waiting.clone());
         let inner = Inner {
+            stamps: Stamps::new(env.clone(), store.found().newest),
+            process: env.random_u64(),
             env,
             cluster,
             peers,
@@ -123,6 +145,10 @@ impl Handoff {
             counters,
             takers: Semaphore::new(TAKEN_AT_ONCE),
             awaited: Awaited::default(),
+            detours: Detours::default(),
+            pages: Semaphore::new(PAGES_MAX),
+            first_stamp: OnceLock::new(),
+            puts: OnceLock::new(),
         };
         let handoff = Self { inner: Arc::new(inner) };
         deps.workers.start(
@@ -138,11 +164,25 @@ impl Handoff {
 
     /// Notes that `target` missed the record of `key`, which this replica holds durably.
     pub fn miss(&self, target: NodeIndex, key: &StoredKey) {
-        let change = Change::Add { target, key: key.clone() };
-        if self.inner.changes.try_send(change).is_err() {
+        self.miss_at(target, key, self.stamp());
+    }
+
+    /// [`miss`](Self::miss) for the write with the stamp `since`.
+    pub(crate) fn miss_at(&self, target: NodeIndex, key: &StoredKey, since: WallTime) {
+        if !self.enqueue(target, Hint { since, key: key.clone() }, Bytes::new(), None) {
             self.inner.counters.increment(Counter::HintsOverflowed);
-            self.schedule_repair(target, key);
+            self.compare_since(target, key, since);
         }
+    }
+
+    /// The stamp for a new write (`stamps.rs`).
+    pub(crate) fn stamp(&self) -> WallTime {
+        self.inner.stamps.next()
+    }
+
+    /// The time since `stamp` was taken.
+    pub(crate) fn age(&self, stamp: WallTime) -> Duration {
+        self.inner.stamps.age(stamp)
     }
 
     /// Keeps `record` for `target`, which is away; resolves once it is durable.
@@ -155,30 +195,53 @@ impl Handoff {
         key: &StoredKey,
         record: Bytes,
     ) -> Result<(), String> {
+        self.hold_at(target, key, record, self.stamp()).await
+    }
+
+    async fn hold_at(
+        &self,
+        target: NodeIndex,
+        key: &StoredKey,
+        record: Bytes,
+        since: WallTime,
+    ) -> Result<(), String> {
         Record::decode(record.clone()).map_err(|error| error.to_string())?;
         if !self.replicates(target, key) {
             return Err("it is not for a replica of its key".to_owned());
         }
         let (held, durable) = oneshot::channel();
-        let change = Change::Hold { target, key: key.clone(), record, held };
-        let queued = self.inner.changes.try_send(change);
+        let is_queued = self.enqueue(target, Hint { since, key: key.clone() }, record, Some(held));
         if seeded_bug(Mutant::HeldBeforeWritten) {
             return Ok(());
         }
-        queued.map_err(|_| "too many wait to be kept".to_owned())?;
+        if !is_queued {
+            return Err("too many wait to be kept".to_owned());
+        }
         durable.await.map_err(|_| "there is no room, or the disk refuses".to_owned())
     }
 
     /// Has `target` compared with this node where `key` is, without a hint. Only replicas of the key have something to
     /// compare: what a fallback kept is left to them.
     pub fn schedule_repair(&self, target: NodeIndex, key: &StoredKey) {
+        self.compare_since(target, key, self.stamp());
+    }
+
+    /// [`schedule_repair`](Self::schedule_repair) for the write with the stamp `since`, which counts as lag until then.
+    pub(crate) fn compare_since(&self, target: NodeIndex, key: &StoredKey, since: WallTime) {
         if !self.replicates(self.inner.cluster.own(), key) {
             return;
         }
         let group = StoredKey::keyspace_in(key.as_bytes())
             .and_then(|keyspace| self.inner.cluster.view().replica_sets_by_id(keyspace));
-        if let Some(group) = group {
-            self.inner.repair.compare_soon(target, group, self.partition(key));
+        let Some(sets) = group else { return };
+        let partition = self.partition(key);
+        if !self.is_remote(target) {
+            return self.inner.repair.compare_soon(target, sets, partition);
+        }
+        let targets =
+            if self.replicates(target, key) { vec![target] } else { self.neighbours(target, key) };
+        for target in targets {
+            self.inner.repair.compare_since(target, Some(MerkleTreeId { sets, partition }), since);
         }
     }
 
@@ -203,7 +266,7 @@ impl Handoff {
 
     /// Hints that were found when the store was opened, for all targets.
     pub fn found(&self) -> u64 {
-        self.inner.store.found().values().map(|waiting| waiting.hints).sum()
+        self.inner.store.found().waiting.values().map(|waiting| waiting.hints).sum()
     }
 
     /// Hints that wait, for all targets.
@@ -211,19 +274,34 @@ impl Handoff {
         self.inner.backlogs.all().map(|(_, backlog)| backlog.waiting().hints).sum()
     }
 
-    /// When the oldest hint for `target` was written: at the latest then, if that is not known now. `None` if none waits.
+    /// The hints for `target`.
+    pub(crate) fn waiting_for(&self, target: NodeIndex) -> u64 {
+        self.inner.backlogs.of(target).waiting().hints
+    }
+
+    /// A lower bound on the stamps of the hints for `target`, including those that are not written yet. `None` if there are none.
     pub fn waits_since(&self, target: NodeIndex) -> Option<WallTime> {
-        let waiting = self.inner.backlogs.of(target).waiting();
-        (waiting.hints > 0).then(|| waiting.oldest.unwrap_or_default())
+        self.inner.backlogs.of(target).oldest()
+    }
+
+    /// The stamp of the oldest write that a remote `target` may lack without a hint.
+    pub(crate) fn uncompared_since(&self, target: NodeIndex) -> Option<WallTime> {
+        self.inner.repair.uncompared_since(target)
+    }
+
+    /// How long delivery pauses for requests, after working since `began`.
+    fn rest_after(&self, began: MonoTime) -> Duration {
+        let replica = &self.inner.replica;
+        if replica.is_busy() { replica.rest_in_turn_after(began) } else { Duration::ZERO }
     }
 
     fn status(&self) -> HintsStatus {
         let (inner, view) = (&self.inner, self.inner.cluster.view());
-        let now = inner.env.wall();
+
         let waiting = inner.backlogs.all().filter_map(|(target, backlog)| {
             let waiting = backlog.waiting();
             let target = view.node_name(target)?.clone();
-            let oldest = waiting.oldest.map_or(Duration::ZERO, |since| store::age(since, now));
+            let oldest = waiting.oldest.map_or(Duration::ZERO, |since| self.age(since));
             let (hints, bytes) = (waiting.hints, waiting.bytes);
             (hints > 0).then_some(HintsWaiting { target, hints, bytes, oldest })
         });
@@ -245,7 +323,7 @@ impl Handoff {
         if self.inner.backlogs.of(target).waiting().hints == 0 {
             return;
         }
-        self.inner.repair.compare_everything_soon(target);
+
         let (done, dropped) = oneshot::channel();
         // A node that stops keeps its hints.
         if self.inner.changes.send(Change::Drop { target, done }).await.is_ok() {

@@ -4,13 +4,11 @@
 //! 2. A hint without a record names a key that this node replicates, or did when it was written: it becomes one for each present
 //!    owner. If this node is no owner itself any more, its successor has copied the record.
 
-use std::sync::Arc;
-
 use atoll_protocol::ids::NodeIndex;
 use bytes::Bytes;
 
 use super::store::Hint;
-use super::writer::HintEnd;
+use super::writer::{Claim, HintEnd, Sharing};
 use super::{Handoff, POLL_INTERVAL};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
@@ -38,21 +36,21 @@ impl Worker for RemovedTargets {
 
 impl Handoff {
     /// Ends hints for `target` whose keys it does not own any more; returns the others, in order.
-    pub(super) async fn pass_on(&self, target: NodeIndex, hints: &[Hint]) -> Arc<[Hint]> {
+    pub(super) async fn pass_on(&self, target: NodeIndex, hints: Vec<Hint>) -> Vec<Hint> {
         let is_owned = |hint: &Hint| self.replicates(target, &hint.key);
-        let (left, gone): (Vec<_>, Vec<_>) = hints.iter().cloned().partition(is_owned);
+        let (left, gone): (Vec<_>, Vec<_>) = hints.into_iter().partition(is_owned);
         let mut ends = Vec::with_capacity(gone.len());
-        for hint in gone {
-            let end = match self.has_passed_on(target, &hint.key).await {
+        for claim in self.claim(target, gone, Sharing::Alone).await {
+            let end = match self.has_passed_on(&claim).await {
                 true => HintEnd::Superseded,
                 false => HintEnd::Kept,
             };
-            ends.push((hint, end));
+            ends.push((target, claim.hint.key, end));
         }
         if !ends.is_empty() {
-            self.settle(target, ends).await;
+            self.settle(ends).await;
         }
-        left.into()
+        left
     }
 
     /// The same for a target that is away, or was removed.
@@ -60,33 +58,25 @@ impl Handoff {
         if !self.inner.cluster.view().topology.has_moved() {
             return;
         }
-        let Some(page) = self.oldest(target).await else { return };
-        let gone: Vec<Hint> =
-            page.into_iter().filter(|hint| !self.replicates(target, &hint.key)).collect();
-        let gone: Arc<[Hint]> = gone.into();
-        if !gone.is_empty() && self.begin(target, &gone).await {
-            self.pass_on(target, &gone).await;
-        }
+        self.pass_on(target, self.hints_after(target, None).await.unwrap_or_default()).await;
     }
 
-    async fn has_passed_on(&self, target: NodeIndex, key: &StoredKey) -> bool {
+    async fn has_passed_on(&self, claim: &Claim) -> bool {
         if seeded_bug(Mutant::HeldForLeaverDropped) {
             return true;
         }
-        let (store, of) = (self.inner.store.clone(), key.clone());
-        let record = match self.inner.env.blocking(move || store.find(target, &of)).await {
-            Ok(entry) => entry.map(|entry| entry.record).filter(|record| !record.is_empty()),
-            Err(error) => {
-                tracing::warn!(?target, %error, "a hint cannot be read");
-                return false;
-            }
-        };
+        let Hint { key, since } = &claim.hint;
+        let record = Some(&claim.record).filter(|record| !record.is_empty());
         for owner in self.owners(key) {
             let is_own = owner == self.inner.cluster.own();
-            match &record {
-                None if is_own || !self.replicates(self.inner.cluster.own(), key) => {}
-                None => self.miss(owner, key),
-                Some(record) if !self.has_kept(owner, key, record.clone()).await => return false,
+            match record {
+                None if is_own
+                    || !self.replicates(self.inner.cluster.own(), key)
+                        && !self.uses_relays(owner) => {}
+                None => self.miss_at(owner, key, *since),
+                Some(record) if !self.has_kept(owner, &claim.hint, record.clone()).await => {
+                    return false;
+                }
                 Some(_) => {}
             }
         }
@@ -94,12 +84,13 @@ impl Handoff {
     }
 
     /// Keeps `record` for `owner`, here if that is this node.
-    async fn has_kept(&self, owner: NodeIndex, key: &StoredKey, record: Bytes) -> bool {
+    async fn has_kept(&self, owner: NodeIndex, hint: &Hint, record: Bytes) -> bool {
+        let key = &hint.key;
         if owner == self.inner.cluster.own() {
             let is_applied = self.inner.replica.apply(key.clone(), record).await.is_ok();
             return is_applied && !self.has_handed_over(key);
         }
-        self.hold(owner, key, record).await.is_ok()
+        self.hold_at(owner, key, record, hint.since).await.is_ok()
     }
 
     /// The nodes that replicate `key`.

@@ -3,9 +3,11 @@
 //! ```text
 //! target u16 │ 0 │ since u64 │ stored key   ─▶ nothing       the order of delivery: oldest first
 //! target u16 │ 1 │ stored key               ─▶ since u64 │ record   the hint; one per target and key
+//! ff ff ff 00                               ─▶ first u64 │ replicated u64   the checkpoint
+//! ff ff ff 01                               ─▶ nothing       present only after a clean shutdown with complete hints
 //! ```
 //!
-//! All integers are big-endian, so that they sort as numbers; `since` is in microseconds of the wall clock. The record is
+//! All integers are big-endian, so that they sort as numbers; `since` is a stamp (`stamps.rs`). The record is
 //! empty where the holder replicates the key: it reads its own when it delivers.
 //!
 //! A store that is damaged is emptied when it is opened: a start compares everything anyway, and a hint is no more than
@@ -15,12 +17,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::WallTime;
 use atoll_storage::{
-    Batch, Disk, Durability, Engine, Error, MergeError, MergeOperator, Options, ScanLimit,
+    Batch, Disk, Durability, Engine, Error, MergeError, MergeOperator, Options, Purpose, ScanLimit,
 };
 use bytes::{Buf, BufMut, Bytes};
 
@@ -49,6 +50,30 @@ const CACHE_BYTES: u64 = 1_024 * 1_024;
 /// Entries read at once while a store is counted.
 const COUNTED_AT_ONCE: usize = 4_096;
 
+/// These keys sort after the range that older releases read.
+const CHECKPOINT_KEY: [u8; 4] = [0xff, 0xff, 0xff, 0];
+const COMPLETE_KEY: [u8; 4] = [0xff, 0xff, 0xff, 1];
+
+/// How far replication had come (`checkpoint.rs`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Checkpoint {
+    /// A stamp before all writes of the data directory.
+    pub(super) first: WallTime,
+    /// Every write before this stamp has reached every datacenter.
+    pub(super) replicated: WallTime,
+}
+
+/// The contents of the store when it was opened.
+#[derive(Debug, Default)]
+pub(super) struct Found {
+    pub(super) waiting: BTreeMap<NodeIndex, Waiting>,
+    /// The greatest stored stamp.
+    pub(super) newest: WallTime,
+    pub(super) checkpoint: Option<Checkpoint>,
+    /// Every missed write has a hint.
+    pub(super) is_complete: bool,
+}
+
 /// A hint for a target that is known from elsewhere.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Hint {
@@ -70,7 +95,7 @@ pub(super) struct Entry {
 #[derive(Clone)]
 pub struct HintStore {
     engine: Arc<Engine>,
-    found: Arc<BTreeMap<NodeIndex, Waiting>>,
+    found: Arc<Found>,
 }
 
 impl HintStore {
@@ -103,12 +128,27 @@ impl HintStore {
             ..options.clone()
         };
         let engine = Engine::open(disk.clone(), options, Arc::new(NeverMerged))?;
-        let found = count(&engine)?;
+        let mut found = count(&engine)?;
+        found.checkpoint = engine.get(&CHECKPOINT_KEY)?.and_then(parse_checkpoint);
+        found.newest =
+            found.newest.max(found.checkpoint.map(|of| of.replicated).unwrap_or_default());
+        found.is_complete = engine.get(&COMPLETE_KEY)?.is_some();
+        if found.is_complete {
+            let mut batch = Batch::new();
+            batch.delete(&COMPLETE_KEY);
+            batch.set_purpose(Purpose::Dequeue);
+            // A node must start on a full disk. Its next checkpoint removes the marker too.
+            if let Err(error) = engine.write(batch)
+                && error.may_have_applied()
+            {
+                return Err(error);
+            }
+        }
         Ok(Self { engine: Arc::new(engine), found: Arc::new(found) })
     }
 
     /// What was found when the store was opened.
-    pub(super) fn found(&self) -> &BTreeMap<NodeIndex, Waiting> {
+    pub(super) fn found(&self) -> &Found {
         &self.found
     }
 
@@ -122,9 +162,19 @@ impl HintStore {
         Ok(value.map(entry))
     }
 
-    /// The oldest hints for `target`, at most `hints_max`. Blocks on disk.
-    pub(super) fn oldest(&self, target: NodeIndex, hints_max: usize) -> Result<Vec<Hint>, Error> {
-        let (mut start, end) = (head(target, ORDER), head(target, HINT));
+    /// At most `hints_max` hints for `target`, in order: those that follow `after`, or else those from the stamp `from`. Blocks on disk.
+    pub(super) fn page(
+        &self,
+        target: NodeIndex,
+        from: WallTime,
+        after: Option<&Hint>,
+        hints_max: usize,
+    ) -> Result<Vec<Hint>, Error> {
+        let mut start = match after {
+            Some(hint) => [order_key(target, &hint.key, hint.since), vec![0]].concat(),
+            None => [&head(target, ORDER)[..], &from.as_micros().to_be_bytes()].concat(),
+        };
+        let end = head(target, HINT);
         let mut hints = Vec::new();
         loop {
             let limit = ScanLimit { entries_max: hints_max - hints.len(), bytes_max: usize::MAX };
@@ -140,6 +190,22 @@ impl HintStore {
     /// Writes a batch; it is durable on return. Blocks on disk.
     pub(super) fn write(&self, batch: Batch) -> Result<(), Error> {
         if batch.is_empty() { Ok(()) } else { self.engine.write(batch) }
+    }
+
+    /// Stores the last checkpoint of a clean shutdown. Blocks on disk.
+    pub(super) fn mark_complete(&self, checkpoint: Checkpoint) -> Result<(), Error> {
+        let mut batch = Batch::new();
+        batch.put(&CHECKPOINT_KEY, &checkpoint.encode());
+        batch.put(&COMPLETE_KEY, &[]);
+        self.engine.write(batch)
+    }
+
+    /// Stores a checkpoint of a running node. Blocks on disk.
+    pub(super) fn write_checkpoint(&self, checkpoint: Checkpoint) -> Result<(), Error> {
+        let mut batch = Batch::new();
+        batch.put(&CHECKPOINT_KEY, &checkpoint.encode());
+        batch.delete(&COMPLETE_KEY);
+        self.engine.write(batch)
     }
 
     /// Forgets the hints for `target`. Blocks on disk.
@@ -188,28 +254,35 @@ pub(super) fn bytes_of(key: &StoredKey, record: &[u8]) -> u64 {
     (heads + 2 * key.as_bytes().len() + record.len()) as u64
 }
 
-/// Age of what is of `since`; zero if the clock was set back meanwhile.
-pub(super) fn age(since: WallTime, now: WallTime) -> Duration {
-    Duration::from_micros(now.as_micros().saturating_sub(since.as_micros()))
+impl Checkpoint {
+    fn encode(self) -> Vec<u8> {
+        [self.first, self.replicated].map(|stamp| stamp.as_micros().to_be_bytes()).concat()
+    }
+}
+
+fn parse_checkpoint(mut value: Bytes) -> Option<Checkpoint> {
+    let mut stamp = || value.try_get_u64().ok().map(WallTime::from_micros);
+    Some(Checkpoint { first: stamp()?, replicated: stamp()? })
 }
 
 /// Counts what waits, by target. Blocks on disk.
-fn count(engine: &Engine) -> Result<BTreeMap<NodeIndex, Waiting>, Error> {
+fn count(engine: &Engine) -> Result<Found, Error> {
     let (mut start, end) = (Vec::new(), vec![u8::MAX; 3]);
-    let mut found = BTreeMap::<NodeIndex, Waiting>::new();
+    let mut found = Found::default();
     loop {
         let limit = ScanLimit { entries_max: COUNTED_AT_ONCE, bytes_max: usize::MAX };
         let page = engine.scan(&start..&end, limit)?;
         for (entry, value) in &page.entries {
             let mut head = &entry[..];
             let (Ok(target), Ok(kind)) = (head.try_get_u16(), head.try_get_u8()) else { continue };
-            let waiting = found.entry(NodeIndex(target)).or_default();
+            let waiting = found.waiting.entry(NodeIndex(target)).or_default();
             waiting.bytes += (entry.len() + value.len()) as u64;
             if kind == ORDER {
                 waiting.hints += 1;
+                let since = WallTime::from_micros(head.try_get_u64().unwrap_or(0));
+                found.newest = found.newest.max(since);
                 // They come oldest first.
-                waiting.oldest =
-                    waiting.oldest.or(head.try_get_u64().ok().map(WallTime::from_micros));
+                waiting.oldest.get_or_insert(since);
             }
         }
         match page.next {

@@ -15,19 +15,25 @@ use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::record_digest;
+use atoll_protocol::record::PIECE_BYTES_MIN;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Failure, HandoffReply, HandoffRequest, Invalid, RECORDS_MAX};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::Handoff;
+use super::ship::{ANY_DIGEST, Keyed};
+use crate::healing::repair::split;
 use crate::store::replica::{ReadSource, StoredKey};
 
 /// Deliveries that a node joins at once: more would crowd out its requests.
 pub(super) const TAKEN_AT_ONCE: usize = 2;
 
+/// The longest wait for that.
+const TURN_WAIT_MAX: Duration = Duration::from_secs(4);
+
 /// Records that are awaited at once; beyond, offers are put off.
-const AWAITED_MAX: usize = 16 * RECORDS_MAX;
+const AWAITED_MAX: usize = 256 * RECORDS_MAX;
 
 /// Silence after which a record is asked of another node: twice the longest call.
 const LEASE: Duration = Duration::from_secs(10);
@@ -84,6 +90,16 @@ impl Handoff {
         request: HandoffRequest,
         payload: Bytes,
     ) -> Result<HandoffReply, Failure> {
+        Ok(self.accept(from, request, payload).await?.0)
+    }
+
+    /// [`answer`](Self::answer), with the records of the request that this node has now.
+    pub(super) async fn accept(
+        &self,
+        from: NodeIndex,
+        request: HandoffRequest,
+        payload: Bytes,
+    ) -> Result<(HandoffReply, Vec<Keyed>), Failure> {
         match request {
             HandoffRequest::Offer { keys, digests } => {
                 if keys.len() > RECORDS_MAX || keys.len() != digests.len() {
@@ -93,7 +109,10 @@ impl Handoff {
                 let handoff = self.clone();
                 self.inner.env.blocking(move || handoff.choose(from, &keys, &digests)).await
             }
-            HandoffRequest::Deliver { keys, lengths } => self.take(&keys, &lengths, payload).await,
+            HandoffRequest::Deliver { keys, lengths } => {
+                let reply = self.take(&keys, &lengths, payload.clone()).await?;
+                Ok((reply, split(&keys, &lengths, payload).unwrap_or_default()))
+            }
         }
     }
 
@@ -103,27 +122,35 @@ impl Handoff {
         from: NodeIndex,
         keys: &[Bytes],
         digests: &[u64],
-    ) -> Result<HandoffReply, Failure> {
+    ) -> Result<(HandoffReply, Vec<Keyed>), Failure> {
+        let mut present = Vec::new();
         let inner = &self.inner;
         let began = inner.env.mono();
         let (mut lacks, mut coming) = (Vec::new(), Vec::new());
         for (place, (key, digest)) in (0u16..).zip(keys.iter().zip(digests)) {
             let key = StoredKey::parse(key.clone()).ok_or_else(malformed)?;
             if self.has_handed_over(&key) {
-                return Ok(HandoffReply::Busy);
+                return Ok((HandoffReply::Busy, Vec::new()));
             }
             let held = inner.replica.read_encoded(&key, ReadSource::Disk);
             let held = held.map_err(|error| Failure::Storage { detail: error.to_string() })?;
-            if held.is_some_and(|record| record_digest(&record) == *digest) {
+            if *digest == ANY_DIGEST
+                || held.as_ref().is_some_and(|record| record_digest(record) == *digest)
+            {
+                // Longer records are left to repair.
+                present.extend(
+                    held.filter(|record| record.len() < PIECE_BYTES_MIN)
+                        .map(|record| (key.bytes().clone(), record)),
+                );
                 continue;
             }
             match inner.awaited.ask(from, &key, began) {
                 Bringer::This => lacks.push(place),
                 Bringer::Other => coming.push(place),
-                Bringer::None => return Ok(HandoffReply::Busy),
+                Bringer::None => return Ok((HandoffReply::Busy, Vec::new())),
             }
         }
-        Ok(HandoffReply::Wanted { lacks, coming, rest: inner.replica.rest_in_turn_after(began) })
+        Ok((HandoffReply::Wanted { lacks, coming, rest: self.rest_after(began) }, present))
     }
 
     /// Joins what was delivered.
@@ -134,7 +161,10 @@ impl Handoff {
         payload: Bytes,
     ) -> Result<HandoffReply, Failure> {
         let inner = &self.inner;
-        let Ok(_turn) = inner.takers.try_acquire() else {
+        // Refusing at once would have the records cross again. The senders bound how many wait.
+        let Some(Ok(_turn)) =
+            inner.env.until(inner.env.mono().after(TURN_WAIT_MAX), inner.takers.acquire()).await
+        else {
             return Ok(HandoffReply::Busy);
         };
         let began = inner.env.mono();
@@ -146,7 +176,7 @@ impl Handoff {
         if keys.iter().any(|key| self.has_handed_over(key)) {
             return Ok(HandoffReply::Busy);
         }
-        Ok(HandoffReply::Held { rest: inner.replica.rest_in_turn_after(began) })
+        Ok(HandoffReply::Held { rest: self.rest_after(began) })
     }
 }
 

@@ -10,9 +10,9 @@ use atoll_protocol::wire::{HandoffReply, HandoffRequest, RECORDS_MAX};
 use atoll_storage::Options;
 use tempfile::TempDir;
 
-use super::deliver::Delivery;
+use super::page::Delivery;
 use super::store::Hint;
-use super::writer::HintEnd;
+use super::writer::{Claim, HintEnd, Settled, Sharing};
 use super::*;
 use crate::deps::{self, tests::disk_of};
 use crate::healing::repair::RepairPacing;
@@ -51,7 +51,7 @@ impl Lab {
 
     /// Waits until everything that has queued up is written.
     async fn written(&self) {
-        self.handoff.settle(TARGET, Vec::new()).await;
+        self.handoff.settle(Vec::new()).await;
     }
 
     fn waiting(&self) -> u64 {
@@ -63,7 +63,11 @@ impl Lab {
     }
 
     async fn page(&self) -> Arc<[Hint]> {
-        self.handoff.oldest(TARGET).await.unwrap().into()
+        self.handoff.hints_after(TARGET, None).await.unwrap().into()
+    }
+
+    async fn claim(&self, hints: &[Hint]) -> Vec<Claim> {
+        self.handoff.claim(TARGET, hints.to_vec(), Sharing::Alone).await
     }
 }
 
@@ -71,8 +75,8 @@ fn key(number: usize) -> StoredKey {
     StoredKey::new(KeyspaceId(1), format!("key-{number}").as_bytes())
 }
 
-fn all(hints: &[Hint], end: HintEnd) -> Vec<(Hint, HintEnd)> {
-    hints.iter().map(|hint| (hint.clone(), end)).collect()
+fn all(hints: &[Hint], end: HintEnd) -> Vec<Settled> {
+    hints.iter().map(|hint| (TARGET, hint.key.clone(), end)).collect()
 }
 
 #[tokio::test]
@@ -87,8 +91,8 @@ async fn there_is_one_hint_per_key_and_it_ends_once() {
     assert_eq!(page.len(), 4);
     assert!(page.is_sorted_by_key(|hint| hint.since), "{page:?}");
     for _ in 0..2 {
-        assert!(lab.handoff.begin(TARGET, &page).await);
-        lab.handoff.settle(TARGET, all(&page[..3], HintEnd::Delivered)).await;
+        lab.claim(&page).await;
+        lab.handoff.settle(all(&page[..3], HintEnd::Delivered)).await;
     }
     assert_eq!((lab.waiting(), lab.page().await.to_vec()), (1, page[3..].to_vec()));
     let status = lab.handoff.status();
@@ -106,11 +110,12 @@ async fn a_key_that_is_missed_again_while_its_hint_is_in_flight_keeps_it() {
     lab.handoff.miss(TARGET, &key(2));
     lab.written().await;
     let page = lab.page().await;
-    assert!(lab.handoff.begin(TARGET, &page).await);
+    lab.claim(&page).await;
     lab.handoff.miss(TARGET, &key(1));
-    lab.handoff.settle(TARGET, all(&page, HintEnd::Delivered)).await;
+    lab.handoff.settle(all(&page, HintEnd::Delivered)).await;
     let left: Vec<_> = lab.page().await.iter().map(|hint| hint.key.clone()).collect();
     assert_eq!(left, [key(1)]);
+    assert!(lab.handoff.waits_since(TARGET) > Some(page[1].since), "only the new write is missing");
     lab.close().await;
 }
 
@@ -121,17 +126,17 @@ async fn a_hint_that_begins_anew_as_it_ends_has_one_place_in_the_order() {
     lab.handoff.miss(TARGET, &key(1));
     lab.written().await;
     let page = lab.page().await;
-    assert!(lab.handoff.begin(TARGET, &page).await);
+    lab.claim(&page).await;
     let (done, settled) = oneshot::channel();
-    let change = Change::Settle { target: TARGET, ends: all(&page, HintEnd::Delivered), done };
+    let change = Change::Settle { ends: all(&page, HintEnd::Delivered), done };
     lab.handoff.inner.changes.try_send(change).unwrap();
     lab.handoff.miss(TARGET, &key(1));
     settled.await.unwrap();
     lab.written().await;
     let again = lab.page().await;
     assert_eq!((again.len(), lab.waiting()), (1, 1), "{again:?}");
-    assert!(lab.handoff.begin(TARGET, &again).await);
-    lab.handoff.settle(TARGET, all(&again, HintEnd::Delivered)).await;
+    lab.claim(&again).await;
+    lab.handoff.settle(all(&again, HintEnd::Delivered)).await;
     assert_eq!((lab.page().await.len(), lab.waiting()), (0, 0));
     let status = lab.handoff.status();
     assert_eq!((status.written, status.delivered), (2, 2));
@@ -291,7 +296,8 @@ async fn a_hint_stays_if_its_target_does_not_answer() {
     lab.delivered(2, 1, "one").await;
     lab.handoff.miss(TARGET, &key(1));
     lab.written().await;
-    assert_eq!(lab.handoff.deliver_page(TARGET).await, Delivery::Failed);
+    let page = lab.handoff.read_page(TARGET, lab.claim(&lab.page().await).await, 0);
+    assert_eq!(lab.handoff.ship_page(TARGET, page).await, Delivery::Failed);
     assert_eq!(lab.waiting(), 1);
     lab.close().await;
 }
@@ -341,5 +347,48 @@ async fn what_is_kept_for_an_earlier_owner_goes_to_the_present_ones() {
         assert_eq!(own, Some(record("kept")), "this node owns it");
     }
     assert_eq!(backlogs.of(NodeIndex(2)).waiting().hints, left.len() as u64, "so does the other");
+    lab.close().await;
+}
+
+#[tokio::test]
+async fn the_barrier_waits_for_earlier_hints_only() {
+    let lab = Lab::new();
+    lab.handoff.inner.cluster.set_common(atoll_protocol::wire::Features::OWN);
+    lab.handoff.miss(TARGET, &key(1));
+    let mut barrier = Box::pin(lab.handoff.barrier(NodeIndex(0), HOUR));
+    assert_eq!(futures_util::FutureExt::now_or_never(&mut barrier), None, "a queued hint counts");
+    lab.handoff.miss(TARGET, &key(2));
+    lab.written().await;
+    let page = lab.page().await;
+    assert_eq!(lab.claim(&page).await.len(), 2);
+    assert_eq!(lab.claim(&page).await.len(), 0, "they are in flight");
+    lab.handoff.settle(all(&page[..1], HintEnd::Delivered)).await;
+    assert_eq!((barrier.await, lab.waiting()), (Ok(Vec::new()), 1));
+    lab.close().await;
+}
+
+#[tokio::test]
+async fn checkpoint_format_1_is_read_and_its_marker_counts_once() {
+    let mut lab = Lab::new();
+    let mut batch = atoll_storage::Batch::new();
+    batch.put(&[0xff, 0xff, 0xff, 0], &[0, 0, 0, 0, 0, 0, 0, 5, 1, 0, 0, 0, 0, 0, 0, 0]);
+    batch.put(&[0xff, 0xff, 0xff, 1], &[]);
+    lab.handoff.inner.store.write(batch).unwrap();
+    let expected = store::Checkpoint {
+        first: WallTime::from_micros(5),
+        replicated: WallTime::from_micros(1 << 56),
+    };
+    for is_complete in [true, false] {
+        lab = Lab::open(lab.close().await, HandoffLimits { bytes_max: 1 << 20, age_max: HOUR });
+        let found = lab.handoff.inner.store.found();
+        assert_eq!(
+            (found.checkpoint, found.is_complete, lab.waiting()),
+            (Some(expected), is_complete, 0)
+        );
+        assert!(
+            lab.handoff.stamp() > expected.replicated,
+            "stamps increase although the clock is behind"
+        );
+    }
     lab.close().await;
 }

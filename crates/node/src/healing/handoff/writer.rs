@@ -3,22 +3,23 @@
 //! 1. It takes what has queued up, at most `CHANGES_AT_ONCE`, and decides what each change means for the hints as they
 //!    will be: a draft, over what is stored.
 //! 2. The draft becomes one batch, and one sync.
-//! 3. What is in flight to its target is remembered: a key that is missed again meanwhile is *touched*, and its hint stays
-//!    when the delivery settles.
+//! 3. A hint in flight is claimed by one worker. If its key is missed again meanwhile, the hint stays when the delivery settles,
+//!    with the stamp of the new write.
 //!
 //! Invariant: a change that is not written is not counted, and what it would have hinted is owed.
 
-use std::collections::{BTreeMap, btree_map};
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet, btree_map};
+
 use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::record::Record;
+use atoll_protocol::time::WallTime;
 use atoll_storage::{Batch, Error, Purpose};
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
-use super::store::{self, Entry, Hint};
+use super::store::{self, Checkpoint, Entry, Hint};
 use super::{Handoff, POLL_INTERVAL};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Ending, Next, Report, Worker};
@@ -26,7 +27,7 @@ use crate::store::replica::StoredKey;
 use crate::telemetry::counters::Counter;
 
 /// Changes in one batch.
-const CHANGES_AT_ONCE: usize = 1_024;
+const CHANGES_AT_ONCE: usize = 4_096;
 
 /// Bytes of records after which a batch is written.
 const BATCH_BYTES: u64 = 4 * 1_024 * 1_024;
@@ -37,17 +38,53 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 /// What is done to the hints.
 pub(super) enum Change {
-    /// `target` missed the record of `key`, which this node replicates.
-    Add { target: NodeIndex, key: StoredKey },
-    /// `target` missed `record`, which this node keeps for it.
-    Hold { target: NodeIndex, key: StoredKey, record: Bytes, held: oneshot::Sender<()> },
-    /// These are being delivered from now on.
-    Begin { target: NodeIndex, hints: Arc<[Hint]> },
+    /// `target` missed a write. `record` is empty if this node replicates the key.
+    Add {
+        target: NodeIndex,
+        hint: Hint,
+        record: Bytes,
+        durable: Option<oneshot::Sender<()>>,
+    },
+    /// Claims those of `hints` that are not in flight.
+    Claim {
+        target: NodeIndex,
+        hints: Vec<Hint>,
+        sharing: Sharing,
+        claimed: oneshot::Sender<Vec<Claim>>,
+    },
     /// Their delivery is over.
-    Settle { target: NodeIndex, ends: Vec<(Hint, HintEnd)>, done: oneshot::Sender<()> },
+    Settle {
+        ends: Vec<Settled>,
+        done: oneshot::Sender<()>,
+    },
+    Checkpoint(Checkpoint),
     /// Forget them all.
-    Drop { target: NodeIndex, done: oneshot::Sender<()> },
+    Drop {
+        target: NodeIndex,
+        done: oneshot::Sender<()>,
+    },
 }
+
+/// Whether a claim includes the hints that the target's neighbours have for the same key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Sharing {
+    Alone,
+    WithNeighbours,
+}
+
+/// A hint that is in flight until it is settled for each of its targets.
+#[derive(Debug)]
+pub(super) struct Claim {
+    pub(super) hint: Hint,
+    /// The record in the hint, or nothing.
+    pub(super) record: Bytes,
+    pub(super) targets: Vec<NodeIndex>,
+    /// The neighbours that have a hint for the key, claimed or not.
+    pub(super) hinted: Vec<NodeIndex>,
+}
+
+/// The end of a claim for one target.
+pub(super) type Settled = (NodeIndex, StoredKey, HintEnd);
 
 /// How a delivery ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,16 +99,8 @@ pub(super) enum HintEnd {
     Kept,
 }
 
-/// What happened to a key while it was being delivered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Flight {
-    Untouched,
-    /// It was missed again.
-    Touched,
-}
-
-/// What is in flight. Held by the writer alone.
-type InFlight = BTreeMap<(NodeIndex, StoredKey), Flight>;
+/// The claimed hints, each with the stamp of the oldest write that was missed since. Held by the writer alone.
+type InFlight = BTreeMap<(NodeIndex, StoredKey), Option<WallTime>>;
 
 /// The hints as they will be.
 #[derive(Default)]
@@ -84,7 +113,9 @@ struct Draft {
     /// Hints that end, by how.
     ended: BTreeMap<HintEnd, usize>,
     /// Misses that became no hint.
-    overflowed: Vec<(NodeIndex, StoredKey)>,
+    overflowed: Vec<(NodeIndex, Hint)>,
+    /// The targets and stamps of the additions.
+    added: Vec<(NodeIndex, WallTime)>,
     /// Told once it is written.
     waiters: Vec<oneshot::Sender<()>>,
 }
@@ -123,10 +154,15 @@ impl Worker for HintWriter {
             return Next::Wait(POLL_INTERVAL);
         }
         let changes = std::mem::take(&mut self.changes);
+        let has_additions = changes.iter().any(|change| matches!(change, Change::Add { .. }));
         let (handoff, in_flight) = (self.handoff.clone(), std::mem::take(&mut self.in_flight));
         let work = move || handoff.work(changes, in_flight);
         self.in_flight = self.handoff.inner.env.blocking(work).await;
-        Next::Rest(PAUSE)
+        if has_additions && self.queue.len() < CHANGES_AT_ONCE {
+            Next::Rest(PAUSE)
+        } else {
+            Next::Step
+        }
     }
 
     async fn woken(&mut self) -> Duration {
@@ -136,6 +172,50 @@ impl Worker for HintWriter {
 }
 
 impl Handoff {
+    /// Queues a hint. Returns false if the queue is full.
+    pub(super) fn enqueue(
+        &self,
+        target: NodeIndex,
+        hint: Hint,
+        record: Bytes,
+        durable: Option<oneshot::Sender<()>>,
+    ) -> bool {
+        let Ok(slot) = self.inner.changes.try_reserve() else { return false };
+        self.inner.backlogs.of(target).add_unwritten(hint.since);
+        slot.send(Change::Add { target, hint, record, durable });
+        true
+    }
+
+    /// Claims those of `hints` that still exist and are not in flight.
+    pub(super) async fn claim(
+        &self,
+        target: NodeIndex,
+        hints: Vec<Hint>,
+        sharing: Sharing,
+    ) -> Vec<Claim> {
+        let (claimed, claims) = oneshot::channel();
+        if hints.is_empty()
+            || self
+                .inner
+                .changes
+                .send(Change::Claim { target, hints, sharing, claimed })
+                .await
+                .is_err()
+        {
+            return Vec::new();
+        }
+        claims.await.unwrap_or_default()
+    }
+
+    /// Ends claims, and resolves once that is written.
+    pub(super) async fn settle(&self, ends: Vec<Settled>) {
+        let (done, settled) = oneshot::channel();
+        // If the node stops or the write fails, the hints are delivered again.
+        if self.inner.changes.send(Change::Settle { ends, done }).await.is_ok() {
+            let _ = settled.await;
+        }
+    }
+
     /// Carries out `changes` in order. Blocks on disk.
     fn work(&self, changes: Vec<Change>, mut in_flight: InFlight) -> InFlight {
         let mut draft = Draft::default();
@@ -143,7 +223,7 @@ impl Handoff {
             match change {
                 Change::Drop { target, done } => {
                     self.write(std::mem::take(&mut draft));
-                    in_flight.retain(|(of, _), _| *of != target);
+
                     self.drop_stored(target);
                     // The receiver may be gone.
                     let _ = done.send(());
@@ -164,98 +244,139 @@ impl Handoff {
     /// Adds one change to the draft.
     fn plan(&self, draft: &mut Draft, in_flight: &mut InFlight, change: Change) {
         match change {
-            Change::Add { target, key } => {
-                self.plan_hint(draft, in_flight, (target, key), Bytes::new());
-            }
-            Change::Hold { target, key, record, held } => {
-                if self.plan_hint(draft, in_flight, (target, key), record) {
-                    draft.waiters.push(held);
+            Change::Add { target, hint, record, durable } => {
+                draft.added.push((target, hint.since));
+                if let Some(missed) = in_flight.get_mut(&(target, hint.key.clone())) {
+                    *missed = Some(missed.map_or(hint.since, |since| since.min(hint.since)));
+                }
+                match self.plan_hint(draft, target, &hint, record) {
+                    true => draft.waiters.extend(durable),
+                    false => draft.overflowed.push((target, hint)),
                 }
             }
-            Change::Begin { target, hints } => {
-                for hint in hints.iter() {
-                    in_flight.insert((target, hint.key.clone()), Flight::Untouched);
-                }
+            Change::Claim { target, hints, sharing, claimed } => {
+                let claims = hints
+                    .into_iter()
+                    .filter_map(|hint| self.plan_claim(draft, in_flight, target, hint, sharing));
+                // The receiver is gone only if the node stops.
+                let _ = claimed.send(claims.collect());
             }
-            Change::Settle { target, ends, done } => {
-                for (hint, end) in ends {
-                    let place = (target, hint.key);
-                    let flight = in_flight.remove(&place);
-                    let is_touched = flight != Some(Flight::Untouched)
-                        && !(flight.is_some() && seeded_bug(Mutant::TouchedHintForgotten));
-                    if !is_touched && end != HintEnd::Kept {
-                        self.plan_end(draft, place, end);
+            Change::Settle { ends, done } => {
+                for (target, key, end) in ends {
+                    let place = (target, key);
+                    if let Some(missed) = in_flight.remove(&place).filter(|_| end != HintEnd::Kept)
+                    {
+                        self.plan_end(
+                            draft,
+                            &place,
+                            end,
+                            missed.filter(|_| !seeded_bug(Mutant::TouchedHintForgotten)),
+                        );
                     }
                 }
                 draft.waiters.push(done);
+            }
+            Change::Checkpoint(checkpoint) => {
+                if let Err(error) = self.inner.store.write_checkpoint(checkpoint)
+                    && error.may_have_applied()
+                {
+                    self.on_failure("write the replication checkpoint", &error);
+                }
             }
             Change::Drop { .. } => unreachable!("the caller carries it out"),
         }
     }
 
-    /// Plans a hint, unless there is one that says the same; false if it cannot be had.
-    fn plan_hint(
+    fn plan_claim(
         &self,
         draft: &mut Draft,
         in_flight: &mut InFlight,
-        place: (NodeIndex, StoredKey),
-        record: Bytes,
-    ) -> bool {
-        if let Some(flight) = in_flight.get_mut(&place) {
-            *flight = Flight::Touched;
+        target: NodeIndex,
+        hint: Hint,
+        sharing: Sharing,
+    ) -> Option<Claim> {
+        let place = |node| (node, hint.key.clone());
+        let mut record_for =
+            |node| Some(self.planned(draft, &place(node))?.after.as_ref()?.record.clone());
+        if in_flight.contains_key(&place(target)) {
+            return None;
         }
-        let planned = match self.planned(draft, &place) {
-            Ok(planned) => planned,
-            Err(error) => {
-                self.on_failure("read hints", &error);
-                draft.overflowed.push(place);
-                return false;
+        let record = record_for(target)?;
+        let mut targets = vec![target];
+        let mut hinted = Vec::new();
+        let is_shared = sharing == Sharing::WithNeighbours && record.is_empty();
+        for node in if is_shared { self.neighbours(target, &hint.key) } else { Vec::new() } {
+            let Some(record) = record_for(node) else { continue };
+            hinted.push(node);
+            let is_excluded = self.inner.backlogs.of(node).is_excluded(self.inner.env.mono());
+            if record.is_empty() && !is_excluded && !in_flight.contains_key(&place(node)) {
+                targets.push(node);
             }
-        };
-        let entry = match &planned.after {
-            Some(entry) if record.is_empty() || entry.record == record => return true,
+        }
+        targets.sort_unstable();
+        in_flight.extend(targets.iter().map(|node| (place(*node), None)));
+        Some(Claim { hint, record, targets, hinted })
+    }
+
+    /// Plans a hint, or merges it into the existing one. Returns false if it cannot be stored.
+    fn plan_hint(&self, draft: &mut Draft, target: NodeIndex, hint: &Hint, record: Bytes) -> bool {
+        let Some(planned) = self.planned(draft, &(target, hint.key.clone())) else { return false };
+        let entry = match &mut planned.after {
+            Some(entry) if record.is_empty() || entry.record == record => {
+                entry.since = entry.since.min(hint.since);
+                return true;
+            }
             Some(entry) => match joined(&entry.record, &record) {
-                Some(record) => Entry { since: entry.since, record },
+                Some(record) => Entry { since: entry.since.min(hint.since), record },
                 None => return false,
             },
-            None => Entry { since: self.inner.env.wall(), record },
+            None => Entry { since: hint.since, record },
         };
-        let begins = planned.after.is_none();
-        let (target, key) = &place;
-        let waiting = self.inner.backlogs.of(*target).waiting().bytes;
-        let bytes = store::bytes_of(key, &entry.record);
+        let bytes = store::bytes_of(&hint.key, &entry.record);
         // What this batch adds is not counted yet; it is little.
-        if waiting + bytes > self.inner.limits.bytes_max {
-            draft.overflowed.push(place);
+        if self.inner.backlogs.of(target).waiting().bytes + bytes > self.inner.limits.bytes_max {
             return false;
         }
-        planned.after = Some(entry);
-        draft.begun += usize::from(begins);
+        draft.begun += usize::from(planned.after.replace(entry).is_none());
         draft.bytes += bytes;
         true
     }
 
-    fn plan_end(&self, draft: &mut Draft, place: (NodeIndex, StoredKey), end: HintEnd) {
-        match self.planned(draft, &place) {
-            Ok(planned) => {
-                let was_there = planned.after.take().is_some();
-                *draft.ended.entry(end).or_default() += usize::from(was_there);
-            }
-            // It is delivered once more.
-            Err(error) => self.on_failure("read hints", &error),
+    /// Ends a hint, or moves it to the stamp of a write that was `missed` during its delivery.
+    fn plan_end(
+        &self,
+        draft: &mut Draft,
+        place: &(NodeIndex, StoredKey),
+        end: HintEnd,
+        missed: Option<WallTime>,
+    ) {
+        let Some(planned) = self.planned(draft, place) else { return };
+        let Some(entry) = planned.after.take() else { return };
+        if end == HintEnd::Expired {
+            self.compare_since(place.0, &place.1, entry.since);
+        }
+        match missed {
+            Some(since) => planned.after = Some(Entry { since, ..entry }),
+            None => *draft.ended.entry(end).or_default() += 1,
         }
     }
 
+    /// A hint as the draft leaves it; `None` if it cannot be read.
     fn planned<'a>(
         &self,
         draft: &'a mut Draft,
         place: &(NodeIndex, StoredKey),
-    ) -> Result<&'a mut Planned, Error> {
+    ) -> Option<&'a mut Planned> {
         match draft.entries.entry(place.clone()) {
-            btree_map::Entry::Occupied(planned) => Ok(planned.into_mut()),
+            btree_map::Entry::Occupied(planned) => Some(planned.into_mut()),
             btree_map::Entry::Vacant(vacant) => {
-                let before = self.inner.store.find(place.0, &place.1)?;
-                Ok(vacant.insert(Planned { after: before.clone(), before }))
+                let before = self
+                    .inner
+                    .store
+                    .find(place.0, &place.1)
+                    .inspect_err(|error| self.on_failure("read hints", error))
+                    .ok()?;
+                Some(vacant.insert(Planned { after: before.clone(), before }))
             }
         }
     }
@@ -289,13 +410,20 @@ impl Handoff {
             }
             Err(error) => {
                 self.on_failure("write hints", &error);
-                let added = changed.filter(|(_, planned)| planned.after.is_some());
-                overflowed.extend(added.map(|(place, _)| place.clone()));
+                overflowed.extend(changed.filter_map(|((target, key), planned)| {
+                    Some((*target, Hint { since: planned.after.as_ref()?.since, key: key.clone() }))
+                }));
                 waiters.clear();
             }
         }
         self.inner.counters.add(Counter::HintsOverflowed, overflowed.len() as u64);
-        overflowed.into_iter().for_each(|(target, key)| self.schedule_repair(target, &key));
+        overflowed
+            .into_iter()
+            .for_each(|(target, hint)| self.compare_since(target, &hint.key, hint.since));
+        draft
+            .added
+            .into_iter()
+            .for_each(|(target, since)| self.inner.backlogs.of(target).remove_unwritten(since));
         for waiter in waiters {
             // The receiver may be gone.
             let _ = waiter.send(());
@@ -306,13 +434,24 @@ impl Handoff {
         &self,
         changed: impl Iterator<Item = (&'a (NodeIndex, StoredKey), &'a Planned)>,
     ) {
+        let mut shrunk = BTreeSet::new();
         for ((target, key), planned) in changed {
             let backlog = self.inner.backlogs.of(*target);
-            if let Some(before) = &planned.before {
-                backlog.remove(store::bytes_of(key, &before.record));
-            }
+            // Added first, so that a replaced hint is never missing from the backlog.
             if let Some(after) = &planned.after {
                 backlog.add(store::bytes_of(key, &after.record), after.since);
+            }
+            if let Some(before) = &planned.before {
+                backlog.remove(store::bytes_of(key, &before.record));
+                shrunk.insert(*target);
+            }
+        }
+        for target in shrunk {
+            let backlog = self.inner.backlogs.of(target);
+            if let Some(bound) = backlog.waiting().oldest
+                && let Ok(first) = self.inner.store.page(target, bound, None, 1)
+            {
+                backlog.note_oldest(first.first().map(|hint| hint.since));
             }
         }
     }
@@ -328,6 +467,10 @@ impl Handoff {
     }
 
     fn drop_stored(&self, target: NodeIndex) {
+        match self.waits_since(target).filter(|_| self.is_remote(target)) {
+            Some(since) => self.inner.repair.compare_since(target, None, since),
+            None => self.inner.repair.compare_everything_soon(target),
+        }
         match self.inner.store.drop_all(target) {
             Ok(()) => {
                 let dropped = self.inner.backlogs.of(target).clear();
@@ -347,7 +490,7 @@ impl Handoff {
 }
 
 /// The join of what is kept for a target and what it missed now; `None` if one of them is no record.
-fn joined(kept: &Bytes, missed: &Bytes) -> Option<Bytes> {
+pub(super) fn joined(kept: &Bytes, missed: &Bytes) -> Option<Bytes> {
     if kept.is_empty() {
         return Some(missed.clone());
     }

@@ -9,7 +9,7 @@
 //! 1. One owner leads the purging of each partition; leaders are assigned round-robin by partition number. The leader counts
 //!    *dead* (deleted or expired) records wherever a deletion or a TTL may have produced some (`census.rs`).
 //! 2. A round establishes a *purge frontier* (`protocol::purge`), up to which all owners have seen every write. Each owner
-//!    reports its last minted counter, no node may hold hints for an owner, and the leader repairs with every owner twice. Each
+//!    reports its last minted counter, every node delivers its earlier hints, and the leader repairs with every owner twice. Each
 //!    owner then stores the frontier, and from then on discards incoming cells that it covers and that the local record lacks
 //!    (`round.rs`).
 //! 3. At least `purge_after` later, the leader asks every owner to delete the dead records that the frontier covers (`sweep.rs`).

@@ -3,7 +3,8 @@
 //! 1. Every node that holds data must be up.
 //! 2. Each owner reports a *cut*: its last minted counter and its clock. Its later writes have higher counters and later
 //!    timestamps.
-//! 3. No node may hold hints for an owner. This is checked after the cuts, because until then an owner could crash and lose a
+//! 3. Every node delivers the hints and queued writes that it has for an owner; later ones do not count.
+//!    This comes after the cuts, because until then an owner could crash and lose a
 //!    write that only its fallback still has. A drained node is asked only while it is up, as it is before its removal.
 //! 4. The leader repairs with every owner twice. After the first pass the leader has all writes up to the cuts, and after the
 //!    second every owner has them.
@@ -188,7 +189,7 @@ impl Purge {
         round.cuts = self.ask_owners(round, ask).await;
     }
 
-    /// Takes out partitions for whose owners a node keeps hints.
+    /// Waits for the writes that are on their way now, and takes out the partitions of owners that do not receive theirs.
     async fn look_for_hints(&self, round: &mut Round<'_>) {
         if round.left.is_empty() || seeded_bug(Mutant::HintsForgottenInPurge) {
             return;
@@ -199,9 +200,8 @@ impl Purge {
         let holders = topology.node_indices().filter(|node| {
             topology.holds_data(*node) || may_be_drained && self.deps().lives(*node)
         });
-        let asked = holders.map(async |holder| {
-            (holder, self.inner.handoff.waiting_at(holder, CALL_DEADLINE).await)
-        });
+        let asked = holders
+            .map(async |holder| (holder, self.inner.handoff.barrier(holder, CALL_DEADLINE).await));
         for (holder, waiting) in join_all(asked).await {
             let waiting = match waiting {
                 Ok(waiting) => waiting,

@@ -13,6 +13,7 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::{Leaf, PlacementGroup, Tree, record_digest};
 use atoll_protocol::record::PIECE_BYTES_MAX;
 use atoll_protocol::token::Partition;
+use atoll_protocol::wan::{Class, Traffic};
 use atoll_protocol::wire::{
     Failure, HOLDINGS_BYTES_MAX, PeerReply, PeerRequest, RECORDS_MAX, RepairReply, RepairRequest,
 };
@@ -28,12 +29,13 @@ use super::purged::Repaired;
 use super::ranges::is_within;
 use super::records::{Joined, split};
 use super::state::Initiator;
+use super::traffic::scope_of_request;
 use crate::cluster::net::CallError;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::{ReadSource, ReplicaError, StoredKey};
 use crate::telemetry::counters::Counter;
 
-/// Longest wait for one answer: the slowest reads a page from a busy disk, far away.
+/// Longest wait for one answer without progress: the slowest reads a page from a busy disk, far away.
 const CALL_DEADLINE: Duration = Duration::from_secs(5);
 
 /// What the roots of some partitions have shown.
@@ -321,8 +323,12 @@ impl Initiator {
         payload: Bytes,
     ) -> Result<(RepairReply, Bytes), RepairError> {
         let began = self.env.mono();
+        let traffic = Traffic::new(Class::Bulk, scope_of_request(&request));
         let (request, deadline) = (PeerRequest::Tree(request), began.after(CALL_DEADLINE));
-        let answered = self.peers.call_counted(peer, &request, payload, deadline).await;
+        let answered = self
+            .peers
+            .call_as(peer, self.peers.epoch(), (&request).into(), payload, traffic, deadline)
+            .await;
         self.note_answer(peer, &request, began);
         let answered = match answered {
             Ok(answered) => answered,

@@ -49,6 +49,7 @@ mod due;
 mod progress;
 mod claims;
 mod records;
+mod traffic;
 mod error;
 mod pace;
 
@@ -59,7 +60,7 @@ use std::time::Duration;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::put::Liveness;
-use atoll_protocol::time::MonoTime;
+use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{Failure, RepairCommand, RepairReply, RepairRequest, RepairStatus};
 use atoll_storage::KeyRange;
@@ -87,6 +88,8 @@ pub use pace::Urgency;
 pub use plan::MerkleTreeId;
 pub use ranges::{runs_of, tokens_of};
 pub use records::RecordBatch;
+pub(crate) use records::split;
+pub(crate) use traffic::{scope_of_keys, scope_of_reply, scope_of_request};
 
 /// Partitions that one node repairs at once on its own initiative.
 const EXCHANGES_MAX: usize = 2;
@@ -131,6 +134,7 @@ impl Repair {
         let schedule = Arc::new(Schedule {
             env: env.clone(),
             cluster: cluster.clone(),
+            peers: peers.clone(),
             cycle: pacing.cycle,
             pending: PendingComparisons::new(nodes),
             progress: RepairProgress::new(nodes),
@@ -270,6 +274,24 @@ impl Repair {
         let cluster = &self.initiator.cluster;
         let trees = plan::shared(&cluster.view(), cluster.own(), peer);
         trees.into_iter().for_each(|tree| self.schedule().pending.add(peer, tree));
+    }
+
+    /// Has `tree`, or everything, compared with `peer` soon. Until then, the writes since the stamp `since` count as missing there.
+    pub(crate) fn compare_since(
+        &self,
+        peer: NodeIndex,
+        tree: Option<MerkleTreeId>,
+        since: WallTime,
+    ) {
+        let cluster = &self.initiator.cluster;
+        let trees = tree
+            .map_or_else(|| plan::shared(&cluster.view(), cluster.own(), peer), |tree| vec![tree]);
+        trees.into_iter().for_each(|tree| self.schedule().pending.add_gap(peer, tree, since));
+    }
+
+    /// The stamp of the oldest write that only a comparison can bring to `peer`.
+    pub(crate) fn uncompared_since(&self, peer: NodeIndex) -> Option<WallTime> {
+        self.schedule().pending.oldest_gap(peer)
     }
 
     /// Has comparisons with `peer` wait until then: what it missed is on its way.

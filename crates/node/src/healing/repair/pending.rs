@@ -2,15 +2,16 @@
 //!
 //! In memory: a restart compares everything once anyway.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::time::MonoTime;
+use atoll_protocol::time::{MonoTime, WallTime};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::plan::MerkleTreeId;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::per_node::PerNode;
 
 /// One entry per peer and partition at most.
@@ -21,9 +22,18 @@ pub(super) struct PendingComparisons {
 #[derive(Default)]
 struct PeerComparisons {
     trees: Mutex<BTreeSet<MerkleTreeId>>,
+    gaps: Mutex<BTreeMap<MerkleTreeId, Gap>>,
     added: Notify,
     /// Until when hints for the peer are being delivered, in nanoseconds of `MonoTime`.
     deferred_until: AtomicU64,
+}
+
+/// Writes to one tree that a peer in another datacenter may lack, and that have no hint. They count as replication lag.
+struct Gap {
+    /// The stamp of the oldest.
+    since: WallTime,
+    /// The same among those that were missed after the last comparison began.
+    uncovered: Option<WallTime>,
 }
 
 impl PendingComparisons {
@@ -35,6 +45,40 @@ impl PendingComparisons {
         let comparisons = &self.peers[peer];
         if comparisons.trees.lock().insert(tree) {
             comparisons.added.notify_one();
+        }
+    }
+
+    pub(super) fn add_gap(&self, peer: NodeIndex, tree: MerkleTreeId, since: WallTime) {
+        let mut gaps = self.peers[peer].gaps.lock();
+        let gap = gaps.entry(tree).or_insert(Gap { since, uncovered: None });
+        gap.since = gap.since.min(since);
+        gap.uncovered = gap.uncovered.into_iter().chain([since]).min();
+        drop(gaps);
+        self.add(peer, tree);
+    }
+
+    pub(super) fn gaps(&self, peer: NodeIndex) -> Vec<(MerkleTreeId, WallTime)> {
+        self.peers[peer].gaps.lock().iter().map(|(tree, gap)| (*tree, gap.since)).collect()
+    }
+
+    pub(super) fn oldest_gap(&self, peer: NodeIndex) -> Option<WallTime> {
+        let oldest = self.peers[peer].gaps.lock().values().map(|gap| gap.since).min();
+        oldest.filter(|_| !seeded_bug(Mutant::LagIgnoresDroppedHints))
+    }
+
+    /// A comparison of `trees` begins. Only the worker of `peer` calls this.
+    pub(super) fn begin(&self, peer: NodeIndex, trees: &[MerkleTreeId]) {
+        let mut gaps = self.peers[peer].gaps.lock();
+        for tree in trees {
+            gaps.entry(*tree).and_modify(|gap| gap.uncovered = None);
+        }
+    }
+
+    /// The comparison has succeeded: `peer` has every write that it had missed at its beginning.
+    pub(super) fn complete(&self, peer: NodeIndex, tree: MerkleTreeId) {
+        let mut gaps = self.peers[peer].gaps.lock();
+        if let Some(since) = gaps.remove(&tree).and_then(|gap| gap.uncovered) {
+            gaps.insert(tree, Gap { since, uncovered: Some(since) });
         }
     }
 

@@ -133,7 +133,7 @@ impl LocalReplica {
 }
 
 /// Keys with their records, which are one behind the other in `payload`; `None` if it is not what the lengths say.
-pub(super) fn split(
+pub(crate) fn split(
     keys: &[Bytes],
     lengths: &[u32],
     mut payload: Bytes,

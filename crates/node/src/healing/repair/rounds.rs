@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::put::Liveness;
 use atoll_protocol::time::MonoTime;
@@ -51,6 +51,8 @@ pub(super) struct PeerRepair {
     peer: NodeIndex,
     /// While the peer is connected.
     session: Option<Session>,
+    /// The epoch for which its gaps were last checked.
+    epoch: Epoch,
 }
 
 /// What is to be compared while a peer is connected.
@@ -67,7 +69,7 @@ struct Session {
 
 impl PeerRepair {
     pub(super) fn new(initiator: Arc<Initiator>, peer: NodeIndex) -> Self {
-        Self { initiator, peer, session: None }
+        Self { initiator, peer, session: None, epoch: Epoch(0) }
     }
 
     fn is_alive(&self) -> bool {
@@ -78,6 +80,10 @@ impl PeerRepair {
 impl Worker for PeerRepair {
     async fn step(&mut self, report: &Report) -> Next {
         let (Initiator { env, schedule, .. }, peer) = (&*self.initiator, self.peer);
+        let epoch = self.initiator.cluster.view().topology.epoch();
+        if std::mem::replace(&mut self.epoch, epoch) != epoch {
+            schedule.reassign_gaps(peer);
+        }
         if self.is_alive() {
             let session = self.session.get_or_insert_with(|| Session::new(env.mono()));
             let next = self.initiator.step_with(peer, session).await;
@@ -205,6 +211,10 @@ impl Initiator {
                 let partitions = self.still_shared(peer, step);
                 let is_over = |tree: &&MerkleTreeId| !partitions.contains(&tree.partition);
                 self.divergences.clear(peer, step.iter().filter(is_over).copied());
+                if partitions.len() < step.len() {
+                    self.schedule.reassign_gaps(peer);
+                }
+                self.schedule.pending.begin(peer, step);
                 if partitions.is_empty() {
                     continue;
                 }
@@ -222,6 +232,9 @@ impl Initiator {
                     |partition: &Partition| MerkleTreeId { sets: group, partition: *partition };
                 self.divergences.clear(peer, equal.iter().map(tree_of));
                 equal.extend(self.repair_all(peer, group, compared.differing, due).await);
+                equal
+                    .iter()
+                    .for_each(|partition| self.schedule.pending.complete(peer, tree_of(partition)));
                 if compared.frontiers_differ && !equal.is_empty() {
                     let levelled = self.compare_for_frontiers(peer, group, equal).await;
                     if let Err(trouble) = levelled {

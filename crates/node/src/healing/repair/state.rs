@@ -20,7 +20,7 @@ use tokio::sync::Semaphore;
 use super::claims::Claims;
 use super::divergence::Divergences;
 use super::pending::PendingComparisons;
-use super::plan::MerkleTreeId;
+use super::plan::{self, MerkleTreeId};
 use super::progress::RepairProgress;
 use super::trees::Trees;
 use crate::cluster::net::Peers;
@@ -49,6 +49,7 @@ pub(super) struct LocalReplica {
 pub(super) struct Schedule {
     pub(super) env: Env,
     pub(super) cluster: Arc<Cluster>,
+    pub(super) peers: Arc<Peers>,
     /// In this time every partition is compared once.
     pub(super) cycle: Duration,
     pub(super) pending: PendingComparisons,
@@ -83,7 +84,30 @@ pub(super) struct Responder {
 impl Schedule {
     /// Whether comparisons with `peer` wait for its hints.
     pub(super) fn is_deferred(&self, peer: NodeIndex) -> bool {
-        self.env.mono() < self.pending.deferred_until(peer)
+        self.env.mono() < self.pending.deferred_until(peer) || self.peers.awaits_backlog(peer)
+    }
+
+    /// Moves the gaps of trees that this node no longer shares with `peer` to the current owners in its datacenter.
+    pub(super) fn reassign_gaps(&self, peer: NodeIndex) {
+        let view = self.cluster.view();
+        let own = self.cluster.own();
+        let dc = view.topology.node(peer).map(|node| node.dc);
+        for (tree, since) in self.pending.gaps(peer) {
+            if !plan::still_shared(&view, [own, peer], &[tree]).is_empty() {
+                continue;
+            }
+            for (sets, keyspace) in view.representatives() {
+                let owners = view.replicas(keyspace, tree.partition).nodes;
+                if owners.iter().any(|(node, _)| *node == own) {
+                    let successors = owners.iter().filter(|(_, of)| Some(*of) == dc);
+                    successors.for_each(|(node, _)| {
+                        self.pending.add_gap(*node, MerkleTreeId { sets, ..tree }, since)
+                    });
+                }
+            }
+            self.pending.begin(peer, &[tree]);
+            self.pending.complete(peer, tree);
+        }
     }
 
     /// What came from another datacenter is news to our neighbours.

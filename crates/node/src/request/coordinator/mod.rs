@@ -29,7 +29,9 @@ mod put;
 mod session;
 mod operations;
 mod speculate;
+mod touch;
 mod running_get;
+mod copies;
 mod running_put;
 mod replan;
 mod driver;
@@ -42,6 +44,7 @@ mod admission;
 mod slots;
 mod slow_replicas;
 mod budget;
+mod delta_backoff;
 mod target;
 mod timers;
 
@@ -57,6 +60,7 @@ use atoll_protocol::quorum::{Level, Membership, QuorumSpec};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::wire::{Extended, Extensions, Failure, Invalid, Message};
+use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::cluster::net::Peers;
@@ -71,6 +75,8 @@ use crate::telemetry::Tracer;
 use crate::telemetry::counters::Counters;
 
 use budget::HedgeBudget;
+use delta_backoff::DeltaBackoff;
+use lag::LagState;
 use slow_replicas::SlowReplicas;
 use timers::TimerQueue;
 
@@ -109,6 +115,8 @@ struct Inner {
     serial: serial::SerialKeys,
     scripts: Scripts,
     hedges: HedgeBudget,
+    delta_backoff: DeltaBackoff,
+    lag: Mutex<LagState>,
     slow_replicas: SlowReplicas,
     tasks: Tasks,
     /// One for each request thread, so that they rarely contend.
@@ -139,12 +147,19 @@ impl Coordinator {
             counters,
             serial: serial::SerialKeys::default(),
             hedges: HedgeBudget::new(),
+            delta_backoff: DeltaBackoff::default(),
+            lag: Mutex::default(),
             slow_replicas,
             tasks,
             timers,
             tracer,
         };
-        Self { inner: Arc::new(inner) }
+        let inner = Arc::new(inner);
+        let weak = Arc::downgrade(&inner);
+        inner.handoff.watch_puts(move || {
+            weak.upgrade().map(|inner| inner.operations.unacknowledged()).unwrap_or_default()
+        });
+        Self { inner }
     }
 
     /// The Lua engine and the cached scripts.
@@ -217,8 +232,13 @@ impl Coordinator {
             nodes.map(|&slot| self.replica_slot(target, slot)).collect();
         let (own, peers) = (self.inner.cluster.own(), &self.inner.peers);
         let slow_replicas = self.slow_replicas(&slots, now);
-        slots.sort_by_key(|&ReplicaSlot { node, .. }| {
-            (node != own && peers.is_quiet(node, now), slow_replicas.contains(&node))
+        let here = self.inner.cluster.own_dc();
+        slots.sort_by_key(|&ReplicaSlot { node, dc, .. }| {
+            (
+                node != own && peers.is_quiet(node, now),
+                slow_replicas.contains(&node),
+                dc != here && peers.is_doubted(node),
+            )
         });
         (slots, slow_replicas)
     }

@@ -1,6 +1,6 @@
 //! The puts under way, so that acknowledgements find them.
 //!
-//! A put is registered from the mint of its record until its machine is closed. An acknowledgement of a put that is not
+//! A put is registered from the mint of its record until it has left its hints. An acknowledgement of a put that is not
 //! registered is dropped.
 //!
 //! Invariant: no two operations of a node have the same id, not even before and after a restart.
@@ -13,12 +13,11 @@ use atoll_protocol::ids::{DcIndex, NodeIndex, OperationId};
 use atoll_protocol::put::PutInput;
 use atoll_protocol::record::Record;
 use atoll_protocol::serial::Vote;
-use atoll_protocol::time::MonoTime;
+use atoll_protocol::time::WallTime;
 use atoll_protocol::wire::ApplyOutcome;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::lag::LagBook;
 use super::running_put::RunningPut;
 use super::slots::Slots;
 use crate::mutants::{Mutant, seeded_bug};
@@ -29,8 +28,7 @@ pub struct Operations {
     next: AtomicU64,
     pub(super) slots: Slots,
     puts: Sharded<BTreeMap<OperationId, Arc<RunningPut>>>,
-    /// Those that are over, as far as other datacenters lack them.
-    lag: LagBook,
+
     /// How often a peer's data directory was replaced. Gets are in no table, and check this themselves.
     replacements: AtomicU64,
     /// The value of `replacements` after the last replacement of each peer.
@@ -47,7 +45,7 @@ impl Operations {
             next: AtomicU64::new(first),
             slots: Slots::default(),
             puts: Sharded::default(),
-            lag: LagBook::default(),
+
             replacements: AtomicU64::default(),
             replaced: Mutex::default(),
         }
@@ -68,10 +66,8 @@ impl Operations {
             ApplyOutcome::Refused => PutInput::Refused { from },
         };
         let put = self.puts.lock(operation.0).get(&operation).cloned();
-        match put {
-            Some(put) => put.take(input),
-            None if outcome == ApplyOutcome::Durable => self.lag.acknowledged(operation, from),
-            None => {}
+        if let Some(put) = put {
+            put.take(input);
         }
     }
 
@@ -81,7 +77,7 @@ impl Operations {
         match (put, (!record.is_empty()).then(|| Record::decode(record)).transpose()) {
             (Some(put), Ok(record)) => put.take_vote(from, vote, record.as_ref()),
             (Some(put), Err(_)) => put.take_vote(from, Vote::Abstained, None),
-            (None, _) if vote == Vote::Granted => self.lag.acknowledged(operation, from),
+
             (None, _) => {}
         }
     }
@@ -113,13 +109,21 @@ impl Operations {
         self.replaced.lock().iter().filter(|(_, at)| **at > count).map(|(peer, _)| *peer).collect()
     }
 
-    /// What other datacenters lack.
-    pub(super) fn lag(&self) -> &LagBook {
-        &self.lag
+    /// Relay `from` lacks the base of the delta that it was sent.
+    pub(crate) fn on_base_missing(&self, from: NodeIndex, operation: OperationId) {
+        let put = self.puts.lock(operation.0).get(&operation).cloned();
+        if let Some(put) = put {
+            put.on_base_missing(from);
+        }
     }
 
-    /// When each put began, and the datacenters that are not known to store it.
-    pub(super) fn unstored(&self) -> Vec<(MonoTime, Vec<DcIndex>)> {
+    /// The replicas that have not acknowledged a put, each with the stamp of that put.
+    pub(super) fn unacknowledged(&self) -> Vec<(NodeIndex, WallTime)> {
+        self.puts().iter().flat_map(|put| put.unacknowledged()).collect()
+    }
+
+    /// The stamp of each put, and the datacenters that are not known to store it.
+    pub(super) fn unstored(&self) -> Vec<(WallTime, Vec<DcIndex>)> {
         self.puts().iter().map(|put| put.unstored()).collect()
     }
 

@@ -18,6 +18,7 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::record::{PIECE_BYTES_MIN, Record};
 use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::wan::Class;
 use atoll_protocol::wire::{Failure, Known, PeerReply, PeerRequest};
 use bytes::Bytes;
 use smallvec::SmallVec;
@@ -138,7 +139,7 @@ impl Operation for Get {
                 }
                 let pieces = run.machine.joined().pieces();
                 let pieces = pieces.iter().map(Record::encode).collect();
-                get.repair(to, pieces, before);
+                get.repair(to, pieces, before, get.extension_delta(run, to));
             }
             GetEffect::WakeAt(at) => run.wake_at(at),
             GetEffect::Finish(Ok(GetOutcome { answered, won, .. })) => {
@@ -149,6 +150,7 @@ impl Operation for Get {
                 run.answer(Ok(GetAnswer { record, answered, touched_at }));
             }
             GetEffect::Finish(Err(error @ GetError::Unavailable(_))) => {
+                get.retry_if_expiring(run);
                 get.fail_or_replan(run, get_failure(error, &get.operation));
             }
             GetEffect::Finish(Err(error)) => run.answer(Err(get_failure(error, &get.operation))),
@@ -295,28 +297,23 @@ impl RunningGet {
             && self.read_peer(&mut run, (peer, CallKind::Read), None).is_none()
     }
 
-    /// Leaves hints for the replicas that missed a touch. Unless the own replica has the record, the hint has it.
-    fn hint_missed_extension(&self, machine: &GetMachine) {
-        let (inner, target) = (&self.coordinator.inner, &self.operation.target);
-        let (own, missed) = (inner.cluster.own(), machine.missed_extension());
-        for &owner in missed.iter().filter(|owner| **owner != own) {
-            if target.replicas.is_complete(own) && !missed.contains(&own) {
-                inner.handoff.miss(owner, &target.stored);
-                continue;
-            }
-            let (handoff, stored) = (inner.handoff.clone(), target.stored.clone());
-            let record = machine.joined().piece(None).encode();
-            // Without room for the hint, anti-entropy brings the record.
-            inner
-                .tasks
-                .spawn("touch-hint", async move { _ = handoff.hold(owner, &stored, record).await });
-        }
-    }
-
-    fn repair(self: &Arc<Self>, to: NodeIndex, pieces: Vec<Bytes>, before: Option<WallTime>) {
+    fn repair(
+        self: &Arc<Self>,
+        to: NodeIndex,
+        pieces: Vec<Bytes>,
+        before: Option<WallTime>,
+        delta: Option<(Bytes, Class)>,
+    ) {
         let this = self.clone();
         self.coordinator.inner.tasks.spawn("read-repair", async move {
-            let repaired = this.send_pieces(to, pieces, before).await;
+            let mut repaired = None;
+            if let (Some((delta, class)), Some(before)) = (delta, before) {
+                repaired = this.extend_by_delta(to, delta, class, before).await;
+            }
+            let repaired = match repaired {
+                Some(repaired) => repaired,
+                None => this.send_pieces(to, pieces, before).await,
+            };
             this.take_counted(&mut this.lock(), repaired);
         });
     }

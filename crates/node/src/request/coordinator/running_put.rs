@@ -12,6 +12,7 @@
 //! - Replicas that missed the record get a hint or a comparison once the machine is closed and the own replica has told
 //!   whether it holds the record.
 
+use std::cell::OnceCell;
 use std::sync::{Arc, OnceLock};
 
 use atoll_protocol::ids::{DcIndex, NodeIndex, OperationId};
@@ -19,9 +20,11 @@ use atoll_protocol::limits::Limit;
 use atoll_protocol::put::{Miss, PutEffect, PutInput, PutMachine, PutOutcome};
 use atoll_protocol::record::{CellBody, Record};
 use atoll_protocol::serial::{Proposal, Vote};
-use atoll_protocol::time::MonoTime;
+use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::version::Context;
+use atoll_protocol::wan::Class;
 use atoll_protocol::wire::{Acknowledged, Extended, Failure, Invalid, PeerNotice};
+use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::Target;
@@ -42,8 +45,8 @@ pub(super) type RunningPut = Running<PutOperation>;
 
 /// What stays the same while a put runs, once its record is minted.
 pub(super) struct PutOperation {
-    id: OperationId,
-    target: Target,
+    pub(super) id: OperationId,
+    pub(super) target: Target,
     params: PutParams,
     /// What the client had seen.
     context: Context,
@@ -61,6 +64,11 @@ pub(super) struct PutState {
     own: Option<WriteOutcome>,
     /// Replicas that lack the record.
     missed: Vec<(NodeIndex, Miss)>,
+    /// Its position among the writes of this node, from the mint on.
+    stamp: WallTime,
+    pub(super) delta: OnceCell<Option<Bytes>>,
+    /// The relays that were sent a delta, with the notice for the whole record.
+    pub(super) sent_as_delta: Vec<(NodeIndex, Extended<PeerNotice>)>,
 }
 
 impl PutOperation {
@@ -144,15 +152,13 @@ impl Operation for PutOperation {
                 for &neighbour in &relay_to {
                     run.timeline.ask(CallKind::Apply, neighbour, Some(to));
                 }
-                let key = target.key.clone();
-                let notice = PeerNotice::Apply { operation, coordinator, keyspace, key, relay_to };
-                put.send(run, to, &put.coordinator.traced(notice, trace));
+                put.send_copy(run, to, relay_to, trace);
             }
             PutEffect::Hold { to, owner } => {
                 run.timeline.ask(CallKind::Hold, to, None);
                 let key = target.key.clone();
                 let notice = PeerNotice::Hold { operation, coordinator, owner, keyspace, key };
-                put.send(run, to, &notice.into());
+                put.send(run, to, &notice.into(), put.own_mint().bytes.clone(), Class::Request);
             }
             PutEffect::Missed { owner, miss } => {
                 put.coordinator.inner.counters.increment(Counter::ReplicasMissed);
@@ -176,13 +182,15 @@ impl Operation for PutOperation {
     }
 
     fn on_closed(put: &RunningPut, run: &mut Run<Self>) {
-        put.coordinator.inner.operations.unregister(put.operation.id);
-        put.note_unstored(run);
         put.hint_missed_replicas(run);
+        if run.state.missed.is_empty() {
+            put.coordinator.inner.operations.unregister(put.operation.id);
+        }
     }
 
     fn on_timer(put: &Arc<RunningPut>, run: &mut Run<Self>) {
         if put.operation.minted.get().is_some() {
+            put.observe_copies(run);
             return put.handle(run, PutInput::Tick);
         }
         // If the record is minted after all, no peer is sent it.
@@ -276,40 +284,20 @@ impl RunningPut {
         self.fail(run, failure);
     }
 
-    fn own_mint(&self) -> &Minted {
+    pub(super) fn own_mint(&self) -> &Minted {
         self.operation.minted.get().expect("the machine gets no input before the mint")
     }
 
-    fn send(&self, run: &mut Run<PutOperation>, to: NodeIndex, notice: &Extended<PeerNotice>) {
-        let record = self.own_mint().bytes.clone();
-        let planned = self.operation.target.planned();
-        if self
-            .coordinator
-            .inner
-            .peers
-            .notify_extended(to, planned, notice.as_ref(), record)
-            .is_err()
-        {
-            run.push(Some(PutInput::Failed { from: to }));
-        }
+    /// Its stamp, and the datacenters that are not known to store its record.
+    pub(super) fn unstored(&self) -> (WallTime, Vec<DcIndex>) {
+        let run = self.lock();
+        (run.state.stamp, run.machine.lacking().into_iter().map(|(dc, _)| dc).collect())
     }
 
-    /// When it came, and the datacenters that are not known to store its record.
-    pub(super) fn unstored(&self) -> (MonoTime, Vec<DcIndex>) {
-        let lacking = self.lock().machine.lacking();
-        (self.operation.params.arrival.at, lacking.into_iter().map(|(dc, _)| dc).collect())
-    }
-
-    /// Notes which datacenters are not known to store the record. Few puts are missed at all.
-    fn note_unstored(&self, run: &Run<PutOperation>) {
-        if run.state.missed.is_empty() {
-            return;
-        }
-        let inner = &self.coordinator.inner;
-        let age = inner.env.mono().since(self.operation.params.arrival.at);
-        for replicas in run.machine.lacking() {
-            inner.operations.lag().give_up(self.operation.id, replicas, inner.env.wall(), age);
-        }
+    /// The replicas that have not acknowledged, each with its stamp.
+    pub(super) fn unacknowledged(&self) -> Vec<(NodeIndex, WallTime)> {
+        let run = self.lock();
+        run.machine.unacknowledged().map(|node| (node, run.state.stamp)).collect()
     }
 
     /// Has the replicas that missed the record get it. A hint names only the key, so the record must be durable here: if it
@@ -319,9 +307,9 @@ impl RunningPut {
         let (handoff, stored) = (&self.coordinator.inner.handoff, &self.operation.target.stored);
         for (owner, miss) in run.state.missed.drain(..) {
             if own == WriteOutcome::Durable && miss == Miss::Unheard {
-                handoff.miss(owner, stored);
+                handoff.miss_at(owner, stored, run.state.stamp);
             } else {
-                handoff.schedule_repair(owner, stored);
+                handoff.compare_since(owner, stored, run.state.stamp);
             }
         }
     }
@@ -395,6 +383,7 @@ impl Minter for RunningPut {
             self.coordinator.inner.counters.increment(phase);
         }
         self.operation.minted.get_or_init(|| minted);
+        run.state.stamp = self.coordinator.inner.handoff.stamp();
         self.coordinator.inner.operations.register(self.operation.id, self.clone());
         self.handle(&mut run, PutInput::Minted);
         run.timeline.ask(CallKind::Apply, self.coordinator.inner.cluster.own(), None);

@@ -38,7 +38,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Identity;
-use atoll_protocol::ids::{Epoch, KeyspaceId, Name, NodeIndex};
+use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::Right;
 use atoll_protocol::wire::Condition;
@@ -158,6 +158,11 @@ impl Handler for Service {
 
     fn admit_peer(&self, identity: &Identity) -> Result<NodeIndex, String> {
         admit::admit_peer(&self.parts.deps.cluster, identity)
+    }
+
+    fn remote_dc(&self, peer: NodeIndex) -> Option<DcIndex> {
+        let cluster = &self.parts.deps.cluster;
+        Some(cluster.view().topology.node(peer)?.dc).filter(|dc| *dc != cluster.own_dc())
     }
 
     fn on_stranger(&self, link: Arc<dyn Link>) {

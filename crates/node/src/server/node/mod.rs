@@ -191,10 +191,12 @@ impl Node {
         let NodeParts { transport, engine, hints, facts, .. } = parts;
         let (boot, repair) = (facts.boot, Repair::new(&deps, parts.repair));
         let handoff = Handoff::start(&deps, repair.clone(), hints.clone(), parts.hint_limits);
+        handoff.recover(&parts.life.directory, facts.data_dir.as_deref());
         let purge = Purge::start(&deps, repair.clone(), handoff.clone(), parts.purge);
         let directory = Directory::new(&deps, repair.clone(), boot, parts.life.directory);
         let scrub = Scrub::start(&deps, engine.clone(), repair.clone(), parts.scrub);
         let coordinator = Coordinator::new(&deps, handoff.clone());
+        coordinator.probe_datacenters();
         let (detection, inputs) = Detection::new();
         let Deps { env, storage_tasks, workers, peers, cluster, replica, .. } = &deps;
         start_store_workers(&deps);
@@ -280,11 +282,6 @@ impl Node {
         socket.serve(env.clone(), tasks, self.service.clone());
     }
 
-    /// Measures what needs messages of its own.
-    fn measure(&self) {
-        self.coordinator.probe_datacenters();
-    }
-
     /// Drains, closes, flushes, and writes the clean marker.
     ///
     /// # Errors
@@ -312,6 +309,9 @@ impl Node {
         tasks.stop().await;
         storage_tasks.stop().await;
         let (engine, hints, directory) = (self.engine, self.hints, self.directory);
+        let handoff = self.handoff;
+        let replicated =
+            self.coordinator.is_lag_in_hints().then(|| self.coordinator.replicated_until());
         let closed = env.blocking(move || {
             directory.flush();
             let sequence = engine.snapshot().sequence();
@@ -320,6 +320,7 @@ impl Node {
                 meta.end_incarnation(replica.incarnation(), &replica.minted(), sequence)?;
             }
             // Last: whatever is wrong with hints, records are flushed.
+            replicated.into_iter().for_each(|stamp| handoff.mark_complete(stamp));
             hints.close()?;
             Ok::<(), StartError>(())
         });

@@ -120,7 +120,7 @@ pub async fn start(env: Env, config: &Config, options: NodeOptions) -> Result<No
     if let Some(admin) = admin {
         node.open_admin_port(admin);
     }
-    node.measure();
+
     emulation::follow_topology(&node.deps, faults, options);
     export_telemetry(&node, config, spans);
     node.founded().await;

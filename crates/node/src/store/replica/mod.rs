@@ -170,6 +170,9 @@ pub enum WriteOutcome {
     Refused,
 }
 
+/// The smallest record whose next version may be sent as a delta.
+pub(crate) const DELTA_BASE_BYTES_MIN: usize = 2_048;
+
 /// A minted record.
 #[derive(Clone, Debug)]
 pub struct Minted {
@@ -177,6 +180,8 @@ pub struct Minted {
     pub record: Record,
     /// Its bytes.
     pub bytes: Bytes,
+    /// The record that it replaces, if that is large enough to be the base of a delta.
+    pub previous: Option<Box<Record>>,
 }
 
 /// Why the replica cannot read or write.

@@ -1,6 +1,7 @@
 //! Scenarios as text (`scenarios.txt`), and every order of every fate for small clusters.
 
 mod joint;
+mod relays;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -19,6 +19,7 @@ use std::time::Duration;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::wan::Traffic;
 use atoll_protocol::wire::{self, Envelope, Extended, PeerNotice, PeerReply, PeerRequest};
 use bytes::Bytes;
 
@@ -79,7 +80,13 @@ impl Peers {
             budget: Some(deadline.since(began)),
         };
         let frame = request.to_frame(Bytes::new(), envelope).map_err(|_| SendFailure::TooLarge)?;
-        call.link.send(frame)?;
+        self.wan.send(
+            to,
+            open.id,
+            &*call.link,
+            frame,
+            Traffic::of_request(request.message, deadline),
+        )?;
         Ok(call)
     }
 

@@ -1,123 +1,212 @@
-//! Replication lag: how far another datacenter is behind this one, in seconds.
+//! Replication lag: the age of the oldest put of this node that no replica in another datacenter is known to have.
 //!
-//! It is the age of the oldest write of this node that is not known to be stored in the other datacenter, less half the round
-//! trip, which is the way back of the acknowledgement. A write is stored there once one replica there has it. Three things are
-//! looked at (`book.rs`):
+//! Such a put is in flight, has hints, or waits for a comparison. It moves only in that direction, and is in the next place before
+//! it leaves the previous one. Reading the places in the same order therefore misses none.
 //!
-//! 1. puts under way that no replica there has acknowledged yet;
-//! 2. puts that were over before, until one of these replicas acknowledges them late, or hints have brought them to it;
-//! 3. probes, twice a second: a question that is answered at once takes the place of a write where there are none.
-//!
-//! Writes that have no hint, because there was no room for it, are not known here. Anti-entropy brings them.
+//! Without a missing put, the lag is what a put would have now: the one-way delay, or the time since the datacenter was last heard.
 
-mod book;
+mod report;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use atoll_protocol::ids::{DcIndex, NodeIndex};
-use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::PeerRequest;
-use bytes::Bytes;
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
+use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
+use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::wan::{DrainRate, ReplicaSets};
 
 use super::Coordinator;
+use crate::cluster::net::QUIET_AFTER;
+use crate::cluster::state::View;
+use crate::mutants::{Mutant, seeded_bug};
 
-pub(super) use book::LagBook;
+/// How often backlogs and traffic are sampled.
+const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
 
-/// Pause between two probes: a figure that follows within two seconds needs an answer in that time, also at a round trip of one.
-const PROBE_EVERY: Duration = Duration::from_millis(500);
+/// How often the replicated position is stored. After a crash, the lag is overstated by at most this much more.
+const CHECKPOINT_PERIOD: Duration = Duration::from_secs(10);
 
-/// How long an answer counts: longer than any round trip. It limits the probes in flight to 16 for each datacenter.
-const PROBE_DEADLINE: Duration = Duration::from_secs(8);
+/// What is kept between two measurements.
+#[derive(Default)]
+pub(super) struct LagState {
+    sets: ReplicaSets,
+    /// The view that `sets` and `filling` were taken from.
+    view: (Epoch, u64),
+    /// The datacenters that are copying a keyspace of which they had no replica.
+    filling: Vec<DcIndex>,
+    links: BTreeMap<DcIndex, LinkSamples>,
+}
+
+#[derive(Default)]
+struct LinkSamples {
+    /// When this node first knew the datacenter.
+    known_since: MonoTime,
+    backlog: DrainRate,
+    sent: (MonoTime, u64),
+    bytes_per_second: u64,
+}
+
+/// The stamps of the oldest puts that a datacenter may lack.
+#[derive(Clone, Copy)]
+struct Missing {
+    /// Among the puts that are tracked individually.
+    tracked: Option<WallTime>,
+    /// Among all.
+    bound: Option<WallTime>,
+}
 
 impl Coordinator {
-    /// How far every other datacenter is behind this node.
+    /// How far every other datacenter is behind this node, at most.
     pub fn replication_lag(&self) -> Vec<(DcIndex, Duration)> {
-        let inner = &self.inner;
-        let under_way = self.oldest_unstored();
-        let oldest_hint = |node: NodeIndex| inner.handoff.waits_since(node);
-        let now = (inner.env.mono(), inner.env.wall());
-        inner.operations.lag().forget_delivered(now.1, oldest_hint);
-        self.other_dcs()
-            .into_iter()
-            .filter_map(|dc| {
-                let oldest = under_way.get(&dc).copied();
-                Some((dc, inner.operations.lag().lag(dc, now, oldest, oldest_hint)?))
-            })
-            .collect()
+        self.missing().into_iter().map(|(dc, missing)| (dc, self.lag(dc, missing))).collect()
     }
 
-    /// Keeps the replication lag true where there are no writes, until the node stops.
+    /// Samples the links to other datacenters and stores the replicated position, until the node stops.
     pub fn probe_datacenters(&self) {
         let coordinator = self.clone();
-        self.inner.tasks.spawn_until_stopped("lag-probe", async move { coordinator.probe().await });
+        self.inner
+            .tasks
+            .spawn_until_stopped("replication-lag", async move { coordinator.sample().await });
     }
 
-    /// The other datacenters in which a node holds data by the current topology, and has been seen.
-    fn other_dcs(&self) -> Vec<DcIndex> {
-        let (topology, own) = (&self.inner.cluster.view().topology, self.inner.cluster.own_dc());
-        let counts = |node| !topology.is_lost(node) && !topology.member(node).never_came();
-        topology
-            .dc_indices()
-            .filter(|dc| *dc != own && topology.holders_in(*dc).any(counts))
-            .collect()
+    /// The stamp before which every put has reached every datacenter.
+    pub(crate) fn replicated_until(&self) -> WallTime {
+        let now = self.inner.handoff.stamp();
+        self.missing().values().filter_map(|missing| missing.bound).fold(now, WallTime::min)
     }
 
-    /// Probes the other datacenters. Never returns.
-    async fn probe(&self) {
-        let (env, book) = (&self.inner.env, self.inner.operations.lag());
-        let mut answers = FuturesUnordered::new();
-        let mut next = env.mono();
+    /// Whether the hints alone would give the same lag after a restart.
+    pub(crate) fn is_lag_in_hints(&self) -> bool {
+        self.inner.operations.unstored().is_empty() && !self.inner.lag.lock().sets.has_former()
+    }
+
+    fn lag(&self, dc: DcIndex, missing: Missing) -> Duration {
+        let inner = &self.inner;
+        let view = inner.cluster.view();
+        let known_since = inner.lag.lock().links.get(&dc).map(|link| link.known_since);
+        let heard = view
+            .topology
+            .nodes_in(dc)
+            .map(|node| inner.peers.last_heard(node))
+            .chain(known_since)
+            .max();
+        let silence = heard.map(|heard| inner.env.mono().since(heard));
+        let silence =
+            silence.filter(|silence| *silence > QUIET_AFTER && self.detour_to(&view, dc).is_none());
+        let one_way = view
+            .topology
+            .nodes_in(dc)
+            .filter_map(|node| inner.peers.rtt(node))
+            .min()
+            .map(|rtt| rtt / 2);
+        let age = missing.bound.map(|stamp| inner.handoff.age(stamp));
+        age.max(silence).max(one_way).unwrap_or_default()
+    }
+
+    fn missing(&self) -> BTreeMap<DcIndex, Missing> {
+        let inner = &self.inner;
+        let view = inner.cluster.view();
+        let in_flight = inner.operations.unstored();
+        let remote = Vec::from_iter(self.other_dcs(&view));
+        let hinted =
+            |node| inner.handoff.waits_since(node).filter(|_| !seeded_bug(Mutant::LagIgnoresHints));
+        let mut state = inner.lag.lock();
+        self.follow(&mut state, &view);
+        let of_dc = |dc| {
+            let in_flight =
+                in_flight.iter().filter(|(_, dcs)| dcs.contains(&dc)).map(|(stamp, _)| *stamp);
+            let tracked = in_flight.chain(state.sets.oldest_missing(dc, hinted)).min();
+            let uncompared = state.sets.oldest_missing(dc, |node| {
+                hinted(node).into_iter().chain(inner.handoff.uncompared_since(node)).min()
+            });
+            let filling = state.filling.contains(&dc).then(|| inner.handoff.first_stamp());
+            (
+                dc,
+                Missing {
+                    tracked,
+                    bound: [tracked, uncompared, filling].into_iter().flatten().min(),
+                },
+            )
+        };
+        remote.into_iter().map(of_dc).collect()
+    }
+
+    /// The other datacenters in which a node holds data.
+    fn other_dcs<'a>(&self, view: &'a View) -> impl Iterator<Item = DcIndex> + 'a {
+        let topology = &view.topology;
+        let own = self.inner.cluster.own_dc();
+        topology.dc_indices().filter(move |dc| {
+            *dc != own && topology.holders_in(*dc).any(|node| !topology.is_lost(node))
+        })
+    }
+
+    /// Takes the replica sets from `view`, if it is new.
+    fn follow(&self, state: &mut LagState, view: &View) {
+        let cluster = &self.inner.cluster;
+        let version = (view.topology.epoch(), view.sets_digest());
+        if std::mem::replace(&mut state.view, version) == version {
+            return;
+        }
+        let mut sets = Vec::new();
+        state.filling.clear();
+        for (_, keyspace) in view.representatives().filter(|_| view.topology.dcs().len() > 1) {
+            let is_new = |dc: &DcIndex| keyspace.replicas_in(&view.topology, *dc) == 0;
+            let next = keyspace.next_pairs(&view.topology).filter(|(_, factor)| *factor > 0);
+            state.filling.extend(next.map(|(dc, _)| dc).filter(is_new));
+            // Including the partitions of other nodes: this one may still have hints for a partition that it has handed over.
+            for partition in view.topology.partitions().iter() {
+                let mut by_dc = BTreeMap::<DcIndex, Vec<NodeIndex>>::new();
+                let replicas = view.replicas(keyspace, partition);
+                for (node, dc) in
+                    replicas.nodes.into_iter().filter(|(_, dc)| *dc != cluster.own_dc())
+                {
+                    by_dc.entry(dc).or_default().push(node);
+                }
+                sets.extend(by_dc);
+            }
+        }
+        // A put that was planned with the old view can still be minted.
+        state.sets.replace(self.inner.handoff.stamp().after(CHECKPOINT_PERIOD), sets);
+    }
+
+    async fn sample(&self) {
+        let inner = &self.inner;
+        let mut checkpoint_at = inner.env.mono();
         loop {
-            let now = env.mono();
-            if now >= next {
-                next = now.after(PROBE_EVERY);
-                let dcs = self.other_dcs();
-                book.retain(&dcs);
-                for dc in dcs {
-                    book.probe_sent(dc, now);
-                    let probe = |node| async move { (dc, self.ask(node, now).await) };
-                    answers.extend(self.nearest_in(dc).map(probe));
-                }
+            let view = inner.cluster.view();
+            let now = inner.env.mono();
+            let has_links = self.sample_links(&view, now);
+            if has_links && now >= checkpoint_at {
+                checkpoint_at = now.after(CHECKPOINT_PERIOD);
+                let replicated = self.replicated_until();
+                inner.lag.lock().sets.forget_before(replicated);
+                inner.handoff.checkpoint(replicated);
             }
-            tokio::select! {
-                Some((dc, answered)) = answers.next() => {
-                    if let Some(sent) = answered {
-                        book.probe_answered(dc, sent, env.mono());
-                    }
-                }
-                () = env.sleep_until(next) => {}
-            }
+            inner
+                .env
+                .until(now.after(SAMPLE_PERIOD), inner.cluster.later_epoch(view.topology.epoch()))
+                .await;
         }
     }
 
-    /// Asks `node` for an answer; when it was asked, if it answered anything. Nodes of a version that does not know the question
-    /// say so at once.
-    async fn ask(&self, node: NodeIndex, now: MonoTime) -> Option<MonoTime> {
-        let deadline = now.after(PROBE_DEADLINE);
-        let answer = self.inner.peers.call(node, &PeerRequest::Probe, Bytes::new(), deadline);
-        answer.await.ok().map(|_| now)
-    }
-
-    /// The node of `dc` that answers soonest, of those that are connected.
-    fn nearest_in(&self, dc: DcIndex) -> Option<NodeIndex> {
-        let (view, peers) = (self.inner.cluster.view(), &self.inner.peers);
-        let connected = view.topology.nodes_in(dc).filter(|&node| peers.is_connected(node));
-        let now = self.inner.env.mono();
-        connected.min_by_key(|&node| (peers.is_quiet(node, now), peers.rtt(node)))
-    }
-
-    /// When the oldest put under way began that is not known to be stored in a datacenter, by datacenter.
-    fn oldest_unstored(&self) -> BTreeMap<DcIndex, MonoTime> {
-        let mut oldest = BTreeMap::new();
-        for (begun, dcs) in self.inner.operations.unstored() {
-            for dc in dcs {
-                let known = oldest.entry(dc).or_insert(begun);
-                *known = begun.min(*known);
+    /// Returns whether there are other datacenters.
+    fn sample_links(&self, view: &View, now: MonoTime) -> bool {
+        let mut state = self.inner.lag.lock();
+        self.follow(&mut state, view);
+        let mut before = std::mem::take(&mut state.links);
+        for dc in self.other_dcs(view) {
+            let mut link = before
+                .remove(&dc)
+                .unwrap_or_else(|| LinkSamples { known_since: now, ..LinkSamples::default() });
+            link.backlog.sample(now, self.backlog_for(view, dc));
+            let elapsed = now.since(link.sent.0);
+            if elapsed >= SAMPLE_PERIOD {
+                let sent = self.inner.peers.wan.path(dc).bytes().sent;
+                link.bytes_per_second = (sent - link.sent.1) * 1_000
+                    / u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
+                link.sent = (now, sent);
             }
+            state.links.insert(dc, link);
         }
-        oldest
+        !state.links.is_empty()
     }
 }

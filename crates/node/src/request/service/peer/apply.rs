@@ -9,7 +9,8 @@ use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex, OperationId};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::trace::TraceContext;
-use atoll_protocol::wire::{ApplyOutcome, PeerNotice};
+use atoll_protocol::wan::{Class, Scope, Traffic};
+use atoll_protocol::wire::{ApplyOutcome, Extended, Extensions, PeerNotice};
 use bytes::Bytes;
 
 use super::PeerService;
@@ -31,6 +32,8 @@ pub(super) struct Incoming {
     pub(super) trace: Option<TraceContext>,
     /// The epoch in which its put was planned.
     pub(super) planned: Epoch,
+    /// Whether a client waits for it.
+    pub(super) class: Class,
 }
 
 /// A request for a partition, as it was planned.
@@ -57,7 +60,8 @@ impl PeerService {
             let ack = PeerNotice::Applied { operation, outcome };
             let _ = self.parts.deps.peers.notify(incoming.coordinator, &ack, Bytes::new());
         }
-        let Incoming { operation, coordinator, keyspace, key, record, planned, .. } = incoming;
+        let Incoming { operation, coordinator, keyspace, key, record, planned, class, .. } =
+            incoming;
         let then = move |applied: Result<Planned, ReplicaError>| {
             let applied = applied.and_then(|request| service.check_admitted(request));
             if let Some(span) = span {
@@ -77,7 +81,7 @@ impl PeerService {
                     ApplyOutcome::Refused
                 }
             };
-            service.acknowledge(operation, coordinator, outcome);
+            service.acknowledge(operation, coordinator, outcome, class);
         };
         match self.admitted_key(keyspace, &key, planned) {
             Ok((key, request)) => {
@@ -90,16 +94,19 @@ impl PeerService {
 
     /// Forwards a record to the neighbours that it is meant for, too.
     fn relay(&self, incoming: &Incoming) {
-        let Deps { tracer, peers, .. } = &self.parts.deps;
+        let Deps { tracer, peers, cluster, .. } = &self.parts.deps;
         let span = incoming.trace.map(|trace| tracer.open_now(trace));
         for &neighbour in &incoming.relay_to {
+            let mut extensions = Extensions::traced(span.map(|span| span.context()));
+            extensions.is_asynchronous = incoming.class == Class::Replication;
             let copy =
-                self.parts.coordinator.traced(incoming.copy(), span.map(|span| span.context()));
+                Extended::for_receiver(incoming.copy(), extensions, cluster.common_features());
             let sent = peers.notify_extended(
                 neighbour,
                 incoming.planned,
                 copy.as_ref(),
                 incoming.record.clone(),
+                Traffic::new(incoming.class, Scope::Keyspace(incoming.keyspace)),
             );
             if let Err(error) = sent {
                 // The coordinator notices by the missing acknowledgement and asks another relay.
@@ -134,7 +141,7 @@ impl PeerService {
                     ApplyOutcome::Refused
                 }
             };
-            service.acknowledge(operation, coordinator, outcome);
+            service.acknowledge(operation, coordinator, outcome, Class::Request);
         });
     }
 
@@ -161,9 +168,22 @@ impl PeerService {
         }
     }
 
-    fn acknowledge(&self, operation: OperationId, to: NodeIndex, outcome: ApplyOutcome) {
+    fn acknowledge(
+        &self,
+        operation: OperationId,
+        to: NodeIndex,
+        outcome: ApplyOutcome,
+        class: Class,
+    ) {
         let ack = PeerNotice::Applied { operation, outcome };
-        let sent = self.parts.deps.peers.notify(to, &ack, Bytes::new());
+        let peers = &self.parts.deps.peers;
+        let sent = peers.notify_extended(
+            to,
+            peers.epoch(),
+            (&ack).into(),
+            Bytes::new(),
+            Traffic::new(class, Scope::Internal),
+        );
         if let Err(error) = sent {
             tracing::debug!(?to, %error, "acknowledgement not sent");
         }
@@ -215,7 +235,7 @@ impl Incoming {
 }
 
 /// The stored form of a key that a peer sent, if it is one.
-fn stored_key(keyspace: KeyspaceId, key: &[u8]) -> Result<StoredKey, ReplicaError> {
+pub(super) fn stored_key(keyspace: KeyspaceId, key: &[u8]) -> Result<StoredKey, ReplicaError> {
     check_key(key).map_err(|invalid| ReplicaError::Storage(invalid.to_string()))?;
     Ok(StoredKey::new(keyspace, key))
 }

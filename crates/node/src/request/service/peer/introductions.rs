@@ -6,7 +6,7 @@ use std::time::Duration;
 use atoll_protocol::directory::Verdict;
 use atoll_protocol::identity::Role;
 use atoll_protocol::ids::Epoch;
-use atoll_protocol::wire::{Gossip, Introduction, PeerReply, PeerRequest};
+use atoll_protocol::wire::{Feature, Gossip, Introduction, PeerReply, PeerRequest};
 
 use super::PeerService;
 use crate::cluster::net::{Admission, Link, LinkClose, PeerLink};
@@ -39,6 +39,12 @@ impl PeerService {
         let boot = theirs.directory.progress.boot;
         let verdict = match self.parts.deps.peers.admit(from, boot).await {
             Admission::Admitted => {
+                let deps = &self.parts.deps;
+                if theirs.features.common(deps.env.features()).has(Feature::Wan)
+                    && let Some(path) = deps.peers.wan.path_to(from.peer)
+                {
+                    path.enable(from.id);
+                }
                 let verdict = self.parts.directory.judge(from, theirs).await;
                 if let Verdict::Outdated { .. } = verdict {
                     self.parts.coordinator.operations().on_directory_replaced(from.peer);

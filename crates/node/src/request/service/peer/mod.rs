@@ -4,7 +4,9 @@ mod introductions;
 mod gossip;
 mod range;
 mod serial;
+mod delta;
 mod apply;
+mod asker;
 mod cancelled;
 
 #[cfg(test)]
@@ -13,13 +15,15 @@ mod tests;
 use std::sync::Arc;
 
 use atoll_protocol::ballot::BallotRequest;
+use atoll_protocol::codec::CodecError;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::{Epoch, KeyspaceId};
 use atoll_protocol::record::{PIECE_BYTES_MAX, Record};
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::wan::{Class, Traffic};
 use atoll_protocol::wire::{
-    self, Envelope, Extended, Failure, HandoffRequest, Invalid, Kind, Known, PeerNotice, PeerReply,
-    PeerRequest, PutRequest,
+    self, ErrorCode, Extended, Extensions, Failure, HandoffRequest, Invalid, Kind, Known, Message,
+    PeerNotice, PeerReply, PeerRequest, PutRequest,
 };
 use bytes::Bytes;
 use tokio::sync::oneshot;
@@ -30,15 +34,19 @@ use super::keyspace_sync::KeyspaceSync;
 use super::params::RequestParams;
 use super::put::{Forwarded, Origin, PutRouter};
 use super::reports::Reports;
-use crate::cluster::net::{PeerLink, Peers};
+use crate::cluster::net::PeerLink;
 use crate::deps::Deps;
+use crate::healing::handoff::BARRIER_METHOD;
+use crate::healing::repair;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::ScriptId;
 use crate::request::coordinator::{Answer, overloaded};
+use crate::request::delta::RecentRecords;
 use crate::store::replica::{ReadSource, ReplicaError};
 use crate::telemetry::SpanKind;
 
 use apply::Incoming;
+use asker::Asker;
 use cancelled::Cancelled;
 
 /// Serves other nodes.
@@ -48,12 +56,7 @@ pub(super) struct PeerService {
     keyspaces: Arc<KeyspaceSync>,
     puts: Arc<PutRouter>,
     cancelled: Cancelled,
-}
-
-/// A peer that waits for the answer to a request.
-struct Asker {
-    from: PeerLink,
-    request: u64,
+    recent: RecentRecords,
 }
 
 impl PeerService {
@@ -63,12 +66,19 @@ impl PeerService {
         keyspaces: Arc<KeyspaceSync>,
         puts: Arc<PutRouter>,
     ) -> Self {
-        Self { parts, reports, keyspaces, puts, cancelled: Cancelled::default() }
+        Self {
+            parts,
+            reports,
+            keyspaces,
+            puts,
+            cancelled: Cancelled::default(),
+            recent: RecentRecords::default(),
+        }
     }
 
     pub(super) fn serve_peer(self: &Arc<Self>, from: &PeerLink, frame: Frame) {
         if Kind::from_byte(frame.kind) == Some(Kind::PeerNotice) {
-            match wire::from_extended_frame(&frame).and_then(Extended::refuse_critical) {
+            match decode(&frame, |notice| matches!(notice, PeerNotice::Apply { .. })) {
                 Ok(notice) => {
                     // How far the sender's store is (`Peers::envelope_of_notice`).
                     self.parts.deps.peers.note_sequence(from, frame.request);
@@ -83,42 +93,57 @@ impl PeerService {
 
     /// Answers a request of a peer: a read from memory at once, everything else in a task of its own.
     fn on_request(self: &Arc<Self>, from: &PeerLink, frame: Frame) {
-        let to = Asker { from: from.clone(), request: frame.request };
+        let mut to =
+            Asker { from: from.clone(), request: frame.request, traffic: Traffic::CONTROL };
         let peers = &self.parts.deps.peers;
         if self.cancelled.take(to.from.id, to.request) {
             return;
         }
-        let decoded = wire::from_extended_frame::<PeerRequest>(&frame);
-        let (request, trace) = match decoded.and_then(Extended::refuse_critical) {
-            Ok(decoded) => (decoded.message, decoded.extensions.trace),
+        let decoded = decode(&frame, |request| matches!(request, PeerRequest::Extend { .. }));
+        let Extended { message: request, extensions, .. } = match decoded {
+            Ok(decoded) => decoded,
             Err(error) => {
                 let invalid = Invalid::Message { detail: error.to_string() };
-                return to.tell(peers, &PeerReply::Failed(invalid.into()), Bytes::new());
+                return to.tell(peers, (&PeerReply::Failed(invalid.into())).into(), Bytes::new());
             }
         };
         if request == PeerRequest::Probe {
-            return to.tell(peers, &PeerReply::Noted, Bytes::new());
+            return to.tell(peers, (&PeerReply::Noted).into(), Bytes::new());
         }
-        if let (PeerRequest::Read { keyspace, key, known }, None) = (&request, trace) {
+        let params = RequestParams::new(&self.parts.deps, &frame, extensions.trace);
+        to.traffic = Traffic::of_request(&request, params.deadline);
+        if extensions.is_asynchronous {
+            to.traffic.class = Class::Replication;
+        }
+        if let (PeerRequest::Read { keyspace, key, known }, None) = (&request, extensions.trace) {
             match self.read_at_once(*keyspace, key, frame.epoch) {
                 Err(ReplicaError::NotInMemory) => {}
                 stored => {
                     let (reply, payload) = answer_read(stored, known.as_ref());
-                    return to.tell(peers, &reply, payload);
+                    return to.tell(peers, (&reply).into(), payload);
                 }
             }
         }
-        let params = RequestParams::new(&self.parts.deps, &frame, trace);
+
         let service = self.clone();
         self.parts.deps.tasks.spawn("peer-request", async move {
             let is_cancelled = || service.cancelled.take(to.from.id, to.request);
             if is_cancelled() {
                 return;
             }
+            let asked = match &request {
+                PeerRequest::Tree(request) => repair::scope_of_request(request),
+                _ => to.traffic.scope,
+            };
             let (reply, payload) =
-                service.answer_peer(&to.from, request, frame.payload, params, frame.epoch).await;
+                service.answer_extended(&to.from, request, extensions, frame, params).await;
+            if let PeerReply::Tree(reply) = &reply.message
+                && service.parts.deps.peers.has_receipts(to.from.peer)
+            {
+                to.traffic.scope = repair::scope_of_reply(asked, reply, &payload);
+            }
             if !is_cancelled() {
-                to.tell_in_turn(&service.parts.deps.peers, &reply, payload).await;
+                to.tell_in_turn(&service.parts.deps.peers, reply.as_ref(), payload).await;
             }
         });
     }
@@ -130,8 +155,7 @@ impl PeerService {
         notice: Extended<PeerNotice>,
         payload: Bytes,
     ) {
-        let trace = notice.extensions.trace;
-        let notice = notice.message;
+        let Extended { message: notice, extensions, .. } = notice;
         let view = self.parts.deps.cluster.view();
         if !notice.names_only(|node| view.topology.node(node).is_some()) {
             tracing::warn!(from = ?from.peer, "a notice names a node that does not exist");
@@ -139,20 +163,35 @@ impl PeerService {
         }
         match notice {
             PeerNotice::Apply { operation, coordinator, keyspace, key, relay_to } => {
-                self.on_apply(Incoming {
+                let class =
+                    if extensions.is_asynchronous { Class::Replication } else { Class::Request };
+                let incoming = Incoming {
                     operation,
                     coordinator,
                     keyspace,
                     key,
                     relay_to,
                     record: payload,
-                    trace,
+                    trace: extensions.trace,
                     planned: epoch,
-                });
+                    class,
+                };
+                if extensions.is_delta {
+                    self.on_delta(incoming);
+                } else if self.parts.deps.peers.wan.path_to(from.peer).is_some() {
+                    self.on_remote_apply(incoming);
+                } else {
+                    self.on_apply(incoming);
+                }
             }
             PeerNotice::TracedApply { .. } => unreachable!("the trace was split off"),
             PeerNotice::Hold { operation, coordinator, owner, keyspace, key } => {
                 self.on_hold(operation, coordinator, owner, keyspace, key, payload);
+            }
+            PeerNotice::Applied { operation, .. }
+                if extensions.error_code == Some(ErrorCode::BaseMissing) =>
+            {
+                self.parts.coordinator.operations().on_base_missing(from.peer, operation);
             }
             PeerNotice::Applied { operation, outcome } => {
                 self.parts.coordinator.operations().on_applied(from.peer, operation, outcome);
@@ -160,7 +199,15 @@ impl PeerService {
             PeerNotice::Voted { operation, vote } => {
                 self.parts.coordinator.operations().on_voted(from.peer, operation, vote, payload);
             }
-            PeerNotice::Gossip(gossip) => self.hear_gossip(from, epoch, gossip),
+            PeerNotice::Gossip(gossip) => {
+                let wan = extensions.wan.map(|wan| *wan).unwrap_or_default();
+                self.parts.deps.peers.wan.announcements.receive(
+                    from.peer,
+                    gossip.silent.clone(),
+                    wan,
+                );
+                self.hear_gossip(from, epoch, gossip);
+            }
             PeerNotice::Cancel { request } => self.cancelled.note(from.id, request),
         }
     }
@@ -198,6 +245,42 @@ impl PeerService {
             tracer.close(&span, |span| span.named("read").of_kind(SpanKind::Server).failed(error));
         }
         stored
+    }
+
+    /// Handles the extensions of a request, and then the request.
+    async fn answer_extended(
+        self: &Arc<Self>,
+        from: &PeerLink,
+        request: PeerRequest,
+        extensions: Extensions,
+        frame: Frame,
+        params: RequestParams,
+    ) -> (Extended<PeerReply>, Bytes) {
+        let mut payload = frame.payload;
+        if let PeerRequest::Extend { keyspace, key, .. } = &request
+            && extensions.is_delta
+        {
+            let Some(record) = self.rebuild_from_disk(*keyspace, key.clone(), payload).await else {
+                let mut reply = Extended::from(PeerReply::Absent);
+                reply.extensions.error_code = Some(ErrorCode::BaseMissing);
+                return (reply, Bytes::new());
+            };
+            payload = record;
+        }
+        let handoff = &self.parts.handoff;
+        match (request, extensions.replicas) {
+            (PeerRequest::Handoff(request), Some(targets)) => {
+                (handoff.answer_as_relay(from.peer, request, payload, &targets).await, Bytes::new())
+            }
+            (PeerRequest::Call(call), _) if call.method == BARRIER_METHOD => {
+                (handoff.answer_barrier(&call).into(), Bytes::new())
+            }
+            (request, _) => {
+                let (reply, payload) =
+                    self.answer_peer(from, request, payload, params, frame.epoch).await;
+                (reply.into(), payload)
+            }
+        }
     }
 
     async fn answer_peer(
@@ -350,35 +433,17 @@ impl PeerService {
     }
 }
 
-impl Asker {
-    /// Answers at once. There is room, unless this node has more to answer than to ask (`net/backpressure.rs`).
-    fn tell(&self, peers: &Peers, reply: &PeerReply, payload: Bytes) {
-        let sent = self
-            .frame(peers.epoch(), reply, payload)
-            .and_then(|frame| self.from.link.send(frame).map_err(|error| error.to_string()));
-        self.note(sent);
-    }
-
-    /// Answers as soon as there is room.
-    async fn tell_in_turn(&self, peers: &Peers, reply: &PeerReply, payload: Bytes) {
-        let sent = match self.frame(peers.epoch(), reply, payload) {
-            Ok(frame) => self.from.link.send_wait(frame).await.map_err(|error| error.to_string()),
-            Err(error) => Err(error),
-        };
-        self.note(sent);
-    }
-
-    /// `epoch` is this node's own: a peer whose plan was refused learns from it that there is a later topology.
-    fn frame(&self, epoch: Epoch, reply: &PeerReply, payload: Bytes) -> Result<Frame, String> {
-        let envelope = Envelope { request: self.request, epoch, budget: None };
-        wire::to_frame(reply, payload, envelope).map_err(|error| error.to_string())
-    }
-
-    fn note(&self, sent: Result<(), String>) {
-        if let Err(error) = sent {
-            tracing::debug!(peer = ?self.from.peer, error, "reply to peer not sent");
-        }
-    }
+/// Decodes a message. The only critical extension that is accepted is a delta, where `allows_delta` says so.
+fn decode<M: Message>(
+    frame: &Frame,
+    allows_delta: fn(&M) -> bool,
+) -> Result<Extended<M>, CodecError> {
+    let mut decoded = wire::from_extended_frame::<M>(frame)?;
+    let is_delta =
+        allows_delta(&decoded.message) && std::mem::take(&mut decoded.extensions.is_delta);
+    decoded = decoded.refuse_critical()?;
+    decoded.extensions.is_delta = is_delta;
+    Ok(decoded)
 }
 
 /// What to tell a peer that reads a record and knows `known`, given what is stored.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::redis::encode_replies;
 use atoll_protocol::serial::Vote;
+use atoll_protocol::wan::{Scope, Traffic};
 use atoll_protocol::wire::{Failure, PeerNotice, PeerReply, SerialRequest};
 use bytes::Bytes;
 use tokio::sync::oneshot;
@@ -21,7 +22,7 @@ use crate::telemetry::{OpenSpan, SpanKind};
 impl PeerService {
     /// Votes on a prepare or an accept. A replica that has handed the partition over abstains.
     pub(super) fn on_offer(self: &Arc<Self>, offer: Incoming, span: Option<OpenSpan>) {
-        let Incoming { operation, coordinator, keyspace, key, record, planned, .. } = offer;
+        let Incoming { operation, coordinator, keyspace, key, record, planned, class, .. } = offer;
         let answer = move |service: &Self, ballot: Ballot| {
             if let Some(span) = span {
                 let error = ballot.as_ref().err().map(ToString::to_string);
@@ -31,10 +32,14 @@ impl PeerService {
             }
             let (vote, record) = ballot.unwrap_or((Vote::Abstained, Bytes::new()));
             let send = |vote, record| {
-                service.parts.deps.peers.notify(
+                let peers = &service.parts.deps.peers;
+                let notice = PeerNotice::Voted { operation, vote };
+                peers.notify_extended(
                     coordinator,
-                    &PeerNotice::Voted { operation, vote },
+                    peers.epoch(),
+                    (&notice).into(),
                     record,
+                    Traffic::new(class, Scope::Keyspace(keyspace)),
                 )
             };
             // A full outbox still takes a notice without a record.

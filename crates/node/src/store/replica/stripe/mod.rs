@@ -43,7 +43,7 @@ use tokio::sync::mpsc;
 
 use super::commit::Committer;
 use super::mint::{self, CounterHistory, MintTime};
-use super::{Inner, MintError, MintRequest, Minted, ReplicaError, StoredKey};
+use super::{DELTA_BASE_BYTES_MIN, Inner, MintError, MintRequest, Minted, ReplicaError, StoredKey};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::tasks::Tasks;
 use crate::telemetry::counters::Counter;
@@ -244,6 +244,7 @@ impl Stripe {
             self.current(draft, &key, request.conflict)
         };
         let mut record = current?;
+        let previous = delta_base(&record);
         let partition = key.partition(self.inner.partitions);
         let history = {
             let life = self.inner.current.read();
@@ -273,7 +274,7 @@ impl Stripe {
         draft.minted.insert(key.clone());
         let write = if unread { Write::Operand } else { Write::Whole };
         draft.insert(key, write(Image::encoded(record.clone(), bytes.clone())));
-        Ok(Minted { record, bytes })
+        Ok(Minted { record, bytes, previous })
     }
 
     /// A put to a key whose siblings outgrow a frame: only one that leaves less than there was, so that the key can be merged and
@@ -298,7 +299,7 @@ impl Stripe {
         }
         draft.join(key, written);
         let bytes = put.encode();
-        Ok(Minted { record: put, bytes })
+        Ok(Minted { record: put, bytes, previous: None })
     }
 
     fn apply(
@@ -394,6 +395,12 @@ impl Stripe {
             self.inner.counters.increment(Counter::LwwWritesDropped);
         }
     }
+}
+
+fn delta_base(record: &Record) -> Option<Box<Record>> {
+    (DELTA_BASE_BYTES_MIN..=PAYLOAD_BYTES_MAX)
+        .contains(&record.encoded_len())
+        .then(|| Box::new(record.clone()))
 }
 
 /// Two records of one key with different conflict modes: a damaged store or a peer's defect, never a reason to panic.

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 use super::super::{Ballot, MintError, Minted, Minter, ReplicaError, StoredKey};
 use super::space::DISK_FULL;
-use super::{Applied, Draft, Image, Job, NotMinted, Stripe, Waiter, Write};
+use super::{Applied, Draft, Image, Job, NotMinted, Stripe, Waiter, Write, delta_base};
 
 /// The next offer of a proposal of this node.
 pub(in crate::store::replica) struct OfferJob {
@@ -112,7 +112,7 @@ impl Stripe {
             Image::encoded(record.clone(), bytes.clone()),
             purpose,
         );
-        Ok(Minted { record, bytes })
+        Ok(Minted { record, bytes, previous: delta_base(&stored) })
     }
 
     fn vote(&self, draft: &mut Draft, key: &StoredKey, job: &VoteJob) -> Ballot {

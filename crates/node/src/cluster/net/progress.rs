@@ -1,0 +1,97 @@
+//! What this node knows about the progress and reachability of peers in other datacenters.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::put::Liveness;
+use atoll_protocol::wan::{Class, PROBE_INTERVAL, PeerProgress, Traffic};
+use atoll_protocol::wire::{self, Envelope, PeerRequest};
+use bytes::Bytes;
+
+use super::peers::Peers;
+use super::wan::OutageBacklog;
+
+/// After an outage, the nodes of a datacenter reconnect within this time: a dial that times out, the pause, and a round of gossip.
+const RECONNECT_SPREAD: Duration = Duration::from_secs(6);
+
+impl Peers {
+    /// Whether frames to `peer` are flow-controlled and get receipts.
+    pub(crate) fn has_receipts(&self, peer: NodeIndex) -> bool {
+        let Some(path) = self.wan.path_to(peer) else { return false };
+        self.newest_link(peer).is_some_and(|id| path.is_enabled(id))
+    }
+
+    /// The progress of `peer` with frames of `class`.
+    pub(crate) fn progress(&self, peer: NodeIndex, class: Class) -> PeerProgress {
+        let mut progress = self.slots[peer].probes.lock().progress;
+        progress.heard = self.last_heard(peer);
+        progress.undelivered_since =
+            self.wan.path_to(peer).and_then(|path| path.undelivered_since(peer, class));
+        progress
+    }
+
+    /// Whether `peer` has been silent since it was probed. Another node is then a better relay.
+    pub(crate) fn is_doubted(&self, peer: NodeIndex) -> bool {
+        let probed = self.slots[peer].probes.lock().progress.probed_since;
+        probed.is_some_and(|probed| probed > self.last_heard(peer))
+    }
+
+    /// Sends a probe, unless one is recent or in flight.
+    pub(crate) fn probe(self: &Arc<Self>, peer: NodeIndex) {
+        let Some(open) = self.newest(peer) else { return };
+        let now = self.env.mono();
+        let mut probes = self.slots[peer].probes.lock();
+        let pause = PROBE_INTERVAL
+            + probes.progress.probed_since.map_or(Duration::ZERO, |_| open.link.rtt());
+        if now.since(probes.last_sent) < pause {
+            return;
+        }
+        probes.last_sent = now;
+        probes.progress.probed_since.get_or_insert(now);
+        drop(probes);
+        let peers = Arc::downgrade(self);
+        let on_reply = move |reply: Option<_>| {
+            let Some(peers) = peers.upgrade() else { return };
+            let progress = &mut peers.slots[peer].probes.lock().progress;
+            progress.probed_since = None;
+            progress.confirmed = progress.confirmed.max(reply.map(|_| now));
+        };
+        let request = self.calls.register(open.id, Box::new(on_reply));
+        let frame = wire::to_frame(
+            &PeerRequest::Probe,
+            Bytes::new(),
+            Envelope { request, epoch: self.epoch(), budget: None },
+        );
+        if !frame.is_ok_and(|frame| {
+            self.wan.send(peer, open.id, &*open.link, frame, Traffic::CONTROL).is_ok()
+        }) {
+            self.calls.forget(request);
+        }
+    }
+
+    /// Whether this node reaches `relay`, and `relay` reaches `target`.
+    pub(crate) fn reaches_through(&self, relay: NodeIndex, target: NodeIndex) -> bool {
+        relay != target
+            && self.liveness(relay) == Liveness::Alive
+            && !self.is_quiet(relay, self.env.mono())
+            && self.wan.announcements.hears(relay, target)
+    }
+
+    /// Whether `peer` is in another datacenter and some node is about to bring it the writes of an outage. Repair would send them
+    /// a second time.
+    pub(crate) fn awaits_backlog(&self, peer: NodeIndex) -> bool {
+        if self.wan.path_to(peer).is_none() {
+            return false;
+        }
+        let mut backlogs = self.wan.announcements.backlogs_for(peer);
+        backlogs.retain(|(holder, _)| {
+            holder.is_none_or(|holder| self.liveness(holder) == Liveness::Alive)
+        });
+        match backlogs.into_iter().map(|(_, state)| state).max() {
+            Some(OutageBacklog::Delivering) => true,
+            Some(OutageBacklog::Waiting) => self.state(peer).since < RECONNECT_SPREAD,
+            None => false,
+        }
+    }
+}

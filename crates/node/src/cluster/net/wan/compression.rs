@@ -1,0 +1,100 @@
+//! Compresses bundles with zstd. Each is compressed on its own, so no state carries over between keyspaces.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use atoll_protocol::wan::{BODY_BYTES_MAX, Bundle, Codec, Scope};
+use zstd::zstd_safe::{CCtx, DCtx, compress_bound, get_frame_content_size};
+
+/// The fastest regular level. Higher ones would make one core the limit of a path.
+const LEVEL: i32 = 1;
+
+/// A shorter body saves less than the header of zstd costs.
+const BODY_BYTES_MIN: usize = 96;
+
+/// Compression must save at least one byte in this many.
+const SAVING_MIN: usize = 32;
+
+/// Consecutive incompressible bundles of a scope after which only one in this many is tried.
+const FAILURES_MAX: u32 = 8;
+
+/// The compressor of one path.
+#[derive(Default)]
+pub(super) struct Compressor {
+    context: CCtx<'static>,
+    /// The bundles of each scope since its last compressible one.
+    failures: BTreeMap<Scope, u32>,
+}
+
+impl Compressor {
+    /// Compresses the body of `bundle` if its scope allows that and it pays.
+    pub(super) fn compress(&mut self, scope: Scope, bundle: &mut Bundle) {
+        let length = bundle.body.len();
+        if scope == Scope::Mixed || length < BODY_BYTES_MIN {
+            return;
+        }
+        let failures = self.failures.entry(scope).or_default();
+        *failures = failures.wrapping_add(1);
+        if *failures > FAILURES_MAX && !failures.is_multiple_of(FAILURES_MAX) {
+            return;
+        }
+        let mut compressed = Vec::with_capacity(compress_bound(length));
+        let result = self.context.compress(&mut compressed, &bundle.body, LEVEL);
+        if result.is_ok_and(|size| size <= length - length / SAVING_MIN) {
+            self.failures.remove(&scope);
+            // Flow control counts the length, not the allocation.
+            compressed.shrink_to_fit();
+            bundle.body = compressed.into();
+            bundle.header.codec = Some(Codec::Zstd);
+        }
+    }
+}
+
+/// Decompresses the body of `bundle`; `None` if it is malformed or too large.
+pub(super) fn decompress(mut bundle: Bundle) -> Option<Bundle> {
+    thread_local! {
+        static CONTEXT: RefCell<DCtx<'static>> = RefCell::default();
+    }
+    if bundle.header.codec.take().is_some() {
+        let size = usize::try_from(get_frame_content_size(&bundle.body).ok()??).ok();
+        let mut body = Vec::with_capacity(size.filter(|size| *size <= BODY_BYTES_MAX)?);
+        CONTEXT.with_borrow_mut(|context| context.decompress(&mut body, &bundle.body)).ok()?;
+        bundle.body = body.into();
+    }
+    Some(bundle)
+}
+
+#[cfg(test)]
+mod tests {
+    use atoll_protocol::ids::KeyspaceId;
+
+    use super::*;
+
+    fn is_compressed(compressor: &mut Compressor, scope: Scope, body: &[u8]) -> bool {
+        let mut bundle = Bundle::default();
+        bundle.body = body.to_vec().into();
+        compressor.compress(scope, &mut bundle);
+        assert_eq!(decompress(bundle.clone()).unwrap().body, body);
+        bundle.body.len() < body.len()
+    }
+
+    #[test]
+    fn mixed_and_incompressible_data_is_skipped() {
+        let mut compressor = Compressor::default();
+        let [photos, carts] = [1, 2].map(|id| Scope::Keyspace(KeyspaceId(id)));
+        let noise: Vec<u8> = (0..=255).collect();
+        assert!(!is_compressed(&mut compressor, Scope::Mixed, &[7; 500]));
+        assert!((0..FAILURES_MAX).all(|_| !is_compressed(&mut compressor, photos, &noise)));
+        assert!(is_compressed(&mut compressor, carts, &[7; 500]), "keyspaces are independent");
+        let resumed = (1..).find(|_| is_compressed(&mut compressor, photos, &[7; 500]));
+        assert_eq!(resumed, Some(FAILURES_MAX));
+    }
+
+    #[test]
+    fn a_body_that_expands_beyond_the_limit_is_rejected() {
+        let mut bundle = Bundle::default();
+        bundle.body = vec![0; BODY_BYTES_MAX + 1].into();
+        Compressor::default().compress(Scope::Internal, &mut bundle);
+        assert_eq!(decompress(bundle), None);
+    }
+}

@@ -1,0 +1,258 @@
+//! Drives the scheduler of one remote datacenter (`protocol::wan::Path`): one task compresses its bundles and sends them.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Once};
+use std::time::Duration;
+
+use atoll_protocol::frame::Frame;
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::LinkSettings;
+use atoll_protocol::wan::{Bundle, Class, Outgoing, Path, Reassembler, Traffic, fair_share};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::compression::{Compressor, decompress};
+use crate::cluster::net::rpc::LinkId;
+use crate::cluster::net::{Link, LinkClose, PeerLink, SendFailure};
+use crate::runtime::env::Env;
+use crate::runtime::tasks::Tasks;
+
+/// An idle connection gets a heartbeat after this time, instead of unchanged gossip. It is shorter than QUIC's keep-alive interval.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(980);
+
+/// When the peer is heard, a heartbeat that is due within this time is sent early, and shares a packet with QUIC's acknowledgement.
+const HEARTBEAT_ADVANCE: Duration = Duration::from_millis(300);
+
+/// The path to one datacenter.
+pub(crate) struct WanPath {
+    env: Env,
+    state: Mutex<State>,
+    wake: Notify,
+    started: Once,
+}
+
+#[derive(Default)]
+struct State {
+    path: Path,
+    connections: BTreeMap<u64, Connection>,
+    is_uncompressed: bool,
+    saved_bytes: u64,
+    /// The demand that the neighbours know.
+    announced: u64,
+}
+
+struct Connection {
+    link: PeerLink,
+    /// The peer has announced that it decodes bundles.
+    has_bundles: bool,
+    heard: MonoTime,
+    reassembler: Arc<Mutex<Reassembler>>,
+}
+
+/// The counters of a path, in bytes.
+pub(crate) struct PathBytes {
+    pub(crate) queued: u64,
+    pub(crate) sent: u64,
+    pub(crate) uncompressed: u64,
+}
+
+impl WanPath {
+    pub(super) fn new(env: Env) -> Self {
+        Self { env, state: Mutex::default(), wake: Notify::new(), started: Once::new() }
+    }
+
+    pub(super) fn attach(self: &Arc<Self>, tasks: &Tasks, link: &PeerLink) {
+        let connection = Connection {
+            link: link.clone(),
+            has_bundles: false,
+            heard: MonoTime::ZERO,
+            reassembler: Arc::default(),
+        };
+        let mut state = self.state.lock();
+        state.path.set_window(link.id.0, link.link.congestion_window());
+        state.connections.insert(link.id.0, connection);
+        drop(state);
+        self.started.call_once(|| tasks.spawn_until_stopped("wan-path", self.clone().run()));
+    }
+
+    /// Discards what is queued for a connection that has ended.
+    pub(in crate::cluster::net) fn detach(&self, id: LinkId) {
+        let mut state = self.state.lock();
+        state.path.close(id.0);
+        state.connections.remove(&id.0);
+    }
+
+    /// Starts sending bundles on a connection.
+    pub(crate) fn enable(&self, id: LinkId) {
+        if let Some(connection) = self.state.lock().connections.get_mut(&id.0) {
+            connection.has_bundles = true;
+        }
+        self.wake.notify_one();
+    }
+
+    /// Whether a connection has flow control, receipts and heartbeats.
+    pub(crate) fn is_enabled(&self, id: LinkId) -> bool {
+        self.state.lock().is_enabled(id)
+    }
+
+    /// Applies `settings`, given the demands of the live neighbours. With a limit, returns the demand to announce to them.
+    pub(crate) fn configure(&self, settings: &LinkSettings, neighbours: Vec<u64>) -> Option<u64> {
+        let mut state = self.state.lock();
+        let share = settings
+            .bytes_per_second_max
+            .map(|limit| fair_share(limit, state.announced, neighbours));
+        state.is_uncompressed = !settings.compression;
+        state.announced = state.path.take_demand(self.env.mono());
+        state.path.set_rate(share);
+        self.wake.notify_one();
+        share.map(|_| state.announced)
+    }
+
+    pub(super) fn send(
+        &self,
+        id: LinkId,
+        link: &dyn Link,
+        frame: Frame,
+        traffic: Traffic,
+    ) -> Result<(), SendFailure> {
+        let mut state = self.state.lock();
+        // Read under the lock, so that each queue is in time order.
+        let now = self.env.mono();
+        if !state.is_enabled(id) || state.path.may_bypass(now, id.0, &frame, traffic) {
+            state.path.charge(now, id.0, frame.encoded_len());
+            drop(state);
+            return link.send(frame);
+        }
+        state.path.enqueue(now, id.0, frame.clone(), traffic).map_err(|_| SendFailure::Full)?;
+        drop(state);
+        link.on_bundled(&frame);
+        self.wake.notify_one();
+        Ok(())
+    }
+
+    /// Returns the frames that a bundle completes, or why it is malformed.
+    pub(in crate::cluster::net) fn receive(
+        &self,
+        from: &PeerLink,
+        frame: Frame,
+    ) -> Result<Vec<Frame>, String> {
+        let bundle = Bundle::from_frame(frame).map_err(|error| error.to_string())?;
+        let window = from.link.congestion_window();
+        let now = self.env.mono();
+        let mut state = self.state.lock();
+        let Some(connection) = state.connections.get_mut(&from.id.0) else { return Ok(Vec::new()) };
+        connection.heard = now;
+        let reassembler = connection.reassembler.clone();
+        state.path.set_window(from.id.0, window);
+        state.path.on_received(now, from.id.0, &bundle);
+        drop(state);
+        self.wake.notify_one();
+        let bundle = decompress(bundle).ok_or("a bundle cannot be decompressed")?;
+        let mut frames = reassembler.lock().unpack(bundle).map_err(|error| error.to_string())?;
+        frames.iter_mut().for_each(|frame| from.link.on_unbundled(frame));
+        Ok(frames)
+    }
+
+    /// When the oldest frame of `class` was queued that `peer` has not received.
+    pub(in crate::cluster::net) fn undelivered_since(
+        &self,
+        peer: NodeIndex,
+        class: Class,
+    ) -> Option<MonoTime> {
+        let state = self.state.lock();
+        let connections = state.connections.iter().filter(|(_, of)| of.link.peer == peer);
+        connections.filter_map(|(id, _)| state.path.undelivered_since(*id, class)).min()
+    }
+
+    pub(in crate::cluster::net) fn bulk_progress(&self, id: LinkId) -> Option<MonoTime> {
+        self.state.lock().path.bulk_progress(self.env.mono(), id.0)
+    }
+
+    pub(in crate::cluster::net) fn is_overloaded(&self, id: LinkId) -> bool {
+        self.state.lock().path.is_overloaded(self.env.mono(), id.0)
+    }
+
+    pub(crate) fn queued_bytes(&self, class: Class) -> usize {
+        self.state.lock().path.queued_bytes(class)
+    }
+
+    pub(crate) fn bytes(&self) -> PathBytes {
+        let state = self.state.lock();
+        let queued = [Class::Request, Class::Replication, Class::Bulk]
+            .map(|class| state.path.queued_bytes(class) as u64);
+        let sent = state.path.sent_bytes();
+        PathBytes { queued: queued.iter().sum(), sent, uncompressed: sent + state.saved_bytes }
+    }
+
+    async fn run(self: Arc<Self>) {
+        let mut compressor = Compressor::default();
+        loop {
+            let next = self.state.lock().next(self.env.mono());
+            match next {
+                Ok(outgoing) => {
+                    self.transmit(&mut compressor, outgoing);
+                    tokio::task::yield_now().await;
+                }
+                Err(Some(at)) => _ = self.env.until(at, self.wake.notified()).await,
+                Err(None) => self.wake.notified().await,
+            }
+        }
+    }
+
+    fn transmit(&self, compressor: &mut Compressor, mut outgoing: Outgoing) {
+        let length = outgoing.bundle.body.len();
+        if !self.state.lock().is_uncompressed {
+            compressor.compress(outgoing.scope, &mut outgoing.bundle);
+        }
+        let channel = outgoing.bundle.header.channel;
+        let mut state = self.state.lock();
+        state.saved_bytes += (length - outgoing.bundle.body.len()) as u64;
+        let link = state.connections.get(&outgoing.connection).map(|of| of.link.link.clone());
+        let frame = state.path.on_sent(self.env.mono(), outgoing);
+        drop(state);
+        let Some(link) = link else { return };
+        match channel {
+            // The windows fit the outbox. If it is full anyway, the senders must learn that their frames are lost.
+            Some(channel) => {
+                if link.send_on(channel, frame) == Err(SendFailure::Full) {
+                    link.close(LinkClose::Protocol(
+                        "the peer does not read its connection".to_owned(),
+                    ));
+                }
+            }
+            // A lost receipt is requested again, and a lost acknowledgement leaves a hint.
+            None => _ = link.send(frame),
+        }
+    }
+}
+
+impl State {
+    fn is_enabled(&self, id: LinkId) -> bool {
+        self.connections.get(&id.0).is_some_and(|connection| connection.has_bundles)
+    }
+
+    /// The next bundle or heartbeat, or when one is due.
+    fn next(&mut self, now: MonoTime) -> Result<Outgoing, Option<MonoTime>> {
+        let heartbeat = self.next_heartbeat();
+        match heartbeat {
+            Some((due, id)) if due <= now => self.path.heartbeat(now, id).ok_or(None),
+            _ => self
+                .path
+                .poll(now)
+                .map_err(|wake| wake.into_iter().chain(heartbeat.map(|(due, _)| due)).min()),
+        }
+    }
+
+    /// Only the newest connection to a peer has heartbeats, so that a replaced one falls silent and can be closed.
+    fn next_heartbeat(&self) -> Option<(MonoTime, u64)> {
+        let enabled = self.connections.iter().filter(|(_, of)| of.has_bundles);
+        let newest: BTreeMap<NodeIndex, (u64, MonoTime)> =
+            enabled.map(|(id, of)| (of.link.peer, (*id, of.heard))).collect();
+        let timers = newest.into_values().filter_map(|(id, heard)| {
+            let due = self.path.last_sent(id)?.after(HEARTBEAT_INTERVAL);
+            Some((if heard.after(HEARTBEAT_ADVANCE) >= due { heard.min(due) } else { due }, id))
+        });
+        timers.min()
+    }
+}

@@ -1,0 +1,139 @@
+//! The purge barrier: waits until a node has delivered every hint and queued write that it has now.
+//!
+//! The first reply fixes a stamp. The barrier has passed once the oldest undelivered write for each target has a later one, so new
+//! writes do not delay it. The wait ends early if the node restarts or makes no progress.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::time::WallTime;
+use atoll_protocol::wire::{
+    Call, Effect, Failure, Feature, HintsWaiting, Method, PeerReply, PeerRequest, Rule, from_json,
+    to_json,
+};
+use serde::{Deserialize, Serialize};
+
+use super::Handoff;
+
+/// The name of the call. Only peers make it.
+pub(crate) const BARRIER_METHOD: &str = "hints.barrier";
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Polls without progress after which the round is left to the next attempt: longer than a put takes to leave its hints, and
+/// their delivery to start.
+const IDLE_POLLS_MAX: u32 = 25;
+
+#[derive(Serialize, Deserialize)]
+struct GetUndelivered {
+    /// The stamp of the barrier; `None` in the first call.
+    until: Option<WallTime>,
+}
+
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
+struct Undelivered {
+    /// Changes at every restart.
+    process: u64,
+    until: WallTime,
+    /// The oldest stamp for each target that lacks a write up to `until`.
+    oldest: BTreeMap<NodeIndex, WallTime>,
+    /// The same targets, for reports.
+    waiting: Vec<HintsWaiting>,
+}
+
+impl Method for GetUndelivered {
+    const NAME: &'static str = BARRIER_METHOD;
+    const EFFECT: Effect = Effect::Report;
+    type Reply = Undelivered;
+
+    fn rule(&self) -> Rule<'_> {
+        Rule::Admin("purging")
+    }
+}
+
+impl Handoff {
+    /// Waits for the current writes of `holder`, and returns the targets that still lack some. With older releases in the
+    /// cluster, every hint counts.
+    pub(crate) async fn barrier(
+        &self,
+        holder: NodeIndex,
+        timeout: Duration,
+    ) -> Result<Vec<HintsWaiting>, String> {
+        if !self.inner.cluster.all_know(Feature::Wan) {
+            return self.waiting_at(holder, timeout).await;
+        }
+        let mut last = self.undelivered_at(holder, None, timeout).await?;
+        let mut idle_polls = 0;
+        while !last.oldest.is_empty() && idle_polls < IDLE_POLLS_MAX {
+            self.inner.env.sleep(POLL_INTERVAL).await;
+            let next = self.undelivered_at(holder, Some(last.until), timeout).await?;
+            if next.process != last.process {
+                return Err("it was restarted meanwhile".to_owned());
+            }
+            idle_polls = if next.oldest == last.oldest { idle_polls + 1 } else { 0 };
+            last = next;
+        }
+        Ok(last.waiting)
+    }
+
+    pub(crate) fn answer_barrier(&self, call: &Call) -> PeerReply {
+        match from_json(&call.params) {
+            Ok(GetUndelivered { until }) => PeerReply::Call(to_json(&self.undelivered(until))),
+            Err(error) => PeerReply::Failed(Failure::unsupported(error.to_string())),
+        }
+    }
+
+    /// Sets the source of the puts in flight: each replica that has not acknowledged one, with its stamp.
+    pub(crate) fn watch_puts(
+        &self,
+        puts: impl Fn() -> Vec<(NodeIndex, WallTime)> + Send + Sync + 'static,
+    ) {
+        self.inner.puts.get_or_init(|| Box::new(puts));
+    }
+
+    async fn undelivered_at(
+        &self,
+        holder: NodeIndex,
+        until: Option<WallTime>,
+        timeout: Duration,
+    ) -> Result<Undelivered, String> {
+        if holder == self.inner.cluster.own() {
+            return Ok(self.undelivered(until));
+        }
+        let request = PeerRequest::Call(Call::new(&GetUndelivered { until }));
+        let read = |reply| match reply {
+            PeerReply::Call(json) => from_json(&json).ok(),
+            _ => None,
+        };
+        self.inner.peers.query(holder, &request, self.inner.env.mono().after(timeout), read).await
+    }
+
+    fn undelivered(&self, until: Option<WallTime>) -> Undelivered {
+        let until = until.unwrap_or_else(|| self.stamp());
+        let view = self.inner.cluster.view();
+        // Puts first: one that ends meanwhile has left its hints.
+        let mut writes = self.inner.puts.get().map(|puts| puts()).unwrap_or_default();
+        writes.extend(
+            self.inner
+                .backlogs
+                .all()
+                .filter_map(|(target, backlog)| Some((target, backlog.oldest()?))),
+        );
+        let mut oldest = BTreeMap::<NodeIndex, WallTime>::new();
+        for (target, stamp) in writes.into_iter().filter(|(_, stamp)| *stamp <= until) {
+            oldest.entry(target).and_modify(|known| *known = stamp.min(*known)).or_insert(stamp);
+        }
+        let waiting = oldest.iter().filter_map(|(target, stamp)| {
+            let stored = self.inner.backlogs.of(*target).waiting();
+            let target = view.node_name(*target)?.clone();
+            Some(HintsWaiting {
+                target,
+                hints: stored.hints.max(1),
+                bytes: stored.bytes,
+                oldest: self.age(*stamp),
+            })
+        });
+        Undelivered { process: self.inner.process, until, waiting: waiting.collect(), oldest }
+    }
+}

@@ -1,0 +1,170 @@
+//! One page of hints: claimed, read, grouped by route, shipped and settled.
+//!
+//! Records are read after the claim, so a write that is missed meanwhile is either in the record or keeps the hint.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use atoll_protocol::ids::{KeyspaceId, NodeIndex};
+use atoll_protocol::record::PIECE_BYTES_MIN;
+use atoll_protocol::wire::RECORDS_BYTES_MAX;
+use bytes::Bytes;
+use futures_util::future::join_all;
+
+use super::Handoff;
+use super::ship::{Keyed, Route, Shipped};
+use super::store::Hint;
+use super::writer::{Claim, HintEnd, Settled, joined};
+use crate::store::replica::{ReadSource, ReplicaError, StoredKey};
+
+/// A target that a relay could not reach is left out of its neighbours' deliveries for this long, so that it does not delay them.
+const EXCLUSION: Duration = Duration::from_secs(5);
+
+/// The result of a page, best first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Delivery {
+    /// Hints have ended.
+    Ended,
+    /// Other nodes or workers are delivering them.
+    Coming,
+    Failed,
+}
+
+#[derive(Default)]
+pub(super) struct Page {
+    /// Between datacenters, a message has one keyspace, so that it can be compressed.
+    groups: BTreeMap<(Route, Option<KeyspaceId>), Group>,
+    /// The hints that are not shipped.
+    ends: Vec<Settled>,
+    /// The claimed hints that did not fit.
+    pub(super) surplus: Vec<Settled>,
+    /// The last hint that did.
+    pub(super) last: Option<Hint>,
+}
+
+#[derive(Default)]
+struct Group {
+    keys: Vec<StoredKey>,
+    records: Vec<Keyed>,
+}
+
+impl Handoff {
+    /// Reads the records of `claims`. Each `attempt` uses the next relay. Blocks on disk.
+    pub(super) fn read_page(&self, target: NodeIndex, claims: Vec<Claim>, attempt: usize) -> Page {
+        let mut page = Page::default();
+        let mut bytes = 0;
+        for claim in claims {
+            let key = &claim.hint.key;
+            let ended = |end| claim.targets.iter().map(move |target| (*target, key.clone(), end));
+            if bytes >= RECORDS_BYTES_MAX {
+                page.surplus.extend(ended(HintEnd::Kept));
+                continue;
+            }
+            page.last = Some(claim.hint.clone());
+            match self.prepare(target, &claim, attempt) {
+                Ok((relay, record)) => {
+                    // The size of a successor's record is not known here.
+                    bytes += if record.is_empty() { RECORDS_BYTES_MAX / 16 } else { record.len() };
+                    let keyspace =
+                        StoredKey::keyspace_in(key.as_bytes()).filter(|_| self.uses_relays(target));
+                    let group = page
+                        .groups
+                        .entry((Route { relay, targets: claim.targets.clone() }, keyspace))
+                        .or_default();
+                    group.keys.push(key.clone());
+                    group.records.push((key.bytes().clone(), record));
+                }
+                Err(end) => page.ends.extend(ended(end)),
+            }
+        }
+        page
+    }
+
+    /// Ships a page, and settles its hints.
+    pub(super) async fn ship_page(&self, target: NodeIndex, page: Page) -> Delivery {
+        let shipments =
+            page.groups.iter().map(|((route, _), group)| self.ship(route, &group.records));
+        let results = join_all(Vec::from_iter(shipments)).await;
+        let is_coming = results.iter().flatten().any(|result| *result == Shipped::Coming);
+        let mut ends = page.ends;
+        for (((route, _), group), results) in page.groups.into_iter().zip(results) {
+            for (key, result) in group.keys.into_iter().zip(results) {
+                for &node in &route.targets {
+                    let is_stored = result.is_stored_by(node);
+                    if !is_stored && result.is_stored_by(target) {
+                        self.inner
+                            .backlogs
+                            .of(node)
+                            .exclude_until(self.inner.env.mono().after(EXCLUSION));
+                    }
+                    ends.push((
+                        node,
+                        key.clone(),
+                        if is_stored { HintEnd::Delivered } else { HintEnd::Kept },
+                    ));
+                }
+            }
+        }
+        let delivery =
+            match ends.iter().any(|(node, _, end)| *node == target && *end != HintEnd::Kept) {
+                true => Delivery::Ended,
+                false if is_coming || ends.is_empty() => Delivery::Coming,
+                false => Delivery::Failed,
+            };
+        self.settle(ends).await;
+        delivery
+    }
+
+    /// The relay and the record for a hint, or how the hint ends without them.
+    fn prepare(
+        &self,
+        target: NodeIndex,
+        claim: &Claim,
+        attempt: usize,
+    ) -> Result<(NodeIndex, Bytes), HintEnd> {
+        let key = &claim.hint.key;
+        let owners = self.owners(key);
+        if !owners.contains(&target) {
+            // The next pass hands it to the current owners.
+            return Err(HintEnd::Kept);
+        }
+        let is_owner = owners.contains(&self.inner.cluster.own());
+        let record = self.record_of(claim).map_err(|error| {
+            tracing::warn!(?target, %error, "a hinted record cannot be read");
+            HintEnd::Kept
+        })?;
+        let relays = match &record {
+            // It must move in pieces, which only repair has.
+            Some(record) if record.len() >= PIECE_BYTES_MIN => return Err(HintEnd::Expired),
+            Some(_) => self.relays(target, key, &claim.hinted),
+            None if is_owner
+                || !self.uses_relays(target)
+                || owners.iter().all(|node| self.is_remote(*node)) =>
+            {
+                return Err(HintEnd::Superseded);
+            }
+            None => owners
+                .into_iter()
+                .filter(|node| !self.is_remote(*node) && self.is_alive(*node))
+                .collect(),
+        };
+        let relay = relays.get(attempt % relays.len().max(1)).ok_or(HintEnd::Kept)?;
+        Ok((*relay, record.unwrap_or_default()))
+    }
+
+    /// The record in the hint, joined with this replica's: the hint also stands for later writes of its key.
+    fn record_of(&self, claim: &Claim) -> Result<Option<Bytes>, ReplicaError> {
+        let key = &claim.hint.key;
+        if claim.record.is_empty() {
+            return self.inner.replica.read_encoded(key, ReadSource::Disk);
+        }
+        let is_owner = self.replicates(self.inner.cluster.own(), key);
+        let own = is_owner
+            .then(|| self.inner.replica.read_encoded(key, ReadSource::Disk).ok()?)
+            .flatten();
+        let both = own
+            .and_then(|own| joined(&claim.record, &own))
+            .filter(|both| both.len() < PIECE_BYTES_MIN);
+        Ok(Some(both.unwrap_or_else(|| claim.record.clone())))
+    }
+}

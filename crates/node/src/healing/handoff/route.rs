@@ -1,0 +1,83 @@
+//! Chooses the node that a hinted record is sent to.
+//!
+//! Within a datacenter, that is its target. For another datacenter the candidates are, in order:
+//!
+//! 1. a neighbour of the target that has no hint for the key, and so probably has the record;
+//! 2. the target;
+//! 3. any other neighbour;
+//! 4. a detour, through this datacenter or a third one.
+//!
+//! Invariant: every candidate is a replica of the key, so a record never passes a datacenter that does not store it.
+
+use atoll_protocol::ids::{DcIndex, NodeIndex};
+use atoll_protocol::put::Liveness;
+use atoll_protocol::wire::Feature;
+
+use super::Handoff;
+use crate::store::replica::StoredKey;
+
+impl Handoff {
+    /// The nodes that can bring `key` to `target`, best first. Those in `hinted` lack it too.
+    pub(super) fn relays(
+        &self,
+        target: NodeIndex,
+        key: &StoredKey,
+        hinted: &[NodeIndex],
+    ) -> Vec<NodeIndex> {
+        if !self.uses_relays(target) {
+            return Vec::from_iter(Some(target).filter(|_| self.is_alive(target)));
+        }
+        let mut relays = self.owners(key);
+        relays.retain(|node| {
+            self.inner.peers.reaches_through(*node, target)
+                || *node == target && self.is_alive(target)
+        });
+        let there = self.dc_of(target);
+        if relays.iter().any(|node| self.dc_of(*node) == there) {
+            relays.retain(|node| self.dc_of(*node) == there);
+        }
+        relays.sort_by_key(|node| {
+            (self.is_remote(*node), *node == target || hinted.contains(node), *node != target)
+        });
+        relays
+    }
+
+    /// The other replicas of `key` in the datacenter of `target`, if one delivery can serve them all.
+    pub(super) fn neighbours(&self, target: NodeIndex, key: &StoredKey) -> Vec<NodeIndex> {
+        if !self.uses_relays(target) {
+            return Vec::new();
+        }
+        let there = self.dc_of(target);
+        self.owners(key)
+            .into_iter()
+            .filter(|node| *node != target && self.dc_of(*node) == there)
+            .collect()
+    }
+
+    /// Whether any node can bring something to `target`.
+    pub(super) fn is_reachable(&self, target: NodeIndex) -> bool {
+        let view = self.inner.cluster.view();
+        self.is_alive(target)
+            || self.uses_relays(target)
+                && view
+                    .topology
+                    .holders()
+                    .any(|relay| self.inner.peers.reaches_through(relay, target))
+    }
+
+    pub(super) fn uses_relays(&self, target: NodeIndex) -> bool {
+        self.is_remote(target) && self.inner.cluster.all_know(Feature::Wan)
+    }
+
+    pub(super) fn is_alive(&self, node: NodeIndex) -> bool {
+        self.inner.peers.liveness(node) == Liveness::Alive
+    }
+
+    pub(super) fn is_remote(&self, node: NodeIndex) -> bool {
+        self.dc_of(node).is_some_and(|dc| dc != self.inner.cluster.own_dc())
+    }
+
+    fn dc_of(&self, node: NodeIndex) -> Option<DcIndex> {
+        Some(self.inner.cluster.view().topology.node(node)?.dc)
+    }
+}

@@ -1,0 +1,178 @@
+//! Sends records to one node, which stores them and may forward them (`relay.rs`).
+//!
+//! Keys and digests are offered first. Only the records that the node asks for follow, in small messages, because a large one would
+//! keep its CPUs from requests for milliseconds.
+
+use std::time::Duration;
+
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::merkle::record_digest;
+use atoll_protocol::wan::{Class, Traffic};
+use atoll_protocol::wire::{Extended, HandoffReply, HandoffRequest, PeerReply, PeerRequest};
+use bytes::Bytes;
+use futures_util::future::join_all;
+
+use super::Handoff;
+use crate::healing::repair::{RecordBatch, scope_of_keys};
+use crate::mutants::{Mutant, seeded_bug};
+
+/// The longest wait for a reply without progress.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The same for a relay, which first waits for its own targets.
+const RELAY_TIMEOUT: Duration = Duration::from_secs(12);
+
+/// Records in one message: a millisecond or two of CPU time at the receiver.
+const DELIVERED_AT_ONCE: usize = 64;
+
+/// The longest pause that a receiver is granted between two messages.
+const REST_MAX: Duration = Duration::from_secs(4);
+
+/// In an offer to a relay: the sender has handed the key over, and the relay forwards its own record.
+pub(super) const ANY_DIGEST: u64 = 0;
+
+/// A stored key and its record, which is empty for [`ANY_DIGEST`].
+pub(super) type Keyed = (Bytes, Bytes);
+
+/// Where records are sent, and the replicas that must store them.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Route {
+    pub(super) relay: NodeIndex,
+    pub(super) targets: Vec<NodeIndex>,
+}
+
+/// The result for one record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Shipped {
+    /// These targets have it durably.
+    Stored(Vec<NodeIndex>),
+    /// Another node is delivering it, and may still fail.
+    Coming,
+    Failed,
+}
+
+impl Shipped {
+    pub(super) fn is_stored_by(&self, target: NodeIndex) -> bool {
+        match self {
+            Self::Stored(targets) => targets.contains(&target),
+            Self::Coming => seeded_bug(Mutant::ComingCountsAsHeld),
+            Self::Failed => seeded_bug(Mutant::HintRemovedUnacked),
+        }
+    }
+}
+
+impl Handoff {
+    /// Offers `records`, delivers those that are wanted, and returns a result for each.
+    pub(super) async fn ship(&self, route: &Route, records: &[Keyed]) -> Vec<Shipped> {
+        let digest = |(_, record): &Keyed| {
+            if record.is_empty() { ANY_DIGEST } else { record_digest(record) }
+        };
+        let offer = HandoffRequest::Offer {
+            keys: records.iter().map(|(key, _)| key.clone()).collect(),
+            digests: records.iter().map(digest).collect(),
+        };
+        let Some((HandoffReply::Wanted { lacks, coming, .. }, stored)) =
+            self.ask(route, offer, Bytes::new()).await
+        else {
+            return vec![Shipped::Failed; records.len()];
+        };
+        let mut results = results_of_offer(records.len(), &lacks, &coming, &stored);
+        let wanted = records
+            .iter()
+            .zip(&mut results)
+            .filter(|((_, record), result)| **result == Shipped::Failed && !record.is_empty());
+        let mut wanted = Vec::from_iter(wanted);
+        let messages = wanted.chunks_mut(DELIVERED_AT_ONCE);
+        if self.inner.peers.has_receipts(route.relay) {
+            join_all(Vec::from_iter(messages.map(|message| self.deliver(route, message)))).await;
+        } else {
+            for message in messages {
+                if !self.deliver(route, message).await {
+                    break;
+                }
+            }
+        }
+        results
+    }
+
+    /// Delivers one message and sets its results. Returns whether it was accepted.
+    async fn deliver(&self, route: &Route, records: &mut [(&Keyed, &mut Shipped)]) -> bool {
+        let mut batch = RecordBatch::default();
+        records.iter().for_each(|((key, record), _)| batch.add(key.clone(), record));
+        let request = HandoffRequest::Deliver { keys: batch.keys, lengths: batch.lengths };
+        let Some((HandoffReply::Held { .. }, stored)) =
+            self.ask(route, request, batch.payload.into()).await
+        else {
+            return false;
+        };
+        records.iter_mut().for_each(|(_, result)| **result = Shipped::Stored(stored.clone()));
+        true
+    }
+
+    /// Sends a request and pauses as the receiver asks. Returns the reply, and the targets that it is valid for.
+    async fn ask(
+        &self,
+        route: &Route,
+        request: HandoffRequest,
+        payload: Bytes,
+    ) -> Option<(HandoffReply, Vec<NodeIndex>)> {
+        let inner = &self.inner;
+        let (HandoffRequest::Offer { keys, .. } | HandoffRequest::Deliver { keys, .. }) = &request;
+        let traffic = Traffic::new(Class::Bulk, scope_of_keys(keys));
+        let is_direct = route.targets == [route.relay];
+        let mut request = Extended::from(PeerRequest::Handoff(request));
+        request.extensions.replicas = (!is_direct).then(|| route.targets.as_slice().into());
+        let deadline = inner.env.mono().after(if is_direct { TIMEOUT } else { RELAY_TIMEOUT });
+        let answer = inner
+            .peers
+            .call_as(route.relay, inner.peers.epoch(), request.as_ref(), payload, traffic, deadline)
+            .await
+            .ok()?;
+        match answer.reply {
+            PeerReply::Handoff(
+                reply @ (HandoffReply::Wanted { rest, .. } | HandoffReply::Held { rest }),
+            ) => {
+                inner.env.sleep(rest.min(REST_MAX)).await;
+                Some((
+                    reply,
+                    answer.extensions.replicas.map_or_else(|| vec![route.relay], Vec::from),
+                ))
+            }
+            PeerReply::Failed(failure) => {
+                tracing::warn!(target = ?route.relay, %failure, "hints were refused; trying again");
+                None
+            }
+            _ => None,
+        }
+    }
+}
+
+/// The results after an offer. A wanted record counts as failed until it is delivered.
+fn results_of_offer(
+    count: usize,
+    lacks: &[u16],
+    coming: &[u16],
+    stored: &[NodeIndex],
+) -> Vec<Shipped> {
+    let result = |index| match index {
+        _ if lacks.contains(&index) => Shipped::Failed,
+        _ if coming.contains(&index) => Shipped::Coming,
+        _ => Shipped::Stored(stored.to_vec()),
+    };
+    (0..).take(count).map(result).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hint_stays_while_another_node_is_bringing_its_record() {
+        let results = results_of_offer(3, &[0], &[1], &[NodeIndex(1)]);
+        let stored_by = |node| {
+            Vec::from_iter(results.iter().map(|result| result.is_stored_by(NodeIndex(node))))
+        };
+        assert_eq!(stored_by(1), [false, false, true]);
+        assert_eq!(stored_by(2), [false; 3], "the relay did not reach it");
+    }
+}

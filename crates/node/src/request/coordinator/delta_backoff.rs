@@ -1,0 +1,34 @@
+//! Keys that are sent whole for a while, because a delta was rejected. Otherwise each delta of a busy key would have a base that
+//! is itself being sent again.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::token::Token;
+use parking_lot::Mutex;
+
+use crate::store::replica::StoredKey;
+
+/// Longer than the round trip of the deltas that are still in flight.
+const BACKOFF: Duration = Duration::from_millis(500);
+
+const KEYS_MAX: usize = 256;
+
+#[derive(Default)]
+pub(super) struct DeltaBackoff(Mutex<VecDeque<(Token, MonoTime)>>);
+
+impl DeltaBackoff {
+    pub(super) fn start(&self, key: &StoredKey, now: MonoTime) {
+        let mut keys = self.0.lock();
+        keys.push_front((key.token(), now));
+        keys.truncate(KEYS_MAX);
+    }
+
+    pub(super) fn is_active(&self, key: &StoredKey, now: MonoTime) -> bool {
+        let keys = self.0.lock();
+        keys.iter()
+            .take_while(|(_, since)| now.since(*since) < BACKOFF)
+            .any(|(token, _)| *token == key.token())
+    }
+}

@@ -1,0 +1,115 @@
+//! What a touch adds to a get: deltas for other datacenters, hints, and the race with the expiry.
+
+use std::time::Duration;
+
+use atoll_protocol::get::{GetInput, GetMachine};
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::record::PIECE_BYTES_MAX;
+use atoll_protocol::time::WallTime;
+use atoll_protocol::wan::{Class, Traffic};
+use atoll_protocol::wire::{ErrorCode, Extended, Feature, PeerReply, PeerRequest};
+use bytes::Bytes;
+
+use super::driver::Run;
+use super::request::Get;
+use super::running_get::RunningGet;
+use crate::request::delta;
+use crate::telemetry::counters::Counter;
+
+/// How long a touch waits for this node's clock to reach an expiry that a replica's clock has passed.
+const SKEW_MAX: Duration = Duration::from_millis(500);
+
+impl RunningGet {
+    /// The delta and the priority of the extended record for `to`, if that is in another datacenter.
+    pub(super) fn extension_delta(&self, run: &Run<Get>, to: NodeIndex) -> Option<(Bytes, Class)> {
+        let inner = &self.coordinator.inner;
+        let base = run.machine.unextended()?;
+        let record = run.machine.joined();
+        if !inner.peers.has_receipts(to)
+            || !inner.cluster.all_know(Feature::Wan)
+            || record.encoded_len() > PIECE_BYTES_MAX
+        {
+            return None;
+        }
+        let class = if run.is_answered() { Class::Replication } else { Class::Request };
+        Some((delta::encode(&base.encode(), &record.encode())?, class))
+    }
+
+    /// Sends the extended record as `delta`. Returns `None` if `to` needs the whole record.
+    pub(super) async fn extend_by_delta(
+        &self,
+        to: NodeIndex,
+        delta: Bytes,
+        class: Class,
+        before: WallTime,
+    ) -> Option<GetInput> {
+        let inner = &self.coordinator.inner;
+        let Get { target, deadline, .. } = &self.operation;
+        let mut request = Extended::from(PeerRequest::Extend {
+            keyspace: target.keyspace.id,
+            key: target.key.clone(),
+            before,
+        });
+        request.extensions.is_delta = true;
+        request.extensions.is_asynchronous = class == Class::Replication;
+        let mut traffic = Traffic::of_request(&request.message, *deadline);
+        traffic.class = class;
+        // A touch often follows its put immediately, and overtakes it. The base has arrived by the second attempt.
+        let attempts = if class == Class::Replication { 2 } else { 1 };
+        for _ in 0..attempts {
+            inner.counters.increment(Counter::DeltasSent);
+            match inner
+                .peers
+                .call_as(to, target.planned(), request.as_ref(), delta.clone(), traffic, *deadline)
+                .await
+            {
+                Ok(answer) if answer.reply == PeerReply::Repaired => {
+                    return Some(GetInput::Repaired { from: to });
+                }
+                Ok(answer) if answer.extensions.error_code == Some(ErrorCode::BaseMissing) => {
+                    inner.counters.increment(Counter::DeltasRejected)
+                }
+                _ => return Some(GetInput::Failed { from: to }),
+            }
+        }
+        // If no client waits, a hint sends the whole record once for all replicas.
+        (class == Class::Replication).then_some(GetInput::Failed { from: to })
+    }
+
+    /// Replicas refuse to extend a value that has expired by their clock. The touch then starts again after the expiry, and finds
+    /// either no value or one that another replica has extended in time.
+    pub(super) fn retry_if_expiring(&self, run: &mut Run<Get>) {
+        let env = &self.coordinator.inner.env;
+        let Some(expiry) = run.machine.extended_before() else { return };
+        let wait = Duration::from_micros(expiry.as_micros().saturating_sub(env.wall().as_micros()));
+        if wait >= SKEW_MAX.min(self.operation.deadline.since(env.mono()) / 2) {
+            return;
+        }
+        let Ok(slot) = self.coordinator.enter() else { return };
+        let Some(answer) = run.take_answer(None) else { return };
+        let coordinator = self.coordinator.clone();
+        let get = self.operation.clone();
+        self.coordinator.inner.tasks.spawn("touch-retry", async move {
+            coordinator.inner.env.sleep(wait).await;
+            coordinator.begin_get(slot, get, answer);
+        });
+    }
+
+    /// Leaves hints for the replicas that missed a touch. Unless the own replica has the record, the hint has it.
+    pub(super) fn hint_missed_extension(&self, machine: &GetMachine) {
+        let (inner, target) = (&self.coordinator.inner, &self.operation.target);
+        let (own, missed) = (inner.cluster.own(), machine.missed_extension());
+        for &owner in missed.iter().filter(|owner| **owner != own) {
+            if target.replicas.is_complete(own) && !missed.contains(&own) {
+                inner.handoff.miss(owner, &target.stored);
+                continue;
+            }
+            let (handoff, stored) = (inner.handoff.clone(), target.stored.clone());
+            let record = machine.joined().piece(None).encode();
+            // Without room for the hint, anti-entropy brings the record.
+            inner
+                .tasks
+                .spawn("touch-hint", async move { _ = handoff.hold(owner, &stored, record).await });
+        }
+    }
+}

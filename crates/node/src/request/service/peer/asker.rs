@@ -1,0 +1,57 @@
+//! Sends the reply to a peer's request, with the priority of that request.
+
+use atoll_protocol::frame::Frame;
+use atoll_protocol::wan::Traffic;
+use atoll_protocol::wire::{Envelope, Extended, PeerReply};
+use bytes::Bytes;
+
+use crate::cluster::net::{PeerLink, Peers, SendFailure};
+
+/// A peer that waits for a reply.
+pub(super) struct Asker {
+    pub(super) from: PeerLink,
+    pub(super) request: u64,
+    pub(super) traffic: Traffic,
+}
+
+impl Asker {
+    /// Replies immediately. The outbox reserves space for replies (`net/backpressure.rs`).
+    pub(super) fn tell(&self, peers: &Peers, reply: Extended<&PeerReply>, payload: Bytes) {
+        let PeerLink { peer, id, link } = &self.from;
+        let frame = self.frame(peers, &reply, payload);
+        self.note(frame.and_then(|frame| peers.wan.send(*peer, *id, &**link, frame, self.traffic)));
+    }
+
+    /// Replies as soon as the outbox has space. The path to another datacenter has its own queues.
+    pub(super) async fn tell_in_turn(
+        &self,
+        peers: &Peers,
+        reply: Extended<&PeerReply>,
+        payload: Bytes,
+    ) {
+        if peers.wan.path_to(self.from.peer).is_some_and(|path| path.is_enabled(self.from.id)) {
+            return self.tell(peers, reply, payload);
+        }
+        self.note(match self.frame(peers, &reply, payload) {
+            Ok(frame) => self.from.link.send_wait(frame).await,
+            Err(error) => Err(error),
+        });
+    }
+
+    /// The frame has this node's epoch, so that a peer whose plan was refused learns of the later topology.
+    fn frame(
+        &self,
+        peers: &Peers,
+        reply: &Extended<&PeerReply>,
+        payload: Bytes,
+    ) -> Result<Frame, SendFailure> {
+        let envelope = Envelope { request: self.request, epoch: peers.epoch(), budget: None };
+        reply.to_frame(payload, envelope).map_err(|_| SendFailure::TooLarge)
+    }
+
+    fn note(&self, sent: Result<(), SendFailure>) {
+        if let Err(error) = sent {
+            tracing::debug!(peer = ?self.from.peer, %error, "reply to peer not sent");
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Enforces a bandwidth limit that the nodes of a datacenter share.
+//!
+//! Each node announces its demand to its neighbours, takes its max-min fair share, and enforces that with a token bucket.
+
+use std::time::Duration;
+
+use crate::time::MonoTime;
+
+/// The demand of a node that its share does not satisfy.
+pub const UNMET_DEMAND: u64 = u64::MAX;
+
+/// The bucket holds the tokens of this time.
+const BURST: Duration = Duration::from_millis(100);
+
+/// The rate that a node may use of `limit`, given its last announced demand and those of its neighbours.
+pub fn fair_share(limit: u64, own: u64, mut neighbours: Vec<u64>) -> u64 {
+    let mut nodes = neighbours.len() as u64 + 1;
+    let equal = limit / nodes;
+    let mut left = limit;
+    neighbours.sort_unstable();
+    for demand in neighbours {
+        if demand >= left / nodes {
+            break;
+        }
+        left -= demand;
+        nodes -= 1;
+    }
+    // Otherwise idle nodes that start together would each take the whole limit.
+    let share = (left / nodes).min(own.saturating_mul(2).max(equal));
+    assert!((equal..=limit).contains(&share), "every node can get an equal part");
+    share.max(1)
+}
+
+/// A token bucket that can go into debt, kept as the time until which its tokens are spent.
+#[derive(Debug, Default)]
+pub(super) struct TokenBucket {
+    rate: Option<u64>,
+    spent_until: MonoTime,
+}
+
+impl TokenBucket {
+    /// Bytes per second; `None` is unlimited.
+    pub(super) fn rate(&self) -> Option<u64> {
+        self.rate
+    }
+
+    pub(super) fn set_rate(&mut self, rate: Option<u64>) {
+        assert_ne!(rate, Some(0), "a limit never stops replication");
+        self.rate = rate;
+        if rate.is_none() {
+            self.spent_until = MonoTime::ZERO;
+        }
+    }
+
+    pub(super) fn charge(&mut self, now: MonoTime, bytes: u64) {
+        if let Some(rate) = self.rate {
+            let cost = Duration::from_nanos(bytes.saturating_mul(1_000_000_000) / rate);
+            self.spent_until = self.spent_until.max(now).after(cost);
+        }
+    }
+
+    /// When the debt is at most the tokens of `debt`.
+    pub(super) fn opens_at(&self, debt: Duration) -> MonoTime {
+        MonoTime::ZERO.after(self.spent_until.since(MonoTime::ZERO.after(BURST + debt)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn busy_nodes_share_what_the_others_leave() {
+        assert_eq!(fair_share(900, UNMET_DEMAND, vec![0, 0]), 900);
+        assert_eq!(fair_share(900, UNMET_DEMAND, vec![UNMET_DEMAND, 100]), 400);
+        assert_eq!(fair_share(900, UNMET_DEMAND, vec![UNMET_DEMAND, 800]), 300);
+        assert_eq!(fair_share(900, 0, vec![0, 0]), 300, "its demand is not announced yet");
+    }
+}

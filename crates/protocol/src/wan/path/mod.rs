@@ -1,0 +1,361 @@
+//! The scheduler for everything that a node sends to one remote datacenter.
+//!
+//! The driver queues frames with [`Path::enqueue`], takes bundles with [`Path::poll`], compresses them, and reports their size with
+//! [`Path::on_sent`].
+//!
+//! Invariants
+//! - Control traffic is counted against the bandwidth limit, but never delayed.
+//! - Classes are served in priority order, except that a waiting class gets a ninth of the bytes beside the one above it.
+//! - A frame is sent at most once, and a bundle has one [`Scope`].
+//! - Every queue is bounded.
+
+mod connection;
+mod flow;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::bandwidth::TokenBucket;
+use super::{Bundle, Channel, Class, Scope, Traffic, UNMET_DEMAND};
+use crate::frame::Frame;
+use crate::mutants::{Mutant, seeded_bug};
+use crate::time::MonoTime;
+use connection::{BODY_BYTES_MIN, Connection, InFlight};
+use flow::{FlowKey, Queue};
+
+/// The bytes that a class sends for each byte of a lower class that waits.
+const PRIORITY_WEIGHT: usize = 8;
+
+/// Requests may exceed the bandwidth limit by the tokens of this time. Background traffic repays them.
+const REQUEST_DEBT_MAX: Duration = Duration::from_secs(1);
+
+/// A connection whose oldest queued write is this old takes no more. Later writes become hints, which merge the writes of a key.
+const QUEUE_DELAY_MAX: Duration = Duration::from_secs(2);
+
+/// The IP, UDP, QUIC and frame headers of a packet, and the payload of a full one.
+const PACKET_HEADER_BYTES: usize = 64;
+const PACKET_PAYLOAD_BYTES: usize = 1_400;
+
+/// The queues to one datacenter. Connections are identified by numbers of the driver's choice.
+#[derive(Debug, Default)]
+pub struct Path {
+    connections: BTreeMap<u64, Connection>,
+    /// The queued frames and bytes of each class.
+    queued: BTreeMap<Class, (usize, usize)>,
+    bucket: TokenBucket,
+    sequence: u64,
+    /// Request bytes that may be sent before background traffic has its turn.
+    background_waits_for: usize,
+    sent_bytes: u64,
+    /// When the demand was last taken, and `sent_bytes` at that time.
+    demand_taken: (MonoTime, u64),
+    was_throttled: bool,
+}
+
+/// A bundle to compress and send.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Outgoing {
+    /// Its connection.
+    pub connection: u64,
+    /// Its compression context.
+    pub scope: Scope,
+    /// The bundle.
+    pub bundle: Bundle,
+    class: Class,
+    since: MonoTime,
+}
+
+/// A frame was not queued.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueFull;
+
+impl Path {
+    /// Adds a connection, or updates its congestion window.
+    pub fn set_window(&mut self, connection: u64, congestion_window: usize) {
+        self.connections.entry(connection).or_default().congestion_window = congestion_window;
+    }
+
+    /// Removes a connection, and discards its frames.
+    pub fn close(&mut self, connection: u64) {
+        for (key, flow) in self.connections.remove(&connection).unwrap_or_default().flows {
+            self.count_removed(key.queue.class(), flow.size());
+        }
+        debug_assert!(
+            !self.connections.is_empty() || self.queued.values().all(|size| *size == (0, 0)),
+            "every frame belongs to a connection"
+        );
+    }
+
+    /// Sets this node's share of the bandwidth limit, in bytes per second.
+    pub fn set_rate(&mut self, rate: Option<u64>) {
+        self.bucket.set_rate(rate);
+    }
+
+    /// Whether `frame` needs no bundle. The driver then sends it directly, and calls [`Self::charge`].
+    pub fn may_bypass(
+        &self,
+        now: MonoTime,
+        connection: u64,
+        frame: &Frame,
+        traffic: Traffic,
+    ) -> bool {
+        traffic.class == Class::Control
+            || FlowKey::of(frame, traffic).queue == Queue::Signal
+                && self.bucket.opens_at(REQUEST_DEBT_MAX) <= now
+                && self.connections.get(&connection).is_none_or(|of| !of.owes_receipts())
+    }
+
+    /// Counts a message of `bytes` that was sent, with an estimate of its packet headers.
+    pub fn charge(&mut self, now: MonoTime, connection: u64, bytes: usize) {
+        let bytes = (bytes + bytes.div_ceil(PACKET_PAYLOAD_BYTES) * PACKET_HEADER_BYTES) as u64;
+        self.sent_bytes += bytes;
+        self.bucket.charge(now, bytes);
+        if let Some(connection) = self.connections.get_mut(&connection) {
+            connection.last_sent = now;
+        }
+    }
+
+    /// Queues a frame.
+    ///
+    /// # Errors
+    /// Its class has reached a bound, or the connection is unknown.
+    pub fn enqueue(
+        &mut self,
+        now: MonoTime,
+        connection: u64,
+        frame: Frame,
+        traffic: Traffic,
+    ) -> Result<(), QueueFull> {
+        debug_assert_ne!(traffic.class, Class::Control, "control traffic is never queued");
+        let key = FlowKey::of(&frame, traffic);
+        let class = key.queue.class();
+        let is_delayed = class == Class::Replication && self.is_delayed(now, connection, class);
+        if (is_delayed || self.exceeds(class, 1)) && !seeded_bug(Mutant::WanQueueUnbounded) {
+            return Err(QueueFull);
+        }
+        let flows = &mut self.connections.get_mut(&connection).ok_or(QueueFull)?.flows;
+        let (frames, bytes) = self.queued.entry(class).or_default();
+        *frames += 1;
+        *bytes += frame.encoded_len();
+        let flow = flows.entry(key).or_default();
+        if flow.since().is_none() {
+            flow.served = self.sequence;
+        }
+        flow.push(now, frame, traffic.expires);
+        Ok(())
+    }
+
+    /// Whether new requests that need this connection should be refused.
+    pub fn is_overloaded(&self, now: MonoTime, connection: u64) -> bool {
+        self.exceeds(Class::Request, 2) || self.is_delayed(now, connection, Class::Request)
+    }
+
+    /// The next bundle. The driver must pass it to [`Self::on_sent`] before it polls again.
+    ///
+    /// # Errors
+    /// Nothing can be sent before the returned time, unless a frame is queued or a bundle arrives.
+    pub fn poll(&mut self, now: MonoTime) -> Result<Outgoing, Option<MonoTime>> {
+        let mut wake = None::<MonoTime>;
+        let mut wake_at = |at| wake = Some(wake.map_or(at, |earlier| earlier.min(at)));
+        let mut best = None;
+        let mut timer = None;
+        for (id, connection) in &self.connections {
+            for (key, flow) in
+                connection.flows.iter().filter(|(key, _)| connection.has_window(key.queue))
+            {
+                let (rank, opens) = self.priority(connection, key.queue);
+                self.was_throttled |= opens > now;
+                let ready = flow.ready_at(key.queue).expect("empty flows are removed").max(opens);
+                let candidate = (rank, flow.served, *id, *key);
+                if ready > now {
+                    wake_at(ready);
+                } else if best.is_none_or(|best| candidate < best) {
+                    best = Some(candidate);
+                }
+            }
+            match connection.next_timer() {
+                Some((due, channel)) if due <= now => timer = Some((*id, channel)),
+                Some((due, _)) => wake_at(due),
+                None => {}
+            }
+        }
+        debug_assert!(wake.is_none_or(|at| at > now), "the driver does not spin");
+        match (best, timer) {
+            (Some((_, _, id, key)), _) if timer.is_none_or(|timer| timer == (id, None)) => {
+                self.take(now, id, key)
+            }
+            (_, Some((id, channel))) => self.empty_bundle(now, id, channel),
+            _ => None,
+        }
+        .ok_or(wake)
+    }
+
+    /// An empty bundle that shows the peer that this node is alive. It is treated like one from [`Self::poll`].
+    pub fn heartbeat(&mut self, now: MonoTime, connection: u64) -> Option<Outgoing> {
+        self.empty_bundle(now, connection, None)
+    }
+
+    /// Accounts for a bundle after its compression, and returns its frame.
+    pub fn on_sent(&mut self, now: MonoTime, outgoing: Outgoing) -> Frame {
+        let Outgoing { connection: id, bundle, class, since, .. } = outgoing;
+        assert_eq!(bundle.sequence, self.sequence, "one bundle is prepared at a time");
+        let channel = bundle.header.channel;
+        let frame = bundle.into_frame();
+        let bytes = frame.encoded_len();
+        self.charge(now, id, bytes);
+        self.background_waits_for = match class {
+            Class::Control | Class::Request => self.background_waits_for.saturating_sub(bytes),
+            Class::Replication | Class::Bulk => bytes * PRIORITY_WEIGHT,
+        };
+        if let (Some(connection), Some(channel)) = (self.connections.get_mut(&id), channel) {
+            connection.on_sent(
+                now,
+                channel,
+                InFlight { sequence: self.sequence, class, since, bytes },
+            );
+            match class {
+                Class::Replication => {
+                    connection.bulk_waits_for = connection.bulk_waits_for.saturating_sub(bytes)
+                }
+                Class::Bulk => connection.bulk_waits_for = bytes * PRIORITY_WEIGHT,
+                Class::Control | Class::Request => {}
+            }
+        }
+        if class == Class::Replication && self.bucket.rate().is_some() {
+            // Under a limit, bulk data also waits for the replication of other connections.
+            for (_, other) in
+                self.connections.iter_mut().filter(|(_, of)| of.queued_since(class).is_none())
+            {
+                other.bulk_waits_for = other.bulk_waits_for.saturating_sub(bytes / PRIORITY_WEIGHT);
+            }
+        }
+        frame
+    }
+
+    /// Processes the receipts of a bundle from the peer, and schedules its own receipt.
+    pub fn on_received(&mut self, now: MonoTime, connection: u64, bundle: &Bundle) {
+        if let Some(connection) = self.connections.get_mut(&connection) {
+            connection.on_received(now, bundle);
+        }
+    }
+
+    /// When the oldest frame of `class` was queued that the peer has not received.
+    pub fn undelivered_since(&self, connection: u64, class: Class) -> Option<MonoTime> {
+        self.connections.get(&connection)?.undelivered_since(class)
+    }
+
+    /// When a bulk transfer last made progress. Waiting for the bandwidth limit counts as progress.
+    pub fn bulk_progress(&self, now: MonoTime, connection: u64) -> Option<MonoTime> {
+        let connection = self.connections.get(&connection)?;
+        let is_throttled =
+            connection.has_window(Queue::Bulk) && connection.queued_since(Class::Bulk).is_some();
+        Some(if is_throttled { now } else { connection.bulk_progress })
+    }
+
+    /// When anything was last sent on a connection.
+    pub fn last_sent(&self, connection: u64) -> Option<MonoTime> {
+        Some(self.connections.get(&connection)?.last_sent)
+    }
+
+    /// The queued bytes of `class`.
+    pub fn queued_bytes(&self, class: Class) -> usize {
+        self.queued.get(&class).map_or(0, |(_, bytes)| *bytes)
+    }
+
+    /// The bytes sent so far, with estimated packet headers.
+    pub fn sent_bytes(&self) -> u64 {
+        self.sent_bytes
+    }
+
+    /// The rate since the last call in bytes per second, or [`UNMET_DEMAND`] if the limit has delayed traffic.
+    pub fn take_demand(&mut self, now: MonoTime) -> u64 {
+        let (since, before) = std::mem::replace(&mut self.demand_taken, (now, self.sent_bytes));
+        let millis = u64::try_from(now.since(since).as_millis()).unwrap_or(u64::MAX).max(1);
+        let is_in_debt = self.bucket.opens_at(Duration::ZERO) > now;
+        if std::mem::take(&mut self.was_throttled) || is_in_debt {
+            return UNMET_DEMAND;
+        }
+        (self.sent_bytes - before).saturating_mul(1_000) / millis
+    }
+
+    /// The rank of a queue, lowest first, and when the bandwidth limit lets it send.
+    fn priority(&self, connection: &Connection, queue: Queue) -> ((u8, u8), MonoTime) {
+        let within_background = match queue {
+            Queue::Bulk if connection.bulk_waits_for == 0 && !seeded_bug(Mutant::BulkStarves) => 0,
+            Queue::Replication => 1,
+            Queue::Bulk => 2,
+            _ => return ((1, 0), self.bucket.opens_at(REQUEST_DEBT_MAX)),
+        };
+        match self.background_waits_for {
+            0 => ((0, within_background), self.bucket.opens_at(REQUEST_DEBT_MAX)),
+            _ => ((2, within_background), self.bucket.opens_at(Duration::ZERO)),
+        }
+    }
+
+    fn empty_bundle(
+        &mut self,
+        now: MonoTime,
+        id: u64,
+        channel: Option<Channel>,
+    ) -> Option<Outgoing> {
+        self.sequence += 1;
+        let bundle = self.connections.get_mut(&id)?.start_bundle(self.sequence, channel);
+        Some(Outgoing {
+            connection: id,
+            scope: Scope::Internal,
+            bundle,
+            class: Class::Control,
+            since: now,
+        })
+    }
+
+    fn take(&mut self, now: MonoTime, id: u64, key: FlowKey) -> Option<Outgoing> {
+        let mut bundle = self.empty_bundle(now, id, key.queue.channel())?.bundle;
+        let connection = self.connections.get_mut(&id)?;
+        // Under a limit, a bundle takes about 50 ms of tokens.
+        let paced = self.bucket.rate().and_then(|rate| usize::try_from(rate / 20).ok());
+        let limit =
+            connection.body_bytes_max().min(paced.unwrap_or(usize::MAX).max(BODY_BYTES_MIN));
+        let flow = connection.flows.get_mut(&key)?;
+        let since = flow.since()?;
+        let before = flow.size();
+        (bundle.body, bundle.header.fragment) = flow.take(now, self.sequence, limit);
+        assert!(bundle.body.len() <= limit, "a bundle delays others only briefly");
+        let after = flow.size();
+        if after.0 == 0 {
+            connection.flows.remove(&key);
+        }
+        let class = key.queue.class();
+        self.count_removed(class, (before.0 - after.0, before.1 - after.1));
+        Some(Outgoing { connection: id, scope: key.scope, bundle, class, since })
+    }
+
+    fn count_removed(&mut self, class: Class, removed: (usize, usize)) {
+        let (frames, bytes) = self.queued.entry(class).or_default();
+        *frames -= removed.0;
+        *bytes -= removed.1;
+        debug_assert_eq!(*frames == 0, *bytes == 0, "every frame is counted once");
+    }
+
+    fn is_delayed(&self, now: MonoTime, connection: u64, class: Class) -> bool {
+        let oldest = self.connections.get(&connection).and_then(|of| of.queued_since(class));
+        oldest.is_some_and(|since| now.since(since) > QUEUE_DELAY_MAX)
+    }
+
+    /// Whether `class` has reached its bound divided by `divisor`.
+    fn exceeds(&self, class: Class, divisor: usize) -> bool {
+        let (frames_max, mebibytes_max) = match class {
+            Class::Control => (32_768, 8),
+            Class::Request => (16_384, 48),
+            Class::Replication => (4_096, 16),
+            Class::Bulk => (4_096, 64),
+        };
+        let (frames, bytes) = self.queued.get(&class).copied().unwrap_or_default();
+        frames >= frames_max / divisor || bytes >= (mebibytes_max << 20) / divisor
+    }
+}
