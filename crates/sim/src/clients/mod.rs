@@ -8,6 +8,7 @@
 //! 3. [`Client::put`] and [`Client::get`] are also what the liveness phase reads everything with; `ask.rs` sends their
 //!    requests.
 
+mod noise;
 mod scan;
 mod write;
 mod ask;

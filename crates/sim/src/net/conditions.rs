@@ -184,6 +184,10 @@ impl Conditions {
         self.troubles.values().filter(concerns).map(|trouble| trouble.effect)
     }
 
+    pub(super) fn dc_of(&self, process: ProcessId) -> Option<usize> {
+        self.dcs.get(process.0).copied()
+    }
+
     fn is_local(&self, a: ProcessId, b: ProcessId) -> bool {
         self.dcs.get(a.0) == self.dcs.get(b.0)
     }

@@ -8,6 +8,7 @@ use atoll_node::cluster::net::{Link, LinkClose, OutboxCapacity, Protocol, SendFa
 use atoll_node::runtime::env::BoxFuture;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Identity;
+use atoll_protocol::wan::{BUNDLE_KIND, Bundle, Channel};
 use atoll_protocol::wire::{self, Kind, PeerRequest};
 use atoll_quic::PathStatistics;
 use bytes::Bytes;
@@ -158,11 +159,30 @@ fn may_arrive_twice(frame: &Frame) -> bool {
             wire::from_frame::<PeerRequest>(frame),
             Ok(PeerRequest::Forward { .. } | PeerRequest::Propose { .. })
         ),
+        None if frame.kind == BUNDLE_KIND => Bundle::from_frame(frame.clone())
+            .is_ok_and(|bundle| bundle.header.channel == Some(Channel::Background)),
         Some(Kind::Request | Kind::Reply) | None => false,
     }
 }
 
 impl SimLink {
+    fn send_frame(&self, channel: Option<Channel>, frame: Frame) -> Result<(), SendFailure> {
+        let slots = self.net.shared.outbox_frames;
+        self.speak(|here| {
+            let room = OutboxCapacity { free: slots.saturating_sub(here.flying), slots };
+            if room.free == 0 || (self.protocol == Protocol::Peer && !takes(room, &frame)) {
+                return Err(SendFailure::Full);
+            }
+            here.flying += 1;
+            Ok(())
+        })?;
+        match self.protocol {
+            Protocol::Peer => self.net.queue_frame(self.end, channel, frame),
+            Protocol::Client => self.net.transmit(self.end, frame),
+        }
+        Ok(())
+    }
+
     /// Does `act` with this end, if it can still say something.
     fn speak(
         &self,
@@ -211,17 +231,15 @@ impl Link for SimLink {
     }
 
     fn send(&self, frame: Frame) -> Result<(), SendFailure> {
-        let slots = self.net.shared.outbox_frames;
-        self.speak(|here| {
-            let room = OutboxCapacity { free: slots.saturating_sub(here.flying), slots };
-            if room.free == 0 || (self.protocol == Protocol::Peer && !takes(room, &frame)) {
-                return Err(SendFailure::Full);
-            }
-            here.flying += 1;
-            Ok(())
-        })?;
-        self.net.transmit(self.end, frame);
-        Ok(())
+        self.send_frame(None, frame)
+    }
+
+    fn send_on(&self, channel: Channel, frame: Frame) -> Result<(), SendFailure> {
+        self.send_frame(Some(channel), frame)
+    }
+
+    fn congestion_window(&self) -> usize {
+        self.net.congestion_window(self.rtt())
     }
 
     fn room(&self) -> OutboxCapacity {

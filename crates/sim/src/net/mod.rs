@@ -15,6 +15,7 @@
 
 mod dial;
 mod link;
+mod shared_link;
 mod pair;
 mod conditions;
 
@@ -35,6 +36,7 @@ pub use dial::NodeTransport;
 
 use conditions::{Conditions, Delivery};
 use pair::{EndId, Hearing, Pair};
+use shared_link::SharedLinks;
 
 /// Frames that an outbox holds: the shipped transport's.
 const OUTBOX_FRAMES: usize = atoll_quic::OUTBOX_FRAMES;
@@ -56,6 +58,7 @@ struct Shared {
     /// Frames that may be on their way in one direction of a link.
     outbox_frames: usize,
     conditions: Mutex<Conditions>,
+    wan: Mutex<SharedLinks>,
     state: Mutex<State>,
 }
 
@@ -97,7 +100,15 @@ impl Net {
     ) -> Self {
         let conditions = Mutex::new(Conditions::new(seed, dcs, rtt));
         let state = Mutex::default();
-        Self { shared: Arc::new(Shared { exec, outbox_frames, conditions, state }) }
+        Self {
+            shared: Arc::new(Shared {
+                exec,
+                outbox_frames,
+                conditions,
+                wan: Mutex::default(),
+                state,
+            }),
+        }
     }
 
     /// The address of a process.
@@ -173,10 +184,12 @@ impl Net {
     ) {
         let now = self.shared.exec.now().as_nanos();
         let delivery = self.shared.conditions.lock().delivery(from, to, bytes, now);
-        if let Delivery::Arrives(delays) = delivery {
+        if let Delivery::Arrives(delays) = delivery
+            && let Some(queued) = self.queue_datagram(from, to, bytes)
+        {
             for delay in delays {
                 let arrive = Arc::clone(&arrive);
-                self.shared.exec.after(delay, None, move || arrive());
+                self.shared.exec.after(delay + queued, None, move || arrive());
             }
         }
     }

@@ -21,7 +21,7 @@ pub(super) enum Hearing {
 const DATAGRAMS_MAX: usize = atoll_quic::DATAGRAM_BUFFER_BYTES / atoll_quic::DATAGRAM_BYTES_MAX;
 
 /// Names one end of a link.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct EndId {
     /// The pair of ends.
     pub(super) pair: u64,

@@ -11,6 +11,7 @@ mod draw;
 mod file;
 mod parts;
 mod release;
+mod wan;
 mod witness;
 
 use serde::{Deserialize, Serialize};
@@ -18,10 +19,11 @@ use serde::{Deserialize, Serialize};
 pub use check::{PlanError, Problem};
 pub use draw::{
     ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, HINTS_ALONE, LOST_DC, LOST_MACHINES,
-    LOST_NODE, MIXED, MOVES, PURGES, REDIS, REGROUPING, SCANS, SERIAL, THREE_REGIONS, TOUCHES,
+    LOST_NODE, MIXED, MOVES, PURGES, REDIS, REGROUPING, SCANS, SERIAL, THREE_REGIONS, TOUCHES, WAN,
 };
 pub use file::{FailureFile, FileError};
 pub use release::{OldNode, Release};
+pub use wan::WanLinks;
 
 /// A whole run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -116,6 +118,9 @@ pub struct Knobs {
     /// The founders that start with an older release.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub old_nodes: Vec<OldNode>,
+    /// The rate and load of the links between datacenters; `None` is unlimited.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wan: Option<WanLinks>,
 }
 
 /// What heals replicas by itself, besides reads.

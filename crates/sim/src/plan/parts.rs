@@ -87,6 +87,7 @@ impl Knobs {
             disk_bytes: ROOMY_DISK_BYTES,
             skew_ms: vec![0; usize::from(nodes)],
             old_nodes: Vec::new(),
+            wan: None,
             drift_ppm: vec![0; usize::from(nodes)],
         }
     }

@@ -18,6 +18,9 @@ pub enum Release {
     /// `e788ebc1`: operator commands, serial keyspaces, Redis and bulk transfer.
     #[serde(rename = "e788ebc1")]
     Third,
+    /// `6669a9dd`: extensions, calls and topology sections.
+    #[serde(rename = "6669a9dd")]
+    Fourth,
     /// This build.
     #[serde(rename = "current")]
     Current,
@@ -43,6 +46,7 @@ impl Release {
             Self::First => Features::NONE,
             Self::Second => Features(0x3ff),
             Self::Third => Features(0xffff),
+            Self::Fourth => Features(0x1_ffff),
             Self::Current => Features::OWN,
         }
     }
@@ -61,6 +65,7 @@ impl Display for Release {
             Self::First => "3dc9da8",
             Self::Second => "4bece52",
             Self::Third => "e788ebc1",
+            Self::Fourth => "6669a9dd",
             Self::Current => "the current release",
         })
     }

@@ -14,6 +14,7 @@ mod owners;
 mod purges;
 mod releases;
 mod seals;
+mod unreplicated;
 mod state;
 mod values;
 

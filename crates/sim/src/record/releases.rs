@@ -8,7 +8,7 @@ use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::wire::Kind;
 
 use super::Recorder;
-use crate::check::releases::{DECODABLE, describe, is_probe, required_by};
+use crate::check::releases::{DECODABLE, describe, is_probe, needs_wan, required_by};
 use crate::plan::Release;
 
 impl Recorder {
@@ -19,7 +19,9 @@ impl Recorder {
             frame.epoch = Epoch(1);
         }
         let is_erased = frame.meta.is_empty();
-        if release == Release::Current || is_erased || required_by(frame) <= release {
+        let is_extension = release == Release::Fourth && !needs_wan(frame);
+        if release == Release::Current || is_erased || is_extension || required_by(frame) <= release
+        {
             return;
         }
         if is_probe(frame) {
@@ -27,6 +29,14 @@ impl Recorder {
             return self.reach("probe rejected by an older release");
         }
         self.report_undecodable(&format!("node {} runs {release} and", node.0), frame);
+    }
+
+    /// Adds a frame from a bundle to the trace.
+    pub(super) fn note_unbundled(&self, node: NodeIndex, frame: &Frame) {
+        let numbers = [node.0.into(), frame.kind.into(), frame.encoded_len() as u64, 0];
+        self.exec.notes().note("unbundle", numbers, || {
+            format!("→ {}: #{} {}", node.0, frame.request, describe(frame))
+        });
     }
 
     /// Checks a frame that a node of `release` sends.

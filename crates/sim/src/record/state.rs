@@ -6,7 +6,7 @@ use std::sync::Arc;
 use atoll_node::healing::handoff::HintStore;
 use atoll_node::runtime::env::Env;
 use atoll_node::store::replica::StoredKey;
-use atoll_protocol::ids::{Epoch, Incarnation, KeyspaceId, Name, NodeIndex, OperationId};
+use atoll_protocol::ids::{DcIndex, Epoch, Incarnation, KeyspaceId, Name, NodeIndex, OperationId};
 use atoll_protocol::keyspace::{Conflict, Keyspace};
 use atoll_protocol::record::{Cell, CellBody, Record};
 use atoll_protocol::time::{MonoTime, WallTime};
@@ -48,6 +48,7 @@ pub struct State {
     pub(super) noted: Option<(u64, usize)>,
     pub(super) seals: Seals,
     pub(super) held: Held,
+    pub(super) watched: Watched,
     pub(super) purges: Purges,
     pub(super) keys: BTreeMap<(KeyspaceId, Bytes), KeyId>,
     pub(super) ids: BTreeMap<KeyId, (KeyspaceId, StoredKey, u32)>,
@@ -72,6 +73,14 @@ impl Held {
     pub(super) fn stores(&self) -> BTreeMap<NodeIndex, (HintStore, SimDisk)> {
         self.stores.clone()
     }
+}
+
+/// The writes that may still be unreplicated.
+#[derive(Debug, Default)]
+pub(super) struct Watched {
+    /// Each with a node that has stored it, which may be its coordinator.
+    pub(super) new: Vec<(KeyId, Dot, NodeIndex, MonoTime)>,
+    pub(super) open: BTreeSet<(KeyId, Dot, NodeIndex, MonoTime, DcIndex)>,
 }
 
 /// Sweeps that were sent, and hints that waited when a round began.
@@ -127,6 +136,14 @@ impl State {
         let known: Vec<Dot> = self.known(key).map(|(dot, _)| dot).collect();
         for dot in known {
             if self.is_in(key, record, dot) {
+                let is_first = self
+                    .history
+                    .held_since
+                    .get(&(key, dot))
+                    .is_none_or(|nodes| !nodes.contains_key(&node));
+                if is_first {
+                    self.watched.new.push((key, dot, node, now));
+                }
                 self.history.hold((key, dot), node, now);
             }
         }

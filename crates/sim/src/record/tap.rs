@@ -13,6 +13,7 @@ use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::serial::Vote;
 use atoll_protocol::topology::Topology;
+use atoll_protocol::wan::Channel;
 use atoll_protocol::wire::{
     self, ApplyOutcome, Kind, PeerNotice, PeerReply, PeerRequest, Reply, Request,
 };
@@ -132,8 +133,14 @@ impl TapLink {
     fn on_sent(&self, frame: &Frame) {
         match Kind::from_byte(frame.kind) {
             Some(Kind::PeerNotice) => {
-                if let Ok(notice) = wire::from_frame(frame) {
-                    self.on_notice(notice, frame);
+                if let Ok(notice) = wire::from_extended_frame(frame) {
+                    if notice.extensions.is_delta {
+                        self.recorder.reach("delta sent");
+                    }
+                    if notice.extensions.error_code == Some(wire::ErrorCode::BaseMissing) {
+                        return self.recorder.reach("delta rejected");
+                    }
+                    self.on_notice(notice.message, frame);
                 }
             }
             Some(Kind::PeerRequest) => match wire::from_frame(frame) {
@@ -250,6 +257,24 @@ impl Link for TapLink {
         self.recorder.send_as(self.release, &mut frame);
         self.on_sent(&frame);
         self.inner.send(frame)
+    }
+
+    fn send_on(&self, channel: Channel, frame: Frame) -> Result<(), SendFailure> {
+        self.inner.send_on(channel, frame)
+    }
+
+    fn congestion_window(&self) -> usize {
+        self.inner.congestion_window()
+    }
+
+    fn on_bundled(&self, frame: &Frame) {
+        self.on_sent(frame);
+    }
+
+    fn on_unbundled(&self, frame: &mut Frame) {
+        self.recorder.note_unbundled(self.node, frame);
+        self.on_received(frame);
+        self.damage_piece(frame);
     }
 
     fn recv(&self) -> BoxFuture<'_, Option<Frame>> {

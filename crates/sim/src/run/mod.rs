@@ -11,6 +11,7 @@
 
 mod phases;
 mod new_features;
+mod wan;
 mod serial;
 mod keyspaces;
 mod epochs;

@@ -38,6 +38,7 @@ use super::scans::check_scans;
 use super::serial::{Serial, check_serial, start_serial};
 use super::steering::{resume_moves, steer_moves};
 use super::visitor::{PATIENCE, READ_DEADLINE, new_client};
+use super::wan::{check_drains, start_load};
 
 /// Longest warm-up: nodes start within a second and dial each other twice.
 const WARM_UP: Duration = Duration::from_secs(20);
@@ -207,6 +208,7 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     let losses = lose_machines(world, &control, span);
     let incident = begin_incident(world, span);
     try_new_features(world, span);
+    let load = start_load(world);
     world.schedule_faults();
     let end = world.exec.now().after(span);
     world.run_until(end, |_| false);
@@ -216,6 +218,9 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     let over = world.exec.now().after(deadline * 4 + Duration::from_secs(10));
     if !world.run_until(over, |_| control.is_over()) {
         world.recorder.find("I13 liveness", "a client's operation did not end".to_owned());
+    }
+    if let Some(load) = load {
+        check_drains(world, &load);
     }
     Done { deeds, changes, altered, backups, losses, serial, incident }
 }

@@ -18,6 +18,7 @@
 
 mod copies;
 mod hints;
+mod lag;
 mod life;
 mod losses;
 mod start;

@@ -127,7 +127,7 @@ impl World {
             purge: PurgePacing { after: purge_after(knobs) },
             scrub: RateLimit { bytes_per_second_max: SCRUB_BYTES_PER_SECOND },
             hints: data.hints,
-            hint_limits: hint_limits(knobs.healers),
+            hint_limits: hint_limits(knobs),
             tracer: Tracer::new(env.clone(), TraceSettings::default(), data.syncs.clone()),
             syncs: data.syncs,
             scaling: ScalingParts { provider: Some(Arc::new(provider)), ..ScalingParts::default() },
@@ -146,10 +146,14 @@ fn open_meta(disk: &SimDisk, name: &str) -> Result<Meta, MetaError> {
 }
 
 /// So small that some runs reach them, unless hints have to do without anti-entropy.
-fn hint_limits(healers: Healers) -> HandoffLimits {
-    match healers {
-        Healers::All => HandoffLimits { bytes_max: HINT_BYTES, age_max: HINT_AGE },
-        Healers::Hints => HandoffLimits { bytes_max: u64::MAX, age_max: Duration::MAX },
+fn hint_limits(knobs: &Knobs) -> HandoffLimits {
+    match knobs.healers {
+        Healers::All if knobs.wan.is_none() => {
+            HandoffLimits { bytes_max: HINT_BYTES, age_max: HINT_AGE }
+        }
+        Healers::All | Healers::Hints => {
+            HandoffLimits { bytes_max: u64::MAX, age_max: Duration::MAX }
+        }
     }
 }
 

@@ -64,6 +64,7 @@ impl World {
             self.recorder.state().epochs_had.extend(had);
         }
         self.sample_outages(LOOK);
+        self.check_lag();
         self.watch_verdicts();
     }
 

@@ -227,6 +227,12 @@ impl Scenario {
         self
     }
 
+    /// Changes the plan directly.
+    pub(crate) fn adjusted(mut self, change: impl FnOnce(&mut Plan)) -> Self {
+        change(&mut self.plan);
+        self
+    }
+
     /// Over real QUIC.
     pub(crate) fn over_quic(mut self) -> Self {
         self.plan.tier = Tier::Quic;

@@ -3,7 +3,6 @@
 //! A pass reads pages in stamp order. To another datacenter, several pages are in flight, and each also serves the target's
 //! neighbours. Repair waits for the backlog of an outage, which it would send a second time, but not for later hints.
 
-use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -11,7 +10,7 @@ use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::wan::Class;
 use atoll_protocol::wire::RECORDS_MAX;
-use futures_util::{StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, stream};
 use tokio::sync::SemaphorePermit;
 
 use super::backlog::Backlog;
@@ -82,10 +81,10 @@ impl Deliverer {
                 let _permit = permit;
                 handoff.ship_page(*target, page).await
             };
-            Some((shipment, Some(last)))
+            Some((shipment.boxed(), Some(last)))
         });
         let depth = if handoff.uses_relays(*target) { PAGES_PER_TARGET } else { 1 };
-        let mut results = pin!(pages.take(PAGES_PER_PASS).buffer_unordered(depth));
+        let mut results = pages.take(PAGES_PER_PASS).buffer_unordered(depth).boxed();
         let mut worst = None;
         while let Some(delivery) = results.next().await {
             worst = worst.max(Some(delivery));

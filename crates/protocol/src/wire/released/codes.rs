@@ -35,6 +35,7 @@ impl Failure {
             return self;
         }
         let coded = Self::Invalid(match code {
+            ErrorCode::BaseMissing => return self,
             ErrorCode::TypedValue => Invalid::Keyspace { detail: format!("{TYPED_VALUE}{self}") },
             ErrorCode::Unsupported => Invalid::Message { detail: format!("{UNSUPPORTED}{self}") },
         });

@@ -12,7 +12,7 @@ use atoll_protocol::frame::Frame;
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::Edit;
-use atoll_protocol::wire::{Kind, PeerNotice, PeerReply, PeerRequest, RepairRequest, Reply};
+use atoll_protocol::wire::{self, Kind, PeerNotice, PeerReply, PeerRequest, RepairRequest, Reply};
 use serde::Serialize;
 
 use crate::plan::Release;
@@ -45,6 +45,16 @@ pub(crate) fn required_by(frame: &Frame) -> Release {
         _ => return Release::Current,
     };
     required.unwrap_or(Release::Current)
+}
+
+/// Whether `frame` is beyond [`Release::Fourth`], which skips unknown optional extensions.
+pub(crate) fn needs_wan(frame: &Frame) -> bool {
+    match Kind::from_byte(frame.kind) {
+Some(Kind::PeerNotice) => wire::from_frame::<PeerNotice>(frame).is_err(),
+Some(Kind::PeerRequest) => wire::from_extended_frame(frame).is_ok_and(|request| {
+request.extensions.is_delta || request.extensions.replicas.is_some() || matches!(request.message, PeerRequest::Call(call) if call.method == "hints.barrier") }),
+kind => kind.is_none(),
+}
 }
 
 /// Whether `frame` is a request that the protocol sends without negotiation, because the sender handles its rejection.

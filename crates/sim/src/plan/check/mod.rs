@@ -152,6 +152,10 @@ impl Check {
             self.refuse("knobs", error.to_string());
         }
         self.range("knobs.disk_bytes", knobs.disk_bytes, DISK_BYTES_MIN..=u64::MAX);
+        if let Some(wan) = &knobs.wan {
+            self.range("knobs.wan.bytes_per_second", wan.bytes_per_second, 10_000..=1_000_000_000);
+            self.range("knobs.wan.load_percent", wan.load_percent, 1..=90);
+        }
         for (index, old) in knobs.old_nodes.iter().enumerate() {
             let field = format!("knobs.old_nodes[{index}].node");
             if old.node >= nodes {

@@ -53,6 +53,7 @@ pub(super) fn draw(prng: &mut Prng, nodes: u16) -> Knobs {
             plain.disk_bytes
         },
         old_nodes: Vec::new(),
+        wan: None,
         healers: plain.healers,
         purge_after_ms: plain.purge_after_ms,
         skew_ms: skews(prng, nodes),

@@ -16,7 +16,7 @@ const UPGRADED_PER_MILLE: u32 = 600;
 impl Plan {
     pub(super) fn draw_mixed(&mut self) {
         let mut prng = Prng::stream(self.seed, "plan/mixed");
-        let mut releases = vec![Release::First, Release::Second, Release::Third];
+        let mut releases = vec![Release::First, Release::Second, Release::Third, Release::Fourth];
         releases.retain(|release| *release >= self.oldest_release());
         // Otherwise nearly every large cluster would be limited to the features of the oldest release.
         releases.drain(..prng.index(releases.len()));

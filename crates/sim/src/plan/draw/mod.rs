@@ -24,6 +24,7 @@ mod scene;
 mod serial;
 mod shape;
 mod storage;
+mod wan;
 mod workload;
 
 use atoll_prng::Prng;
@@ -34,6 +35,7 @@ pub use data::{ALTERATIONS, BACKUPS, COLD_KEYS, SCANS, TOUCHES};
 pub use incidents::{EMPTIED_FOUNDER, LOST_DC, LOST_NODE, REGROUPING};
 pub use mixed::MIXED;
 pub use serial::{REDIS, SERIAL};
+pub use wan::WAN;
 
 /// Runs of 1 000 with sloppy writes.
 const SLOPPY_PER_MILLE: u32 = 250;
@@ -139,6 +141,7 @@ impl Plan {
                 SERIAL,
                 REDIS,
                 MIXED,
+                WAN,
                 COLD_KEYS,
                 THREE_REGIONS,
                 LOST_NODE,
@@ -191,6 +194,7 @@ impl Plan {
         if share(REDIS) == Share::All {
             plan.draw_redis();
         }
+        plan.draw_wan(share(WAN));
         if share(MIXED) == Share::All {
             plan.draw_mixed();
         }

@@ -1,0 +1,74 @@
+//! The true replication lag: the writes that their coordinator has stored and another datacenter lacks.
+
+use atoll_protocol::ids::{DcIndex, NodeIndex};
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::version::{Dot, is_of_life};
+
+use super::Recorder;
+use super::state::Watched;
+use crate::history::KeyId;
+
+/// A write that no node of `dc` has.
+pub(crate) struct Unreplicated {
+    pub(crate) coordinator: NodeIndex,
+    pub(crate) dc: DcIndex,
+    pub(crate) key: KeyId,
+    pub(crate) dot: Dot,
+    /// When the coordinator was first seen to have it.
+    pub(crate) since: MonoTime,
+}
+
+impl Recorder {
+    /// The writes that a datacenter certainly lacks now. One that it has had, even if it lost it later, is not lag.
+    pub(crate) fn unreplicated(&self, members: &[(NodeIndex, DcIndex)]) -> Vec<Unreplicated> {
+        let Watched { new, mut open } = std::mem::take(&mut self.state().watched);
+        for (key, dot, node, since) in new {
+            let state = self.state();
+            let mut lives = state.history.incarnations.get(&node).into_iter().flatten();
+            if lives.any(|life| is_of_life(dot.incarnation, *life)) {
+                let remote = members.iter().filter(|(_, dc)| !members.contains(&(node, *dc)));
+                open.extend(remote.map(|(_, dc)| (key, dot, node, since, *dc)));
+            }
+        }
+        let mut lacking = Vec::new();
+        open.retain(|&(key, dot, coordinator, since, dc)| {
+            let write = Unreplicated { coordinator, dc, key, dot, since };
+            let lacks = self.lacks(&write);
+            lacking.extend((lacks == Some(true)).then_some(write));
+            lacks != Some(false)
+        });
+        self.state().watched.open = open;
+        lacking
+    }
+
+    /// `None` while a replica there cannot be read.
+    fn lacks(
+        &self,
+        &Unreplicated { coordinator, dc, key, dot, .. }: &Unreplicated,
+    ) -> Option<bool> {
+        let state = self.state();
+        let history = &state.history;
+        let of = history.keys.get(key.0)?;
+        let replicas =
+            Vec::from_iter(of.all_owners().filter(|(_, its)| *its == dc).map(|(node, _)| node));
+        let timestamp = history.cells.get(&(key, dot)).map(|cell| cell.timestamp);
+        if of.counts.get(usize::from(dc.0)).is_none_or(|count| *count == 0)
+            || replicas.iter().chain([&coordinator]).any(|node| history.has_forgotten(*node))
+            || history.is_purged(key, (timestamp, dot), MonoTime::from_nanos(u64::MAX))
+        {
+            return Some(false);
+        }
+        drop(state);
+        let mut lacks = Some(true);
+        for node in replicas {
+            match self.read(node, key) {
+                Some(Ok(Some(record))) if self.state().is_in(key, &record, dot) => {
+                    return Some(false);
+                }
+                Some(Ok(_)) => {}
+                Some(Err(_)) | None => lacks = None,
+            }
+        }
+        lacks
+    }
+}

@@ -1,0 +1,82 @@
+//! I37: after any fault, a load below the capacity of the links between datacenters drains.
+//!
+//! The load continues after the faults have ended, until no node reports a lag or has a hint. I38 checks that reported lag.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use super::rest::{HEALING, HEALING_STEP};
+use super::visitor::new_client;
+use crate::world::World;
+
+const VALUE_BYTES: u64 = 8_000;
+
+/// Each writer waits for its reply, which may take a round trip and a deadline.
+const WRITERS: u64 = 12;
+const DEADLINE: Duration = Duration::from_millis(150);
+
+/// The lag of a link without a backlog: a round trip, the queue and the bursts of the writers.
+const DRAINED_LAG: Duration = Duration::from_millis(1_500);
+
+/// Stops the load when it is set.
+pub(super) type Load = Arc<AtomicBool>;
+
+/// Limits the links and starts the load, if the plan says so.
+pub(super) fn start_load(world: &World) -> Option<Load> {
+    let links = world.plan().knobs.wan.clone()?;
+    let rate = links.bytes_per_second;
+    let slow = [(links.slow_ms.start, rate / 6), (links.slow_ms.end, rate)];
+    world.net.set_wan_rate(Some(rate));
+    world.note_limited_links(Duration::from_millis(world.plan().safety_ms));
+    for (at_ms, rate) in slow.into_iter().filter(|_| !links.slow_ms.is_empty()) {
+        let net = world.net.clone();
+        world.exec.after(Duration::from_millis(at_ms), None, move || net.set_wan_rate(Some(rate)));
+    }
+    let spacing = Duration::from_micros(VALUE_BYTES * 100_000_000 / (rate * links.load_percent));
+    let nodes = usize::from(world.plan().shape.dcs.first()?.nodes);
+    let stop = Load::default();
+    for (node, writer) in (0..nodes).cycle().zip(0..WRITERS) {
+        let (mut client, owner) = new_client(world, DEADLINE)?;
+        let stop = stop.clone();
+        let write = async move {
+            let start = client.env.mono();
+            for number in (0..)
+                .map(|round| round * WRITERS + writer)
+                .take_while(|_| !stop.load(Ordering::Relaxed))
+            {
+                let due = start.after(spacing * u32::try_from(number).unwrap_or(u32::MAX));
+                if due >= client.env.mono() {
+                    client.env.sleep_until(due).await;
+                    client.put_noise(node, number, VALUE_BYTES).await;
+                }
+            }
+        };
+        world.exec.spawn(owner, "wan-load", Box::pin(write));
+    }
+    Some(stop)
+}
+
+/// Waits until the backlog has drained, then stops the load and lifts the limit.
+pub(super) fn check_drains(world: &mut World, load: &Load) {
+    // At a load of 60%, an outage takes 1.5 times its length to drain. An emptied node needs everything that was written.
+    let limit = HEALING + Duration::from_millis(world.plan().safety_ms) * 4;
+    let end = world.exec.now().after(limit);
+    // Older releases have no flow control.
+    while world.plan().knobs.old_nodes.is_empty()
+        && !(world.is_connected() && world.hinted() == 0 && world.reported_lag() < DRAINED_LAG)
+    {
+        if world.exec.now() >= end {
+            let detail = format!(
+                "after {limit:?}, the lag is {:?} and {} hints wait",
+                world.reported_lag(),
+                world.hinted()
+            );
+            world.recorder.find("I37/P7 a load below the capacity drains", detail);
+            break;
+        }
+        world.run_until(world.exec.now().after(HEALING_STEP), |_| false);
+    }
+    load.store(true, Ordering::Relaxed);
+    world.net.set_wan_rate(None);
+}

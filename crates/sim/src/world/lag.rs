@@ -1,0 +1,93 @@
+//! I38: the replication lag that a node reports is never below the age of a write of its own that a datacenter lacks.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::World;
+use crate::history::Affected;
+use crate::plan::FaultKind;
+
+const INVARIANT: &str = "I38 the reported lag is never too low";
+
+impl World {
+    /// The greatest lag that a running node reports.
+    pub(crate) fn reported_lag(&self) -> Duration {
+        let nodes = self.nodes.iter().filter_map(|member| member.life.as_ref());
+        nodes
+            .flat_map(|(_, node)| node.coordinator().replication_lag())
+            .map(|(_, lag)| lag)
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// Records that requests between datacenters may exceed the capacity of the links.
+    pub(crate) fn note_limited_links(&self, lasting: Duration) {
+        let members = self.members();
+        for (from, here) in &members {
+            let remote = members.iter().filter(|(_, there)| there > here);
+            remote.for_each(|(to, _)| self.note_outage(Affected::Link(*from, *to), lasting));
+        }
+    }
+
+    pub(super) fn check_lag(&self) {
+        self.note_incarnations();
+        let mut reports = BTreeMap::new();
+        for write in self.recorder.unreplicated(&self.members()) {
+            let number = self
+                .nodes
+                .iter()
+                .position(|member| member.own.0 == write.coordinator && member.is_up());
+            let Some((number, (_, node))) =
+                number.and_then(|at| Some((at, self.nodes.get(at)?.life.as_ref()?)))
+            else {
+                continue;
+            };
+            let lags =
+                reports.entry(number).or_insert_with(|| node.coordinator().replication_lag());
+            let reported = lags
+                .iter()
+                .find(|(dc, _)| *dc == write.dc)
+                .map(|(_, lag)| *lag)
+                .unwrap_or_default();
+            let age = self.exec.now().since(write.since);
+            // The node measures in microseconds, with a clock that drifts.
+            let drift = self.plan.knobs.drift_ppm.get(number).map_or(0, |ppm| ppm.unsigned_abs());
+            let error = age * drift / 1_000_000 + Duration::from_micros(2);
+            self.recorder.reach("lag compared with a missing write");
+            if age >= Duration::from_secs(12) {
+                self.recorder.reach("write unreplicated for 12 s");
+            }
+            if reported + error >= age || node.is_removed() || self.has_unknown_downtime(number) {
+                continue;
+            }
+            if self
+                .recorder
+                .state()
+                .history
+                .findings
+                .iter()
+                .all(|found| found.invariant != INVARIANT)
+            {
+                let detail = format!(
+                    "node {number} reports {reported:?}, but datacenter {} has lacked {} of key {} for {age:?}",
+                    write.dc.0, write.dot, write.key.0
+                );
+                self.recorder.find(INVARIANT, detail);
+            }
+        }
+    }
+
+    /// Only the wall clock tells a node how long it was down, so it cannot know if that clock was set back.
+    fn has_unknown_downtime(&self, number: usize) -> bool {
+        let mut faults = self.plan.faults.iter();
+        let is_set_back = faults.any(|fault| matches!(fault.kind, FaultKind::ClockJump { node, by_ms: ..0 } if usize::from(node) == number));
+        is_set_back
+            && self
+                .recorder
+                .state()
+                .history
+                .deaths
+                .iter()
+                .any(|(node, _)| usize::from(node.0) == number)
+    }
+}
