@@ -6,6 +6,7 @@
 //!
 //! Invariants
 //! - A slot is free again when the last handle of its connection is dropped.
+//! - A connection counts against the address of its handshake, even after it migrates.
 //! - The table has an entry for each client that is connected, and no other.
 
 use std::collections::BTreeMap;

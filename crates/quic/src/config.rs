@@ -197,7 +197,7 @@ pub(crate) fn server_config(
     let mut config = sources.server_config(tls::server_config(credentials, alpns, sources)?);
     config
         .transport_config(transport_config(transport))
-        .migration(false)
+        .migration(true)
         .max_incoming(INCOMING_MAX)
         .incoming_buffer_size(INCOMING_BYTES)
         .incoming_buffer_size_total(INCOMING_BYTES_TOTAL);

@@ -40,7 +40,9 @@ use crate::congestion::{Profile, choose};
 use crate::connect::{ConnectError, Dialer, ExpectedPeer, dial};
 use crate::connection::{Connection, LaneOptions};
 use crate::credentials::Credentials;
+use crate::crypto::random_secret;
 use crate::environment::Sources;
+use crate::forwarding::join_sockets;
 use crate::generation::Generations;
 use crate::revocation::{RevocationError, Revocations, Revoked};
 use crate::runtime::{Spawner, SpawnerRuntime, timeout};
@@ -121,13 +123,15 @@ impl Endpoint {
         };
         let base = config.environment.as_ref().map(|given| Arc::clone(&given.runtime));
         let runtime = Arc::new(SpawnerRuntime::new(Arc::clone(&config.spawner), base));
+        let secret = config.reset_secret.unwrap_or_else(random_secret);
         let serve = |(index, socket)| {
-            let mut settings = sources.endpoint_config(config.reset_secret.as_ref(), index);
+            let mut settings = sources.endpoint_config(&secret, index);
             settings.max_udp_payload_size(PACKET_BYTES_MAX).map_err(io::Error::other)?;
             let (server, runtime) = (server.clone(), runtime.clone());
             quinn::Endpoint::new_with_abstract_socket(settings, server, socket, runtime)
         };
         let sockets = open_sockets(&config, &runtime)
+            .map(|sockets| join_sockets(sockets, &secret))
             .and_then(|sockets| {
                 sockets.into_iter().enumerate().map(serve).collect::<io::Result<Vec<_>>>()
             })
@@ -199,7 +203,8 @@ impl Endpoint {
             &established.quinn,
             Profile::between(&inner.identity, &established.certified.identity),
         );
-        let connection = Connection::start(established, inner.options, &inner.spawner);
+        let connection =
+            Connection::start(established, inner.options, &inner.spawner);
         inner.open.watch(&connection);
         Ok(connection)
     }

@@ -12,13 +12,11 @@
 //! keys of stateless resets                 a secret, or the system   seed
 //! keys of retry tokens                     the system            seed
 //! TLS: key exchange, hello randoms         the system            the system
-//! BBR: the phase in which it probes        the system            the system
 //! ```
 //!
 //! Invariants
 //! - With an environment no tokio runtime is needed, and none is used if there happens to be one.
 //! - What TLS draws changes no length and no decision, as long as certificates are of one size and signed with Ed25519.
-//!   What BBR draws does: for repeatable runs use `Profile::Lan`.
 //! - Equal seeds give equal keys: for tests only. An attacker who guesses the seed can reset connections.
 
 use std::fmt;
@@ -89,15 +87,14 @@ impl Sources {
         Self::Given(Arc::new(Given { seed, wall, ids: SplitMix64::new(ids), id_key }))
     }
 
-    /// quinn's settings of the endpoint itself. On a machine its keys follow from `secret`, if there is one.
+    /// quinn's settings of the endpoint itself. On a machine its keys follow from `secret`.
     pub(crate) fn endpoint_config(
         &self,
-        secret: Option<&[u8; 32]>,
+        secret: &[u8; 32],
         socket: usize,
     ) -> quinn::EndpointConfig {
         let Self::Given(given) = self else {
-            return secret
-                .map_or_else(quinn::EndpointConfig::default, |secret| lasting(secret, socket));
+            return lasting(secret, socket);
         };
         let mut config = quinn::EndpointConfig::new(crypto::reset_key(&given.derive("reset key")));
         let given = Arc::clone(given);
@@ -166,12 +163,21 @@ impl Given {
 /// Each socket has its own keys. Otherwise a packet replayed to another socket would be answered with the token that ends its
 /// connection (RFC 9000, section 21.11). The first socket has the keys of earlier releases.
 fn lasting(secret: &[u8; 32], socket: usize) -> quinn::EndpointConfig {
-    let secret = &if socket == 0 { *secret } else { derive(secret, &format!("socket {socket}")) };
-    let mut config = quinn::EndpointConfig::new(crypto::reset_key(&derive(secret, "reset key")));
-    let [a, b, c, d, e, f, g, h, ..] = derive(secret, "connection id key");
-    let key = u64::from_le_bytes([a, b, c, d, e, f, g, h]);
+    let reset_key = crypto::reset_key(&derive(&socket_secret(secret, socket), "reset key"));
+    let mut config = quinn::EndpointConfig::new(reset_key);
+    let key = connection_id_key(secret, socket);
     config.cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(key)));
     config
+}
+
+/// The key with which a socket signs its connection ids.
+pub(crate) fn connection_id_key(secret: &[u8; 32], socket: usize) -> u64 {
+    let [a, b, c, d, e, f, g, h, ..] = derive(&socket_secret(secret, socket), "connection id key");
+    u64::from_le_bytes([a, b, c, d, e, f, g, h])
+}
+
+fn socket_secret(secret: &[u8; 32], socket: usize) -> [u8; 32] {
+    if socket == 0 { *secret } else { derive(secret, &format!("socket {socket}")) }
 }
 
 /// A key of its own for every purpose.

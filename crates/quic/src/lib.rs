@@ -32,6 +32,7 @@ mod lanes;
 mod config;
 mod clients;
 mod emulator;
+mod forwarding;
 mod udp;
 mod steering;
 mod transport;

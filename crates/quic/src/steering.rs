@@ -4,7 +4,7 @@
 //! its sender. [`socket_of`] computes the same number, so that a dial leaves from the socket that will get the answer.
 //!
 //! Connection ids could name the socket, too. But a stateless reset has none, and receive offload joins packets of one sender whatever
-//! their ids are. Connections do not migrate, so that the address is as stable as an id.
+//! their ids are. When a peer's address changes, `forwarding.rs` passes its packets to the socket that owns the connection.
 //!
 //! Invariant: the port is taken exclusively first. A second node on the same port fails, and never joins the group.
 
