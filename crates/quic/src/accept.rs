@@ -190,7 +190,8 @@ async fn handshake(incoming: Incoming, listener: &Listener) -> Result<Connection
     let established = establish(incoming, remote, listener);
     match timeout(&*listener.runtime, HANDSHAKE_DEADLINE, established).await {
         Some(parts) => {
-            let connection = Connection::start(parts?, listener.options, &listener.spawner);
+            let connection =
+                Connection::start(parts?, listener.options, &listener.spawner, &listener.runtime);
             listener.open.watch(&connection);
             Ok(connection)
         }

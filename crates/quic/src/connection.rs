@@ -37,12 +37,14 @@ use crate::certified::Certified;
 use crate::clients::ClientSlot;
 use crate::close::{CloseCode, CloseReason};
 use crate::config::LANES_CLIENT;
+use crate::congestion::{Profile, profile_of};
 use crate::emulator::canonical;
 use crate::generation::Generation;
+use crate::lanes::gate::Gate;
 use crate::lanes::reader::Inbound;
 use crate::lanes::writer::write_lanes;
 use crate::lanes::{LARGE_PAYLOAD_BYTES, Link, OUTBOX_BYTES_MAX, room_of};
-use crate::runtime::Spawner;
+use crate::runtime::{Spawner, SpawnerRuntime};
 use crate::transport::{CHANNELS, DATAGRAM_BYTES_MAX, PathStatistics};
 
 /// A handle to a connection. Cheap to clone; dropping the last one closes the connection.
@@ -118,6 +120,8 @@ pub(crate) struct Handle {
     large: OnceLock<Outbox>,
     /// Each is started with its first frame.
     channels: [OnceLock<Outbox>; CHANNELS],
+    /// Meters the channels of a WAN connection.
+    gate: Option<Arc<Gate>>,
     inbound: Mutex<Inbound>,
     _slot: Option<ClientSlot>,
 }
@@ -127,7 +131,13 @@ type Outbox = mpsc::Sender<Box<Frame>>;
 
 impl Connection {
     /// Starts the tasks of an established connection.
-    pub(crate) fn start(parts: Established, options: LaneOptions, spawner: &Spawner) -> Self {
+    pub(crate) fn start(
+        parts: Established,
+        options: LaneOptions,
+        spawner: &Spawner,
+        runtime: &Arc<SpawnerRuntime>,
+    ) -> Self {
+        let is_wan = profile_of(&parts.quinn) == Profile::Wan;
         let remote = canonical(parts.quinn.remote_address());
         let inbound = Mutex::new(Inbound::new(&parts.quinn, parts.receiving));
         let link = Arc::new(Link::new(parts.quinn));
@@ -135,7 +145,7 @@ impl Connection {
         let for_small = usize::from(lanes.saturating_sub(1).max(1));
         let mut sending = vec![parts.sending];
         sending.resize_with(for_small, || None);
-        let small = start_writer(&link, sending, options.outbox_frames, spawner);
+        let small = start_writer(&link, sending, options.outbox_frames, spawner, None);
         let handle = Handle {
             link,
             alpn: parts.alpn,
@@ -148,6 +158,7 @@ impl Connection {
             small,
             large: OnceLock::new(),
             channels: Default::default(),
+            gate: is_wan.then(|| Arc::new(Gate::new(Arc::clone(runtime)))),
             inbound,
             _slot: parts.slot,
         };
@@ -165,9 +176,9 @@ impl Connection {
         self.enqueue(outbox, room, frame)
     }
 
-    /// Like [`Self::send`], on a dedicated lane. The frames of one channel arrive in order, whatever their size. All lanes that have
-    /// data take turns packet by packet, so a backlog on a channel does not block other frames while it stays below QUIC's send
-    /// window of 16 MiB.
+    /// Like [`Self::send`], on a dedicated lane. The frames of one channel arrive in order, whatever their size. Channels take turns.
+    /// Between datacenters their data stays in the outbox until the congestion window has room, so that other frames do not
+    /// wait behind their backlog. Send bulk data this way.
     ///
     /// # Errors
     /// As [`Self::send`].
@@ -177,7 +188,11 @@ impl Connection {
     pub fn send_on(&self, channel: usize, frame: Frame) -> Result<(), SendError> {
         let room = checked_room(&frame)?;
         let outbox = self.handle.channels.get(channel).expect("the channel is below CHANNELS");
-        self.enqueue(outbox.get_or_init(|| self.handle.start_lane()), room, frame)
+        self.enqueue(
+            outbox.get_or_init(|| self.handle.start_lane(self.handle.gate.clone())),
+            room,
+            frame,
+        )
     }
 
     /// Slots of the outbox: how many are free, and how many there are. A frame of at most
@@ -277,7 +292,7 @@ impl Connection {
         }
     }
 
-    /// The congestion window in bytes. Takes the connection's lock.
+    /// The congestion window in bytes, including the headroom that channels leave on a WAN connection. Takes the connection's lock.
     pub fn congestion_window(&self) -> u64 {
         self.handle.link.quinn.stats().path.cwnd
     }
@@ -307,7 +322,7 @@ impl Connection {
         self.handle.shown.is_outdated()
     }
 
-    /// The peer's address.
+    /// The peer's address at the handshake. It does not follow a migration.
     pub fn remote_addr(&self) -> SocketAddr {
         self.handle.remote
     }
@@ -377,12 +392,12 @@ impl Connection {
 impl Handle {
     /// The outbox of large frames: they share one lane, so that they do not share the path.
     fn large(&self) -> &Outbox {
-        self.large.get_or_init(|| self.start_lane())
+        self.large.get_or_init(|| self.start_lane(None))
     }
 
     /// Starts a writer with a single lane, which keeps frames in order.
-    fn start_lane(&self) -> Outbox {
-        start_writer(&self.link, vec![None], self.outbox_frames, &self.spawner)
+    fn start_lane(&self, gate: Option<Arc<Gate>>) -> Outbox {
+        start_writer(&self.link, vec![None], self.outbox_frames, &self.spawner, gate)
     }
 }
 
@@ -401,9 +416,10 @@ fn start_writer(
     lanes: Vec<Option<SendStream>>,
     outbox_frames: usize,
     spawner: &Spawner,
+    gate: Option<Arc<Gate>>,
 ) -> Outbox {
     let (outbox, waiting) = mpsc::channel(outbox_frames.max(1));
-    spawner("quic.writer", Box::pin(write_lanes(Arc::clone(link), lanes, waiting)));
+    spawner("quic.writer", Box::pin(write_lanes(Arc::clone(link), lanes, waiting, gate)));
     outbox
 }
 

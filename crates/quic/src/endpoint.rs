@@ -204,7 +204,7 @@ impl Endpoint {
             Profile::between(&inner.identity, &established.certified.identity),
         );
         let connection =
-            Connection::start(established, inner.options, &inner.spawner);
+            Connection::start(established, inner.options, &inner.spawner, &inner.runtime);
         inner.open.watch(&connection);
         Ok(connection)
     }

@@ -1,22 +1,20 @@
 //! QUIC's knobs, each with its reason.
 //!
 //! One set for every connection of an endpoint, on both sides of it. The profiles differ in the congestion controller
-//! alone: on a path of 50 ms with 0.1 % loss Cubic manages 1 MB/s and BBR 44 MB/s, while on a clean local path neither
-//! costs more than the other. quinn calls its BBR experimental, so it is used where it is needed: between datacenters.
+//! (`congestion`) and in the ACK delay that it needs.
 //!
 //! Invariants
 //! - What one connection may pin is bounded: [`RECEIVE_WINDOW_BYTES`] unread plus [`SEND_WINDOW_BYTES`] unsent.
 //! - Segmentation offload is on by default: without it a packet costs 2.2 times as much.
 //! - Datagrams that no task takes push out older ones: they never pin more than [`DATAGRAM_BUFFER_BYTES`].
-//! - No bidirectional streams, no migration: nothing that is not used is accepted.
+//! - No bidirectional streams: nothing that is not used is accepted.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use quinn::congestion::{BbrConfig, CubicConfig};
 use quinn::{AckFrequencyConfig, IdleTimeout, MtuDiscoveryConfig, TransportConfig, VarInt};
 
-use crate::congestion::{ByPeer, Profile};
+use crate::congestion::{Factory, Profile};
 
 /// Silence after which a connection counts as dead. Longer than three keep-alives (3 × 1 s), so that two lost pings
 /// do not cut it; short enough that a partition is noticed before most request deadlines run into it.
@@ -51,6 +49,13 @@ const UNI_STREAMS_MAX: u32 = 2 * LANES_MAX as u32;
 /// Packets that the peer may leave unacknowledged: every tenth instead of every second saves 25 % of the CPU of small
 /// exchanges, whose packets are half acknowledgements.
 const ACK_THRESHOLD: u32 = 10;
+
+/// How long the peer may delay an ACK on endpoints that can have WAN connections. Windows below [`ACK_THRESHOLD`] packets depend on
+/// this timer, and the default of 25 ms would look like a queue to the WAN controller.
+const WAN_ACK_DELAY: Duration = Duration::from_millis(10);
+
+/// Time between searches for a larger MTU, each of which wastes a dozen large probes. A smaller MTU is detected by loss at any time.
+const MTU_PROBE_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// Longest UDP payload that a path is probed for, and that this side takes. Most of what QUIC costs, it costs per packet; loopback and
 /// networks with jumbo frames carry these. Other paths lose a dozen probes, which count as no congestion.
@@ -113,9 +118,12 @@ impl std::ops::Add for PathStatistics {
 pub(crate) fn transport_config(options: TransportOptions) -> Arc<TransportConfig> {
     let mut ack_frequency = AckFrequencyConfig::default();
     ack_frequency.ack_eliciting_threshold(VarInt::from_u32(ACK_THRESHOLD));
+    if options.profile != Profile::Lan {
+        ack_frequency.max_ack_delay(Some(WAN_ACK_DELAY));
+    }
     let idle_timeout = IdleTimeout::from(VarInt::from_u32(IDLE_TIMEOUT_MILLIS));
     let mut discovery = MtuDiscoveryConfig::default();
-    discovery.upper_bound(PACKET_BYTES_MAX);
+    discovery.upper_bound(PACKET_BYTES_MAX).interval(MTU_PROBE_INTERVAL);
     let mut config = TransportConfig::default();
     config
         .max_idle_timeout(Some(idle_timeout))
@@ -128,18 +136,8 @@ pub(crate) fn transport_config(options: TransportOptions) -> Arc<TransportConfig
         .datagram_receive_buffer_size(Some(DATAGRAM_BUFFER_BYTES))
         .datagram_send_buffer_size(DATAGRAM_BUFFER_BYTES)
         .enable_segmentation_offload(options.offload == Offload::On)
+        .congestion_controller_factory(Arc::new(Factory(options.profile)))
         .mtu_discovery_config(Some(discovery))
         .ack_frequency_config(Some(ack_frequency));
-    match options.profile {
-        Profile::Lan => {
-            config.congestion_controller_factory(Arc::new(CubicConfig::default()));
-        }
-        Profile::Wan => {
-            config.congestion_controller_factory(Arc::new(BbrConfig::default()));
-        }
-        Profile::ByPeer => {
-            config.congestion_controller_factory(Arc::new(ByPeer));
-        }
-    }
     Arc::new(config)
 }

@@ -1,5 +1,3 @@
-use std::time::Duration;
-
 use atoll_protocol::ids::Name;
 
 use super::*;
@@ -30,13 +28,32 @@ fn only_nodes_of_two_datacenters_have_a_wan_between_them() {
 fn a_connection_keeps_the_controller_of_its_profile() {
     let now = Instant::now();
     for chosen in [Profile::Lan, Profile::Wan] {
-        let mut connection = Arc::new(ByPeer).build(now, 1_200);
-        connection.on_sent(now, 1_200, 1);
-        let shown = connection.clone_box().into_any().downcast::<Undecided>().unwrap();
-        assert_eq!(shown.controllers.len(), 2, "nothing is known yet");
-        shown.chosen.set(chosen).unwrap();
-        connection.on_sent(now + Duration::from_millis(1), 1_200, 2);
-        let kept = connection.into_any().downcast::<Undecided>().unwrap();
-        assert_eq!(kept.controllers.iter().map(|it| it.0).collect::<Vec<_>>(), [chosen]);
+        let mut controller = Arc::new(Factory(Profile::ByPeer)).build(now, 1_200);
+        let clone = controller.clone_box().into_any().downcast::<Selectable>().unwrap();
+        clone.chosen.set(chosen).unwrap();
+        let before = controller.window();
+        let later = now + Duration::from_millis(1);
+        controller.on_congestion_event(later, later, false, 1_200);
+        assert_eq!(
+            controller.window() < before,
+            chosen == Profile::Lan,
+            "only Cubic reacts to a single loss"
+        );
     }
+}
+
+#[test]
+fn the_allowance_follows_the_window_and_keeps_room_for_small_writes() {
+    let allowance = Allowance::new(4_800, 1_200);
+    assert_eq!(allowance.take(100_000), 3 * 1_150);
+    assert_eq!(allowance.take(100_000), 0);
+    assert!(allowance.take_small(500));
+    assert!(!allowance.take_small(1_000));
+    allowance.on_ack(4_800, 0, 0);
+    assert_eq!(allowance.take(100_000), 0, "unsent grants count as in flight");
+    allowance.on_sent(4_200);
+    allowance.on_ack(4_800, 0, 4_200);
+    assert_eq!(allowance.take(100_000), 3 * 1_150);
+    allowance.on_ack(4_800, 6_000, 4_800);
+    assert_eq!(allowance.take(100_000), 1_150, "other lanes do not starve the channels");
 }

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! `writer.rs` has the tasks that empty our outboxes into our lanes, `reader.rs` reads the peer's lanes for the task that
-//! receives, and `assemble.rs` cuts bytes into frames. Here is what they share.
+//! receives, and `assemble.rs` cuts bytes into frames. `gate.rs` meters channels between datacenters. Here is what they share.
 //!
 //! Invariants
 //! - Frames that are being collected take at most [`COLLECTED_BYTES_MAX`], outboxes at most [`OUTBOX_BYTES_MAX`] and what
@@ -31,6 +31,7 @@ use tokio::sync::Semaphore;
 use crate::close::{CloseCode, CloseReason, clip};
 
 mod assemble;
+pub(crate) mod gate;
 pub(crate) mod reader;
 pub(crate) mod writer;
 

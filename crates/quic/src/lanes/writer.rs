@@ -1,4 +1,4 @@
-//! The writing half: one task for small frames, and one for large ones once there are any.
+//! The writing half: one task for small frames, and one each for large ones and for every channel, once they are used.
 //!
 //! 1. Once a frame waits in the outbox, let whatever else is ready run once, unless a whole burst waits. Take everything that
 //!    waits then.
@@ -25,6 +25,7 @@ use quinn::{SendStream, WriteError};
 use tokio::sync::mpsc;
 
 use crate::close::CloseCode;
+use crate::lanes::gate::Gate;
 use crate::lanes::{Link, open_lane, room_of};
 
 /// Payloads up to this many bytes are copied together with their neighbours: below, a copy (about 0.1 µs per KiB) is
@@ -36,6 +37,7 @@ pub(crate) async fn write_lanes(
     link: Arc<Link>,
     mut lanes: Vec<Option<SendStream>>,
     mut outbox: mpsc::Receiver<Box<Frame>>,
+    gate: Option<Arc<Gate>>,
 ) {
     let closed = link.quinn.closed();
     tokio::pin!(closed);
@@ -62,7 +64,7 @@ pub(crate) async fn write_lanes(
         let room: usize = frames.iter().map(|frame| room_of(frame.encoded_len())).sum();
         encode(&mut frames, &mut chunks);
         let Some(lane) = lanes.get_mut(turn) else { break };
-        if let Err(problem) = write_chunks(&link.quinn, lane, &mut chunks).await {
+        if let Err(problem) = write_chunks(&link.quinn, lane, &mut chunks, gate.as_deref()).await {
             if matches!(problem, WriteError::Stopped(_)) {
                 link.close(CloseCode::Frame, "a lane was stopped by its reader");
             }
@@ -79,12 +81,16 @@ async fn write_chunks(
     quinn: &quinn::Connection,
     lane: &mut Option<SendStream>,
     chunks: &mut [Bytes],
+    gate: Option<&Gate>,
 ) -> Result<(), WriteError> {
     let stream = match lane {
         Some(stream) => stream,
         None => lane.insert(open_lane(quinn).await?),
     };
-    stream.write_all_chunks(chunks).await
+    match gate {
+        Some(gate) => gate.write(quinn, stream, chunks).await,
+        None => stream.write_all_chunks(chunks).await,
+    }
 }
 
 /// Encodes `frames` in order, appending to `chunks`; neighbours that are small share a chunk.
