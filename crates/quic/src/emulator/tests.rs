@@ -100,3 +100,26 @@ fn losses_follow_from_the_seed() {
     // 20 000 × 0.1 = 2 000, standard deviation 42.
     assert!((1_790..2_210).contains(&draws(7, 100).1));
 }
+
+#[test]
+fn addresses_share_a_rate_and_a_drop_tail_queue() {
+    let now = now();
+    let emulator = LinkEmulator::new(1);
+    // 972 bytes of payload are 1,000 bytes of IP.
+    let send =
+        |at, port| emulator.bottleneck(addr(port)).unwrap().lock().enqueue(at, addr(port), 972);
+    emulator.set_rate(&[addr(1), addr(2)], Some(100_000));
+    for count in 1..=10 {
+        assert_eq!(send(now, 1 + count % 2), Some(now + Duration::from_millis(10) * count.into()));
+    }
+    assert_eq!(send(now, 1), None);
+    assert!(send(now + Duration::from_millis(10), 1).is_some());
+    for (rate, queued) in [(1_000, 6), (0, 0)] {
+        emulator.set_rate(&[addr(1)], Some(rate));
+        assert_eq!((0..10).filter_map(|_| send(now, 1)).count(), queued);
+    }
+    emulator.set_rate(&[addr(1)], None);
+    assert!(emulator.bottleneck(addr(1)).is_none() && emulator.bottleneck(addr(2)).is_some());
+    emulator.clear();
+    assert!(emulator.bottleneck(addr(2)).is_none());
+}

@@ -3,12 +3,14 @@
 //! No test sleeps and hopes: each waits for an event, and [`within`] only turns a hang into a failure. Ports come from
 //! the system.
 
+mod channels;
 mod clients;
 mod credentials;
 mod datagrams;
 mod frames;
 mod handshake;
 mod links;
+mod migration;
 mod packet_size;
 mod pki;
 mod raw;
