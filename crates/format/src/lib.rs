@@ -4,8 +4,10 @@
 
 mod table;
 mod size;
+mod rate;
 mod escape;
 
 pub use escape::escape;
+pub use rate::bit_rate;
 pub use size::size;
 pub use table::{Align, Columns};

@@ -8,6 +8,7 @@
 //! Invariants
 //! - `parse` of `to_toml` gives the same value.
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::problem::Problems;
@@ -78,16 +79,7 @@ impl TopologyFile {
     /// # Errors
     /// [`Problems`] with the line and the message of TOML's parser.
     pub fn parse(text: &str) -> Result<Self, Problems> {
-        toml::from_str(text).map_err(|error| {
-            let mut problems = Problems::default();
-            let path = match error.span() {
-                Some(span) => format!("line {}", line_of(text, span.start)),
-                None => "topology file".to_owned(),
-            };
-            let fix = "write it as in the examples under `topology/`";
-            problems.add(path, error.message(), fix);
-            problems
-        })
+        from_toml(text)
     }
 
     /// Writes TOML that [`Self::parse`] reads back.
@@ -97,6 +89,19 @@ impl TopologyFile {
     pub fn to_toml(&self) -> Result<String, toml::ser::Error> {
         toml::to_string(self)
     }
+}
+
+pub(super) fn from_toml<T: DeserializeOwned>(text: &str) -> Result<T, Problems> {
+    toml::from_str(text).map_err(|error| {
+        let mut problems = Problems::default();
+        let path = match error.span() {
+            Some(span) => format!("line {}", line_of(text, span.start)),
+            None => "topology file".to_owned(),
+        };
+        let fix = "write it as in the examples under `topology/`";
+        problems.add(path, error.message(), fix);
+        problems
+    })
 }
 
 /// Line of a byte offset, counted from 1.

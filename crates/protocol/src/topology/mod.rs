@@ -339,6 +339,7 @@ impl Topology {
         let mut canonical = digest::Canonical::new();
         let holders = self.holders().filter_map(|index| self.node(index));
         self.describe(&mut canonical, Epoch(1), &holders.collect::<Vec<_>>());
+        self.network.describe_local_addresses(&mut canonical);
         canonical.finish()
     }
 

@@ -3,6 +3,7 @@
 //! | what | forms |
 //! |---|---|
 //! | size | `4096`, `4k`, `32MiB`, `1.5 GB`: bytes, powers of 1 024 |
+//! | rate | `50Mbit/s`: bits, powers of 1 000; `6MiB/s`: bytes, powers of 1 024 |
 //! | span | `500ms`, `30s`, `1h 30m`, `7d`, in any case: `30M` are minutes, months are written out |
 //! | word | any case; `-`, `_` and spaces do not matter |
 //! | address | `db-1.example:7400`, `10.0.0.1:7400`, `[::1]:7400` |
@@ -11,6 +12,7 @@
 
 use std::fmt;
 use std::net::Ipv6Addr;
+use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -99,6 +101,39 @@ pub fn parse_size(text: &str) -> Result<u64, UnitError> {
     }
     debug_assert!(fraction.is_empty() || parts > 1, "a point is followed by digits that scale");
     u64::try_from(scaled / parts).map_err(|_| error())
+}
+
+/// Reads a data rate as bytes per second, rounded down.
+///
+/// # Errors
+/// It is below one byte per second, or has a unit that could mean either bits or bytes, such as `M` or `mb/s`.
+pub fn parse_rate(text: &str) -> Result<NonZeroU64, UnitError> {
+    let plain = text.trim().replace('_', "");
+    let end = plain.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(plain.len());
+    let (number, unit) = plain.split_at(end);
+    let unit = unit.strip_suffix("/s").unwrap_or(unit).trim();
+    let bits: u128 = match (unit, unit.to_ascii_lowercase().as_str()) {
+        (_, "bit") => 1,
+        (_, "kbit") => 1_000,
+        (_, "mbit") | ("Mbps", _) => 1_000_000,
+        (_, "gbit") | ("Gbps", _) => 1_000_000_000,
+        ("B", _) => 8,
+        ("KiB", _) => 8 << 10,
+        ("MiB", _) => 8 << 20,
+        ("GiB", _) => 8 << 30,
+        _ => {
+            let wanted = "a rate with an unambiguous unit: write bits as 500kbit/s, 50Mbit/s or 1Gbit/s, or bytes as 64KiB/s or 6MiB/s";
+            return Err(UnitError::new(text, wanted));
+        }
+    };
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let bytes = format!("{whole}{fraction}").parse::<u128>().ok().and_then(|digits| {
+        let parts = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
+        u64::try_from(digits.checked_mul(bits)? / parts / 8).ok()
+    });
+    bytes.and_then(NonZeroU64::new).ok_or_else(|| {
+        UnitError::new(text, "a usable rate: write a positive number with a unit, such as 50Mbit/s")
+    })
 }
 
 /// True if `text` is `word`, whatever its case and its separators.

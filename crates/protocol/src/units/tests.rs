@@ -89,3 +89,26 @@ fn home() {
     }
     assert_eq!(expand_home(Path::new("~/x"), || None), Path::new("~/x"));
 }
+
+#[test]
+fn a_rate_says_whether_it_is_bits_or_bytes() {
+    for (text, bytes) in
+        [("50Mbit/s", 6_250_000), ("0.5 mbit", 62_500), ("1Gbps", 125_000_000), ("1.5KiB/s", 1_536)]
+    {
+        assert_eq!(parse_rate(text).unwrap().get(), bytes, "{text}");
+    }
+    for text in [
+        "",
+        "50",
+        "50M",
+        "50MB/s",
+        "50mbps",
+        "0Mbit/s",
+        "-1Mbit/s",
+        "1.2.3Mbit",
+        "Mbit",
+        "99999999999999GiB/s",
+    ] {
+        assert!(parse_rate(text).unwrap_err().to_string().contains("50Mbit/s"), "{text}");
+    }
+}

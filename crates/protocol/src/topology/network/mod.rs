@@ -6,8 +6,11 @@
 //! - Link settings are deleted with the last node of a datacenter, and a local address with its node.
 //! - No two nodes of a datacenter share an address. Different datacenters may use the same private range.
 
+mod file;
 mod links;
 mod local_addresses;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,6 +45,13 @@ impl Network {
     pub(super) fn describe(&self, canonical: &mut Canonical) {
         if !self.is_empty() {
             canonical.text(&self.encode());
+        }
+    }
+
+    /// Adds only what a topology file can set, so that founding nodes notice when their files differ.
+    pub(super) fn describe_local_addresses(&self, canonical: &mut Canonical) {
+        for (node, address) in &self.local_addresses {
+            canonical.number(u64::from(node.0)).text(address);
         }
     }
 

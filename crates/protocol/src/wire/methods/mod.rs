@@ -3,6 +3,7 @@
 //! A member that is added to a released type needs `#[serde(default)]`. In a command it also needs `skip_serializing_if`, so that
 //! older nodes accept the calls that do not use it.
 
+mod network;
 mod replication;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use crate::keyspace::Conflict;
 use crate::token::Grouping;
 use crate::topology::{KeyspaceSettings, Right};
 
+pub use network::{AddNode, GetNetwork, LimitRate, NetworkLink, NetworkSettings, SetLocalAddress};
 pub use replication::{GetReplication, ReplicationLink};
 
 /// Reports the build of every node.
