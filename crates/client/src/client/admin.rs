@@ -432,7 +432,7 @@ impl Client {
     }
 
     /// Checks that the node exists, refreshing the topology if it is unknown.
-    async fn check_node(&self, name: &Name) -> Result<(), Error> {
+    pub(super) async fn check_node(&self, name: &Name) -> Result<(), Error> {
         if self.dispatcher.snapshot().peer_by_name(name).is_none() {
             self.dispatcher.refresh().await?;
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use atoll_protocol::ids::Name;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::units::is_host_and_port;
-use atoll_quic::{CredentialPaths, Credentials, Endpoint, EndpointConfig, Stamp};
+use atoll_quic::{CredentialPaths, Credentials, Endpoint, EndpointConfig, Offload, Stamp};
 
 use super::Client;
 use crate::connection::Connection;
@@ -61,6 +61,7 @@ pub struct ClientBuilder {
     retry_budget_percent: u32,
     trace_share: f64,
     connect_timeout: Duration,
+    offload: Offload,
 }
 
 impl ClientBuilder {
@@ -74,6 +75,7 @@ impl ClientBuilder {
             retry_budget_percent: RETRY_BUDGET_PERCENT,
             trace_share: 0.0,
             connect_timeout: CONNECT_TIMEOUT,
+            offload: Offload::On,
         }
     }
 
@@ -199,6 +201,13 @@ impl ClientBuilder {
         self
     }
 
+    /// Sets UDP segmentation offload, for a node that joins. Not a stable interface.
+    #[doc(hidden)]
+    pub fn segmentation_offload(mut self, offload: Offload) -> Self {
+        self.offload = offload;
+        self
+    }
+
     /// Connects to a seed and fetches the cluster topology. Must be called within a Tokio runtime.
     ///
     /// # Errors
@@ -219,8 +228,10 @@ impl ClientBuilder {
                 format!("cluster: `{cluster}`, but the certificate {path} is for `{named}`");
             return Err(Error::Configuration { problems: vec![problem] });
         }
-        let endpoint = Endpoint::bind(EndpointConfig::client(credentials, runtime::spawner()))
-            .map_err(|error| Error::Socket(Arc::new(error)))?;
+        let config = EndpointConfig::client(credentials, runtime::spawner());
+        let endpoint =
+            Endpoint::bind(EndpointConfig { segmentation_offload: self.offload, ..config })
+                .map_err(|error| Error::Socket(Arc::new(error)))?;
         let dialer = QuicDialer::new(endpoint, named, Renewal::new(paths, stamp));
         self.start(Dialer::Quic(dialer), dc).await
     }

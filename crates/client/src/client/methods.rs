@@ -10,7 +10,7 @@ use atoll_protocol::wire::methods::{
 use atoll_protocol::wire::{Call, ChangeReport, Effect, Method, Request};
 
 use super::Client;
-use crate::dispatch::Job;
+use crate::dispatch::{Aim, Job};
 use crate::error::{Error, Operation};
 
 impl Client {
@@ -20,10 +20,24 @@ impl Client {
     /// [`Error::is_not_understood`] if the node's release lacks the method or one of its parameters.
     #[doc(hidden)]
     pub async fn call<M: Method>(&self, params: &M) -> Result<M::Reply, Error> {
+        self.dispatcher.run(&self.call_job(params)).await?.result_of::<M>()
+    }
+
+    /// Like [`call`](Self::call), on one specific node. Not a stable interface.
+    ///
+    /// # Errors
+    /// Also [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) if the cluster has no such node.
+    #[doc(hidden)]
+    pub async fn call_node<M: Method>(&self, node: &Name, params: &M) -> Result<M::Reply, Error> {
+        self.check_node(node).await?;
+        let job = Job { aim: Aim::Node(node.clone()), ..self.call_job(params) };
+        self.dispatcher.run(&job).await?.result_of::<M>()
+    }
+
+    fn call_job<M: Method>(&self, params: &M) -> Job {
         let operation =
             if M::EFFECT == Effect::Report { Operation::Read } else { Operation::Write };
-        let job = Job::control(Request::Call(Call::new(params)), operation, &self.profile);
-        self.dispatcher.run(&job).await?.result_of::<M>()
+        Job::control(Request::Call(Call::new(params)), operation, &self.profile)
     }
 
     /// Returns the version and commit of each node, by name.

@@ -64,6 +64,7 @@ impl Dispatcher {
             gate: Mutex::new(()),
             is_closed: AtomicBool::new(false),
         });
+        Box::pin(dispatcher.refresh_local_addresses(links.first().cloned())).await;
         if is_outdated {
             dispatcher.refresh_from_member().await;
         }

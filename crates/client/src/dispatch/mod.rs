@@ -32,6 +32,7 @@ use crate::runtime;
 
 mod connect;
 mod refresh;
+mod local_addresses;
 mod run;
 mod attempt;
 mod encode;

@@ -49,6 +49,7 @@ pub(super) async fn keep_fresh(dispatcher: Weak<Dispatcher>, stale: Arc<Notify>)
             if let Err(error) = dispatcher.refresh().await {
                 tracing::debug!(%error, "cannot refresh the view of the cluster");
             }
+            dispatcher.refresh_local_addresses(None).await;
         }
         let is_moving = dispatcher
             .upgrade()

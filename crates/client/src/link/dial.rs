@@ -2,10 +2,12 @@
 //!
 //! Authentication errors are distinct from timeouts, and take precedence if several addresses fail.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use atoll_protocol::ids::Name;
+use arc_swap::ArcSwap;
+use atoll_protocol::ids::{Epoch, Name};
 use atoll_quic::{Alpn, CloseCode, Endpoint, ExpectedPeer};
 
 use super::refused::all_refused;
@@ -27,6 +29,15 @@ pub(crate) struct QuicDialer {
     endpoint: Endpoint,
     cluster: Name,
     renewal: Renewal,
+    local: Arc<ArcSwap<LocalAddresses>>,
+}
+
+/// The local addresses of the nodes in the client's datacenter. They are tried before the addresses in the topology.
+#[derive(Debug, Default)]
+pub(crate) struct LocalAddresses {
+    /// The epoch that they are from; `None` until they are fetched.
+    pub(crate) epoch: Option<Epoch>,
+    pub(crate) by_node: BTreeMap<Name, String>,
 }
 
 /// The address of a node, and the identity that it must have.
@@ -71,6 +82,14 @@ impl Dialer {
         }
     }
 
+    /// The local addresses in use; `None` if this dialer makes no connections.
+    pub(crate) fn local_addresses(&self) -> Option<&ArcSwap<LocalAddresses>> {
+        match self {
+            Self::Quic(quic) => Some(&quic.local),
+            Self::Fixed(_) => None,
+        }
+    }
+
     /// Closes every connection at once, and makes no more.
     pub(crate) fn close(&self) {
         match self {
@@ -90,7 +109,7 @@ fn if_open(link: &Arc<Link>) -> Result<Arc<Link>, Error> {
 impl QuicDialer {
     /// Dials from `endpoint` to nodes of `cluster`.
     pub(crate) fn new(endpoint: Endpoint, cluster: Name, renewal: Renewal) -> Self {
-        Self { endpoint, cluster, renewal }
+        Self { endpoint, cluster, renewal, local: Arc::default() }
     }
 
     async fn dial_seed(&self, address: &str) -> Result<Arc<Link>, Error> {
@@ -115,7 +134,14 @@ impl QuicDialer {
             rack: rack.clone(),
             node: node.clone(),
         };
-        let addresses = resolve(node.as_str(), address).await?;
+        let mut addresses = Vec::new();
+        if let Some(local) = self.local.load_full().by_node.get(node) {
+            addresses = resolve(node.as_str(), local).await.unwrap_or_default();
+        }
+        match resolve(node.as_str(), address).await {
+            Err(error) if addresses.is_empty() => return Err(error),
+            public => addresses.extend(public.unwrap_or_default()),
+        }
         self.dial(node.as_str(), &addresses, &expected).await
     }
 

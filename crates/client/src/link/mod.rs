@@ -41,7 +41,7 @@ mod pending;
 mod refused;
 mod renewal;
 
-pub(crate) use dial::{Dialer, QuicDialer, Target};
+pub(crate) use dial::{Dialer, LocalAddresses, QuicDialer, Target};
 pub(crate) use peer::{Condition, Peer};
 pub(crate) use renewal::Renewal;
 
