@@ -191,6 +191,27 @@ const DATACENTERS: &[Figure] = &[
         }),
     },
     Figure {
+        title: "Replication traffic",
+        query: "sum by (dc, peer_dc) (rate(atoll_replication_sent_bytes_total[WINDOW]))",
+        legend: "{{dc}} to {{peer_dc}}",
+        unit: Unit::BytesPerSecond,
+        alert: None,
+    },
+    Figure {
+        title: "Replication queue",
+        query: "sum by (dc, peer_dc) (atoll_replication_queued_bytes)",
+        legend: "{{dc}} to {{peer_dc}}",
+        unit: Unit::Bytes,
+        alert: None,
+    },
+    Figure {
+        title: "Time to catch up",
+        query: "max by (dc, peer_dc) (atoll_replication_catch_up_seconds)",
+        legend: "{{dc}} to {{peer_dc}}",
+        unit: Unit::Seconds,
+        alert: None,
+    },
+    Figure {
         title: "Round trips",
         query: "min by (dc, peer_dc) (atoll_network_round_trip_seconds)",
         legend: "{{dc}} to {{peer_dc}}",

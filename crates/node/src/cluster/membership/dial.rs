@@ -130,6 +130,7 @@ impl Membership {
             node: node.name.clone(),
         };
         let identity = Identity { cluster: view.topology.cluster().clone(), role };
-        Some(PeerAddress { address: node.address.clone()?, identity })
+        let address = view.topology.address_from(self.cluster.own_dc(), peer)?.to_owned();
+        Some(PeerAddress { address, identity })
     }
 }

@@ -13,10 +13,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_format::bit_rate;
 use atoll_protocol::ids::Name;
 use atoll_protocol::wire::{FaultCommand, LinkFault};
 use atoll_quic::{Blocked, LinkEmulator, LinkRule};
 use parking_lot::Mutex;
+
+/// 100 kbit/s, or about one packet per 100 ms. At lower rates, queued packets would block the link long after it is healed.
+const BYTES_PER_SECOND_MIN: u64 = 100_000 / 8;
+
+const NOT_ALLOWED: &str = "this node was not started with --allow-faults";
 
 /// Carries out fault commands.
 pub trait Faults: Send + Sync + 'static {
@@ -25,6 +31,14 @@ pub trait Faults: Send + Sync + 'static {
     /// # Errors
     /// Why it cannot be done.
     fn command(&self, command: &FaultCommand) -> Result<Vec<String>, String>;
+
+    /// Sends everything for `nodes` through one bottleneck, and lists the faults.
+    ///
+    /// # Errors
+    /// Why it cannot be done.
+    fn limit_rate(&self, _nodes: &[Name], _bytes_per_second: u64) -> Result<Vec<String>, String> {
+        Err("this node cannot emulate a rate limit".to_owned())
+    }
 }
 
 /// Whether a node accepts fault commands.
@@ -41,6 +55,14 @@ pub struct EmulatedLinks {
     policy: FaultPolicy,
     emulator: Arc<LinkEmulator>,
     links: Mutex<BTreeMap<Name, (Peer, LinkRule)>>,
+    /// Each peer is behind at most one. Locked after `links`.
+    bottlenecks: Mutex<Vec<Bottleneck>>,
+}
+
+/// A rate limit that some peers share.
+struct Bottleneck {
+    nodes: Vec<Name>,
+    bytes_per_second: u64,
 }
 
 /// A peer, as the emulator sees it.
@@ -59,7 +81,8 @@ impl EmulatedLinks {
         emulator: Arc<LinkEmulator>,
         peers: BTreeMap<Name, Peer>,
     ) -> Self {
-        let links = Self { policy, emulator, links: Mutex::new(BTreeMap::new()) };
+        let links =
+            Self { policy, emulator, links: Mutex::default(), bottlenecks: Mutex::default() };
         links.set_peers(peers);
         links
     }
@@ -82,14 +105,25 @@ impl EmulatedLinks {
             .filter(|address| !is_used(address))
         {
             self.emulator.clear_rule(*address);
+            self.emulator.set_rate(&[*address], None);
         }
+        self.apply_bottlenecks(&links);
+    }
+
+    /// Hands the emulator the bottlenecks, by the current addresses of their peers.
+    fn apply_bottlenecks(&self, links: &BTreeMap<Name, (Peer, LinkRule)>) {
+        self.bottlenecks.lock().retain_mut(|Bottleneck { nodes, bytes_per_second }| {
+            nodes.retain(|node| links.contains_key(node));
+            let peers = nodes.iter().filter_map(|node| links.get(node));
+            let addresses = Vec::from_iter(peers.flat_map(|(peer, _)| &peer.addresses).copied());
+            self.emulator.set_rate(&addresses, Some(*bytes_per_second));
+            !nodes.is_empty()
+        });
     }
 
     fn set(&self, name: &Name, fault: LinkFault) -> Result<(), String> {
         let mut links = self.links.lock();
-        let unknown =
-            || format!("`{name}` is not another node of this cluster; see `atoll status`");
-        let (peer, rule) = links.get_mut(name).ok_or_else(unknown)?;
+        let (peer, rule) = links.get_mut(name).ok_or_else(|| unknown(name))?;
         match fault {
             LinkFault::Block => rule.blocked = Blocked::Yes,
             LinkFault::Delay(delay) => rule.delay = delay,
@@ -100,7 +134,10 @@ impl EmulatedLinks {
     }
 
     fn heal(&self) {
-        for (peer, fault) in self.links.lock().values_mut() {
+        let mut links = self.links.lock();
+        self.bottlenecks.lock().clear();
+        for (peer, fault) in links.values_mut() {
+            self.emulator.set_rate(&peer.addresses, None);
             *fault = LinkRule::default();
             self.put_in_force(peer, *fault);
         }
@@ -134,6 +171,9 @@ impl EmulatedLinks {
             if fault.loss_per_mille > 0 {
                 parts.push(format!("loss {}‰", fault.loss_per_mille));
             }
+            if let Some(limit) = self.bottlenecks.lock().iter().find(|of| of.nodes.contains(name)) {
+                parts.push(format!("rate {}", bit_rate(limit.bytes_per_second)));
+            }
             if !parts.is_empty() {
                 lines.push(format!("→ {name}: {}", parts.join(", ")));
             }
@@ -145,7 +185,7 @@ impl EmulatedLinks {
 impl Faults for EmulatedLinks {
     fn command(&self, command: &FaultCommand) -> Result<Vec<String>, String> {
         if self.policy == FaultPolicy::Refused && *command != FaultCommand::Show {
-            return Err("this node was not started with --allow-faults".to_owned());
+            return Err(NOT_ALLOWED.to_owned());
         }
         match command {
             FaultCommand::Show => {}
@@ -158,4 +198,31 @@ impl Faults for EmulatedLinks {
         }
         Ok(self.show())
     }
+
+    fn limit_rate(&self, nodes: &[Name], bytes_per_second: u64) -> Result<Vec<String>, String> {
+        if self.policy == FaultPolicy::Refused {
+            return Err(NOT_ALLOWED.to_owned());
+        }
+        if bytes_per_second < BYTES_PER_SECOND_MIN {
+            return Err(format!(
+                "the lowest rate is {}; to cut a link, use `atoll fault partition`",
+                bit_rate(BYTES_PER_SECOND_MIN)
+            ));
+        }
+        let links = self.links.lock();
+        if let Some(name) = nodes.iter().find(|node| !links.contains_key(*node)) {
+            return Err(unknown(name));
+        }
+        for earlier in self.bottlenecks.lock().iter_mut() {
+            earlier.nodes.retain(|node| !nodes.contains(node));
+        }
+        self.bottlenecks.lock().push(Bottleneck { nodes: nodes.to_vec(), bytes_per_second });
+        self.apply_bottlenecks(&links);
+        drop(links);
+        Ok(self.show())
+    }
+}
+
+fn unknown(name: &Name) -> String {
+    format!("`{name}` is not another node of this cluster; see `atoll status`")
 }

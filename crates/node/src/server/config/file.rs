@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::gateway::{GatewayConfig, RawGateway};
 use super::telemetry::TelemetrySection;
 use super::{
-    Config, ConfigError, RawConfig, RawHandoff, RawListen, RawNode, RawRepair, RawScale,
-    RawStorage, RawTelemetry, RawTls,
+    Config, ConfigError, NetworkConfig, RawConfig, RawHandoff, RawListen, RawNode, RawRepair,
+    RawScale, RawStorage, RawTelemetry, RawTls,
 };
 
 /// A checked configuration file.
@@ -20,6 +20,8 @@ pub struct ConfigFile {
     pub node: Config,
     /// The settings of its gateways.
     pub gateway: GatewayConfig,
+    /// The settings of its UDP sockets.
+    pub network: NetworkConfig,
 }
 
 /// All sections. [`RawConfig`] cannot gain a field, because released programs construct it, and flattening it would lose the line
@@ -42,6 +44,8 @@ struct Sections {
     scale: RawScale,
     #[serde(default)]
     gateway: RawGateway,
+    #[serde(default)]
+    network: NetworkConfig,
 }
 
 #[derive(Serialize)]
@@ -50,6 +54,8 @@ struct Printed {
     node: RawConfig,
     telemetry: TelemetrySection,
     gateway: Option<RawGateway>,
+    /// Omitted at its defaults, because earlier releases refuse it.
+    network: Option<NetworkConfig>,
 }
 
 impl ConfigFile {
@@ -63,11 +69,19 @@ impl ConfigFile {
             path: shown(),
             detail: error.to_string(),
         })?;
-        let Sections { node, listen, tls, storage, handoff, repair, telemetry, scale, gateway } =
-            toml::from_str(&text).map_err(|error| ConfigError::Syntax {
-                path: shown(),
-                detail: error.to_string(),
-            })?;
+        let Sections {
+            node,
+            listen,
+            tls,
+            storage,
+            handoff,
+            repair,
+            telemetry,
+            scale,
+            gateway,
+            network,
+        } = toml::from_str(&text)
+            .map_err(|error| ConfigError::Syntax { path: shown(), detail: error.to_string() })?;
         let base = path.parent().unwrap_or_else(|| Path::new("."));
         let (telemetry, headers_file) = telemetry.split();
         let mut node =
@@ -89,7 +103,7 @@ impl ConfigFile {
             taken.push((key, address));
         }
         match node {
-            Ok(node) if problems.is_empty() => Ok(Self { node, gateway }),
+            Ok(node) if problems.is_empty() => Ok(Self { node, gateway, network }),
             _ => Err(ConfigError::Invalid { path: shown(), problems }),
         }
     }
@@ -103,6 +117,7 @@ impl ConfigFile {
             node: RawConfig { telemetry: RawTelemetry::default(), ..self.node.to_raw() },
             telemetry: TelemetrySection::of(&self.node.telemetry),
             gateway: self.gateway.to_raw(),
+            network: (self.network != NetworkConfig::default()).then_some(self.network),
         })
     }
 }

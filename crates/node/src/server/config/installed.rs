@@ -12,11 +12,13 @@ use atoll_protocol::topology::Topology;
 ///
 /// The node listens on all addresses of its machine, because the one in the topology may be translated on the way.
 pub fn installed(topology: &Topology, node: &Name) -> Option<String> {
-    let (_, entry) = topology.node_by_name(node)?;
+    let (index, entry) = topology.node_by_name(node)?;
     let dc = &topology.dc(entry.dc)?.name;
-    let (host, port) = entry.address.as_ref()?.rsplit_once(':')?;
+    let (host, _) = entry.address.as_ref()?.rsplit_once(':')?;
+    // A NAT may translate the public port too.
+    let (local_host, port) = topology.address_from(entry.dc, index)?.rsplit_once(':')?;
     // An IPv6 socket serves IPv4 too, but not every machine has IPv6.
-    let any = match host.parse() {
+    let any = match host.parse::<Ipv4Addr>().and(local_host.parse()) {
         Ok(Ipv4Addr { .. }) => IpAddr::from(Ipv4Addr::UNSPECIFIED),
         Err(_) => IpAddr::from(Ipv6Addr::UNSPECIFIED),
     };

@@ -47,8 +47,9 @@ pub(super) fn follow_topology(deps: &Deps, links: Arc<EmulatedLinks>, options: N
 
 async fn peers(topology: &Topology, own: NodeIndex, wan: Wan) -> BTreeMap<Name, EmulatedPeer> {
     let others = topology.node_indices().filter(|&index| index != own);
-    let peers = others.filter_map(|index| topology.node(index)).map(async |node| {
-        let address = node.address.as_deref()?;
+    let peers = others.map(async |index| {
+        let node = topology.node(index)?;
+        let address = topology.address_from(topology.node(own)?.dc, index)?;
         let addresses = tokio::net::lookup_host(address).await.ok()?.collect();
         let wan_delay = match wan {
             Wan::Emulated => topology.rtt(topology.node(own)?.dc, node.dc) / 2,

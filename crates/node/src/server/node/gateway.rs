@@ -1,5 +1,6 @@
 //! What a gateway may use of its node: authentication, in-process links, and telemetry. Every way to data checks grants.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use atoll_protocol::directory::ServingState;
@@ -8,6 +9,7 @@ use atoll_protocol::ids::{Epoch, KeyspaceId, Name, NodeIndex};
 use atoll_protocol::redis::ScriptEngine;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::{PasswordHash, Topology};
+use atoll_protocol::wire::methods::ReplicationLink;
 use atoll_protocol::wire::{Condition, ListenerStatus};
 use atoll_quic::PeerVerifier;
 use rustls_pki_types::CertificateDer;
@@ -88,6 +90,11 @@ impl GatewayHost {
     /// Asks every node for its summary. [Redact](Self::redact_conditions) the conditions before a caller sees them.
     pub async fn summaries(&self, deadline: MonoTime) -> Vec<(Name, SummaryAnswer)> {
         self.service.summaries(deadline).await
+    }
+
+    /// Asks the live nodes about their replication to other datacenters.
+    pub async fn replication(&self, deadline: MonoTime) -> BTreeMap<Name, Vec<ReplicationLink>> {
+        self.service.replication(deadline).await
     }
 
     /// Removes keyspace names from `conditions`, unless `caller` may see all keyspaces.

@@ -41,8 +41,7 @@ pub async fn join<E: Display, F: Future<Output = Result<Topology, E>>>(
     }
     let file = load_topology(&config.topology)?;
     load_credentials(env.wall(), config, &file)?;
-    let others = file.nodes().iter().filter(|node| node.name != config.node);
-    let seeds: Vec<String> = others.filter_map(|node| node.address.clone()).collect();
+    let seeds = seeds(config, &file);
     let mut told = String::new();
     let topology = loop {
         let news = match fetch_topology(seeds.clone(), credential_paths(config)).await {
@@ -67,6 +66,18 @@ pub async fn join<E: Display, F: Future<Output = Result<Topology, E>>>(
     find_own(config, &topology)?;
     tracing::info!(epoch = %topology.epoch(), "joining");
     store(config, &topology)
+}
+
+/// The other nodes of `file`, by their local addresses within this node's datacenter.
+fn seeds(config: &Config, file: &Topology) -> Vec<String> {
+    let address = |index| {
+        let node = file.node(index).filter(|node| node.name != config.node)?;
+        match file.dc_by_name(&config.dc) {
+            Some((dc, _)) => file.address_from(dc, index).map(str::to_owned),
+            None => node.address.clone(),
+        }
+    };
+    file.node_indices().filter_map(address).collect()
 }
 
 fn store(config: &Config, topology: &Topology) -> Result<(), StartError> {

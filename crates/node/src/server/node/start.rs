@@ -32,7 +32,7 @@ use crate::runtime::disk::SyncMeter;
 use crate::runtime::env::Env;
 use crate::runtime::throttle::RateLimit;
 use crate::server::admin::{AdminSocket, push_metrics};
-use crate::server::config::Config;
+use crate::server::config::{Config, NetworkConfig};
 use crate::store::meta::{Meta, Owner};
 use crate::telemetry::otlp::exporters;
 use crate::telemetry::{Resource, SpanQueue, Tracer};
@@ -63,69 +63,84 @@ pub enum Wan {
 /// # Errors
 /// [`StartError`]; nothing was listened on, and nothing of the data directory was changed unless it is ours.
 pub async fn start(env: Env, config: &Config, options: NodeOptions) -> Result<Node, StartError> {
-    let topology = Arc::new(topology::choose(config)?);
-    let own = find_own(config, &topology)?;
-    let paths = credential_paths(config);
-    let stamp = Stamp::of(&paths);
-    let credentials = load_credentials(env.wall(), config, &topology)?;
-    raise_open_files();
-    if let Some(warning) = config.storage.memory_warning(env.memory().limit) {
-        tracing::warn!("{warning}");
+    options.start(env, config, NetworkConfig::default()).await
+}
+
+impl NodeOptions {
+    /// Like [`start`], with the settings of the `[network]` section.
+    ///
+    /// # Errors
+    /// Those of [`start`].
+    pub async fn start(
+        self,
+        env: Env,
+        config: &Config,
+        network: NetworkConfig,
+    ) -> Result<Node, StartError> {
+        let topology = Arc::new(topology::choose(config)?);
+        let own = find_own(config, &topology)?;
+        let paths = credential_paths(config);
+        let stamp = Stamp::of(&paths);
+        let credentials = load_credentials(env.wall(), config, &topology)?;
+        raise_open_files();
+        if let Some(warning) = config.storage.memory_warning(env.memory().limit) {
+            tracing::warn!("{warning}");
+        }
+        let storage = config.storage.options_of(own.0);
+        let data = open_data(&env, config, (topology, &storage))?;
+        let topology = data.topology.clone();
+        let (stored, credentials) = with_revoked(&data.meta, credentials)?;
+        let emulator = Arc::new(LinkEmulator::new(env.random_u64()));
+        let faults = Arc::new(emulation::links(&topology, own.0, self, emulator.clone()).await);
+        let endpoint = bind(&env, config, network, credentials.clone(), emulator)?;
+        let life = data.begin_incarnation(&env)?;
+        let admin = AdminSocket::bind(config.admin).await;
+        let facts = ProcessFacts {
+            data_dir: Some(config.data_dir.clone()),
+            node: config.node.clone(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            pid: std::process::id(),
+            admin: admin.as_ref().map(AdminSocket::address),
+            started: env.mono(),
+            boot: env.random_u64(),
+        };
+        let (tracer, spans) = tracer(&env, config, data.syncs.clone());
+        let node = Node::start(NodeParts {
+            env,
+            transport: Arc::new(QuicTransport::new(endpoint.clone())),
+            credentials: Some(Loaded { endpoint, paths, stamp, credentials, stored }),
+            faults: faults.clone(),
+            engine: data.engine,
+            meta: data.meta,
+            life,
+            topology,
+            own,
+            keyspaces: data.keyspaces,
+            facts,
+            durability: config.storage.durability,
+            pacing: Pacing::new(&storage, config.storage.compaction_bytes_per_second_max),
+            repair: RepairPacing { cycle: config.repair.cycle },
+            purge: PurgePacing { after: config.repair.purge_after },
+            scrub: RateLimit { bytes_per_second_max: config.storage.scrub_bytes_per_second_max },
+            hints: data.hints,
+            hint_limits: HandoffLimits {
+                bytes_max: config.handoff.hint_bytes_max,
+                age_max: config.handoff.hint_age_max,
+            },
+            syncs: data.syncs,
+            tracer,
+            scaling: ScalingParts::of(config),
+        });
+        if let Some(admin) = admin {
+            node.open_admin_port(admin);
+        }
+        node.measure();
+        emulation::follow_topology(&node.deps, faults, self);
+        export_telemetry(&node, config, spans);
+        node.founded().await;
+        tracing::info!(node = %config.node, listen = %config.listen, epoch = %node.topology().epoch(), "serving");
+        Ok(node)
     }
-    let storage = config.storage.options_of(own.0);
-    let data = open_data(&env, config, (topology, &storage))?;
-    let topology = data.topology.clone();
-    let (stored, credentials) = with_revoked(&data.meta, credentials)?;
-    let emulator = Arc::new(LinkEmulator::new(env.random_u64()));
-    let faults = Arc::new(emulation::links(&topology, own.0, options, emulator.clone()).await);
-    let endpoint = bind(&env, config, credentials.clone(), emulator)?;
-    let life = data.begin_incarnation(&env)?;
-    let admin = AdminSocket::bind(config.admin).await;
-    let facts = ProcessFacts {
-        data_dir: Some(config.data_dir.clone()),
-        node: config.node.clone(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        pid: std::process::id(),
-        admin: admin.as_ref().map(AdminSocket::address),
-        started: env.mono(),
-        boot: env.random_u64(),
-    };
-    let (tracer, spans) = tracer(&env, config, data.syncs.clone());
-    let node = Node::start(NodeParts {
-        env,
-        transport: Arc::new(QuicTransport::new(endpoint.clone())),
-        credentials: Some(Loaded { endpoint, paths, stamp, credentials, stored }),
-        faults: faults.clone(),
-        engine: data.engine,
-        meta: data.meta,
-        life,
-        topology,
-        own,
-        keyspaces: data.keyspaces,
-        facts,
-        durability: config.storage.durability,
-        pacing: Pacing::new(&storage, config.storage.compaction_bytes_per_second_max),
-        repair: RepairPacing { cycle: config.repair.cycle },
-        purge: PurgePacing { after: config.repair.purge_after },
-        scrub: RateLimit { bytes_per_second_max: config.storage.scrub_bytes_per_second_max },
-        hints: data.hints,
-        hint_limits: HandoffLimits {
-            bytes_max: config.handoff.hint_bytes_max,
-            age_max: config.handoff.hint_age_max,
-        },
-        syncs: data.syncs,
-        tracer,
-        scaling: ScalingParts::of(config),
-    });
-    if let Some(admin) = admin {
-        node.open_admin_port(admin);
-    }
-    node.measure();
-    emulation::follow_topology(&node.deps, faults, options);
-    export_telemetry(&node, config, spans);
-    node.founded().await;
-    tracing::info!(node = %config.node, listen = %config.listen, epoch = %node.topology().epoch(), "serving");
-    Ok(node)
 }
 
 impl ScalingParts {
@@ -145,6 +160,7 @@ impl ScalingParts {
 fn bind(
     env: &Env,
     config: &Config,
+    network: NetworkConfig,
     credentials: Credentials,
     emulator: Arc<LinkEmulator>,
 ) -> Result<Endpoint, BindError> {
@@ -154,6 +170,7 @@ fn bind(
     let endpoint = EndpointConfig {
         sockets: u8::try_from(threads.div_ceil(THREADS_PER_SOCKET)).unwrap_or(u8::MAX),
         emulator: Some(emulator),
+        segmentation_offload: network.offload(),
         reset_secret: reset_secret::keep(env, &config.data_dir),
         ..EndpointConfig::node(config.listen, credentials, spawner)
     };

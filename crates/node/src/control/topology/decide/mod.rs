@@ -153,6 +153,7 @@ fn was_decided((epoch, digest): (Epoch, u64), topology: &Topology) -> Option<boo
 fn always_needs_vote(edits: &[Edit]) -> bool {
     (edits.iter().any(Edit::changes_keyspace) && !seeded_bug(Mutant::StaleNodeSkipsChange))
         || edits.iter().any(Edit::changes_databases)
+        || edits.iter().any(|edit| matches!(edit, Edit::Internal(InternalEdit::Section { .. })))
         || (edits.iter().any(Edit::changes_passwords) && !seeded_bug(Mutant::StaleNodeSkipsRevoke))
 }
 

@@ -1,8 +1,10 @@
 //! The table of administrative methods, and their handlers. `protocol::wire::methods` defines them.
 
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::LinkChange;
 use atoll_protocol::wire::methods::{
-    AlterKeyspace, Build, CreateKeyspace, GetBuild, GetKeyspaceSettings, KeyspaceCreated,
+    AddNode, AlterKeyspace, Build, CreateKeyspace, GetBuild, GetKeyspaceSettings, GetNetwork,
+    GetReplication, KeyspaceCreated, LimitRate, SetLocalAddress,
 };
 
 use super::alterations::Alteration;
@@ -16,7 +18,13 @@ pub(super) const METHODS: &[Route] = &[
     Route::new::<AlterKeyspace>(),
     Route::new::<CreateKeyspace>(),
     Route::new::<GetKeyspaceSettings>(),
+    Route::new::<GetNetwork>(),
+    Route::new::<LinkChange>(),
+    Route::new::<SetLocalAddress>(),
+    Route::new::<AddNode>(),
+    Route::new::<LimitRate>(),
     Route::on_every_node::<GetBuild>(),
+    Route::on_every_node::<GetReplication>(),
 ];
 
 impl Handler for AlterKeyspace {
@@ -56,5 +64,11 @@ impl Handler for GetKeyspaceSettings {
 impl NodeHandler for GetBuild {
     async fn handle_locally(&self, reports: &Reports, _deadline: MonoTime) -> Build {
         Build::new(reports.parts.facts.version.clone(), build::commit().map(str::to_owned))
+    }
+}
+
+impl NodeHandler for GetReplication {
+    async fn handle_locally(&self, reports: &Reports, _deadline: MonoTime) -> Self::Report {
+        reports.parts.coordinator.replication_links()
     }
 }

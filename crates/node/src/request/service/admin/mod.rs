@@ -1,6 +1,7 @@
 //! Requests of clients that are about the cluster and its keyspaces, not about the values of keys.
 
 mod methods;
+mod network;
 mod calls;
 mod catalog;
 mod create;

@@ -6,6 +6,7 @@ mod hints;
 mod listeners;
 mod metrics;
 mod repair;
+mod replication;
 mod revocations;
 mod scaling;
 mod status;

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
-use atoll_protocol::topology::{Addresses, Node, Topology, TopologyFile};
+use atoll_protocol::topology::{Node, Topology, TopologyFile};
 
 use super::data::META;
 use super::error::StartError;
@@ -36,7 +36,9 @@ pub(super) fn choose(config: &Config) -> Result<Topology, StartError> {
 fn differing(file: &Topology, cluster: &Topology) -> Vec<String> {
     let describe = |topology: &Topology, node: &Node| {
         let dc = topology.dc(node.dc).map(|dc| dc.name.clone());
-        (dc, node.rack.clone(), node.address.clone(), node.capacity)
+        let local =
+            topology.node_by_name(&node.name).and_then(|(index, _)| topology.local_address(index));
+        (dc, node.rack.clone(), node.address.clone(), local.map(str::to_owned), node.capacity)
     };
     let is_same = |node: &&Node| {
         let same = cluster.node_by_name(&node.name);
@@ -68,9 +70,7 @@ pub fn load_topology(path: &Path) -> Result<Topology, StartError> {
     let text = atoll_quic::read_config_file(path).map_err(|error| {
         StartError::TopologyUnreadable { path: shown.clone(), detail: error.to_string() }
     })?;
-    TopologyFile::parse(&text)
-        .and_then(|file| file.check(Addresses::Required))
-        .map_err(|problems| StartError::Topology { path: shown, problems })
+    TopologyFile::read(&text).map_err(|problems| StartError::Topology { path: shown, problems })
 }
 
 /// The node that `config` describes, in `topology`.

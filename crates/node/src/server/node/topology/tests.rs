@@ -1,4 +1,4 @@
-use atoll_protocol::topology::Edit;
+use atoll_protocol::topology::{Addresses, Edit};
 
 use super::*;
 

@@ -31,6 +31,14 @@ metrics! {
     OPERATIONS = gauge "atoll.coordinator.operations" "{operation}", "Gets and puts under way.";
     EXPIRY = gauge "atoll.tls.certificate.remaining" "s", "Time until the certificate of the node expires.";
 
+    LAG_UNCERTAIN = gauge "atoll.replication.lag_uncertain" "{link}", "1 while the replication lag is only an upper bound, as after a crash or dropped hints.";
+    REPLICATION_QUEUED = gauge "atoll.replication.queued" "By", "Bytes that wait in memory for another datacenter.";
+    REPLICATION_SENT = counter "atoll.replication.sent" "By", "Bytes replicated to another datacenter, after compression.";
+    REPLICATION_UNCOMPRESSED = counter "atoll.replication.uncompressed" "By", "Bytes replicated to another datacenter, before compression.";
+    REPLICATION_LIMIT = gauge "atoll.replication.limit" "By", "Bytes per second that all nodes of this datacenter together may send to another one; absent without a limit.";
+    CATCH_UP = gauge "atoll.replication.catch_up" "s", "Estimated time until the backlog for another datacenter is sent; absent while it is not shrinking.";
+    DETOUR = gauge "atoll.replication.detour" "{link}", "1 while writes reach a datacenter through a third one.";
+
     NODES = gauge "atoll.cluster.nodes" "{node}", "Nodes by datacenter and state, as this node sees them.";
     PARTITIONS = gauge "atoll.cluster.partitions" "{partition}", "Partitions by datacenter and the replicas that are up there: all, a majority, or less.";
     ROUND_TRIP = gauge "atoll.network.round_trip" "s", "Round trip to the nearest node of a datacenter.";

@@ -10,6 +10,7 @@
 
 #![expect(clippy::cast_precision_loss, reason = "metrics are floats everywhere")]
 
+mod replication;
 mod catalogue;
 
 use std::time::Duration;
@@ -64,6 +65,7 @@ impl Service {
         families.extend(self.parts.deps.env.blocking(move || of_process(&env)).await);
         families.extend(self.of_cluster(&view));
         families.extend(self.of_peers(&view));
+        families.extend(self.of_replication(&view));
         families.extend(of_storage(&storage));
         families.extend(of_hints(&view, &hints));
         families.extend(self.of_background());
