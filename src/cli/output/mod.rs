@@ -20,7 +20,7 @@ use serde::Serialize;
 
 use super::exit::Error;
 pub(super) use atoll_admin::text::{brief, counted, millis, moment, span, wall_moment};
-pub(super) use atoll_format::{Align, Columns, escape, size};
+pub(super) use atoll_format::{Align, Columns, bit_rate, escape, size};
 
 #[cfg(test)]
 mod tests;

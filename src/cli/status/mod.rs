@@ -3,6 +3,7 @@
 
 mod activity;
 mod nodes;
+mod replication;
 mod storage;
 
 use atoll_admin::documents;
@@ -22,7 +23,7 @@ mod tests;
 /// Show every node of the cluster
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
-    /// Exit with code 8 if a node is down or unhealthy, or a partition lacks a LOCAL_QUORUM
+    /// Exit with code 8 if a node is down or unhealthy, a partition lacks a LOCAL_QUORUM, or a datacenter lags by more than 30s
     #[arg(long)]
     check: bool,
     /// Show each node's storage engine instead: stored data, background work and stalls

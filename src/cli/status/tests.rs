@@ -5,6 +5,7 @@ use atoll_client::{ClusterView, NodeReport, NodeState, StorageReport, StorageSta
 use atoll_protocol::ids::{Epoch, Incarnation, Name};
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::topology::{Addresses, Topology, TopologyFile};
+use atoll_protocol::wire::methods::ReplicationLink;
 use atoll_protocol::wire::{
     CacheUsageStatus, FilesStatus, NodeStatus, PeerStatus, SpeculationStatus, SuspicionState,
     SuspicionStatus, SyncKind, SyncSpans, SyncStatus, WorkStatus,
@@ -329,4 +330,79 @@ fn a_commit_is_shown_where_it_is_known() {
     assert_eq!(document["nodes"][0]["version"], "0.1.0");
     assert_eq!(document["nodes"][0]["commit"], "0123abcd");
     assert!(document["nodes"][1]["commit"].is_null());
+}
+
+/// The status in which eu-1 and eu-2 report their links to us.
+fn replicating(down: &[&str], change: impl Fn(&mut [ReplicationLink; 2])) -> Status {
+    let mut links = [(); 2].map(|()| ReplicationLink::new(name("us")));
+    change(&mut links);
+    let replication =
+        ["eu-1", "eu-2"].map(name).into_iter().zip(links.map(|link| vec![link])).collect();
+    evaluate(Answers { replication, ..status(down).answers })
+}
+
+#[test]
+fn replication_is_summed_up_and_names_unknown_shares() {
+    let status = replicating(&[], |links| {
+        for (link, seconds) in links.iter_mut().zip([20, 36]) {
+            link.lag = Duration::from_secs(seconds);
+            link.catch_up = Some(link.lag * 2);
+            link.backlog_hints = 100;
+            link.bytes_per_second = 93_750;
+            link.detour = Some(name("ap"));
+        }
+    });
+    assert_eq!(
+        status.degraded(),
+        ["Datacenter us lags 36s behind eu. It should catch up in 1m12s."]
+    );
+    let lines = replication::lines(&status.report.replication());
+    let words = |line: usize| Vec::from_iter(lines[line].split_whitespace()).join(" ");
+    assert_eq!(words(3), "eu us 36s 200 0 B 0 B 1.5 Mbit/s - 1m12s ap");
+    assert_eq!(words(4), "us eu unknown - - - - - - -");
+    assert!(words(5).starts_with("the share of eu-3, us-1, us-2, us-3 is unknown"));
+}
+
+#[test]
+fn an_upper_bound_is_a_notice_unless_writes_are_known_to_wait() {
+    for (hints, other_lag, degraded) in [(0, 30, 0), (1, 0, 1), (0, 31, 1)] {
+        let status = replicating(&[], |[bounded, other]| {
+            bounded.lag = Duration::MAX;
+            bounded.is_upper_bound = true;
+            bounded.backlog_hints = hints;
+            other.lag = Duration::from_secs(other_lag);
+        });
+        assert_eq!((status.degraded().len(), status.notices().len()), (degraded, 1 - degraded));
+        assert_eq!(status.report.replication()[0].catch_up_ms.is_none(), hints > 0);
+    }
+}
+
+#[test]
+fn nodes_that_others_hear_keep_their_quorum() {
+    let verdict = |down: &[&str], heard: &[&str]| {
+        replicating(down, |[link, _]| {
+            link.reachable_elsewhere = heard.iter().copied().map(name).collect()
+        })
+        .verdict()
+    };
+    let us = ["us-1", "us-2", "us-3"];
+    assert_eq!(verdict(&us, &us), "DEGRADED (0 nodes down, us unreachable from eu-2)");
+    assert_eq!(verdict(&us[1..], &us), "DEGRADED (0 nodes down, us partly unreachable from eu-2)");
+    assert_eq!(verdict(&us, &us[2..]), "DEGRADED (2 nodes down, quorum lost in us)");
+    assert_eq!(verdict(&us, &[]), "DEGRADED (3 nodes down, us down or unreachable from eu-2)");
+}
+
+#[test]
+fn late_answers_do_not_lose_a_quorum() {
+    let mut answers = status(&[]).answers;
+    for report in &mut answers.statuses[3..] {
+        report.state =
+            NodeState::Down { silent_for: None, reason: "no reply before the deadline".into() };
+    }
+    let status = evaluate(answers);
+    assert_eq!(
+        status.verdict(),
+        "DEGRADED (0 nodes down, 3 slow to answer, quorum intact everywhere)"
+    );
+    assert_eq!(status.degraded().len(), 3);
 }

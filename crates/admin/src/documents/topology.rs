@@ -1,6 +1,7 @@
 //! The document of `atoll topology show`.
 
 use atoll_client::{Action, Client, Name, Topology};
+use atoll_protocol::wire::methods::GetNetwork;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -49,6 +50,9 @@ pub struct Member {
     pub rack: Name,
     /// QUIC address.
     pub address: Option<String>,
+    /// The address that nodes of its own datacenter use; absent if it is the same.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub local_address: Option<String>,
     /// Weight; a standard node has 1.
     pub capacity: f64,
     data: MemberData,
@@ -71,9 +75,18 @@ enum MemberData {
 }
 
 impl TopologyDocument {
-    /// Describes `topology`, and fetches the keyspace names for its replication factor changes.
+    /// Describes `topology`, and fetches the local addresses and the keyspace names for its replication factor changes.
     pub async fn fetch(client: &Client, topology: &Topology) -> Self {
-        Self { factor_changes: pending_factors(client, topology).await, ..Self::of(topology) }
+        let request = GetNetwork::default();
+        let (factor_changes, network) =
+            tokio::join!(pending_factors(client, topology), client.call(&request));
+        let mut document = Self { factor_changes, ..Self::of(topology) };
+        if let Ok(mut network) = network {
+            for member in &mut document.nodes {
+                member.local_address = network.local_addresses.remove(&member.node);
+            }
+        }
+        document
     }
 
     /// Describes `topology` without its replication factor changes.
@@ -85,6 +98,7 @@ impl TopologyDocument {
                 dc: topology.dc(node.dc)?.name.clone(),
                 rack: node.rack.clone(),
                 address: node.address.clone(),
+                local_address: topology.local_address(index).map(str::to_owned),
                 capacity: f64::from(node.capacity) / 100.0,
                 data: match topology.holds_data(index) {
                     _ if topology.is_lost(index) => MemberData::Lost,

@@ -9,6 +9,8 @@
 
 mod problems;
 mod answers;
+mod replication;
+mod reachability;
 mod node;
 
 use std::collections::BTreeSet;
@@ -17,6 +19,7 @@ use std::sync::Arc;
 use atoll_client::{Name, Topology};
 use atoll_node::request::service::Availability;
 use atoll_node::server::node::GatewayHost;
+use atoll_protocol::wire::methods::NetworkSettings;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -25,6 +28,8 @@ pub(crate) use answers::optional;
 pub use node::{Connections, Liveness, NodeHealth};
 pub(crate) use problems::Cause;
 pub use problems::{ClusterProblem, ProblemSeverity};
+pub(crate) use reachability::cut_off_nodes;
+pub use replication::DcReplication;
 
 /// Whether the first datacenter cannot reach the second.
 pub type IsCut<'a> = &'a dyn Fn(&Name, &Name) -> bool;
@@ -40,6 +45,10 @@ pub struct ClusterReport {
     pub nodes: Vec<NodeHealth>,
     /// Availability by consistency level and datacenter.
     pub availability: Vec<Availability>,
+    /// The nodes that the observer cannot reach, but others can.
+    pub cut_off: BTreeSet<Name>,
+    /// Link settings. A client's topology lacks them, so `atoll status` fetches them separately.
+    pub(crate) network: NetworkSettings,
 }
 
 /// The nodes of one datacenter.
@@ -74,7 +83,9 @@ impl ClusterReport {
         nodes: Vec<NodeHealth>,
         availability: impl FnOnce(IsCut<'_>) -> Vec<Availability>,
     ) -> Self {
-        let report = Self { topology, observer, nodes, availability: Vec::new() };
+        let cut_off = cut_off_nodes(&nodes, &observer);
+        let network = NetworkSettings::of(&topology);
+        let report = Self { topology, observer, nodes, availability: Vec::new(), cut_off, network };
         let dcs = report.dcs();
         let mut cuts = BTreeSet::new();
         for from in &dcs {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use atoll_client::{Condition, Name, Topology};
 use atoll_node::request::service::SummaryAnswer;
+use atoll_protocol::wire::methods::ReplicationLink;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -31,6 +32,10 @@ pub struct NodeHealth {
     pub connections: Option<Connections>,
     /// The conditions that it reports.
     pub conditions: Vec<Condition>,
+    /// Its replication to other datacenters, if it has reported that.
+    pub replication: Option<Vec<ReplicationLink>>,
+    /// For a node that is down, a node that is still connected to it, if the source names connections.
+    pub heard_by: Option<Name>,
 }
 
 /// Whether a node answers.
@@ -69,6 +74,8 @@ impl NodeHealth {
             commit: None,
             connections: None,
             conditions: Vec::new(),
+            replication: None,
+            heard_by: None,
         })
     }
 

@@ -7,11 +7,12 @@ use atoll_node::request::service::Availability;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::reachability::DETECTION_MAX;
 use super::{ClusterReport, DcHealth, LinkState, Liveness, NodeHealth};
-use crate::text::millis;
+use crate::text::{counted, millis, span};
 
-/// Twice the time in which nodes mark a dead one down. Until then, those that still count it as up may only be late.
-const DETECTION_MAX: Duration = Duration::from_secs(10);
+/// More replication lag is a problem. A burst of writes or the restart of a node stays below it.
+const LAG_MAX: Duration = Duration::from_secs(30);
 
 const DC_CUT_OFF: &str = "dc-cut-off";
 
@@ -55,6 +56,8 @@ pub(crate) enum Cause {
     Quorum(Name),
     /// This node reports a condition.
     Condition(Name, Condition),
+    /// A datacenter is behind another one.
+    Lag,
     MovesPaused,
     OlderRelease,
 }
@@ -69,13 +72,18 @@ impl ClusterReport {
             problems.extend(running.iter().skip(index).filter_map(|other| of_link(one, other)));
         }
         for local in self.availability.iter().filter(|of| of.level == Level::LocalQuorum) {
-            if !problems.iter().any(|problem| problem.cuts_off(&local.dc)) {
+            if !problems.iter().any(|problem| problem.cuts_off(&local.dc))
+                && !self.is_only_cut_off(&local.dc)
+            {
                 problems.extend(self.lost_quorum(local));
             }
         }
         for node in running.iter().flat_map(|dc| &dc.nodes) {
-            problems.extend(of_node(node));
+            problems.extend(self.cut_off_node(node).or_else(|| of_node(node)));
             problems.extend(node.conditions.iter().map(|condition| of_condition(node, condition)));
+        }
+        for from in &running {
+            problems.extend(dcs.iter().filter_map(|to| self.lag(from, to)));
         }
         if self.topology.is_paused() {
             let detail = "Data transfers to new owners are paused.".to_owned();
@@ -103,12 +111,58 @@ impl ClusterReport {
                 );
                 outage(DC_CUT_OFF, name, detail, &dc.nodes).remedy(CHECK_NETWORK)
             }
+            None if self.is_only_cut_off(name) => {
+                let detail = format!(
+                    "Datacenter {name} is cut off from {}, but other nodes still reach it.",
+                    self.observer
+                );
+                outage(DC_CUT_OFF, name, detail, &dc.nodes).remedy(CHECK_NETWORK)
+            }
             None => {
                 let detail = format!("No node of datacenter {name} is reachable.");
                 outage("dc-down", name, detail, &dc.nodes)
                     .remedy("Start its nodes, or restore the network. They catch up by themselves.")
             }
         }
+    }
+
+    fn cut_off_node(&self, node: &NodeHealth) -> Option<ClusterProblem> {
+        let name = self.cut_off.get(&node.name)?;
+        let detail = format!(
+            "Node {name} is unreachable from {}, but other nodes still reach it.",
+            self.observer
+        );
+        Some(outage("node-cut-off", name, detail, &[node]).remedy(CHECK_NETWORK))
+    }
+
+    fn lag(&self, from: &DcHealth<'_>, to: &DcHealth<'_>) -> Option<ClusterProblem> {
+        let link = self.replication_between(from, to.name);
+        let lag = Duration::from_millis(link.lag_ms?);
+        if lag <= LAG_MAX || !to.nodes.iter().any(|node| node.holds_data) {
+            return None;
+        }
+        let hints = link.backlog_hints?;
+        let outlook = match link.catch_up_ms.map(Duration::from_millis) {
+            None => format!(" The backlog of {} is not shrinking.", counted(hints, "hint")),
+            Some(Duration::ZERO) => String::new(),
+            Some(left) => format!(" It should catch up in {}.", span(left)),
+        };
+        let verb = if link.lag_is_upper_bound { "may lag up to" } else { "lags" };
+        let detail =
+            format!("Datacenter {} {verb} {} behind {}.{outlook}", to.name, span(lag), from.name);
+        let subject = format!("{} → {}", from.name, to.name);
+        let problem = ClusterProblem::new("replication-lag", &subject, detail, Cause::Lag);
+        Some(if from.link_to(to) == LinkState::Down {
+            problem.remedy("Restore the link or the datacenter. Replication resumes by itself.")
+        } else if link.measured_lag > LAG_MAX || hints > 0 {
+            problem.remedy("Compare the write rate with the link's capacity and its limit: `atoll topology link`.")
+        } else {
+            problem
+                .remedy(
+                    "The lag is exact again once the replicas are compared: `atoll repair status`.",
+                )
+                .notice()
+        })
     }
 
     fn lost_quorum(&self, Availability { dc, share, .. }: &Availability) -> Option<ClusterProblem> {

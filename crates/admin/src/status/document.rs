@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::{DcReplicas, Status};
 use crate::operator::PendingFactors;
-use crate::report::{ClusterProblem, ProblemSeverity};
+use crate::report::{ClusterProblem, DcReplication, ProblemSeverity};
 use crate::text::{micros, millis};
 
 /// The document.
@@ -20,6 +20,7 @@ struct StatusJson<'a> {
     problems: Vec<String>,
     problem_details: &'a [ClusterProblem],
     dcs: &'a [DcReplicas],
+    replication: Vec<DcReplication>,
     nodes: Vec<NodeJson<'a>>,
     conditions: Vec<ConditionJson<'a>>,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
@@ -47,7 +48,7 @@ struct NodeJson<'a> {
 #[serde(tag = "state", rename_all = "lowercase")]
 enum StateJson<'a> {
     Up(UpJson<'a>),
-    Down { silent_for_ms: Option<u64>, reason: &'a str },
+    Down { silent_for_ms: Option<u64>, reason: &'a str, still_heard: bool },
 }
 
 #[derive(Serialize)]
@@ -131,6 +132,7 @@ impl Status {
             problems,
             problem_details: &self.problems,
             dcs: &self.dcs,
+            replication: self.report.replication(),
             nodes: self.answers.statuses.iter().map(|report| node(report, self)).collect(),
             conditions: conditions.collect(),
             factor_changes: &self.factor_changes,
@@ -144,9 +146,11 @@ fn node<'a>(report: &'a NodeReport, cluster: &'a Status) -> NodeJson<'a> {
         NodeState::Up(status) => {
             StateJson::Up(up(status, cluster.answers.commits.get(&report.node)))
         }
-        NodeState::Down { silent_for, reason } => {
-            StateJson::Down { silent_for_ms: silent_for.map(millis), reason }
-        }
+        NodeState::Down { silent_for, reason } => StateJson::Down {
+            silent_for_ms: silent_for.map(millis),
+            reason,
+            still_heard: cluster.is_heard(&report.node),
+        },
     };
     NodeJson {
         node: report.node.as_str(),

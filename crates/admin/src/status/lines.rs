@@ -36,17 +36,47 @@ impl Status {
         if !self.problems.iter().any(ClusterProblem::is_degraded) {
             return "OK".to_owned();
         }
-        let down: usize = self.dcs.iter().map(|dc| dc.nodes - dc.up).sum();
-        let lost = self.dcs.iter().filter(|dc| dc.without_quorum > 0);
-        let lost = Vec::from_iter(lost.map(|dc| dc.dc.as_str()));
-        let quorum = if !lost.is_empty() {
-            format!("quorum lost in {}", lost.join(" "))
+        let report = &self.report;
+        let late = report.nodes.iter().filter(|node| node.liveness == Liveness::Silent).count();
+        let absent: usize = self.dcs.iter().map(|dc| dc.nodes - dc.up).sum();
+        let down = absent.saturating_sub(late + report.cut_off.len());
+        let mut parts = vec![format!("{} down", counted(down, "node"))];
+        parts.extend((late > 0).then(|| format!("{late} slow to answer")));
+        parts.extend(self.describe_availability());
+        if self.problems.iter().any(|of| of.is_degraded() && matches!(of.cause, Cause::Lag)) {
+            parts.push("replication lags".to_owned());
+        }
+        format!("DEGRADED ({})", parts.join(", "))
+    }
+
+    fn describe_availability(&self) -> Vec<String> {
+        let report = &self.report;
+        let mut parts = Vec::new();
+        let mut lost = Vec::new();
+        for DcReplicas { dc, up, without_quorum, .. } in &self.dcs {
+            if report.is_state_unknown(dc) {
+                parts
+                    .push(format!("{dc} down or unreachable from {}", report.unreachable_from(dc)));
+            } else if *without_quorum > 0 {
+                lost.push(dc.as_str());
+            } else if report
+                .nodes
+                .iter()
+                .any(|node| node.dc == *dc && report.cut_off.contains(&node.name))
+            {
+                let extent = if *up > 0 { "partly " } else { "" };
+                parts
+                    .push(format!("{dc} {extent}unreachable from {}", report.unreachable_from(dc)));
+            }
+        }
+        if !lost.is_empty() {
+            parts.push(format!("quorum lost in {}", lost.join(" ")));
         } else if self.problems.iter().any(|problem| matches!(problem.cause, Cause::Link(..))) {
-            "links are cut".to_owned()
-        } else {
-            "quorum intact everywhere".to_owned()
-        };
-        format!("DEGRADED ({} down, {quorum})", counted(down, "node"))
+            parts.push("links are cut".to_owned());
+        } else if parts.is_empty() {
+            parts.push("quorum intact everywhere".to_owned());
+        }
+        parts
     }
 
     fn describe(&self, problem: &ClusterProblem) -> Vec<String> {
@@ -57,19 +87,35 @@ impl Status {
             }
             Cause::Link(one, other) => self.describe_links(one.min(other), one.max(other)),
             Cause::Quorum(dc) => {
-                self.dcs.iter().filter(|of| of.dc == *dc).flat_map(describe_quorums).collect()
+                let caveat = if self.report.is_state_unknown(dc) {
+                    ", unless only the link is cut"
+                } else {
+                    ""
+                };
+                let lines = self.dcs.iter().filter(|of| of.dc == *dc).flat_map(describe_quorums);
+                lines.map(|line| line + caveat).collect()
             }
             Cause::Condition(node, Condition { code, detail, since, .. }) => {
                 vec![format!("{node}: {code} for {}: {detail}", span(*since))]
             }
             Cause::MovesPaused => vec!["moves are paused until `atoll topology resume`".to_owned()],
-            Cause::OlderRelease => Vec::new(),
+            Cause::Lag | Cause::OlderRelease => Vec::new(),
         };
         if lines.is_empty() { vec![problem.detail.clone()] } else { lines }
     }
 
     fn describe_outage(&self, node: &NodeHealth) -> String {
-        let mut line = format!("node {} of {} is down", node.name, node.dc);
+        let origin = || self.report.unreachable_from(&node.dc);
+        let state = if node.liveness == Liveness::Silent {
+            "connected, but slow to answer".to_owned()
+        } else if self.report.cut_off.contains(&node.name) {
+            format!("running, but unreachable from {}", origin())
+        } else if self.report.is_state_unknown(&node.dc) {
+            format!("down or unreachable from {}", origin())
+        } else {
+            "down".to_owned()
+        };
+        let mut line = format!("node {} of {} is {state}", node.name, node.dc);
         line.extend(node.silent_for.map(|silent| format!(", silent for {}", span(silent))));
         if let Some(NodeState::Down { reason, .. }) = self.answers.state_of(&node.name) {
             line.extend([": ", reason]);

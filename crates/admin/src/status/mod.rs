@@ -4,16 +4,17 @@ mod document;
 mod lines;
 mod replicas;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use atoll_client::{Client, ClusterView, Error, ListenerStatus, Name, NodeState, Topology};
 use atoll_node::request::service::Availability;
 use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::wire::methods::GetNetwork;
 use futures_util::future::join_all;
 
 use crate::operator::{PendingFactors, pending_factors};
-use crate::report::{Answers, ClusterProblem, ClusterReport, optional};
+use crate::report::{Answers, ClusterProblem, ClusterReport, Liveness, cut_off_nodes, optional};
 pub use replicas::DcReplicas;
 
 /// Timeout for querying another datacenter directly: a handshake and three requests across an ocean.
@@ -42,13 +43,22 @@ impl Status {
         let view = client.cluster().await?;
         // The view may omit nodes without data. The first release has nothing else.
         let topology = client.topology().await.unwrap_or_else(|_| view.topology.clone());
-        let answers = Answers::fetch(client).await?;
-        let listeners = optional(client.listeners().await)?;
+        let request = GetNetwork::default();
+        let (answers, listeners, network) =
+            tokio::join!(Answers::fetch(client), client.listeners(), client.call(&request));
+        let answers = answers?;
+        let listeners = optional(listeners)?;
         let mut status = Self::new(&view, &topology, answers);
         let direct = status.query_unreachable_dcs(connect).await;
         if !direct.is_empty() {
             direct.into_iter().for_each(|answers| status.answers.merge(answers));
             status = Self::new(&view, &topology, status.answers);
+        }
+        match network {
+            Ok(network) => status.report.network = network,
+            // A cluster with an older node has only the defaults.
+            Err(error) if error.is_not_understood() => {}
+            Err(error) => return Err(error),
         }
         status.listeners =
             listeners.into_iter().filter_map(|of| Some((of.node, of.told.ok()?))).collect();
@@ -61,20 +71,42 @@ impl Status {
         let states = view.topology.nodes().iter().map(|node| answers.state_of(&node.name));
         let up = Vec::from_iter(states.map(|state| matches!(state, Some(NodeState::Up(_)))));
         let is_up = |node: NodeIndex| up.get(usize::from(node.0)) == Some(&true);
+        let nodes = answers.nodes(topology);
+        let mut running = cut_off_nodes(&nodes, &view.answered_by);
+        running.extend(
+            nodes
+                .iter()
+                .filter(|node| node.liveness != Liveness::Down)
+                .map(|node| node.name.clone()),
+        );
+        let running = BTreeSet::from_iter(
+            running.iter().filter_map(|name| Some(view.topology.node_by_name(name)?.0)),
+        );
+        let is_running = |node| running.contains(&node);
         let report = ClusterReport::new(
             topology.clone().into(),
             view.answered_by.clone(),
-            answers.nodes(topology),
-            |is_cut| Availability::of_cluster(view, &is_up, is_cut),
+            nodes,
+            |is_cut| Availability::of_cluster(view, &is_running, is_cut),
         );
         Self {
             problems: report.problems(),
             report,
-            dcs: replicas::count(view, &is_up),
+            dcs: replicas::count(view, &is_up, &is_running),
             answers,
             factor_changes: Vec::new(),
             listeners: BTreeMap::new(),
         }
+    }
+
+    /// Whether `node` has not answered, but is still connected to some other node.
+    pub fn is_heard(&self, node: &Name) -> bool {
+        self.report.cut_off.contains(node)
+            || self
+                .report
+                .nodes
+                .iter()
+                .any(|of| of.name == *node && of.liveness == Liveness::Silent)
     }
 
     async fn query_unreachable_dcs(
@@ -83,7 +115,7 @@ impl Status {
     ) -> Vec<Answers> {
         let observer = self.report.nodes.iter().find(|node| node.name == self.report.observer);
         let remote = self.dcs.iter().filter(|dc| observer.is_none_or(|node| node.dc != dc.dc));
-        let unreachable = remote.filter(|dc| dc.without_quorum > 0 || dc.up == 0);
+        let unreachable = remote.filter(|dc| dc.without_quorum > 0 || dc.up * 2 < dc.nodes);
         let query = async |dc: &Name| {
             let client = connect(dc).await?;
             let answers = Answers::fetch(&client).await;

@@ -33,8 +33,12 @@ pub struct DcReplicas {
     pub(super) without_quorum_by_factor: BTreeMap<u8, u32>,
 }
 
-/// One entry per datacenter that has nodes.
-pub(super) fn count(view: &ClusterView, is_up: &dyn Fn(NodeIndex) -> bool) -> Vec<DcReplicas> {
+/// One entry per datacenter that has nodes. A replica counts if it `is_running`, even if it has not answered.
+pub(super) fn count(
+    view: &ClusterView,
+    is_up: &dyn Fn(NodeIndex) -> bool,
+    is_running: &dyn Fn(NodeIndex) -> bool,
+) -> Vec<DcReplicas> {
     let topology = &view.topology;
     let partitions = topology.partitions();
     let pairs = view.keyspaces.pairs(topology);
@@ -46,9 +50,9 @@ pub(super) fn count(view: &ClusterView, is_up: &dyn Fn(NodeIndex) -> bool) -> Ve
             factors.filter_map(|&(_, factor)| Some((factor, placement.table(index, factor)?))),
         );
         let (without_quorum, without_all) =
-            count_lacking(tables.values().copied(), partitions, is_up);
+            count_lacking(tables.values().copied(), partitions, is_running);
         let by_factor = tables.into_iter().map(|(factor, table)| {
-            (factor, count_lacking(std::iter::once(table), partitions, is_up).0)
+            (factor, count_lacking(std::iter::once(table), partitions, is_running).0)
         });
         DcReplicas {
             dc: dc.name.clone(),

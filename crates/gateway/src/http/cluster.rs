@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use atoll_admin::report::{Answers, ClusterProblem, ClusterReport, Liveness, NodeHealth};
+use atoll_admin::report::{
+    Answers, ClusterProblem, ClusterReport, DcReplication, Liveness, NodeHealth,
+};
 use atoll_client::admin::{Grouping, Severity};
 use atoll_client::{Client, Error, Invalid, KeyspaceDefinition, Name};
 use atoll_node::server::node::GatewayHost;
@@ -48,6 +50,8 @@ pub(super) struct Status {
     /// The worst first.
     problems: Vec<ClusterProblem>,
     nodes: Vec<Node>,
+    /// One entry per ordered pair of datacenters.
+    replication: Vec<DcReplication>,
 }
 
 /// One node.
@@ -123,6 +127,7 @@ pub(super) async fn status(host: &GatewayHost, client: &Client) -> Result<Reply,
         healthy: !problems.iter().any(ClusterProblem::is_degraded),
         problems,
         nodes: report.nodes.iter().map(node).collect(),
+        replication: report.replication(),
     }))
 }
 
