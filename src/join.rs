@@ -2,7 +2,7 @@
 
 use atoll_client::{Client, CredentialPaths, Error, Topology};
 use atoll_node::runtime::env::Env;
-use atoll_node::server::config::Config;
+use atoll_node::server::config::{Config, NetworkConfig};
 use atoll_node::server::node::{self, StartError};
 
 /// Waits until the node has been added to the cluster, and stores the topology in its data directory.
@@ -10,14 +10,29 @@ use atoll_node::server::node::{self, StartError};
 /// # Errors
 /// As [`node::join`].
 pub async fn join(env: &Env, config: &Config) -> Result<(), StartError> {
-    node::join(env, config, fetch_topology).await
+    join_with(env, config, NetworkConfig::default()).await
+}
+
+/// Like [`join`], with the settings of the `[network]` section.
+pub(crate) async fn join_with(
+    env: &Env,
+    config: &Config,
+    network: NetworkConfig,
+) -> Result<(), StartError> {
+    node::join(env, config, |seeds, credentials| fetch_topology(seeds, credentials, network)).await
 }
 
 async fn fetch_topology(
     seeds: Vec<String>,
     credentials: CredentialPaths,
+    network: NetworkConfig,
 ) -> Result<Topology, Error> {
-    let client = Client::builder().seeds(seeds).credentials(credentials).connect().await?;
+    let client = Client::builder()
+        .seeds(seeds)
+        .credentials(credentials)
+        .segmentation_offload(network.offload())
+        .connect()
+        .await?;
     let topology = client.topology().await;
     client.close().await;
     topology

@@ -2,17 +2,20 @@
 //!
 //! The work is done by [`crate::dev`]; here the words become a [`FaultOrder`]. Needs the profile's admin certificate.
 
+use std::num::NonZeroU64;
 use std::time::Duration;
 
-use atoll_client::{LinkFault, Role};
-use atoll_protocol::units::parse_positive_span;
+use atoll_client::{Client, LinkFault, Role};
+use atoll_protocol::units::{parse_positive_span, parse_rate};
 use clap::{Args, Subcommand};
 
 use super::common::{ConnectArgs, ReportArg};
 use super::context::connect;
 use super::exit::Error;
 use super::output::{Console, ReportFormat};
-use crate::dev::{FaultOrder, apply, parse_percent, print_reports};
+use crate::dev::{
+    FaultError, FaultOrder, FaultReport, apply, limit_rate, parse_percent, print_reports,
+};
 
 /// Break and heal the links of a cluster that allows it
 #[derive(Debug, Args)]
@@ -46,6 +49,16 @@ enum FaultCommand {
         /// Loss rate, such as 5% or 0.1%
         #[arg(value_parser = percent)]
         loss: u16,
+        #[command(flatten)]
+        sides: SidesArgs,
+        #[command(flatten)]
+        how: HowArgs,
+    },
+    /// Emulate a slow link: limit what each node can send to the other side
+    Rate {
+        /// Rate per sending node, in bits (10Mbit/s) or bytes (1MiB/s)
+        #[arg(value_parser = parse_rate)]
+        rate: NonZeroU64,
         #[command(flatten)]
         sides: SidesArgs,
         #[command(flatten)]
@@ -86,15 +99,28 @@ struct HowArgs {
 /// `atoll fault …`.
 pub(super) async fn fault(args: FaultArgs, console: &mut Console) -> Result<(), Error> {
     let set = |SidesArgs { one, other }, fault| FaultOrder::Set { one, other, fault };
-    let (order, HowArgs { output, connect: connection }) = match args.command {
+    let (order, how) = match args.command {
         FaultCommand::Partition { sides, how } => (set(sides, LinkFault::Block), how),
         FaultCommand::Delay { delay, sides, how } => (set(sides, LinkFault::Delay(delay)), how),
         FaultCommand::Loss { loss, sides, how } => (set(sides, LinkFault::LossPerMille(loss)), how),
+        FaultCommand::Rate { rate, sides: SidesArgs { one, other }, how } => {
+            let send =
+                async |client: &Client| limit_rate(client, &one, other.as_deref(), rate).await;
+            return run(how, send, console).await;
+        }
         FaultCommand::Heal { how } => (FaultOrder::Heal, how),
         FaultCommand::Show { how } => (FaultOrder::Show, how),
     };
+    run(how, async |client| apply(client, &order).await, console).await
+}
+
+async fn run(
+    HowArgs { output, connect: connection }: HowArgs,
+    send: impl AsyncFnOnce(&Client) -> Result<Vec<FaultReport>, FaultError>,
+    console: &mut Console,
+) -> Result<(), Error> {
     let client = connect(&connection, Role::Admin).await?;
-    let reports = apply(&client, &order).await.map_err(Error::Fault)?;
+    let reports = send(&client).await.map_err(Error::Fault)?;
     client.close().await;
     if output.output == ReportFormat::Json {
         return console.json(&reports);

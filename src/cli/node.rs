@@ -21,7 +21,7 @@ use atoll_lua::LuaEngine;
 use atoll_node::cluster::net::FaultPolicy;
 use atoll_node::runtime::env::{Env, RealEnv, spare_processors, stop_at_panics};
 use atoll_node::server::config::{Config, ConfigFile, GatewayConfig, ScaleConfig, check_log_level};
-use atoll_node::server::node::{self, NodeOptions, Wan};
+use atoll_node::server::node::{NodeOptions, Wan};
 use atoll_protocol::redis::{NoScripts, ScriptEngine};
 use atoll_quic::Stamp;
 use clap::{ArgAction, Args};
@@ -99,7 +99,7 @@ pub(super) async fn node(args: NodeArgs) -> Result<(), Error> {
     let filter = log::start_node(level, args.log_format, env.clone())?;
     stop_at_panics();
     let mut hangups = signal(SignalKind::hangup()).map_err(Error::io("listen for signals"))?;
-    let ConfigFile { node: mut config, mut gateway, .. } =
+    let ConfigFile { node: mut config, mut gateway, network, .. } =
         ConfigFile::load(&args.config).map_err(Error::Config)?;
     args.adjust(&mut config.scale);
     let mut level = LogLevel::begin(&args, filter, &config);
@@ -107,7 +107,7 @@ pub(super) async fn node(args: NodeArgs) -> Result<(), Error> {
     let options = NodeOptions { faults: args.allow_faults, wan: args.wan };
     let mut stop = Box::pin(stops.next());
     tokio::select! {
-        joined = crate::join::join(&env, &config) => joined?,
+        joined = crate::join::join_with(&env, &config, network) => joined?,
         reason = &mut stop => {
             tracing::info!(reason, "asked to stop while waiting to join");
             return Ok(());
@@ -118,7 +118,7 @@ pub(super) async fn node(args: NodeArgs) -> Result<(), Error> {
     }
     let engine = script_engine(&gateway, env.clone());
     let gateway = BoundGateway::bind(&gateway).map_err(Error::Gateway)?;
-    let node = node::start(env, &config, options).await?;
+    let node = options.start(env, &config, network).await?;
     node.install_script_engine(engine);
     let console = web_console(&node.gateway_host(), args.dev_dir.as_deref().map(dev_cluster));
     let gateway = gateway

@@ -1,4 +1,4 @@
-//! `atoll fault`: partitions, delays and losses between datacenters or nodes, at run time.
+//! `atoll fault`: partitions, delays, losses and rate limits between datacenters or nodes, at run time.
 //!
 //! 1. A [`FaultOrder`] names two sides; each is a node or all nodes of a datacenter (`names.rs`).
 //! 2. [`plan`] makes one command per node of both sides: the links to the other side, as this end sees them.
@@ -11,10 +11,12 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::num::NonZeroU64;
 
 use atoll_client::Client;
 use atoll_protocol::ids::Name;
 use atoll_protocol::topology::Topology;
+use atoll_protocol::wire::methods::LimitRate;
 use atoll_protocol::wire::{FaultCommand, LinkFault};
 use futures_util::StreamExt;
 use serde::Serialize;
@@ -125,6 +127,16 @@ pub(super) fn plan(
         FaultOrder::Heal => return Ok(for_all(topology, &FaultCommand::Heal)),
         FaultOrder::Set { one, other, fault } => (one, other, *fault),
     };
+    let links = far_ends(topology, one, other.as_deref())?.into_iter();
+    Ok(links.map(|(node, nodes)| (node, FaultCommand::Set { nodes, fault })).collect())
+}
+
+/// Each node of both sides with the nodes of the opposite side, in the order of the topology.
+fn far_ends(
+    topology: &Topology,
+    one: &str,
+    other: Option<&str>,
+) -> Result<Vec<(Name, Vec<Name>)>, FaultError> {
     let near = expand(topology, one)?;
     let far = match other {
         Some(other) => expand(topology, other)?,
@@ -132,14 +144,10 @@ pub(super) fn plan(
     };
     let mut links: BTreeMap<Name, Vec<Name>> = links_between(&near, &far);
     if links.is_empty() {
-        let other = other.clone().unwrap_or_else(|| "all other nodes".to_owned());
-        return Err(FaultError::NoLink { one: one.clone(), other });
+        let other = other.unwrap_or("all other nodes").to_owned();
+        return Err(FaultError::NoLink { one: one.to_owned(), other });
     }
-    let in_order = members(topology).filter_map(|node| {
-        let nodes = links.remove(&node.name)?;
-        Some((node.name.clone(), FaultCommand::Set { nodes, fault }))
-    });
-    Ok(in_order.collect())
+    Ok(members(topology).filter_map(|node| links.remove_entry(&node.name)).collect())
 }
 
 fn for_all(topology: &Topology, command: &FaultCommand) -> Vec<(Name, FaultCommand)> {
@@ -151,20 +159,41 @@ fn for_all(topology: &Topology, command: &FaultCommand) -> Vec<(Name, FaultComma
 /// # Errors
 /// [`FaultError`]; a node that refuses stops it, one that does not answer does not.
 pub async fn apply(client: &Client, order: &FaultOrder) -> Result<Vec<FaultReport>, FaultError> {
-    let view = client.cluster().await;
-    let view = view.map_err(|error| FaultError::NoAnswer { reason: error.to_string() })?;
-    // Only the whole topology has nodes without data. Nodes of the first release do not send it.
-    let commands = match client.topology().await {
-        Ok(topology) => plan(&topology, order)?,
-        Err(_) => plan(&view.topology, order)?,
-    };
+    let commands = plan(&fetch_topology(client).await?, order)?;
     let told = futures_util::stream::iter(commands)
         .map(|(node, command)| async move {
             let answer = client.fault(node.as_str(), command).await;
             (node, answer)
         })
         .buffered(CONCURRENCY);
-    let answers: Vec<_> = told.collect().await;
+    to_reports(told.collect().await)
+}
+
+/// Limits the rate at which each node of one side sends to the other side. Otherwise like [`apply`].
+pub(crate) async fn limit_rate(
+    client: &Client,
+    one: &str,
+    other: Option<&str>,
+    bytes_per_second: NonZeroU64,
+) -> Result<Vec<FaultReport>, FaultError> {
+    let links = far_ends(&fetch_topology(client).await?, one, other)?;
+    let calls = futures_util::stream::iter(links).map(|(node, nodes)| async move {
+        let answer = client.call_node(&node, &LimitRate::new(nodes, bytes_per_second)).await;
+        (node, answer)
+    });
+    to_reports(calls.buffered(CONCURRENCY).collect().await)
+}
+
+async fn fetch_topology(client: &Client) -> Result<Topology, FaultError> {
+    let view = client.cluster().await;
+    let view = view.map_err(|error| FaultError::NoAnswer { reason: error.to_string() })?;
+    // Only the whole topology has nodes without data. Nodes of the first release do not send it.
+    Ok(client.topology().await.unwrap_or(view.topology))
+}
+
+fn to_reports(
+    answers: Vec<(Name, Result<Vec<String>, atoll_client::Error>)>,
+) -> Result<Vec<FaultReport>, FaultError> {
     let mut reports = Vec::with_capacity(answers.len());
     let mut silent = None;
     for (node, answer) in answers {

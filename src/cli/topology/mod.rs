@@ -19,11 +19,15 @@ use super::output::Console;
 
 mod datacenter;
 mod factor;
+mod link;
+mod local_address;
 mod plan;
 mod show;
 
 use datacenter::{AddDcArgs, RemoveDcArgs};
 use factor::FactorArgs;
+use link::LinkArgs;
+use local_address::LocalAddressArgs;
 use plan::{Changes, PlanArgs, Purpose};
 
 /// Show and change which nodes the cluster has
@@ -70,6 +74,10 @@ enum What {
     Revert(RevertArgs),
     /// Change a node's address; needs the profile's admin certificate
     Address(AddressArgs),
+    /// Change a node's address within its own datacenter; needs the profile's admin certificate
+    LocalAddress(LocalAddressArgs),
+    /// Show or change the bandwidth limit and compression between datacenters; a change needs the profile's admin certificate
+    Link(LinkArgs),
     /// Replace voters that are permanently gone, without a vote; needs the profile's admin certificate
     Force(ForceArgs),
 }
@@ -102,6 +110,9 @@ struct AddArgs {
     /// Address at which other nodes reach the new node
     #[arg(value_name = "HOST:PORT")]
     address: String,
+    /// Address at which nodes of the same datacenter reach it, if that differs
+    #[arg(long, value_name = "HOST:PORT")]
+    local_address: Option<String>,
     /// Weight: share of the data relative to a standard node. With 0, the node only coordinates requests
     #[arg(long, value_name = "SHARE", value_parser = parse_capacity, default_value = "1")]
     capacity: u32,
@@ -243,9 +254,14 @@ pub(super) async fn topology(args: TopologyArgs, console: &mut Console) -> Resul
         What::Factor(args) => return factor::change(args, console).await,
         What::Plan(args) => return plan::plan(args.changes, args.apply, console).await,
         What::Apply(changes) => return plan::plan(changes, Purpose::Apply, console).await,
-        What::Add(AddArgs { place: Place { dc, rack, node }, address, capacity, reach }) => {
-            (edit(TopologyEdit::Add { node, dc, rack, address, capacity }), reach)
+        What::Link(args) => return link::link(args, console).await,
+        What::LocalAddress(args) => return local_address::set(args, console).await,
+        What::Add(ref args @ AddArgs { local_address: Some(ref local), .. }) => {
+            return local_address::add(args, local, console).await;
         }
+        What::Add(AddArgs {
+            place: Place { dc, rack, node }, address, capacity, reach, ..
+        }) => (edit(TopologyEdit::Add { node, dc, rack, address, capacity }), reach),
         What::Remove(RemoveArgs { node, removal, reach }) => {
             (Change::Remove { node, removal: removal.into() }, reach)
         }

@@ -45,11 +45,14 @@ fn table(document: &TopologyDocument) -> Columns {
         ("ADDED", Align::Left),
     ]);
     for node in &document.nodes {
+        let mut address = node.address.clone().unwrap_or_else(|| NOTHING.to_owned());
+        // One word, so that scripts can still split the row at spaces.
+        address.extend(node.local_address.iter().map(|local| format!(",local={local}")));
         table.row([
             node.dc.to_string(),
             node.node.to_string(),
             node.rack.to_string(),
-            node.address.clone().unwrap_or_else(|| NOTHING.to_owned()),
+            address,
             format!("{:.2}", node.capacity),
             if node.voter { "yes" } else { "no" }.to_owned(),
             node.added.map_or(NOTHING.to_owned(), |epoch| format!("epoch {epoch}")),
