@@ -18,6 +18,9 @@ use crate::route::{Reply, check_confirmation, name, post, with};
 /// With longer delays, a link is as good as cut.
 const DELAY_MS_MAX: u32 = 2_000;
 
+/// The lowest rate that nodes emulate.
+const KBIT_PER_SECOND_MIN: u32 = 100;
+
 /// The exit code of a command that was refused.
 const USAGE_ERROR: i32 = 2;
 
@@ -77,6 +80,17 @@ struct DelayLink {
     delay_ms: u32,
 }
 
+/// Each side is a node or datacenter. `other` defaults to all other nodes.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct LimitLink {
+    one: String,
+    other: Option<String>,
+    /// What each node can send to the other side.
+    #[schemars(range(min = KBIT_PER_SECOND_MIN))]
+    kbit_per_second: u32,
+}
+
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct AddNode {
@@ -94,7 +108,9 @@ pub(super) fn routes(host: &GatewayHost, cluster: DevCluster) -> Vec<Route> {
         post("/v1/dev/cut", "dev_cut", "Cut a link", with(dev, cut)).with_body::<CutLink>(),
         post("/v1/dev/delay", "dev_delay", "Delay a link", with(dev, delay))
             .with_body::<DelayLink>(),
-        post("/v1/dev/heal", "dev_heal", "Clear all cuts and delays", with(dev, heal)),
+        post("/v1/dev/rate", "dev_rate", "Limit the rate of a link", with(dev, rate))
+            .with_body::<LimitLink>(),
+        post("/v1/dev/heal", "dev_heal", "Clear all cuts, delays and rate limits", with(dev, heal)),
         post("/v1/dev/add", "dev_add", "Add a node", with(dev, add)).with_body::<AddNode>(),
     ]
 }
@@ -142,9 +158,22 @@ async fn delay(dev: Arc<Dev>, call: Call) -> Reply<Done> {
     done(&format!("Added {delay_ms} ms each way between {one} and {other}."))
 }
 
+async fn rate(dev: Arc<Dev>, call: Call) -> Reply<Done> {
+    let LimitLink { one, other, kbit_per_second } = call.body()?;
+    if kbit_per_second < KBIT_PER_SECOND_MIN {
+        return Err(RouteError::Invalid(format!(
+            "`kbit_per_second` must be at least {KBIT_PER_SECOND_MIN}"
+        )));
+    }
+    dev.fault(&["rate", &format!("{kbit_per_second}kbit/s")], &[Some(&one), other.as_deref()])
+        .await?;
+    let other = other.as_deref().unwrap_or("all other nodes");
+    done(&format!("Limited each node to {kbit_per_second} kbit/s between {one} and {other}."))
+}
+
 async fn heal(dev: Arc<Dev>, _: Call) -> Reply<Done> {
     dev.fault(&["heal"], &[]).await?;
-    done("Cleared all cuts and delays.")
+    done("Cleared all cuts, delays and rate limits.")
 }
 
 fn done(message: &str) -> Reply<Done> {

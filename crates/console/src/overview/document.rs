@@ -2,7 +2,9 @@
 //!
 //! Invariant: member names are stable: scripts depend on them.
 
-use atoll_admin::report::{ClusterProblem, ClusterReport, DcHealth, Liveness, NodeHealth};
+use atoll_admin::report::{
+    ClusterProblem, ClusterReport, DcHealth, DcReplication, Liveness, NodeHealth,
+};
 use atoll_admin::text::{counted, millis};
 use atoll_client::{Level, Name};
 use schemars::JsonSchema;
@@ -32,6 +34,7 @@ pub(super) struct Overview {
     requests: Option<Requests>,
     dcs: Vec<DcOverview>,
     links: Vec<Link>,
+    replication: Vec<DcReplication>,
     nodes: Vec<NodeOverview>,
     moving: usize,
     paused: bool,
@@ -99,6 +102,7 @@ pub(super) fn of(sample: &Sample, problems: Vec<ClusterProblem>) -> Overview {
         requests: requests(sample, report.nodes.iter()),
         dcs: dcs.iter().map(|of| dc(sample, of)).collect(),
         links: links.collect(),
+        replication: report.replication(),
         nodes: report.nodes.iter().map(|of| node(sample, of)).collect(),
         moving: report.topology.moves().len(),
         paused: report.topology.is_paused(),

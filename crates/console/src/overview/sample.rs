@@ -21,7 +21,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_millis(900);
 /// The time between samples of up to 50 nodes.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// Large clusters are sampled less often, at about 50 queries per second.
+/// Large clusters are sampled less often, at about 50 nodes per second.
 const INTERVAL_PER_NODE: Duration = Duration::from_millis(20);
 
 /// A sample is replaced this much before its interval ends, so that a caller who polls at that interval always gets a new one.
@@ -64,11 +64,13 @@ impl Sampler {
     async fn take(&self, previous: Option<&Sample>) -> Sample {
         let at = self.host.env().wall();
         let deadline = self.host.env().mono().after(TIMEOUT);
-        let answers = self.host.summaries(deadline).await;
+        let (answers, mut replication) =
+            tokio::join!(self.host.summaries(deadline), self.host.replication(deadline));
         let report = ClusterReport::at_node(&self.host, |topology| {
             answers
                 .iter()
                 .filter_map(|(node, answer)| NodeHealth::from_summary(topology, node, answer))
+                .map(|node| NodeHealth { replication: replication.remove(&node.name), ..node })
                 .collect()
         });
         Sample::new(at, report, answers, previous)

@@ -66,7 +66,9 @@ export interface Routes {
   "POST /v1/dev/cut": { who: "admin"; body: { one: string; other?: string }; reply: Done };
   /** `delay_ms`, from 1 to 2000, is added in each direction. */
   "POST /v1/dev/delay": { who: "admin"; body: { one: string; other?: string; delay_ms: number }; reply: Done };
-  /** Clears cuts and delays. It starts no nodes. */
+  /** `kbit_per_second`, at least 100, is what each node can send to the other side. */
+  "POST /v1/dev/rate": { who: "admin"; body: { one: string; other?: string; kbit_per_second: number }; reply: Done };
+  /** Clears cuts, delays and rate limits. It starts no nodes. */
   "POST /v1/dev/heal": { who: "admin"; reply: Done };
   /** As `atoll dev add`: a name such as `eu-4` selects the datacenter, and the default is the smallest one. */
   "POST /v1/dev/add": { who: "admin"; body: { node?: string }; reply: Done };
@@ -119,6 +121,7 @@ export interface Overview {
   dcs: Dc[];
   /** One for each ordered pair of different datacenters. */
   links: Link[];
+  replication: DcReplication[];
   nodes: NodeOverview[];
   /** Partitions that are changing owners. */
   moving: number;
@@ -171,6 +174,27 @@ export interface Link {
   /** How far `to` is behind the writes of `from`. */
   lag_ms: number | null;
   bytes_per_second: number | null;
+}
+
+/** The figures cover the nodes of `from` that have reported, and are null if none has. */
+export interface DcReplication {
+  from: string;
+  to: string;
+  lag_ms: number | null;
+  lag_is_upper_bound: boolean;
+  backlog_hints: number | null;
+  queued_bytes: number | null;
+  sent_bytes: number | null;
+  uncompressed_bytes: number | null;
+  bytes_per_second: number | null;
+  /** Null without a limit. */
+  bytes_per_second_max: number | null;
+  /** Null if the backlog is not shrinking. */
+  catch_up_ms: number | null;
+  detours: string[];
+  unreachable_nodes: string[];
+  /** The nodes of `from` that have not reported. */
+  unknown_nodes: string[];
 }
 
 export interface NodeOverview {

@@ -38,6 +38,13 @@ export const millis = optional((value) => (value < 1000 ? `${short(value)} ms` :
 export const micros = optional((value) => millis(value / 1000));
 export const traffic = optional((value) => `${bytes(value)}/s`);
 
+/** Bytes per second in the decimal bit units of network links. */
+export const bitRate = optional((value) => {
+  const bits = value * 8;
+  if (bits < 1e6) return `${short(bits / 1e3)} kbit/s`;
+  return bits < 1e9 ? `${short(bits / 1e6)} Mbit/s` : `${short(bits / 1e9)} Gbit/s`;
+});
+
 /** Never rounds a part to all or nothing. */
 export const percent = optional((share) => {
   if (share > 0 && share < 0.01) return "<1%";

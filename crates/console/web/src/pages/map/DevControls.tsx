@@ -13,6 +13,7 @@ import { LoadButton } from "./LoadButton";
 
 const ALL_OTHERS = "all others";
 const DELAY_MS = 200;
+const RATE_KBIT = 500;
 
 interface Props {
   targets: string[];
@@ -101,6 +102,9 @@ function Network({ targets, run }: Props) {
         <Button onClick={() => run(() => call("POST /v1/dev/cut", { body }))}>Cut</Button>
         <Button onClick={() => run(() => call("POST /v1/dev/delay", { body: { ...body, delay_ms: DELAY_MS } }))}>
           Delay {DELAY_MS} ms
+        </Button>
+        <Button onClick={() => run(() => call("POST /v1/dev/rate", { body: { ...body, kbit_per_second: RATE_KBIT } }))}>
+          Limit to {RATE_KBIT} kbit/s
         </Button>
         <Button onClick={() => run(() => call("POST /v1/dev/heal"))}>Heal all</Button>
       </div>

@@ -5,6 +5,7 @@ import { DevControls } from "./DevControls";
 import { Diagram } from "./Diagram";
 import { Links } from "./Links";
 import { Nodes } from "./Nodes";
+import { Replication } from "./Replication";
 
 export function MapPage(props: PageProps) {
   const { overview, session } = props;
@@ -19,6 +20,7 @@ export function MapPage(props: PageProps) {
         {dev && <DevControls {...props} />}
       </div>
       <Links {...props} />
+      <Replication links={overview.replication} />
       <Nodes nodes={overview.nodes} />
     </>
   );

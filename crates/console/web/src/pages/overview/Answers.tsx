@@ -36,7 +36,7 @@ function Writable({ dcs }: Overview) {
   return <Stat label="Writable" value={value} note={note} tone={toneOfShare(able / shares.length)} />;
 }
 
-function Lag({ links, dcs }: Overview) {
+function Lag({ links, dcs, replication }: Overview) {
   const label = "Worst replication lag";
   const broken = links.find(({ state }) => state === "down");
   if (broken)
@@ -50,5 +50,7 @@ function Lag({ links, dcs }: Overview) {
     );
   const worst = highest(links, (link) => link.lag_ms);
   if (!worst) return <Stat label={label} value="–" note={plural(dcs.length, "datacenter")} />;
-  return <Stat label={label} value={millis(worst.lag_ms)} note={`${worst.to} behind ${worst.from}`} />;
+  const report = replication.find(({ from, to }) => from === worst.from && to === worst.to);
+  const value = `${report?.lag_is_upper_bound ? "≤ " : ""}${millis(worst.lag_ms)}`;
+  return <Stat label={label} value={value} note={`${worst.to} behind ${worst.from}`} />;
 }
