@@ -79,14 +79,17 @@ impl Browser {
                 .map(|member| problem[member].as_str().unwrap())
                 .join(" ")
         };
+        // A cut link also causes lag, but only if the test runs long enough.
+        let is_stable = |problem: &&Value| is_healthy || problem["code"] != "replication-lag";
         until(&format!("all list {expected:?}"), async || {
             let console = self.get("admin/overview").await;
             let http = self.get("status").await;
             let checked = cli.run(&["status", "--check", "-o", "json"]).await;
             let command: Value =
                 serde_json::from_str(checked.text()).map_err(|_| checked.stderr.clone())?;
-            let lists = [&console["problems"], &http["problems"], &command["problem_details"]]
-                .map(|list| Vec::from_iter(list.as_array().unwrap().iter().map(label)));
+            let lists = [&console["problems"], &http["problems"], &command["problem_details"]].map(
+                |list| Vec::from_iter(list.as_array().unwrap().iter().filter(is_stable).map(label)),
+            );
             if lists.iter().any(|list| list != expected) {
                 return Err(format!("{lists:?}"));
             }
@@ -362,6 +365,7 @@ async fn the_overview_follows_load_and_faults() {
         ("dev/start", json!({"target": "mars"})),
         ("dev/cut", json!({"one": "mars"})),
         ("dev/add", json!({"node": "--help"})),
+        ("dev/rate", json!({"one": "us", "kbit_per_second": 0})),
         ("dev/delay", json!({"one": "us", "delay_ms": 2_001})),
         ("dev/load", json!({"seconds": 601})),
         ("admin/hints/drop", json!({"target": "us-1", "confirm": ""})),
@@ -380,6 +384,8 @@ async fn the_overview_follows_load_and_faults() {
         .await;
     admin.post("dev/delay", json!({"one": "eu", "other": "us", "delay_ms": 50})).await.is(200);
     admin.sees("the link is slow", |all| all["links"][0]["rtt_us"].as_u64() > Some(50_000)).await;
+    admin.post("dev/rate", json!({"one": "us", "kbit_per_second": 5_000})).await.is(200);
+    admin.sees("us reports its replication", |all| all["replication"][1]["lag_ms"].is_u64()).await;
     admin.post("dev/cut", json!({"one": "us"})).await.is(200);
     admin
         .sees("us falls behind", |all| {

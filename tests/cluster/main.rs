@@ -85,6 +85,7 @@ mod unwritable_log;
 
 mod admin;
 mod lag;
+mod network;
 mod metrics;
 mod dev;
 mod scaling;
