@@ -34,6 +34,7 @@ use atoll_protocol::wire::{
     ClusterView, Failure, GetRequest, Invalid, KeyspaceRequest, Reply, Request,
 };
 use bytes::Bytes;
+pub(crate) use noise::LOAD_KEYSPACE;
 
 use crate::check::promise;
 use crate::exec::Exec;

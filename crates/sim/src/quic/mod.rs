@@ -19,8 +19,8 @@
 //! - No tokio runtime, no clock of the machine, no socket.
 //! - Datagrams go nowhere but through the wire.
 //!
-//! What keeps the lengths equal: Ed25519 signatures and certificates of fixed form, no session tickets, the profile
-//! without BBR (which draws from the machine), and atoll-quic's `Environment` for all that quinn draws.
+//! What keeps the lengths equal: Ed25519 signatures and certificates of fixed form, no session tickets,
+//! and atoll-quic's `Environment` for all that quinn draws.
 
 mod certificates;
 mod runtime;
@@ -36,7 +36,7 @@ use std::sync::Arc;
 use atoll_node::cluster::net::{QuicTransport, Transport};
 use atoll_node::runtime::env::Env;
 use atoll_prng::Prng;
-use atoll_quic::{BindError, Credentials, Endpoint, EndpointConfig, Environment, Profile, Spawner};
+use atoll_quic::{BindError, Credentials, Endpoint, EndpointConfig, Environment, Spawner};
 
 use runtime::EnvRuntime;
 
@@ -93,11 +93,7 @@ fn bind(deps: &EndpointDeps, config: EndpointConfig) -> Result<Endpoint, BindErr
         seed,
         wall: Arc::new(move || env.wall()),
     };
-    Endpoint::bind(EndpointConfig {
-        profile: Profile::Lan,
-        environment: Some(environment),
-        ..config
-    })
+    Endpoint::bind(EndpointConfig { environment: Some(environment), ..config })
 }
 
 fn spawner(env: &Env) -> Spawner {

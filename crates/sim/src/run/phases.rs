@@ -100,13 +100,16 @@ fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
         0 => Grouping::WholeKey,
         _ => Grouping::Before(b'/'),
     };
-    let needs_lww = world.plan().workload.lww_keys > 0;
+    let needed = [
+        (world.plan().workload.lww_keys > 0).then_some(LWW),
+        world.plan().knobs.wan.as_ref().map(|_| clients::LOAD_KEYSPACE),
+    ];
     let (mut client, owner) = new_client(world, READ_DEADLINE)?;
     world.exec.spawn(
         owner,
         "prepare",
         Box::pin(async move {
-            if needs_lww && let Ok(name) = Name::new(LWW) {
+            for name in needed.into_iter().flatten().flat_map(Name::new) {
                 while client.create_keyspace(name.clone(), Conflict::Lww, grouping).await.is_none()
                 {
                     client.env.sleep(RETRY_DELAY).await;

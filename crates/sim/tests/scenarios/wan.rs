@@ -93,7 +93,11 @@ fn large_records_travel_as_deltas_and_fall_back_to_whole_records() {
     Scenario::dcs(&[2, 2])
         .levels(&["LOCAL_QUORUM", "QUORUM"])
         .seeds(1..=2)
-        .adjusted(|plan| plan.workload.value_bytes = 9_000)
+        .adjusted(|plan| {
+            plan.workload.value_bytes = 9_000;
+            plan.workload.keys = 1;
+            plan.workload.think_ms = 50;
+        })
         .run()
         .all_had(&["delta sent", "delta rejected"])
         .everything_succeeded();
