@@ -1,9 +1,10 @@
-//! Messages with extensions, the JSON of calls, and topology documents: what decodes survives a round trip.
+//! Messages with extensions, the JSON of calls, bundles and topology documents: what decodes survives a round trip.
 
 #![no_main]
 
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::topology::{Edit, KeyspaceSettings, Topology};
+use atoll_protocol::wan::{Bundle, Reassembler};
 use atoll_protocol::wire::methods::{AlterKeyspace, CreateKeyspace, GetBuild, GetKeyspaceSettings};
 use atoll_protocol::wire::{
     Message, Method, PeerNotice, PeerReply, PeerRequest, Reply, Request, from_json, to_json,
@@ -47,9 +48,27 @@ fn document(body: &[u8]) {
     assert_eq!(second.digest(), first.digest());
 }
 
+/// A sequence of bundles, each with the lengths of its header and its body in front.
+fn bundles(mut data: &[u8]) {
+    let mut reassembler = Reassembler::default();
+    while let [meta, body, rest @ ..] = data
+        && let Some((meta, rest)) = rest.split_at_checked(usize::from(*meta))
+        && let Some((body, rest)) = rest.split_at_checked(usize::from(*body))
+    {
+        data = rest;
+        let mut frame = Bundle::default().into_frame();
+        frame.meta = meta.to_vec().into();
+        frame.payload = body.to_vec().into();
+        let Ok(mut bundle) = Bundle::from_frame(frame) else { continue };
+        assert_eq!(Bundle::from_frame(bundle.clone().into_frame()).as_ref(), Ok(&bundle));
+        bundle.header.codec = None;
+        let _ = reassembler.unpack(bundle);
+    }
+}
+
 fuzz_target!(|data: &[u8]| {
     let Some((decoder, data)) = data.split_first() else { return };
-    match decoder % 11 {
+    match decoder % 12 {
         0 => message::<Request>(data),
         1 => message::<Reply>(data),
         2 => message::<PeerRequest>(data),
@@ -60,6 +79,7 @@ fuzz_target!(|data: &[u8]| {
         7 => method::<AlterKeyspace>(data),
         8 => method::<GetKeyspaceSettings>(data),
         9 => settings(data),
+        11 => bundles(data),
         _ => document(data),
     }
 });
