@@ -120,6 +120,13 @@ mod tests {
     }
 
     #[test]
+    fn delta_format_1_is_read() {
+        let frame = b"\x28\xb5\x2f\xfd\x20\x03\x19\x00\x00new";
+        let delta = [&Record::digest_of(b"old").to_le_bytes()[..], frame].concat();
+        assert_eq!(apply(b"old", &delta).unwrap(), "new");
+    }
+
+    #[test]
     fn an_unrelated_record_has_no_delta() {
         assert_eq!(encode(&noise(1, 8_000), &noise(2, 8_000)), None);
         assert_eq!(encode(&[], &[]), None);

@@ -27,6 +27,8 @@ type Direction = (usize, usize);
 pub(super) struct SharedLinks {
     /// Bytes per second; `None` is unlimited.
     rate: Option<u64>,
+    /// The processes below this number are nodes. Clients have their own connectivity.
+    nodes: usize,
     links: BTreeMap<Direction, SharedLink>,
 }
 
@@ -54,6 +56,11 @@ impl SharedLinks {
 }
 
 impl Net {
+    /// Has the first `nodes` processes share the links.
+    pub fn share_wan(&self, nodes: usize) {
+        self.shared.wan.lock().nodes = nodes;
+    }
+
     /// Sets the rate of every link between datacenters, in bytes per second.
     pub fn set_wan_rate(&self, rate: Option<u64>) {
         self.shared.wan.lock().rate = rate;
@@ -166,7 +173,8 @@ impl Net {
     }
 
     fn limited_direction(&self, from: ProcessId, to: ProcessId) -> Option<Direction> {
-        self.shared.wan.lock().rate?;
+        let wan = self.shared.wan.lock();
+        wan.rate.filter(|_| from.0.max(to.0) < wan.nodes)?;
         let conditions = self.shared.conditions.lock();
         Some((conditions.dc_of(from)?, conditions.dc_of(to)?)).filter(|(from, to)| from != to)
     }

@@ -27,6 +27,7 @@ pub(super) fn start_load(world: &World) -> Option<Load> {
     let links = world.plan().knobs.wan.clone()?;
     let rate = links.bytes_per_second;
     let slow = [(links.slow_ms.start, rate / 6), (links.slow_ms.end, rate)];
+    world.net.share_wan(world.members().len());
     world.net.set_wan_rate(Some(rate));
     world.note_limited_links(Duration::from_millis(world.plan().safety_ms));
     for (at_ms, rate) in slow.into_iter().filter(|_| !links.slow_ms.is_empty()) {

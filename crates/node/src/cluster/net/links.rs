@@ -169,7 +169,10 @@ impl LinkServer {
         self.tasks.spawn("link-datagrams", async move {
             while let Some(datagram) = from.link.recv_datagram().await {
                 server.peers.heard(from.peer);
-                server.handler.on_peer_datagram(&from, datagram);
+                match server.peers.wan.path_to(from.peer) {
+                    Some(path) if datagram.is_empty() => path.on_heartbeat(from.id),
+                    _ => server.handler.on_peer_datagram(&from, datagram),
+                }
             }
         });
     }

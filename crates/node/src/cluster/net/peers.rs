@@ -268,6 +268,9 @@ impl Peers {
     /// Sends a datagram on the newest link; lost if there is none.
     pub fn send_datagram(&self, to: NodeIndex, datagram: Bytes) {
         if let Some(open) = self.newest(to) {
+            if let Some(path) = self.wan.path_to(to) {
+                path.on_datagram_sent(open.id, datagram.len());
+            }
             // It may be lost on the way as well.
             let _ = open.link.send_datagram(datagram);
         }

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::WallTime;
-use atoll_protocol::wan::Class;
+
 use atoll_protocol::wire::RECORDS_MAX;
 use futures_util::{FutureExt, StreamExt, stream};
-use tokio::sync::SemaphorePermit;
+use tokio::sync::Semaphore;
 
 use super::backlog::Backlog;
 use super::page::{Delivery, Page};
@@ -43,10 +43,14 @@ pub(super) const PAGES_MAX: usize = 64;
 /// A pass ends after this many pages, so that hints which it had to keep are retried.
 const PAGES_PER_PASS: usize = 512;
 
-/// No page is read while this much bulk data is queued for the datacenter. On disk, later writes of a key still merge.
-const QUEUED_BYTES_MAX: usize = 2 * 1_024 * 1_024;
+/// A pass starts with this many pages in flight.
+const PAGES_MIN: usize = 2;
 
-/// The pause while that queue is full, and after a page without deliverable hints.
+/// More pages follow only while one takes less than this time plus its round trips. On a slow link, hints then stay on disk, where
+/// later writes of a key merge and any connection can still take them.
+const PAGE_TIME: Duration = Duration::from_secs(1);
+
+/// The pause after a page without deliverable hints.
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Delivers to one target.
@@ -57,13 +61,13 @@ pub(super) struct Deliverer {
     pause: Duration,
     /// The failed passes since the backlog was empty.
     failures: usize,
-    /// The stamp at which the target became reachable.
-    reachable_since: Option<WallTime>,
+    /// The stamp at which the target connected.
+    connected_since: Option<WallTime>,
 }
 
 impl Deliverer {
     pub(super) fn new(handoff: Handoff, target: NodeIndex) -> Self {
-        Self { handoff, target, pause: RETRY_FIRST, failures: 0, reachable_since: None }
+        Self { handoff, target, pause: RETRY_FIRST, failures: 0, connected_since: None }
     }
 
     /// Delivers the hints that exist now, until a page fails. Returns the worst result of a page.
@@ -71,46 +75,40 @@ impl Deliverer {
         let Self { handoff, target, .. } = self;
         let until = handoff.stamp();
         let has_failed = &AtomicBool::new(false);
+        let inner = &handoff.inner;
+        let window = &Semaphore::new(PAGES_MIN);
         let pages = stream::unfold(None, |after| async move {
+            window.acquire().await.ok()?.forget();
             if has_failed.load(Ordering::Relaxed) {
                 return None;
             }
-            let permit = self.wait_for_turn().await;
+            let permit =
+                if handoff.is_remote(*target) { inner.pages.acquire().await.ok() } else { None };
             let (page, last) = self.next_page(after, until).await?;
             let shipment = async move {
                 let _permit = permit;
-                handoff.ship_page(*target, page).await
+                let began = inner.env.mono();
+                (handoff.ship_page(*target, page).await, inner.env.mono().since(began))
             };
             Some((shipment.boxed(), Some(last)))
         });
-        let depth = if handoff.uses_relays(*target) { PAGES_PER_TARGET } else { 1 };
-        let mut results = pages.take(PAGES_PER_PASS).buffer_unordered(depth).boxed();
+        let depth_max = if handoff.uses_relays(*target) { PAGES_PER_TARGET } else { 1 };
+        let mut results = pages.take(PAGES_PER_PASS).buffer_unordered(depth_max).boxed();
+        let mut depth = PAGES_MIN;
         let mut worst = None;
-        while let Some(delivery) = results.next().await {
+        while let Some((delivery, took)) = results.next().await {
+            let is_fast = took < PAGE_TIME + inner.peers.rtt(*target).unwrap_or_default() * 4;
+            let next_depth =
+                if is_fast { depth + 4 } else { depth - 1 }.clamp(PAGES_MIN, PAGES_PER_TARGET);
+            window.add_permits(next_depth + 1 - std::mem::replace(&mut depth, next_depth));
             worst = worst.max(Some(delivery));
             has_failed.store(worst == Some(Delivery::Failed), Ordering::Relaxed);
             report.pending(handoff.waiting_for(*target));
-            if delivery != Delivery::Failed {
+            if delivery != Delivery::Failed && self.connected_since.is_some() {
                 self.announce(OutageBacklog::Delivering);
             }
         }
         worst.unwrap_or(Delivery::Coming)
-    }
-
-    async fn wait_for_turn(&self) -> Option<SemaphorePermit<'_>> {
-        let inner = &self.handoff.inner;
-        if !self.handoff.is_remote(self.target) {
-            return None;
-        }
-        let path = inner.peers.wan.path_to(self.target);
-        // A limited wait, so that other transfers cannot starve this one.
-        let limit = inner.env.mono().after(POLL_INTERVAL);
-        while path.as_ref().is_some_and(|path| path.queued_bytes(Class::Bulk) > QUEUED_BYTES_MAX)
-            && inner.env.mono() < limit
-        {
-            inner.env.sleep(PAUSE).await;
-        }
-        inner.pages.acquire().await.ok()
     }
 
     /// Claims and reads the next hints up to the stamp `until`. Returns the page, and the position for the next one.
@@ -152,7 +150,7 @@ impl Deliverer {
         let inner = &self.handoff.inner;
         let oldest = self.handoff.waits_since(self.target);
         let remains =
-            oldest.is_some_and(|oldest| self.reachable_since.is_none_or(|since| oldest <= since));
+            oldest.is_some_and(|oldest| self.connected_since.is_none_or(|since| oldest <= since));
         if self.handoff.is_remote(self.target) {
             inner.peers.wan.announcements.set_backlog(self.target, remains.then_some(state));
         } else {
@@ -178,8 +176,9 @@ impl Worker for Deliverer {
         let waiting = handoff.waiting_for(target);
         report.pending(waiting);
         let is_reachable = handoff.is_reachable(target);
-        self.reachable_since =
-            is_reachable.then(|| self.reachable_since.unwrap_or_else(|| handoff.stamp()));
+        self.connected_since = handoff
+            .is_alive(target)
+            .then(|| self.connected_since.unwrap_or_else(|| handoff.stamp()));
         let pause = std::mem::replace(&mut self.pause, RETRY_FIRST);
         if waiting == 0 || !is_reachable {
             self.failures = 0;
@@ -214,10 +213,11 @@ impl Worker for Deliverer {
     async fn woken(&mut self) -> Duration {
         let inner = &self.handoff.inner;
         tokio::select! {
-            biased;
-            () = inner.peers.changed(self.target) => Duration::ZERO,
-            () = inner.backlogs.of(self.target).woken(), if self.reachable_since.is_some() => STRAGGLE,
-        }
+                    biased;
+                    // The introductions on a new connection take a round trip.
+        () = inner.peers.changed(self.target) => inner.peers.rtt(self.target).unwrap_or_default(),
+                    () = inner.backlogs.of(self.target).woken(), if self.handoff.is_reachable(self.target) => STRAGGLE,
+                }
     }
 }
 
@@ -229,16 +229,12 @@ impl Handoff {
             let mut hints = self.hints_after(target, None).await.unwrap_or_default();
             hints.retain(|hint| is_old(hint.since));
             let claims = self.claim(target, hints, Sharing::Alone).await;
-            if claims.is_empty() {
+            let ends = Vec::from_iter(
+                claims.into_iter().map(|claim| (target, claim.hint.key, HintEnd::Expired)),
+            );
+            if ends.is_empty() || !self.settle(ends).await {
                 return;
             }
-            self.settle(
-                claims
-                    .into_iter()
-                    .map(|claim| (target, claim.hint.key, HintEnd::Expired))
-                    .collect(),
-            )
-            .await;
         }
     }
 

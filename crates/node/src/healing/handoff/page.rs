@@ -111,8 +111,7 @@ impl Handoff {
                 false if is_coming || ends.is_empty() => Delivery::Coming,
                 false => Delivery::Failed,
             };
-        self.settle(ends).await;
-        delivery
+        if self.settle(ends).await { delivery } else { Delivery::Failed }
     }
 
     /// The relay and the record for a hint, or how the hint ends without them.

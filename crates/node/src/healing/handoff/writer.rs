@@ -207,13 +207,12 @@ impl Handoff {
         claims.await.unwrap_or_default()
     }
 
-    /// Ends claims, and resolves once that is written.
-    pub(super) async fn settle(&self, ends: Vec<Settled>) {
+    /// Ends claims, and returns whether that was written.
+    pub(super) async fn settle(&self, ends: Vec<Settled>) -> bool {
         let (done, settled) = oneshot::channel();
         // If the node stops or the write fails, the hints are delivered again.
-        if self.inner.changes.send(Change::Settle { ends, done }).await.is_ok() {
-            let _ = settled.await;
-        }
+        self.inner.changes.send(Change::Settle { ends, done }).await.is_ok()
+            && settled.await.is_ok()
     }
 
     /// Carries out `changes` in order. Blocks on disk.

@@ -162,6 +162,31 @@ fn bundle_format_1_is_stable() {
     assert_eq!((frame.kind, frame.request, hex), (6, 2, expected.replace(' ', "")));
 }
 
+#[test]
+fn extensions_5_to_8_are_stable() {
+    use crate::ids::{DcIndex, NodeIndex};
+    use crate::wire::{Extensions, Message, PeerRequest, WanGossip};
+
+    let wan = WanGossip {
+        demands: vec![(DcIndex(1), 2)],
+        waiting_for: vec![NodeIndex(3)],
+        delivering_to: Vec::new(),
+    };
+    let extensions = Extensions {
+        is_asynchronous: true,
+        is_delta: true,
+        replicas: Some([NodeIndex(4)].into()),
+        wan: Some(wan.into()),
+        ..Extensions::NONE
+    };
+    let meta = PeerRequest::Status.encode_meta(&extensions).unwrap();
+    let hex: String = meta.iter().map(|byte| format!("{byte:02x}")).collect();
+    let expected = "03000000 050000000000 068000000000 07000a000000 0100000000000000 0400 \
+        080023000000 0100000000000000 01 0200000000000000 0100000000000000 0300 0000000000000000";
+    assert_eq!(hex, expected.replace(' ', ""));
+    assert_eq!(PeerRequest::decode_meta(&meta).unwrap().extensions, extensions);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 

@@ -8,8 +8,12 @@ use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::LinkSettings;
-use atoll_protocol::wan::{Bundle, Class, Outgoing, Path, Reassembler, Traffic, fair_share};
+use atoll_protocol::wan::{
+    Bundle, Class, Outgoing, Path, Reassembler, Traffic, UNMET_DEMAND, fair_share,
+};
+use bytes::Bytes;
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 use super::compression::{Compressor, decompress};
@@ -22,7 +26,10 @@ use crate::runtime::tasks::Tasks;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(980);
 
 /// When the peer is heard, a heartbeat that is due within this time is sent early, and shares a packet with QUIC's acknowledgement.
-const HEARTBEAT_ADVANCE: Duration = Duration::from_millis(300);
+const HEARTBEAT_ADVANCE: Duration = Duration::from_millis(480);
+
+/// Heartbeats are empty datagrams. After a packet loss they are bundles for this long, which QUIC retransmits.
+const LOSS_MEMORY: Duration = Duration::from_secs(10);
 
 /// The path to one datacenter.
 pub(crate) struct WanPath {
@@ -47,6 +54,8 @@ struct Connection {
     /// The peer has announced that it decodes bundles.
     has_bundles: bool,
     heard: MonoTime,
+    lost_packets: u64,
+    lossy_until: MonoTime,
     reassembler: Arc<Mutex<Reassembler>>,
 }
 
@@ -67,6 +76,8 @@ impl WanPath {
             link: link.clone(),
             has_bundles: false,
             heard: MonoTime::ZERO,
+            lost_packets: 0,
+            lossy_until: MonoTime::ZERO,
             reassembler: Arc::default(),
         };
         let mut state = self.state.lock();
@@ -105,7 +116,9 @@ impl WanPath {
         state.is_uncompressed = !settings.compression;
         state.announced = state.path.take_demand(self.env.mono());
         state.path.set_rate(share);
-        self.wake.notify_one();
+        if state.announced == UNMET_DEMAND {
+            self.wake.notify_one();
+        }
         share.map(|_| state.announced)
     }
 
@@ -129,6 +142,22 @@ impl WanPath {
         link.on_bundled(&frame);
         self.wake.notify_one();
         Ok(())
+    }
+
+    /// Counts a datagram of the failure detector. It replaces a heartbeat, unless that must be reliable.
+    pub(in crate::cluster::net) fn on_datagram_sent(&self, id: LinkId, bytes: usize) {
+        let mut state = self.state.lock();
+        let now = self.env.mono();
+        if !state.needs_bundle(now, id.0) {
+            state.path.charge(now, id.0, bytes);
+        }
+    }
+
+    pub(in crate::cluster::net) fn on_heartbeat(&self, id: LinkId) {
+        if let Some(connection) = self.state.lock().connections.get_mut(&id.0) {
+            connection.heard = self.env.mono();
+        }
+        self.wake.notify_one();
     }
 
     /// Returns the frames that a bundle completes, or why it is malformed.
@@ -236,7 +265,16 @@ impl State {
     fn next(&mut self, now: MonoTime) -> Result<Outgoing, Option<MonoTime>> {
         let heartbeat = self.next_heartbeat();
         match heartbeat {
-            Some((due, id)) if due <= now => self.path.heartbeat(now, id).ok_or(None),
+            Some((due, id)) if due <= now => {
+                if self.needs_bundle(now, id) {
+                    return self.path.heartbeat(now, id).ok_or(None);
+                }
+                self.path.charge(now, id, 1);
+                if let Some(connection) = self.connections.get(&id) {
+                    let _ = connection.link.link.send_datagram(Bytes::new());
+                }
+                self.next(now)
+            }
             _ => self
                 .path
                 .poll(now)
@@ -244,12 +282,25 @@ impl State {
         }
     }
 
+    /// Whether a heartbeat must be a bundle: after a loss, or to tell the peer that its transfer is queued.
+    fn needs_bundle(&mut self, now: MonoTime, id: u64) -> bool {
+        let Some(connection) = self.connections.get_mut(&id) else { return false };
+        let lost = connection.link.link.path().lost_packets;
+        if std::mem::replace(&mut connection.lost_packets, lost) != lost {
+            connection.lossy_until = now.after(LOSS_MEMORY);
+        }
+        now < connection.lossy_until || self.path.undelivered_since(id, Class::Bulk).is_some()
+    }
+
     /// Only the newest connection to a peer has heartbeats, so that a replaced one falls silent and can be closed.
     fn next_heartbeat(&self) -> Option<(MonoTime, u64)> {
-        let enabled = self.connections.iter().filter(|(_, of)| of.has_bundles);
-        let newest: BTreeMap<NodeIndex, (u64, MonoTime)> =
-            enabled.map(|(id, of)| (of.link.peer, (*id, of.heard))).collect();
-        let timers = newest.into_values().filter_map(|(id, heard)| {
+        let mut seen = SmallVec::<[NodeIndex; 16]>::new();
+        let enabled = self.connections.iter().rev().filter(|(_, of)| of.has_bundles);
+        let timers = enabled.filter_map(|(&id, &Connection { ref link, heard, .. })| {
+            if seen.contains(&link.peer) {
+                return None;
+            }
+            seen.push(link.peer);
             let due = self.path.last_sent(id)?.after(HEARTBEAT_INTERVAL);
             Some((if heard.after(HEARTBEAT_ADVANCE) >= due { heard.min(due) } else { due }, id))
         });
