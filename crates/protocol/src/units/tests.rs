@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::{expand_home, is_host_and_port, is_word, parse_positive_span, parse_size, parse_span};
+use super::{
+    expand_home, is_host_and_port, is_word, parse_positive_span, parse_rate, parse_size, parse_span,
+};
 
 #[test]
 fn spans() {

@@ -24,6 +24,10 @@ const ALL: Extensions = Extensions {
     trace: Some(TRACE),
     error_code: Some(ErrorCode::TypedValue),
     expected_epoch: Some(Epoch(9)),
+    is_asynchronous: false,
+    is_delta: false,
+    replicas: None,
+    wan: None,
 };
 
 pub(super) fn call() -> Call {
