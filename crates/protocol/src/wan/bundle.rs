@@ -24,6 +24,7 @@ const PARTIAL_BYTES_MAX: usize = 192 * 1_024 * 1_024;
 /// What a buffered fragment counts in addition to its length.
 const FRAGMENT_OVERHEAD: usize = 256;
 
+/// The largest frame that can be reassembled.
 const FRAME_BYTES_MAX: usize = HEADER_BYTES + META_BYTES_MAX + PAYLOAD_BYTES_MAX;
 
 const _: () = assert!(BODY_BYTES_MAX < FRAME_BYTES_MAX && FRAME_BYTES_MAX < PARTIAL_BYTES_MAX);

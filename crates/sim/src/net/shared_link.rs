@@ -17,7 +17,9 @@ use crate::exec::ProcessId;
 /// The length of the queue.
 const QUEUE: Duration = Duration::from_millis(100);
 
+/// The payload of a full packet at an MTU of 1,500 bytes.
 const PACKET_BYTES: usize = 1_400;
+/// The IP, UDP and QUIC headers of a packet.
 const HEADER_BYTES: usize = 60;
 
 /// A sending and a receiving datacenter.

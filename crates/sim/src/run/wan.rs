@@ -10,6 +10,7 @@ use super::rest::{HEALING, HEALING_STEP};
 use super::visitor::new_client;
 use crate::world::World;
 
+/// Large enough to fill a link with few writes, and below the default record limit of 10 KiB.
 const VALUE_BYTES: u64 = 8_000;
 
 /// Each writer waits for its reply, which may take a round trip and a deadline.

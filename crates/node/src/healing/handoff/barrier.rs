@@ -19,6 +19,7 @@ use super::Handoff;
 /// The name of the call. Only peers make it.
 pub(crate) const BARRIER_METHOD: &str = "hints.barrier";
 
+/// The pause between polls: about one round trip between regions.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Polls without progress after which the round is left to the next attempt: longer than a put takes to leave its hints, and

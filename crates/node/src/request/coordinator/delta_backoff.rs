@@ -13,6 +13,7 @@ use crate::store::replica::StoredKey;
 /// Longer than the round trip of the deltas that are still in flight.
 const BACKOFF: Duration = Duration::from_millis(500);
 
+/// The number of contended keys that are tracked, a few KiB in total.
 const KEYS_MAX: usize = 256;
 
 #[derive(Default)]

@@ -62,6 +62,7 @@ use crate::request::coordinator::Coordinator;
 use crate::request::service::{Service, ServiceParts};
 use crate::runtime::tasks::Tasks;
 use crate::server::admin::AdminSocket;
+use crate::server::config::Durability;
 use crate::store::replica::KeyIndexer;
 use crate::store::replica::Replica;
 use crate::telemetry::conditions::ConditionKind;
@@ -198,7 +199,7 @@ impl Node {
         let coordinator = Coordinator::new(&deps, handoff.clone());
         coordinator.probe_datacenters();
         let (detection, inputs) = Detection::new();
-        let Deps { env, storage_tasks, workers, peers, cluster, replica, .. } = &deps;
+        let Deps { env, workers, peers, cluster, .. } = &deps;
         start_store_workers(&deps);
         let certificates =
             parts.credentials.map(|loaded| Certificates::start(&deps, directory.clone(), loaded));
@@ -226,9 +227,7 @@ impl Node {
         repair.start(&deps);
 
         directory.start();
-        let (writes, pacing) = (replica.writes().clone(), parts.pacing);
-        let maintenance = Maintenance { env: env.clone(), engine: engine.clone(), writes, pacing };
-        maintenance.start(workers, storage_tasks, parts.durability);
+        start_maintenance(&deps, engine.clone(), parts.pacing, parts.durability);
         let membership = Membership {
             env: env.clone(),
             tasks: dial_tasks.clone(),
@@ -348,6 +347,12 @@ fn accept_links(deps: &Deps, service: &Service, transport: Arc<dyn Transport>) -
     let links = LinkServer::new(deps.tasks.clone(), deps.peers.clone(), Arc::new(service.clone()));
     deps.tasks.spawn("accept", serve_links(links.clone(), transport));
     links
+}
+
+fn start_maintenance(deps: &Deps, engine: Arc<Engine>, pacing: Pacing, durability: Durability) {
+    let writes = deps.replica.writes().clone();
+    let maintenance = Maintenance { env: deps.env.clone(), engine, writes, pacing };
+    maintenance.start(&deps.workers, &deps.storage_tasks, durability);
 }
 
 fn start_store_workers(Deps { env, tasks, workers, replica, conditions, .. }: &Deps) {

@@ -18,10 +18,12 @@ pub(super) const BODY_BYTES_MIN: usize = 12 * 1_024;
 /// A receipt is sent immediately after this many bytes.
 const RECEIPT_BYTES: usize = 10 * 1_024;
 
+/// Three receipts per window, so that a sender never waits for the receipt timer.
 const WINDOW_BYTES_MIN: usize = 3 * RECEIPT_BYTES;
 
 /// The transport's outbox takes this much for each channel.
 const WINDOW_BYTES_MAX: usize = 8 * 1_024 * 1_024;
+/// The same limit in bundles, at 4 KiB each.
 const WINDOW_BUNDLES_MAX: usize = 2_048;
 
 const _: () = assert!(RECEIPT_BYTES < BODY_BYTES_MIN && BODY_BYTES_MIN < WINDOW_BYTES_MIN);

@@ -35,8 +35,9 @@ const REQUEST_DEBT_MAX: Duration = Duration::from_secs(1);
 /// A connection whose oldest queued write is this old takes no more. Later writes become hints, which merge the writes of a key.
 const QUEUE_DELAY_MAX: Duration = Duration::from_secs(2);
 
-/// The IP, UDP, QUIC and frame headers of a packet, and the payload of a full one.
+/// The IP, UDP, QUIC and frame headers of a packet.
 const PACKET_HEADER_BYTES: usize = 64;
+/// The payload of a full packet at an MTU of 1,500 bytes.
 const PACKET_PAYLOAD_BYTES: usize = 1_400;
 
 /// The queues to one datacenter. Connections are identified by numbers of the driver's choice.

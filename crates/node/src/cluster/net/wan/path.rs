@@ -202,10 +202,6 @@ impl WanPath {
         self.state.lock().path.is_overloaded(self.env.mono(), id.0)
     }
 
-    pub(crate) fn queued_bytes(&self, class: Class) -> usize {
-        self.state.lock().path.queued_bytes(class)
-    }
-
     pub(crate) fn bytes(&self) -> PathBytes {
         let state = self.state.lock();
         let queued = [Class::Request, Class::Replication, Class::Bulk]
