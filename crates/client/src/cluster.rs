@@ -94,11 +94,6 @@ impl Snapshot {
         self.own_dc
     }
 
-    /// The datacenter of a node.
-    pub(crate) fn dc_of(&self, node: NodeIndex) -> Option<DcIndex> {
-        self.topology.node(node).map(|node| node.dc)
-    }
-
     /// The connection state of a node.
     pub(crate) fn peer(&self, node: NodeIndex) -> Option<&Arc<Peer>> {
         self.peers.get(usize::from(node.0))

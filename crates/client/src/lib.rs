@@ -25,6 +25,9 @@
 //! node, opened on demand. By default a request uses `LOCAL_QUORUM`, has a deadline of 1 s and is
 //! attempted at most 3 times, within a client-wide retry budget. See [`ClientBuilder`].
 //!
+//! The client avoids a node that times out, fails repeatedly or reports itself as impaired, and
+//! returns to it after it has recovered.
+//!
 //! A write that may have been applied is not retried automatically, except by [`Set`], which can
 //! do so safely. Check [`Error::may_have_applied`] before you retry one yourself.
 //!
@@ -47,11 +50,9 @@ pub mod admin;
 mod client;
 mod request;
 mod dispatch;
-mod routing;
 mod cluster;
 mod link;
 pub mod connection;
-mod retry;
 mod profile;
 mod password;
 mod session;

@@ -3,6 +3,36 @@
 pub(crate) use atoll_seeded_bug::seeded_bug;
 
 atoll_seeded_bug::mutants! {
+    /// An isolated node starts requests until its connections time out (`request/coordinator`).
+    /// Circumstance: an isolated node that clients still reach.
+    IsolatedNodeCoordinates = "isolated-node-coordinates", "Atoll 2026-12", "P11", Tests("scenarios", "sick::an_isolated"),
+        "writes have an unknown outcome for four seconds";
+
+    /// A node does not watch its disk (`control/monitor`).
+    /// Circumstance: a hung disk.
+    StalledDiskUnnoticed = "stalled-disk-unnoticed", "Atoll 2026-12", "P11", Tests("scenarios", "sick::a_hung"),
+        "one hung disk blocks its share of the keys";
+
+    /// Peers are not told that a node is impaired (`cluster/membership/gossip`).
+    /// Circumstance: a hung disk.
+    ImpairmentNotGossiped = "impairment-not-gossiped", "Atoll 2026-12", "P11", Tests("scenarios", "sick::a_hung"),
+        "healthy nodes forward writes to a stalled one";
+
+    /// A stopping node does not wait for its peers (`server/node`).
+    /// Circumstance: a clean stop under load.
+    StopWithoutHandover = "stop-without-handover", "Atoll 2026-12", "P11", Tests("scenarios", "sick::a_rolling"),
+        "clients of other nodes get unknown outcomes";
+
+    /// A node uses its machine's clock until it next compares it (`healing/data_dir/clock`).
+    /// Circumstance: a clock step under load.
+    ClockStepFollowed = "clock-step-followed", "Atoll 2026-12", "P1", Tests("scenarios", "sick::a_wrong_clock"),
+        "reads delete serial keys that have not expired";
+
+    /// A node computes expiry times while its clock is disputed (`request/coordinator/decline`).
+    /// Circumstance: a start with a slow clock while another node is unreachable.
+    DisputedClockSetsExpiry = "disputed-clock-sets-expiry", "Atoll 2026-12", "P1", Tests("scenarios", "sick::a_wrong_clock"),
+        "new values expire early";
+
     /// Hints do not count as replication lag (`request/coordinator/lag`).
     /// Circumstance: a cut link that returns with a backlog.
     LagIgnoresHints = "lag-ignores-hints", "Atoll 2026-12", "P7", Tests("scenarios", "wan::"),

@@ -8,6 +8,8 @@
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
+pub mod dispatch;
+pub mod health;
 pub mod get;
 pub mod put;
 pub mod wan;

@@ -3,6 +3,31 @@
 pub(crate) use atoll_seeded_bug::seeded_bug;
 
 atoll_seeded_bug::mutants! {
+    /// Consecutive failures do not make a node avoided (`protocol/health`).
+    /// Circumstance: a sick node that does not report it.
+    FailuresNotLearned = "failures-not-learned", "Atoll 2026-12", "P11", Tests("atoll_protocol", "health::"),
+        "requests keep going to a node that fails them";
+
+    /// The SDK sends a write on an idle connection without a probe (`protocol/dispatch`).
+    /// Circumstance: a node that has just died, and a client that rarely writes.
+    IdleNodeNotProbed = "idle-node-not-probed", "Atoll 2026-12", "P11", Tests("scenarios", "sick::a_killed"),
+        "a write long after a crash has an unknown outcome";
+
+    /// The SDK takes one node's `Unavailable` for that of its datacenter (`protocol/dispatch`).
+    /// Circumstance: an isolated node that clients still reach.
+    UnavailableEndsDatacenter = "unavailable-ends-datacenter", "Atoll 2026-12", "P11", Tests("scenarios", "sick::an_isolated"),
+        "one isolated node fails requests";
+
+    /// The SDK retries a write that got no reply (`protocol/dispatch`).
+    /// Circumstance: a connection that breaks during a write.
+    SdkRepeatsUnknownWrite = "sdk-repeats-unknown-write", "Atoll 2026-12", "P11", Tests("atoll_protocol", "dispatch::"),
+        "an addition counts twice";
+
+    /// A node that hears one peer trusts its own clock (`protocol/clocks`).
+    /// Circumstance: a start with a wrong clock while another node is unreachable.
+    OwnClockBreaksTie = "own-clock-breaks-tie", "Atoll 2026-12", "P1", Tests("scenarios", "sick::a_wrong_clock"),
+        "one wrong clock frees locks early";
+
     /// A copy that is still in transit counts as failed (`protocol/put/relays`).
     /// Circumstance: a full link between datacenters.
     SlowLinkResends = "slow-link-resends", "Atoll 2026-12", "P7", Tests("scenarios", "wan::"),

@@ -12,7 +12,6 @@ use futures_util::future::BoxFuture;
 use super::Client;
 use crate::dispatch::{Aim, Job, Limits};
 use crate::error::{Error, Operation};
-use crate::routing;
 
 impl Client {
     /// Sends `request` to a suitable node, and returns the reply with its payload. Not a stable interface.
@@ -30,7 +29,7 @@ impl Client {
             keyspace,
             key,
             token,
-            reach: routing::reach(level, self.profile.dc_failover),
+            reach: self.profile.dc_failover.reach(level),
         };
         let (operation, aim) = match &request {
             Request::Put(put) => {

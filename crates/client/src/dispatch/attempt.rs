@@ -4,15 +4,16 @@
 //! - The node's time budget expires before the client's, so that its timeout error arrives in time.
 //! - `NotSent` means that the node has not received the request and never will.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
+use atoll_protocol::dispatch::{Silence, budget_for};
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::wire::{self, Envelope, Extended, Failure, Feature, Features, Kind, Reply};
 
 use super::{Answer, Job};
 use crate::error::Error;
-use crate::link::{CallError, Link, Silence};
+use crate::link::{CallError, Link};
 use crate::runtime;
 
 /// The result of an attempt.
@@ -25,7 +26,7 @@ pub(super) enum Attempt {
     /// An answer.
     Answered(Answer, Epoch),
     /// The node says that it failed.
-    Failed(Failure, Epoch),
+    Failed { failure: Failure, epoch: Epoch, is_impaired: bool },
     /// It was not sent, and why.
     NotSent(String),
     /// The connection broke after it was sent.
@@ -56,7 +57,11 @@ pub(super) async fn attempt(
             Some(features) if features.has(Feature::Extensions) => {}
             Some(_) => {
                 let detail = "the node's release does not support this request";
-                return Attempt::Failed(Failure::unsupported(detail), epoch);
+                return Attempt::Failed {
+                    failure: Failure::unsupported(detail),
+                    epoch,
+                    is_impaired: false,
+                };
             }
             None => return Attempt::NotSent("the node has not reported its features".to_owned()),
         }
@@ -72,13 +77,8 @@ pub(super) async fn attempt(
         Ok(Ok(frame)) => read(link, job, frame),
         Ok(Err(CallError::NotSent(reason))) => Attempt::NotSent(reason),
         Ok(Err(CallError::Lost(reason))) => Attempt::Lost(reason),
-        Err(_) => Attempt::TimedOut(link.suspect(runtime::now())),
+        Err(_) => Attempt::TimedOut(link.on_timeout()),
     }
-}
-
-/// The node's time budget: the remaining time less one round trip and 5%, but at least half.
-fn budget_for(left: Duration, rtt: Duration) -> Duration {
-    left.saturating_sub(rtt).saturating_sub(left / 20).max(left / 2)
 }
 
 fn read(link: &Link, job: &Job, frame: Frame) -> Attempt {
@@ -89,12 +89,15 @@ fn read(link: &Link, job: &Job, frame: Frame) -> Attempt {
     }
     match wire::from_extended_frame(&frame).and_then(Extended::refuse_critical) {
         Ok(Extended { message: Reply::Failed(failure), extensions, .. }) => {
-            match extensions.error_code {
-                Some(code) => Attempt::Failed(failure.with_code(code), epoch),
-                None => Attempt::Failed(failure, epoch),
-            }
+            link.on_reply(&extensions, Some(&failure));
+            let failure = match extensions.error_code {
+                Some(code) => failure.with_code(code),
+                None => failure,
+            };
+            Attempt::Failed { failure, epoch, is_impaired: extensions.is_impaired }
         }
-        Ok(Extended { message: reply, .. }) => {
+        Ok(Extended { message: reply, extensions, .. }) => {
+            link.on_reply(&extensions, None);
             Attempt::Answered(Answer { node, operation, reply, payload: frame.payload }, epoch)
         }
         Err(error) => {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use arc_swap::ArcSwap;
+use atoll_protocol::dispatch::RetryBudget;
 use atoll_protocol::ids::Name;
 use atoll_protocol::topology::Topology;
 use tokio::sync::{Mutex, Notify};
@@ -14,7 +15,6 @@ use crate::cluster::Snapshot;
 use crate::error::Error;
 use crate::link::Dialer;
 use crate::profile::Profile;
-use crate::retry::RetryBudget;
 use crate::runtime;
 
 /// The dependencies and settings of a dispatcher.

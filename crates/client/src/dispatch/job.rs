@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use atoll_protocol::dispatch::{Access, Reach};
 use atoll_protocol::ids::Name;
 use atoll_protocol::token::Token;
 use atoll_protocol::wire::{Extensions, Method, Reply, Request, from_json};
@@ -10,7 +11,6 @@ use bytes::Bytes;
 use crate::cluster::Key;
 use crate::error::{Error, Operation};
 use crate::profile::Profile;
-use crate::routing::Reach;
 use crate::runtime;
 
 /// Minimum deadline of administrative requests. Some fan out to all nodes and wait for unresponsive
@@ -88,6 +88,13 @@ impl Limits {
 }
 
 impl Job {
+    pub(super) fn access(&self) -> Access {
+        match self.operation {
+            Operation::Read => Access::Read,
+            Operation::Write => Access::Write,
+        }
+    }
+
     /// An operator's request without a payload.
     pub(crate) fn control(request: Request, operation: Operation, profile: &Profile) -> Self {
         let (aim, limits) = (Aim::Anyone, Limits::control(profile));

@@ -3,6 +3,8 @@
 //! `job.rs` describes a request, `run.rs` is the retry loop, `attempt.rs` sends to one node and
 //! `refresh.rs` updates the snapshot. `connect.rs` bootstraps from a seed (`seeds.rs`).
 //!
+//! `atoll_protocol::dispatch` makes the routing and retry decisions, from `view.rs`.
+//!
 //! ```text
 //!   job ─► run: take snapshot ─► choose node (routing) ─► its link ─► attempt ─► answer
 //!               ▲                                                        │
@@ -19,6 +21,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use atoll_prng::SplitMix64;
+use atoll_protocol::dispatch::RetryBudget;
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::trace::TraceContext;
@@ -27,13 +30,13 @@ use tokio::sync::{Mutex, Notify};
 
 use crate::cluster::Snapshot;
 use crate::link::Dialer;
-use crate::retry::RetryBudget;
 use crate::runtime;
 
 mod connect;
 mod refresh;
 mod local_addresses;
 mod run;
+mod view;
 mod attempt;
 mod encode;
 mod seeds;

@@ -131,7 +131,7 @@ pub(super) async fn first_view(
         last = match attempt(link, &job, Epoch(0), runtime::now(), until).await {
             Attempt::Answered(answer, _) => return view_in(answer),
             Attempt::Hopeless(error) => error,
-            Attempt::Failed(failure, _) => {
+            Attempt::Failed { failure, .. } => {
                 let (node, operation) = (link.node().clone(), Operation::Read);
                 Error::Failed { node, operation, failure }
             }

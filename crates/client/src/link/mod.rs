@@ -13,19 +13,20 @@
 //! - `NotSent` means that no byte of the request has left or will leave this process.
 //! - Dropping the last handle of a link closes its connection, which stops its reader.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 use std::time::{Duration, Instant};
 
 use atoll_protocol::burst::Burst;
+use atoll_protocol::dispatch::NodeHealth;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Role;
 use atoll_protocol::ids::Name;
 use atoll_protocol::limits::{CONNECTION_REQUEST_BYTES_MAX, CONNECTION_REQUESTS_MAX};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{self, Failure, Features, NOTICE, Reply};
-use atoll_quic::{IDLE_TIMEOUT, SendError};
+use atoll_quic::SendError;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -36,21 +37,18 @@ use pending::Pending;
 
 mod dial;
 mod features;
+mod health;
 mod peer;
 mod pending;
 mod refused;
 mod renewal;
 
 pub(crate) use dial::{Dialer, LocalAddresses, QuicDialer, Target};
-pub(crate) use peer::{Condition, Peer};
+pub(crate) use peer::Peer;
 pub(crate) use renewal::Renewal;
 
 /// Replies that the reader takes at once: one wake-up for a burst, and less than a millisecond of work.
 const BATCH_FRAMES: usize = 64;
-
-/// Longest time for which a link that let a request time out is avoided; the next reply ends it. A second beyond QUIC's
-/// idle time-out, so that a dead link has closed before a request relies on it again.
-const SUSPICION: Duration = IDLE_TIMEOUT.saturating_add(Duration::from_secs(1));
 
 /// The error text for a node that has announced its shutdown.
 const STOPPING: &str = "it is stopping";
@@ -71,16 +69,12 @@ pub(crate) struct Link {
     dc: Name,
     connection: Arc<dyn Connection>,
     shared: Arc<Shared>,
-    /// The time of the last timeout, and the reply batch count at that time.
-    timed_out: Mutex<Option<(Instant, u64)>>,
     /// Requests that may still be sent.
     requests: Semaphore,
     /// Value bytes that may still be sent.
     bytes: Semaphore,
     /// When to replace the link, ahead of certificate expiry.
     replace_at: Option<Instant>,
-    /// When it was made: the times of `burst` count from here.
-    started: Instant,
     burst: Mutex<Burst>,
 }
 
@@ -98,19 +92,12 @@ struct Shared {
     features: NodeFeatures,
     /// Why it ended, once it has.
     ended: OnceLock<String>,
-    /// Batches of replies that have come.
-    heard: AtomicU64,
+    started: Instant,
+    /// Whether any reply has arrived.
+    was_heard: AtomicBool,
+    health: Mutex<NodeHealth>,
     /// The node has announced its shutdown and rejects new requests.
     is_stopping: AtomicBool,
-}
-
-/// What a timeout says of its node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Silence {
-    /// It is the first since the last reply: the node may only be slow.
-    Begins,
-    /// Nothing was heard since the timeout before: the node is probably dead.
-    Lasts,
 }
 
 /// Why a call has no reply.
@@ -132,7 +119,9 @@ impl Link {
             pending: Pending::default(),
             features: NodeFeatures::default(),
             ended: OnceLock::new(),
-            heard: AtomicU64::new(0),
+            started: runtime::now(),
+            was_heard: AtomicBool::new(false),
+            health: Mutex::new(NodeHealth::new(MonoTime::ZERO)),
             is_stopping: AtomicBool::new(false),
         });
         runtime::spawn(read_replies(connection.clone(), Arc::clone(&shared)));
@@ -141,18 +130,18 @@ impl Link {
         }
         let requests = Semaphore::new(REQUESTS_MAX);
         let bytes = Semaphore::new(REQUEST_BYTES_MAX as usize);
-        let timed_out = Mutex::new(None);
+
         let replace_at = connection.expires_at().map(renewal::replace_at);
         Some(Arc::new(Self {
             node,
             dc,
             connection,
             shared,
-            timed_out,
+
             requests,
             bytes,
             replace_at,
-            started: runtime::now(),
+
             burst: Mutex::default(),
         }))
     }
@@ -287,33 +276,22 @@ impl Link {
 
     /// True if the node has ever replied on it.
     pub(super) fn was_heard(&self) -> bool {
-        self.heard() > 0
+        self.shared.was_heard.load(Ordering::Relaxed)
     }
 
-    /// Notes that a request timed out here.
-    pub(crate) fn suspect(&self, now: Instant) -> Silence {
-        let silence = if self.is_suspect(now) { Silence::Lasts } else { Silence::Begins };
-        *self.timed_out.lock() = Some((now, self.heard()));
-        silence
-    }
-
-    /// True if a request timed out here a moment ago and nothing was heard since.
-    pub(super) fn is_suspect(&self, now: Instant) -> bool {
-        self.timed_out.lock().is_some_and(|(at, heard)| {
-            heard == self.heard() && now.saturating_duration_since(at) < SUSPICION
-        })
-    }
-
-    fn age(&self, now: Instant) -> MonoTime {
-        MonoTime::ZERO.after(now.saturating_duration_since(self.started))
-    }
-
-    fn heard(&self) -> u64 {
-        self.shared.heard.load(Ordering::Relaxed)
+    /// The time on the link's own clock, which starts at zero.
+    pub(crate) fn age(&self, now: Instant) -> MonoTime {
+        self.shared.age(now)
     }
 
     fn end_reason(&self) -> String {
         self.shared.ended.get().cloned().unwrap_or_else(|| "the connection is closed".to_owned())
+    }
+}
+
+impl Shared {
+    fn age(&self, now: Instant) -> MonoTime {
+        MonoTime::ZERO.after(now.saturating_duration_since(self.started))
     }
 }
 
@@ -340,7 +318,8 @@ async fn read_replies(connection: Arc<impl Connection>, shared: Arc<Shared>) {
         if frames.is_empty() {
             continue;
         }
-        shared.heard.fetch_add(1, Ordering::Relaxed);
+        shared.was_heard.store(true, Ordering::Relaxed);
+        shared.health.lock().on_heard(shared.age(runtime::now()));
         if frames.iter().any(|frame| frame.request == NOTICE && says_stopping(frame)) {
             shared.is_stopping.store(true, Ordering::Relaxed);
         }

@@ -18,20 +18,15 @@
 //! No lock is held across an await.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
+use atoll_protocol::dispatch::{Condition, redial_backoff};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{Dialer, Link, STOPPING, Target};
 use crate::error::Error;
 use crate::runtime;
-
-/// Time after the first failed dial before the next; doubles with each failure.
-const BACKOFF_FIRST: Duration = Duration::from_millis(50);
-
-/// Longest time between dials that are asked for: 50 ms × 2^5, rounded; a restarted node is found within it.
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 type Dialed = Option<Result<Arc<Link>, Error>>;
 
@@ -67,30 +62,6 @@ enum Phase {
     Down { until: Instant, error: Error },
 }
 
-/// What routing needs to know of a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Condition {
-    /// Connected.
-    Up {
-        /// Round-trip time.
-        rtt: Duration,
-        /// Requests that wait for their replies.
-        inflight: usize,
-        /// Requests of the burst that another one would join; 0 if none is open.
-        burst: usize,
-    },
-    /// Connected, and a request timed out a moment ago.
-    Suspect,
-    /// A dial is in progress.
-    Dialing,
-    /// No request has asked for it, or its backoff is over.
-    Idle,
-    /// The connection was lost and is not yet restored. The node may be permanently down.
-    Away,
-    /// The last dial failed a moment ago.
-    Down,
-}
-
 impl Peer {
     /// A node that no request has asked for.
     pub(crate) fn new(target: Target) -> Self {
@@ -121,10 +92,7 @@ impl Peer {
             Phase::Idle | Phase::Dialing(_) if slot.last == Last::Broken => Condition::Away,
             Phase::Idle => Condition::Idle,
             Phase::Dialing(_) => Condition::Dialing,
-            Phase::Up(link) if link.is_suspect(now) => Condition::Suspect,
-            Phase::Up(link) => {
-                Condition::Up { rtt: link.rtt(), inflight: link.inflight(), burst: link.burst(now) }
-            }
+            Phase::Up(link) => link.condition(now),
             Phase::Down { .. } => Condition::Down,
         }
     }
@@ -226,9 +194,8 @@ impl Slot {
     }
 
     fn fail(&mut self, now: Instant, error: Error) {
-        let doublings = self.failures.min(16);
+        let backoff = redial_backoff(self.failures);
         self.failures = self.failures.saturating_add(1);
-        let backoff = BACKOFF_MAX.min(BACKOFF_FIRST * 2u32.pow(doublings));
         (self.phase, self.last) = (Phase::Down { until: now + backoff, error }, Last::Broken);
     }
 }

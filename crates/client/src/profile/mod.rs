@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use atoll_protocol::dispatch::Reach;
 use atoll_protocol::quorum::Level;
 
 mod file;
@@ -59,6 +60,16 @@ pub struct Profile {
     pub(crate) attempt_timeout: Duration,
     pub(crate) attempts_max: u32,
     pub(crate) dc_failover: DcFailover,
+}
+
+impl DcFailover {
+    /// The datacenters that may serve a request at `level`.
+    pub(crate) fn reach(self, level: Level) -> Reach {
+        match self {
+            Self::Never => Reach::of(level),
+            Self::Allowed => Reach::AllDcs,
+        }
+    }
 }
 
 impl Profile {

@@ -28,7 +28,6 @@ use crate::context::Context;
 use crate::dispatch::{Aim, Answer, Dispatcher, Job, Limits};
 use crate::error::{Error, Operation};
 use crate::profile::Profile;
-use crate::routing;
 use crate::session::Past;
 use crate::versions::{Value, Versions, Written};
 
@@ -368,7 +367,7 @@ impl Target {
             let got = u32::try_from(key.len()).unwrap_or(u32::MAX);
             return Err(Error::Invalid(Invalid::KeyTooLong { got }));
         }
-        let reach = routing::reach(level, self.keyspace.profile.dc_failover);
+        let reach = self.keyspace.profile.dc_failover.reach(level);
         let aim = Aim::Key { keyspace, key, token: None, reach };
         let extensions = Extensions::traced(self.trace.filter(|trace| trace.is_sampled()));
         Ok(Job { request, payload, operation, aim, limits, extensions })

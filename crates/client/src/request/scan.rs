@@ -22,7 +22,6 @@ use futures_util::stream::{self, Stream};
 use super::Keyspace;
 use crate::dispatch::{Aim, Job, Limits};
 use crate::error::{Error, Operation};
-use crate::routing;
 use crate::versions::Versions;
 
 /// Lower bound of the default page deadline, because a page may examine many keys.
@@ -216,7 +215,7 @@ impl Scan {
         } else {
             Request::Scan(scan.clone())
         };
-        let reach = routing::reach(self.level, profile.dc_failover);
+        let reach = profile.dc_failover.reach(self.level);
         let token = self.cursor.as_ref().and_then(Cursor::token);
         let aim = Aim::Key { keyspace, key: self.keys.prefix.clone(), token, reach };
         let limits = Limits::begin(profile, self.deadline);

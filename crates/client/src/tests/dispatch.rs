@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use atoll_protocol::dispatch::Condition;
 use atoll_protocol::limits::Limit;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::wire::Failure;
 
 use super::fake::{Act, FakeCluster, down, up};
 use super::{is_get, is_put, name, within};
-use crate::link::Condition;
 use crate::{Client, DcFailover, Error, ErrorKind, FaultCommand, Profile};
 
 fn overloaded() -> Act {

@@ -11,8 +11,6 @@ mod fake;
 mod pki;
 mod profile;
 mod requests;
-mod retry;
-mod routing;
 mod sessions;
 mod traces;
 

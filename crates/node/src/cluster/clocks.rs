@@ -1,7 +1,5 @@
-//! The clocks of all nodes, as this one has heard of them: who is wrong, and what time this node goes by.
-//!
-//! Every introduction says what time it is there. Where most nodes agree and this one's clock does not, timestamps and expiry go
-//! by the others' ([`Env::go_by`]). A clock that is wrong is a condition of every node that sees it.
+//! Reports wrong clocks. Every introduction carries the sender's time, and each node raises a condition for a clock that differs
+//! from the majority's. The time that the node uses is decided in `healing/data_dir/clock.rs`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,14 +36,21 @@ impl Clocks {
         agreed(&bases).map(|agreed| own.saturating_sub(agreed) as f64 / 1e6)
     }
 
-    /// Says which clocks are wrong, and goes by the right ones.
+    /// Forgets the clocks of nodes that have left the cluster.
+    pub(crate) fn retain(&self, conditions: &Conditions, is_member: impl Fn(NodeIndex) -> bool) {
+        for (_, (name, _)) in self.others.lock().extract_if(.., |node, _| !is_member(*node)) {
+            conditions.clear(ConditionKind::ClockWrong, name.as_str());
+        }
+    }
+
+    /// Raises or clears the condition of each clock.
     pub fn look(&self, env: &Env, conditions: &Conditions) {
         let others = self.others.lock().clone();
         let own = base(env.machine_wall(), env.mono());
         let mut bases: Vec<i64> = others.values().map(|(_, base)| *base).collect();
         bases.push(own);
         let agreed = agreed(&bases);
-        env.go_by(agreed.filter(|agreed| !agree(own, *agreed)));
+
         // Of two clocks it cannot be told which one is wrong.
         let right = agreed.unwrap_or(own);
         for (name, base) in others.values() {
@@ -85,7 +90,7 @@ mod tests {
     use crate::runtime::env::RealEnv;
 
     #[tokio::test]
-    async fn one_wrong_clock_is_told_by_all_and_believed_by_none() {
+    async fn one_wrong_clock_is_reported_by_all() {
         let days = Duration::from_secs(2 * 86_400);
         let name = |text| Name::new(text).unwrap();
         let env = RealEnv::create();
@@ -110,7 +115,5 @@ mod tests {
         clocks.look(&env, &conditions);
         let [told] = &details(&conditions)[..] else { panic!("{:?}", details(&conditions)) };
         assert!(told.starts_with("this machine's clock is") && told.contains("behind"), "{told}");
-        let ahead = env.wall().as_micros() - env.machine_wall().as_micros();
-        assert!(ahead > 86_400_000_000, "timestamps go by the others: {ahead}");
     }
 }

@@ -5,3 +5,5 @@ pub mod autoscale;
 pub mod pki;
 pub mod rebalance;
 pub mod topology;
+pub(crate) mod handover;
+pub(crate) mod monitor;

@@ -47,6 +47,8 @@ pub enum ConditionKind {
     CertificateRevoked,
     /// The files of the certificates have changed, and cannot be used.
     CertificatesRefused,
+    /// Disk operations hang or take seconds.
+    DiskStalled,
 }
 
 /// The conditions of one node. Cheap to clone.
@@ -70,6 +72,7 @@ impl ConditionKind {
     pub fn code(self) -> &'static str {
         match self {
             Self::DiskFull => "disk-full",
+            Self::DiskStalled => "disk-stalled",
             Self::Filling => "filling",
             Self::DataMayBeLost => "data-may-be-lost",
             Self::DataLost => "data-lost",
@@ -94,6 +97,7 @@ impl ConditionKind {
             | Self::CertificateEnds
             | Self::CertificatesRefused => Severity::Notice,
             Self::DiskFull
+            | Self::DiskStalled
             | Self::Filling
             | Self::DataMayBeLost
             | Self::DataLost

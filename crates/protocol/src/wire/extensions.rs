@@ -26,6 +26,7 @@ const ASYNCHRONOUS: u16 = 5;
 const DELTA: u16 = 6 | CRITICAL;
 const REPLICAS: u16 = 7;
 const WAN: u16 = 8;
+const IMPAIRED: u16 = 9;
 
 /// The extensions of one message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,6 +49,8 @@ pub struct Extensions {
     pub replicas: Option<Box<[NodeIndex]>>,
     /// On gossip: the sender's traffic to other datacenters.
     pub wan: Option<Box<WanGossip>>,
+    /// On gossip and on a reply to a client: other nodes are better coordinators than the sender.
+    pub is_impaired: bool,
 }
 
 /// What a node announces about its traffic to other datacenters.
@@ -100,6 +103,7 @@ impl Extensions {
             is_delta: false,
             replicas: None,
             wan: None,
+            is_impaired: false,
         }
     }
 
@@ -118,6 +122,7 @@ impl Extensions {
             is_delta,
             replicas,
             wan,
+            is_impaired,
         } = self;
         if *accepts_extensions {
             fields.put(ACCEPTS_EXTENSIONS, &[]);
@@ -143,6 +148,9 @@ impl Extensions {
         if let Some(wan) = wan {
             fields.put(WAN, &codec::encode(wan)?);
         }
+        if *is_impaired {
+            fields.put(IMPAIRED, &[]);
+        }
         Ok(())
     }
 
@@ -159,6 +167,7 @@ impl Extensions {
                 DELTA => extensions.is_delta = true,
                 REPLICAS => extensions.replicas = Some(codec::decode(value)?),
                 WAN => extensions.wan = Some(codec::decode(value)?),
+                IMPAIRED => extensions.is_impaired = true,
                 unknown => tagged::skip(unknown)?,
             }
         }

@@ -49,6 +49,8 @@ pub enum Feature {
     Extensions = 16,
     /// Flow-controlled replication between datacenters, and topologies with link settings and local addresses.
     Wan = 17,
+    /// Health in gossip, and the handover of a stopping node.
+    Health = 18,
 }
 
 /// A set of [features](Feature).
@@ -108,7 +110,8 @@ impl Features {
         .with(Feature::Bulk)
         .with(Feature::Console)
         .with(Feature::Extensions)
-        .with(Feature::Wan);
+        .with(Feature::Wan)
+        .with(Feature::Health);
 
     /// These, and `feature`.
     #[must_use]
@@ -134,12 +137,12 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0x3_ffff));
+        assert_eq!(Features::OWN, Features(0x7_ffff));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");
         // A later version knows more.
-        assert_eq!(Features(0x7_ffff).common(Features::OWN), Features::OWN);
-        assert_eq!(Features(0x4_0000).common(Features::OWN), Features::NONE);
+        assert_eq!(Features(0xf_ffff).common(Features::OWN), Features::OWN);
+        assert_eq!(Features(0x8_0000).common(Features::OWN), Features::NONE);
     }
 }

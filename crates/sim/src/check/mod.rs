@@ -10,6 +10,7 @@
 //! | `session` | I2/P4 sessions go forward |
 //! | `keyspaces` | I9/P1 definitions stay, and what they held is reachable; P11 a refused one is not there |
 //! | `available` | I32 a request succeeds if enough replicas for its level serve |
+//! | `applications` | I39 one sick node fails no request; I40 one wrong clock expires nothing |
 //! | `converged` | I3/P7 owners end with identical bytes |
 //!
 //! 1. [`check`] looks at each key by itself (`view`), with its own arithmetic of levels (`levels`), and passes on what
@@ -27,6 +28,7 @@
 //! Source: Preguiça et al., "Dotted Version Vectors", 2010, for the checks of contexts.
 
 mod account;
+pub(crate) mod applications;
 pub mod available;
 mod converged;
 mod durable;

@@ -1,13 +1,14 @@
 //! The clients: each asks one thing after the other, remembers what it has seen, and writes everything down.
 //!
-//! They speak the wire protocol themselves instead of using the SDK: the SDK retries and routes by its own clock, and a
-//! harness that shared its code would share its mistakes.
+//! They send each request once, to a random node, so that the history shows exactly what each node did. `sdk` is the client
+//! that routes and retries like an application's.
 //!
 //! 1. [`start`] spawns them; each draws its operations from a stream of random numbers of its own.
 //! 2. They stop when the operations are used up or [`Control::stop`] was called.
 //! 3. [`Client::put`] and [`Client::get`] are also what the liveness phase reads everything with; `ask.rs` sends their
 //!    requests.
 
+pub(crate) mod sdk;
 mod noise;
 mod scan;
 mod write;

@@ -63,8 +63,12 @@ impl EnvBackend for SimEnv {
     /// and a crash in between finds it undone, or partly done where the disk stops in the midst of it.
     fn blocking(&self, job: Box<dyn FnOnce() + Send>) {
         let mut state = self.exec.shared.state.lock();
+        let now = state.now;
         let Some(process) = state.processes.get_mut(self.owner.process.0) else { return };
-        let stall = process.prng.below(process.stall_nanos.saturating_add(1));
+        let stall = process
+            .prng
+            .below(process.stall_nanos.saturating_add(1))
+            .max(process.hung_until.saturating_sub(now));
         let delay = process.prng.between(JOB_NANOS.0, JOB_NANOS.1).saturating_add(stall);
         drop(state);
         self.exec.after(Duration::from_nanos(delay), Some(self.owner), job);

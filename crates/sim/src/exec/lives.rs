@@ -27,6 +27,7 @@ impl Exec {
             slowness: 1,
             busy_until: 0,
             stall_nanos: 0,
+            hung_until: 0,
             parked_tasks: Vec::new(),
             parked_events: Vec::new(),
         });
@@ -133,6 +134,14 @@ impl Exec {
     pub fn set_stall(&self, id: ProcessId, longest: Duration) {
         if let Some(process) = self.shared.state.lock().processes.get_mut(id.0) {
             process.stall_nanos = u64::try_from(longest.as_nanos()).unwrap_or(u64::MAX);
+        }
+    }
+
+    /// Holds back every call of a process that waits for its disk, until `lasting` has passed.
+    pub(crate) fn hang_disk(&self, id: ProcessId, lasting: Duration) {
+        let until = self.now().after(lasting).as_nanos();
+        if let Some(process) = self.shared.state.lock().processes.get_mut(id.0) {
+            process.hung_until = until;
         }
     }
 

@@ -46,6 +46,8 @@ pub(super) struct Process {
     pub(super) busy_until: u64,
     /// Extra time of calls that wait for the disk, at most.
     pub(super) stall_nanos: u64,
+    /// Until when no such call returns.
+    pub(super) hung_until: u64,
     pub(super) parked_tasks: Vec<u64>,
     pub(super) parked_events: Vec<Event>,
 }

@@ -120,6 +120,7 @@ impl Display for FaultKind {
             Self::DiskStall { node, stall_ms } => {
                 write!(f, "disk of n{node} stalls up to {stall_ms} ms")
             }
+            Self::DiskHang { node } => write!(f, "disk of n{node} hangs"),
             Self::BitRot { node, bits } => write!(f, "{bits} bits rot at n{node}"),
             Self::Misdirect { node } => write!(f, "misdirected write at n{node}"),
             Self::ClockJump { node, by_ms } => {

@@ -19,7 +19,8 @@ use serde::{Deserialize, Serialize};
 pub use check::{PlanError, Problem};
 pub use draw::{
     ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, HINTS_ALONE, LOST_DC, LOST_MACHINES,
-    LOST_NODE, MIXED, MOVES, PURGES, REDIS, REGROUPING, SCANS, SERIAL, THREE_REGIONS, TOUCHES, WAN,
+    LOST_NODE, MIXED, MOVES, PURGES, REDIS, REGROUPING, SCANS, SERIAL, SICK, THREE_REGIONS,
+    TOUCHES, WAN,
 };
 pub use file::{FailureFile, FileError};
 pub use release::{OldNode, Release};
@@ -121,6 +122,10 @@ pub struct Knobs {
     /// The rate and load of the links between datacenters; `None` is unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wan: Option<WanLinks>,
+    /// Whether applications use the SDK, and must not notice the faults (I39, I40). It needs serial and Redis clients, three
+    /// replicas in each datacenter, and one faulty node at a time.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub applications: bool,
 }
 
 /// What heals replicas by itself, besides reads.
@@ -358,6 +363,11 @@ pub enum FaultKind {
         node: u16,
         /// Longest extra time.
         stall_ms: u64,
+    },
+    /// No call to the disk returns until the fault ends.
+    DiskHang {
+        /// The node.
+        node: u16,
     },
     /// Bits of synced data flip.
     BitRot {

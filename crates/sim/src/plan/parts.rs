@@ -88,6 +88,7 @@ impl Knobs {
             skew_ms: vec![0; usize::from(nodes)],
             old_nodes: Vec::new(),
             wan: None,
+            applications: false,
             drift_ppm: vec![0; usize::from(nodes)],
         }
     }
@@ -109,7 +110,7 @@ pub(super) fn cache_bytes() -> u64 {
 }
 
 impl FaultKind {
-    /// The name of every kind, as plan files and summaries write it.
+    /// The name of every kind that ordinary plans draw, as plan files and summaries write it.
     pub const NAMES: [&'static str; 17] = [
         "kill",
         "kill_at_disk_call",
@@ -130,7 +131,7 @@ impl FaultKind {
         "clock_jump",
     ];
 
-    /// The kind's name; one of [`Self::NAMES`].
+    /// The kind's name.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Kill { .. } => "kill",
@@ -147,6 +148,7 @@ impl FaultKind {
             Self::DiskErrors { .. } => "disk_errors",
             Self::DiskFull { .. } => "disk_full",
             Self::DiskStall { .. } => "disk_stall",
+            Self::DiskHang { .. } => "disk_hang",
             Self::BitRot { .. } => "bit_rot",
             Self::Misdirect { .. } => "misdirect",
             Self::ClockJump { .. } => "clock_jump",
@@ -171,6 +173,7 @@ impl FaultKind {
             | Self::DiskErrors { .. }
             | Self::DiskFull { .. }
             | Self::DiskStall { .. }
+            | Self::DiskHang { .. }
             | Self::BitRot { .. }
             | Self::Misdirect { .. } => false,
         }
@@ -230,6 +233,7 @@ impl FaultKind {
             | Self::DiskErrors { node, .. }
             | Self::DiskFull { node }
             | Self::DiskStall { node, .. }
+            | Self::DiskHang { node }
             | Self::BitRot { node, .. }
             | Self::Misdirect { node }
             | Self::ClockJump { node, .. } => Target::Node(node),

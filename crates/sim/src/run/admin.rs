@@ -27,7 +27,7 @@ pub(super) struct Admin {
     pub(super) requests: u64,
     /// Whether what clients see of a topology is all of it: they are told nothing of scaling, or of changed keyspaces.
     pub(super) sees_all: bool,
-    dial: Arc<dyn Dial>,
+    pub(super) dial: Arc<dyn Dial>,
     link: Option<(usize, Arc<dyn Link>)>,
 }
 

@@ -93,6 +93,7 @@ fn softer_kinds(kind: &FaultKind) -> Vec<FaultKind> {
         }
         FaultKind::Slow { .. }
         | FaultKind::DiskStall { .. }
+        | FaultKind::DiskHang { .. }
         | FaultKind::BitRot { .. }
         | FaultKind::ClockJump { .. }
         | FaultKind::KillAtDiskCall { .. }

@@ -251,6 +251,11 @@ impl World {
         self.exec.processes().saturating_sub(self.nodes.len() + self.clones.len())
     }
 
+    /// The datacenter of the next client.
+    pub(crate) fn next_client_dc(&self) -> DcIndex {
+        DcIndex(u8::try_from(self.count_clients() % self.plan.shape.dcs.len()).unwrap_or(0))
+    }
+
     /// What a client of this life connects with.
     pub fn dialler(&self, owner: Owner, env: &Env) -> Option<Arc<dyn Dial>> {
         let identity = client_identity(&self.topology)?;

@@ -125,6 +125,11 @@ impl World {
             | FaultKind::DiskStall { .. }
             | FaultKind::BitRot { .. }
             | FaultKind::Misdirect { .. } => self.begin_disk_fault(kind),
+            FaultKind::DiskHang { node } => {
+                self.with(*node, "disk hang", |world, process| {
+                    world.exec.hang_disk(process, lasting)
+                });
+            }
             FaultKind::ClockJump { node, by_ms } => {
                 self.jump_clock(*node, *by_ms);
                 return false;

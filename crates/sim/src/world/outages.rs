@@ -57,6 +57,7 @@ impl World {
                 node.replica().standing() == ServingState::Serving
                     && !node.replica().is_refusing()
                     && !node.is_removed()
+                    && !node.is_clock_disputed()
             });
             serves && member.stop == Stop::No && !member.is_damaged()
         };

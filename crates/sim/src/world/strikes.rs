@@ -60,5 +60,6 @@ fn may_strike(kind: &FaultKind) -> bool {
             | FaultKind::Cut { .. }
             | FaultKind::Degrade { .. }
             | FaultKind::DiskStall { .. }
+            | FaultKind::DiskHang { .. }
     )
 }

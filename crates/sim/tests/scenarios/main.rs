@@ -17,4 +17,5 @@ mod upgrades;
 mod wan;
 
 mod builder;
+mod sick;
 mod trouble;

@@ -1,4 +1,4 @@
-//! Sends gossip to every peer once a second, and immediately when a peer falls silent or the topology changes.
+//! Sends gossip to every peer once a second, and immediately when a peer falls silent or the topology or this node's health changes.
 //!
 //! A peer in another datacenter gets unchanged gossip less often, because its connection has heartbeats. Under a bandwidth limit,
 //! neighbours gossip more often, to divide it.
@@ -11,11 +11,12 @@ use atoll_protocol::put::Liveness;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::wan::{Traffic, UNMET_DEMAND};
-use atoll_protocol::wire::{Envelope, Extended, Extensions, PeerNotice, WanGossip};
+use atoll_protocol::wire::{Envelope, Extended, Extensions, Feature, PeerNotice, WanGossip};
 use bytes::Bytes;
 
 use super::Membership;
 use crate::cluster::net::LinkId;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 
 /// Pause between gossip rounds: keyspaces created during a partition spread within a second of its end.
@@ -77,6 +78,10 @@ impl Gossiper {
         wan.demands = demands;
         let mut extensions = Extensions::NONE;
         extensions.wan = (wan != WanGossip::default()).then(|| Box::new(wan));
+        let cluster = &self.membership.cluster;
+        extensions.is_impaired = cluster.health.is_impaired()
+            && cluster.all_know(Feature::Health)
+            && !seeded_bug(Mutant::ImpairmentNotGossiped);
         Extended::for_receiver(
             self.membership.gossip(),
             extensions,
@@ -140,6 +145,7 @@ impl Worker for Gossiper {
         tokio::select! {
             biased;
             () = self.membership.detection.silence_changed() => {}
+            () = self.membership.cluster.health.changed() => {}
             epoch = self.membership.cluster.later_epoch(self.told) => self.told = epoch,
         }
         Duration::ZERO

@@ -22,6 +22,7 @@ mod renewal;
 mod clients;
 mod backpressure;
 mod reads;
+mod forwarding;
 mod progress;
 mod peer_state;
 mod requests;

@@ -27,6 +27,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
+use super::forwarding::Forwarding;
 use super::health::{AtomicPeerHealth, Greeting, PeerHealth};
 use super::latency::ReadLatency;
 use super::rpc::{Calls, LinkId};
@@ -62,6 +63,7 @@ pub(super) struct Slot {
     pub(super) heard_nanos: AtomicU64,
     reads: ReadLatency,
     pub(super) probes: Mutex<Probes>,
+    pub(super) forwarding: Forwarding,
     /// What failure detection makes of it.
     pub(super) health: AtomicPeerHealth,
     /// How far its store is, as it has told.
@@ -169,6 +171,7 @@ impl Peers {
             heard_nanos: AtomicU64::new(0),
             reads: ReadLatency::new(),
             probes: Mutex::default(),
+            forwarding: Forwarding::default(),
             health: AtomicPeerHealth::default(),
             sequence: AtomicU64::new(0),
             judged: AtomicU64::new(0),
@@ -306,6 +309,7 @@ impl Peers {
             && open.boot.replace(boot).is_none()
         {
             slot.health.store(PeerHealth::Up);
+            slot.forwarding.on_reconnected();
             greeting = Greeting::First;
         }
         greeting

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::put::Liveness;
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::wan::{Class, PROBE_INTERVAL, PeerProgress, Traffic};
 use atoll_protocol::wire::{self, Envelope, PeerRequest};
 use bytes::Bytes;
@@ -14,6 +15,9 @@ use super::wan::OutageBacklog;
 
 /// After an outage, the nodes of a datacenter reconnect within this time: a dial that times out, the pause, and a round of gossip.
 const RECONNECT_SPREAD: Duration = Duration::from_secs(6);
+
+/// The time for a probe, in addition to two round trips: a retransmission on a busy machine.
+const PROBE_SLACK: Duration = Duration::from_millis(300);
 
 impl Peers {
     /// Whether frames to `peer` are flow-controlled and get receipts.
@@ -35,6 +39,15 @@ impl Peers {
     pub(crate) fn is_doubted(&self, peer: NodeIndex) -> bool {
         let probed = self.slots[peer].probes.lock().progress.probed_since;
         probed.is_some_and(|probed| probed > self.last_heard(peer))
+    }
+
+    /// Whether `peer` is disconnected, or has been silent since a probe that is overdue.
+    pub(crate) fn is_unresponsive(&self, peer: NodeIndex, now: MonoTime) -> bool {
+        let Some(rtt) = self.rtt(peer) else { return true };
+        let probed = self.slots[peer].probes.lock().progress.probed_since;
+        probed.is_some_and(|probed| {
+            now.since(probed.max(self.last_heard(peer))) > PROBE_SLACK + rtt * 2
+        })
     }
 
     /// Sends a probe, unless one is recent or in flight.

@@ -28,10 +28,12 @@ mod replicas;
 mod removal;
 mod seals;
 mod view;
+mod health;
 
 #[cfg(test)]
 mod tests;
 
+pub(crate) use health::{Impairment, OwnHealth};
 pub use quorums::count_lacking;
 pub use removal::removal_reason;
 pub use replicas::{NextReplicas, PerReplica, Replicas};
@@ -56,6 +58,7 @@ pub struct Cluster {
     seals: Seals,
     /// The epoch in which this node was removed, as another one said; 0 if none did.
     removed_in: AtomicU64,
+    pub(crate) health: OwnHealth,
 }
 
 impl Cluster {
@@ -84,6 +87,7 @@ impl Cluster {
             common,
             seals,
             removed_in: AtomicU64::default(),
+            health: OwnHealth::default(),
         }
     }
 

@@ -6,7 +6,7 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Failure, Introduction, PeerReply, PeerRequest};
 use bytes::Bytes;
 
-use super::{CLOCK_DELAY_MAX, Directory, Own, REPLY_TIMEOUT};
+use super::{Directory, Own, REPLY_TIMEOUT};
 use crate::cluster::net::{CallError, PeerLink};
 use crate::telemetry::conditions::ConditionKind;
 
@@ -48,11 +48,11 @@ impl Directory {
     async fn take_reply(&self, from: NodeIndex, asked: MonoTime, reply: PeerReply) {
         match reply {
             PeerReply::Introduced { introduction, verdict } => {
+                // Before the verdict, which may let the node serve.
+                self.note_clock(from, introduction.wall, asked);
                 let standing = introduction.directory.standing;
                 self.inner.others.take_opinion(from, Opinion::Said(verdict), standing);
-                if self.inner.deps.env.mono().since(asked) < CLOCK_DELAY_MAX {
-                    self.note_clock(from, introduction.wall);
-                }
+
                 if verdict == Verdict::Rival {
                     let detail = "another process is connected to the other nodes as this one; this one is turned away. \
                                   Stop one of them, or give it a name, a certificate and an empty data directory of its own";

@@ -18,6 +18,7 @@
 //! - The start and the end of a refill are persisted before the node acts on them.
 //! - The state of a peer's directory is persisted before the verdict is sent, unless the disk is full.
 
+mod clock;
 mod features;
 mod fill;
 mod founding;
@@ -30,9 +31,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::clocks::{ClockAnchor, base};
 use atoll_protocol::directory::{Opinion, Origin, ServingState, Verdict, standing};
 use atoll_protocol::ids::{Incarnation, Name, NodeIndex};
-use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::Introduction;
 use parking_lot::Mutex;
@@ -59,9 +61,6 @@ const LOOK_SETTLED: Duration = Duration::from_secs(5);
 
 /// Pause between two introductions to all nodes: clocks are compared so often.
 const INTRODUCE_EVERY: Duration = Duration::from_secs(30);
-
-/// Longest time to an answer that tells what time it is: a node that stood still answers with an old one.
-const CLOCK_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// Silence after which no other process claims this node's name any more.
 const CLAIM_MAX: Duration = Duration::from_secs(15);
@@ -101,6 +100,7 @@ struct Inner {
     own: Mutex<Own>,
     others: Others,
     clocks: Clocks,
+    anchor: Mutex<ClockAnchor>,
     /// Told when a verdict has come, or another node has changed.
     changed: Notify,
 }
@@ -120,7 +120,7 @@ struct Watcher {
     directory: Directory,
     /// What the others were told last.
     told: Option<(ServingState, u64)>,
-    told_at: MonoTime,
+
     /// When what is known of the others was last stored.
     flushed_at: MonoTime,
 }
@@ -136,12 +136,12 @@ impl Worker for Watcher {
             directory.fill().await;
         }
         let now = (deps.replica.standing(), directory.inner.own.lock().directory.generation);
-        if self.told != Some(now) || deps.env.mono().since(self.told_at) > INTRODUCE_EVERY {
+        if self.told != Some(now) {
             // A node that is being filled waits for those that are complete.
             directory.introduce_again().await;
-            (self.told, self.told_at) = (Some(now), deps.env.mono());
+            self.told = Some(now);
         }
-        directory.inner.clocks.look(&deps.env, &deps.conditions);
+        directory.report_clocks();
         if deps.replica.standing() == ServingState::Undecided {
             return Next::Wait(LOOK_UNDECIDED);
         }
@@ -168,8 +168,10 @@ impl Directory {
         let own = Mutex::new(Own { directory, origin, resumable, claimed: None });
         let (started, changed) = (deps.env.mono(), Notify::new());
         let clocks = Clocks::default();
+        let anchor = Mutex::new(ClockAnchor::new(base(deps.env.machine_wall(), started)));
         let hold = Mutex::new(Hold::at_start(&deps, directory.standing));
-        let inner = Inner { deps, repair, boot, started, hold, own, others, clocks, changed };
+        let inner =
+            Inner { deps, repair, boot, started, hold, own, others, clocks, anchor, changed };
         let this = Self { inner: Arc::new(inner) };
         this.inner.deps.replica.set_standing(standing);
         this.note_features();
@@ -186,9 +188,10 @@ impl Directory {
     pub fn start(&self) {
         let Deps { env, workers, tasks, .. } = &self.inner.deps;
         let now = env.mono();
-        let watcher =
-            Watcher { directory: self.clone(), told: None, told_at: now, flushed_at: now };
+        let watcher = Watcher { directory: self.clone(), told: None, flushed_at: now };
         workers.start(tasks, "data-directory", watcher);
+        self.update_clock();
+        tasks.spawn_until_stopped("clock", self.clone().watch_clock());
     }
 
     /// What this node makes of another one's data directory, once that is stored. The other process is the only one that is
@@ -317,14 +320,6 @@ impl Directory {
             // The new one does as well.
             Err(error) => tracing::warn!(%error, "the last incarnation does not go on"),
         }
-    }
-
-    fn note_clock(&self, of: NodeIndex, wall: WallTime) {
-        let deps = &self.inner.deps;
-        if let Some(name) = deps.cluster.view().node_name(of) {
-            self.inner.clocks.note(&deps.env, (of, name), wall);
-        }
-        self.inner.clocks.look(&deps.env, &deps.conditions);
     }
 
     fn note_features(&self) {

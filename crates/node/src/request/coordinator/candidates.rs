@@ -23,6 +23,7 @@ impl Coordinator {
         deadline: MonoTime,
     ) -> Option<NodeIndex> {
         let Inner { env, peers, cluster, .. } = &*self.inner;
+        candidates.retain(|node| *node == cluster.own() || !self.is_cut_off_from(*node));
         let (first, now) = (*candidates.first()?, env.mono());
         let is_heard = first == cluster.own() || now.since(peers.last_heard(first)) <= HEARD_WITHIN;
         if candidates.len() == 1 || is_heard || seeded_bug(Mutant::ForwardedToSilent) {
@@ -40,7 +41,19 @@ impl Coordinator {
         let patience = Coordinator::patience_with(peers.rtt(first)).min(deadline.since(now) / 4);
         let mut alive = env.until(now.after(patience), probes.next()).await.flatten().flatten();
         if alive.is_none() {
-            probes.extend(candidates.iter().skip(1).copied().map(probe));
+            // An impaired replica also answers probes, so the healthy ones get a head start.
+            let is_healthy = |node: &NodeIndex| {
+                if *node == cluster.own() {
+                    !cluster.health.is_impaired()
+                } else {
+                    !peers.is_avoided(*node, now)
+                }
+            };
+            let (healthy, impaired): (Vec<_>, Vec<_>) =
+                candidates.iter().skip(1).copied().partition(is_healthy);
+            probes.extend(healthy.into_iter().map(probe));
+            alive = env.until(now.after(patience * 2), probes.next()).await.flatten().flatten();
+            probes.extend(impaired.into_iter().map(probe));
         }
         while alive.is_none() {
             alive = probes.next().await?;

@@ -3,10 +3,10 @@
 use atoll_protocol::get::GetError;
 use atoll_protocol::limits::Limit;
 use atoll_protocol::put::PutError;
-use atoll_protocol::quorum::{Level, Shortfall};
+use atoll_protocol::quorum::{Level, Shortfall, Tally};
 use atoll_protocol::wire::Failure;
 
-use super::{Coordinator, Get, Target};
+use super::{Coordinator, Get, Target, quorum_spec};
 use crate::mutants::{Mutant, seeded_bug};
 
 /// The failure of a request that was not begun because `limit` was reached.
@@ -54,6 +54,26 @@ pub(super) fn unavailable(target: &Target, level: Level, short: Shortfall) -> Fa
 }
 
 impl Coordinator {
+    /// The failure of a write that could not be forwarded to any replica.
+    pub(crate) fn no_coordinator(&self, target: &Target, level: Level) -> Failure {
+        unavailable(target, level, self.requirement(target, level))
+    }
+
+    /// The failure of a forwarded write that got no reply.
+    pub(crate) fn unknown_outcome(&self, target: &Target, level: Level) -> Failure {
+        put_failure(PutError::Unknown(self.requirement(target, level)), target, level)
+    }
+
+    /// What `level` lacks without any acknowledgement.
+    fn requirement(&self, target: &Target, level: Level) -> Shortfall {
+        let spec = quorum_spec(target, level, self.inner.cluster.own_dc()).ok();
+        spec.and_then(|spec| spec.shortfall(&Tally::new(&spec))).unwrap_or(Shortfall {
+            dc: None,
+            needed: 1,
+            have: 0,
+        })
+    }
+
     /// The failure of an operation that ends because this node stops.
     pub(super) fn stopping(&self) -> Failure {
         self.not_serving("it is stopping")

@@ -103,6 +103,9 @@ impl Coordinator {
     }
 
     fn admit_get(&self, get: &Get) -> Result<GetMachine, Failure> {
+        if get.ttl.is_some() {
+            self.check_clock(&get.target)?;
+        }
         let spec = quorum_spec(&get.target, get.level, get.local)?;
         let now = self.inner.env.mono();
         let replicas = self.nearest_first(&get.target, now);

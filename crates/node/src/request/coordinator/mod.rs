@@ -37,6 +37,7 @@ mod replan;
 mod driver;
 mod report;
 mod timeline;
+mod decline;
 mod failure;
 mod request;
 mod scan;
@@ -64,7 +65,7 @@ use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::cluster::net::Peers;
-use crate::cluster::state::{Cluster, PerReplica, Replicas};
+use crate::cluster::state::{Cluster, Impairment, PerReplica, Replicas};
 use crate::deps::Deps;
 use crate::healing::handoff::Handoff;
 use crate::mutants::{Mutant, seeded_bug};
@@ -81,6 +82,7 @@ use slow_replicas::SlowReplicas;
 use timers::TimerQueue;
 
 pub use budget::{GETS_PER_READ, IN_ADVANCE};
+pub(crate) use decline::Source;
 pub(crate) use failure::overloaded;
 pub use operations::Operations;
 pub use redis::{RedisCall, RedisScan};
@@ -191,7 +193,7 @@ impl Coordinator {
     }
 
     /// The replicas of a target as this node sees them now: itself first, then by datacenter, the nearest first, within
-    /// one by what another read would cost; those that have fallen silent last.
+    /// one by what another read would cost; impaired ones last.
     fn nearest_first(&self, target: &Target, now: MonoTime) -> Vec<ReplicaSlot> {
         let own = self.inner.cluster.own();
         let own_dc = self.inner.cluster.own_dc();
@@ -208,11 +210,15 @@ impl Coordinator {
         let distances: PerReplica<_> = target.view.topology.dc_indices().map(to_dc).collect();
         let rank = |&(node, dc): &(NodeIndex, DcIndex)| {
             let distance = distances.get(usize::from(dc.0)).copied().unwrap_or(Duration::MAX);
-            let is_quiet = node != own && peers.is_quiet(node, now);
+            let is_impaired = if node == own {
+                self.inner.cluster.health.has(Impairment::DiskStalled)
+            } else {
+                peers.is_impaired(node, now)
+            };
             // One that comes or leaves counts only together with others.
             let is_moving = !target.replicas.is_settled(node);
             let cost = if node == own { Duration::ZERO } else { peers.read_cost(node, now) };
-            (is_quiet, node != own, dc != own_dc, is_moving, distance, dc, cost)
+            (is_impaired, node != own, dc != own_dc, is_moving, distance, dc, cost)
         };
         let mut slots: PerReplica<_> =
             nodes.iter().map(|slot| (rank(slot), self.replica_slot(target, *slot))).collect();
@@ -235,7 +241,7 @@ impl Coordinator {
         let here = self.inner.cluster.own_dc();
         slots.sort_by_key(|&ReplicaSlot { node, dc, .. }| {
             (
-                node != own && peers.is_quiet(node, now),
+                node != own && peers.is_impaired(node, now),
                 slow_replicas.contains(&node),
                 dc != here && peers.is_doubted(node),
             )
@@ -255,10 +261,19 @@ impl Coordinator {
     fn slot(&self, node: NodeIndex, dc: DcIndex) -> ReplicaSlot {
         let liveness = if node == self.inner.cluster.own() {
             Liveness::Alive
+        } else if self.is_cut_off_from(node) {
+            Liveness::Down
         } else {
             self.inner.peers.liveness(node)
         };
         ReplicaSlot { node, dc, rack: 0, liveness, partner: None, membership: Membership::Staying }
+    }
+
+    /// An isolated node does not wait for its connections to time out: it rejects a write while the client can still retry it.
+    fn is_cut_off_from(&self, peer: NodeIndex) -> bool {
+        self.inner.cluster.health.has(Impairment::Isolated)
+            && self.inner.peers.is_unresponsive(peer, self.inner.env.mono())
+            && !seeded_bug(Mutant::IsolatedNodeCoordinates)
     }
 
     fn replica_slot(&self, target: &Target, (node, dc): (NodeIndex, DcIndex)) -> ReplicaSlot {

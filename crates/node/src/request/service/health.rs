@@ -1,27 +1,45 @@
-//! Whether this node can serve.
+//! The answers of `/readyz` and `/trafficz`.
 //!
-//! It speaks of this node alone. If it spoke of the cluster, one lost datacenter would empty every load balancer.
+//! They describe this node alone. Otherwise one lost datacenter would empty every load balancer.
 
 use atoll_protocol::directory::ServingState;
 
 use super::Service;
+use crate::cluster::state::Impairment;
 
 impl Service {
-    /// Why requests should go to other nodes now; empty if this one serves.
+    /// Why this node is not a complete, writable replica; empty if it is.
     pub fn obstacles(&self) -> Vec<&'static str> {
         let replica = &self.parts.deps.replica;
-        let standing = match replica.standing() {
-            ServingState::Serving => None,
+        let is_filling = replica.standing() == ServingState::Filling;
+        let filling =
+            is_filling.then_some("the data directory is being filled from other replicas");
+        let disk = replica.is_refusing().then_some("the data directory takes no writes");
+        self.lifecycle_obstacles().chain(filling).chain(disk).collect()
+    }
+
+    /// Why clients should be sent to other nodes; empty if this one can serve them. A full or refilling node can.
+    pub fn traffic_obstacles(&self) -> Vec<&'static str> {
+        let health = &self.parts.deps.cluster.health;
+        let isolated =
+            health.has(Impairment::Isolated).then_some("the node is isolated from its peers");
+        let disk = health.has(Impairment::DiskHung).then_some("the disk is stalled");
+        self.lifecycle_obstacles().chain(isolated).chain(disk).collect()
+    }
+
+    fn lifecycle_obstacles(&self) -> impl Iterator<Item = &'static str> {
+        let deps = &self.parts.deps;
+        let starting = match deps.replica.standing() {
+            ServingState::Serving | ServingState::Filling => None,
             ServingState::Undecided => {
                 Some("the other nodes have not confirmed the data directory yet")
             }
             ServingState::Unconfirmed => {
                 Some("the data directory is new, and no other node has been reached yet")
             }
-            ServingState::Filling => Some("the data directory is being filled from other replicas"),
         };
-        let draining = self.clients.is_draining().then_some("the node is stopping");
-        let disk = replica.is_refusing().then_some("the data directory takes no writes");
-        [draining, standing, disk].into_iter().flatten().collect()
+        let stopping = self.clients.is_draining().then_some("the node is stopping");
+        let removed = deps.cluster.is_removed().then_some("the node was removed from the cluster");
+        [stopping, removed, starting].into_iter().flatten()
     }
 }

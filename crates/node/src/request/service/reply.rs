@@ -169,6 +169,8 @@ impl ReplyTo {
         let failed = |failure| wire::to_frame(&Reply::Failed(failure), Bytes::new(), envelope);
         let kept = if *reply == Reply::Redis { payload.clone() } else { Bytes::new() };
         let mut extended = Extended::<&Reply>::from(reply);
+        extended.extensions.is_impaired =
+            self.accepts_extensions && self.context.parts.deps.cluster.health.is_impaired();
         if self.accepts_extensions
             && let Reply::Failed(failure) = reply
         {

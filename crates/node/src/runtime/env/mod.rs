@@ -10,6 +10,7 @@
 
 mod real;
 mod memory;
+mod io;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -22,6 +23,7 @@ use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::Features;
 use tokio::sync::oneshot;
 
+pub(crate) use io::IoKind;
 pub use memory::Memory;
 pub use real::{RealEnv, spare_processors, stop_at_panics};
 
@@ -88,8 +90,13 @@ fn answered<T: Send + 'static>(
 #[derive(Clone)]
 pub struct Env {
     backend: Arc<dyn EnvBackend>,
-    /// The clock of most nodes, as a base (`protocol::clocks`), while this machine's is wrong; else [`OWN_CLOCK`].
-    clock: Arc<AtomicI64>,
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    /// The cluster's time as a base (`protocol::clocks`), or [`OWN_CLOCK`].
+    clock: AtomicI64,
+    io: io::IoCounters,
 }
 
 /// No base: the machine's clock is as good as any.
@@ -98,7 +105,8 @@ const OWN_CLOCK: i64 = i64::MIN;
 impl Env {
     /// An environment on `backend`.
     pub fn new(backend: Arc<dyn EnvBackend>) -> Self {
-        Self { backend, clock: Arc::new(AtomicI64::new(OWN_CLOCK)) }
+        let shared = Shared { clock: AtomicI64::new(OWN_CLOCK), io: io::IoCounters::default() };
+        Self { backend, shared: Arc::new(shared) }
     }
 
     /// Time since the process started; never decreases.
@@ -106,11 +114,18 @@ impl Env {
         self.backend.mono()
     }
 
-    /// The wall clock; may jump either way. Where this machine's is known to be wrong, that of most nodes.
+    /// The wall clock; may jump either way. It is the machine's clock while that is close to the cluster's time.
     pub fn wall(&self) -> WallTime {
-        match self.clock.load(Ordering::Relaxed) {
-            OWN_CLOCK => self.backend.wall(),
-            base => clocks::wall(base, self.backend.mono()),
+        let machine = self.backend.wall();
+        let anchor = self.shared.clock.load(Ordering::Relaxed);
+        if anchor == OWN_CLOCK {
+            return machine;
+        }
+        let now = self.backend.mono();
+        if clocks::are_close(clocks::base(machine, now), anchor) {
+            machine
+        } else {
+            clocks::wall(anchor, now)
         }
     }
 
@@ -119,9 +134,9 @@ impl Env {
         self.backend.wall()
     }
 
-    /// From now on takes this clock for the wall clock; `None` is the machine's.
+    /// Sets the cluster's time. With `None`, the machine's clock is used whatever it shows.
     pub fn go_by(&self, base: Option<i64>) {
-        self.clock.store(base.unwrap_or(OWN_CLOCK), Ordering::Relaxed);
+        self.shared.clock.store(base.unwrap_or(OWN_CLOCK), Ordering::Relaxed);
     }
 
     /// Resolves at `at`, or at once if that has passed.

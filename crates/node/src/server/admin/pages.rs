@@ -17,6 +17,7 @@ const HTML: &str = "text/html; charset=utf-8";
 const PATHS: &str = "There is no such page. These exist:
 /livez    whether the process works
 /readyz   whether this node serves; if not, why
+/trafficz whether a load balancer should send it clients; if not, why
 /metrics  everything that is measured, for Prometheus
 /status   what the cluster can and cannot serve, for browsers
 ";
@@ -32,6 +33,7 @@ pub(super) async fn answer<B>(service: &Service, request: &Request<B>) -> Respon
         // A part that fails ends the process: whatever answers is alive.
         "/livez" => page(StatusCode::OK, TEXT, "ok\n"),
         "/readyz" => readiness(&service.obstacles()),
+        "/trafficz" => readiness(&service.traffic_obstacles()),
         "/metrics" => {
             page(StatusCode::OK, PROMETHEUS_CONTENT_TYPE, service.metrics().await.to_prometheus())
         }

@@ -7,7 +7,7 @@
 //!            Node: replica, coordinator, service, membership on one Transport
 //!                      │ stop
 //!                      ▼
-//!            drain, close links, flush, write the clean marker
+//!            hand over, drain, close links, flush, write the clean marker
 //! ```
 //!
 //! [`Node::start`] takes its dependencies as arguments ([`NodeParts`]), most general first, so that the simulator can
@@ -45,8 +45,11 @@ use atoll_storage::Engine;
 
 use crate::cluster::membership::{Detection, Membership};
 use crate::cluster::net::{LinkServer, Transport, serve_links};
+use crate::cluster::state::Impairment;
 use crate::control::autoscale::Scaling;
 use crate::control::changes::Changes;
+use crate::control::handover::hand_over;
+use crate::control::monitor::monitor_health;
 use crate::control::pki::reload::Certificates;
 use crate::control::rebalance::Moves;
 use crate::control::topology::Epochs;
@@ -149,6 +152,11 @@ impl Node {
     /// How often its data directory was filled again because it lacked something.
     pub fn refills(&self) -> u64 {
         self.directory.own().generation
+    }
+
+    /// Whether it declines writes with a TTL because it does not know the time.
+    pub fn is_clock_disputed(&self) -> bool {
+        self.deps.cluster.health.has(Impairment::ClockDisputed)
     }
 
     /// Its anti-entropy.
@@ -297,9 +305,17 @@ impl Node {
         let notice = self.service.stop_notice();
         let round_trip = notice.map_or(Duration::ZERO, |it| self.links.send_stop_notice(it));
         let heard = env.mono().after((round_trip * 2).min(NOTICE_MAX));
-        self.until_idle(REFUSE_AFTER).await;
-        self.service.refuse();
-        self.until_idle(DRAIN_MAX).await;
+        let drained = async {
+            self.until_idle(REFUSE_AFTER).await;
+            self.service.refuse();
+            self.until_idle(DRAIN_MAX).await;
+        };
+        let handed_over = async {
+            if !seeded_bug(Mutant::StopWithoutHandover) {
+                hand_over(&self.deps, &self.directory, env.mono().after(DRAIN_MAX)).await;
+            }
+        };
+        futures_util::future::join(handed_over, drained).await;
         env.sleep_until(heard.max(env.mono().after(FAREWELL))).await;
         peers.close_all();
         let goodbyes = env.mono().after(GOODBYE_MAX);
@@ -355,7 +371,9 @@ fn start_maintenance(deps: &Deps, engine: Arc<Engine>, pacing: Pacing, durabilit
     maintenance.start(&deps.workers, &deps.storage_tasks, durability);
 }
 
-fn start_store_workers(Deps { env, tasks, workers, replica, conditions, .. }: &Deps) {
+fn start_store_workers(deps: &Deps) {
+    let Deps { env, tasks, workers, replica, conditions, .. } = deps;
+    tasks.spawn_until_stopped("health", monitor_health(deps.clone()));
     tasks.spawn_until_stopped(
         "disk-watch",
         replica.clone().watch_disk(env.clone(), conditions.clone()),

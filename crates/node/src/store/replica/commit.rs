@@ -16,7 +16,7 @@ use std::sync::Arc;
 use atoll_storage::{Batch, Engine, Error};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::runtime::env::Env;
+use crate::runtime::env::{Env, IoKind};
 
 /// Bytes after which a group takes no further batch: a write this long costs more than its sync, so that waiting for the
 /// next one is no loss.
@@ -92,7 +92,7 @@ impl Commits {
             };
             let (batch, group) = self.gather(first, &mut left);
             let engine = self.engine.clone();
-            let outcome = self.env.blocking(move || engine.write(batch)).await;
+            let outcome = self.env.disk_io(IoKind::Write, move || engine.write(batch)).await;
             for written in group {
                 // A stripe that is gone needs no answer.
                 let _ = written.send(outcome.clone());

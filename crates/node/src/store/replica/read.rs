@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::{Inner, Replica, ReplicaError, StoredKey};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::env::IoKind;
 use crate::telemetry::counters::Counter;
 
 /// Requests that read from the disk at once; more are refused. A disk serves some tens together, and a stalled one keeps no more
@@ -92,7 +93,7 @@ impl Replica {
             drop(permit);
             stored
         };
-        let stored = self.inner.env.blocking(from_disk).await;
+        let stored = self.inner.env.disk_io(IoKind::Read, from_disk).await;
         // Whatever else reads this disk makes it slower.
         let now = self.inner.env.mono();
         self.inner.throttle.note(now, now.since(began));

@@ -28,6 +28,7 @@ const ALL: Extensions = Extensions {
     is_delta: false,
     replicas: None,
     wan: None,
+    is_impaired: false,
 };
 
 pub(super) fn call() -> Call {
@@ -45,6 +46,13 @@ fn golden_bytes_of_extensions_and_calls() {
     let call = codec::encode(&Request::Call(call())).unwrap();
     assert_eq!(format!("{meta:x}\n{call:x}\n"), include_str!("extensions.hex"));
     assert_eq!(Request::decode_meta(&meta).unwrap().extensions, ALL);
+}
+
+#[test]
+fn golden_bytes_of_the_impaired_flag() {
+    let impaired = Extensions { is_impaired: true, ..Extensions::NONE };
+    assert_eq!(Request::Status.encode_meta(&impaired).unwrap()[4..], [9, 0, 0, 0, 0, 0]);
+    assert_eq!(status_with(&[9, 0, 0, 0, 0, 0]), Some(impaired));
 }
 
 #[test]

@@ -52,7 +52,7 @@ pub(crate) fn needs_wan(frame: &Frame) -> bool {
     match Kind::from_byte(frame.kind) {
 Some(Kind::PeerNotice) => wire::from_frame::<PeerNotice>(frame).is_err(),
 Some(Kind::PeerRequest) => wire::from_extended_frame(frame).is_ok_and(|request| {
-request.extensions.is_delta || request.extensions.replicas.is_some() || matches!(request.message, PeerRequest::Call(call) if call.method == "hints.barrier") }),
+request.extensions.is_delta || request.extensions.replicas.is_some() || matches!(request.message, PeerRequest::Call(call) if ["hints.barrier", "node.handover"].contains(&&*call.method)) }),
 kind => kind.is_none(),
 }
 }

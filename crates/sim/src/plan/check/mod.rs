@@ -260,6 +260,7 @@ impl Check {
             | FaultKind::Pause { .. }
             | FaultKind::DiskFull { .. }
             | FaultKind::DiskStall { .. }
+            | FaultKind::DiskHang { .. }
             | FaultKind::Misdirect { .. }
             | FaultKind::ClockJump { .. } => {}
         }

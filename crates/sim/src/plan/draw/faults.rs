@@ -106,6 +106,7 @@ fn gentle(mut fault: Fault, plan: &Plan) -> Option<Fault> {
         | FaultKind::Degrade { .. }
         | FaultKind::DiskFull { .. }
         | FaultKind::DiskStall { .. }
+        | FaultKind::DiskHang { .. }
         | FaultKind::BitRot { .. }
         | FaultKind::Misdirect { .. }
         | FaultKind::ClockJump { .. } => {}

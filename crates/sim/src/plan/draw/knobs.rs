@@ -54,6 +54,7 @@ pub(super) fn draw(prng: &mut Prng, nodes: u16) -> Knobs {
         },
         old_nodes: Vec::new(),
         wan: None,
+        applications: false,
         healers: plain.healers,
         purge_after_ms: plain.purge_after_ms,
         skew_ms: skews(prng, nodes),

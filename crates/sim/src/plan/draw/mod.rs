@@ -23,6 +23,7 @@ mod processes;
 mod scene;
 mod serial;
 mod shape;
+mod sick;
 mod storage;
 mod wan;
 mod workload;
@@ -35,6 +36,7 @@ pub use data::{ALTERATIONS, BACKUPS, COLD_KEYS, SCANS, TOUCHES};
 pub use incidents::{EMPTIED_FOUNDER, LOST_DC, LOST_NODE, REGROUPING};
 pub use mixed::MIXED;
 pub use serial::{REDIS, SERIAL};
+pub use sick::SICK;
 pub use wan::WAN;
 
 /// Runs of 1 000 with sloppy writes.
@@ -142,6 +144,7 @@ impl Plan {
                 REDIS,
                 MIXED,
                 WAN,
+                SICK,
                 COLD_KEYS,
                 THREE_REGIONS,
                 LOST_NODE,
@@ -195,6 +198,9 @@ impl Plan {
             plan.draw_redis();
         }
         plan.draw_wan(share(WAN));
+        if share(SICK) == Share::All {
+            plan.draw_sick();
+        }
         if share(MIXED) == Share::All {
             plan.draw_mixed();
         }

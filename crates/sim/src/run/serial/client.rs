@@ -1,15 +1,17 @@
-//! A client that sends requests for serial or Redis keys to one node, and moves on to another after a failure.
+//! A client that sends requests for serial or Redis keys to one node, and moves on to another after a failure, or that uses
+//! the SDK.
 
 use std::time::Duration;
 
-use atoll_protocol::ids::Name;
+use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::serial::{Change, Version};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{GetRequest, Reply, Request, SerialRequest};
+use atoll_protocol::wire::{ClusterView, GetRequest, Reply, Request, SerialRequest};
 use bytes::Bytes;
 
 use crate::check::serial::Told;
+use crate::clients::sdk::Sdk;
 use crate::exec::Exec;
 use crate::record::Recorder;
 use crate::run::admin::Admin;
@@ -24,6 +26,8 @@ pub(super) struct SerialClient {
     pub(super) exec: Exec,
     pub(super) node: usize,
     nodes: usize,
+    pub(super) dc: DcIndex,
+    pub(super) sdk: Option<Sdk>,
 }
 
 pub(super) fn keyspace() -> Name {
@@ -41,6 +45,7 @@ impl SerialClient {
         world: &World,
         work: impl FnOnce(Self) -> F,
     ) {
+        let dc = world.next_client_dc();
         let Some((mut admin, owner)) = Admin::new(world) else { return };
         let nodes = usize::from(world.plan().shape.nodes());
         let client = Self {
@@ -49,8 +54,15 @@ impl SerialClient {
             recorder: world.recorder.clone(),
             exec: world.exec.clone(),
             nodes,
+            dc,
+            sdk: None,
         };
         world.exec.spawn(owner, "serial", Box::pin(work(client)));
+    }
+
+    /// An SDK client on the same machine.
+    pub(super) fn new_sdk(&self, cluster: ClusterView, members: &[(NodeIndex, DcIndex)]) -> Sdk {
+        Sdk::new(self.admin.env.clone(), &self.admin.dial, self.dc, cluster, members)
     }
 
     /// Sleeps until shortly after `beat`; false if that was more than `interval` ago.
@@ -102,7 +114,10 @@ impl SerialClient {
     }
 
     pub(super) async fn ask(&mut self, request: &Request, value: Bytes) -> Option<(Reply, Bytes)> {
-        let answer = self.admin.ask(self.node, request, value).await;
+        let answer = match &self.sdk {
+            Some(sdk) => sdk.run(request, value, None).await,
+            None => self.admin.ask(self.node, request, value).await,
+        };
         let has_failed = matches!(answer, None | Some((Reply::Failed(_), _)));
         let kind = if matches!(request, Request::Redis(_)) { "Redis" } else { "serial" };
         self.recorder

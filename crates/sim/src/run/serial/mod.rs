@@ -4,6 +4,7 @@
 //!
 //! Writes of an available Redis database take the same routes and queues, so its workload is here too (`available.rs`, I35).
 
+mod applications;
 mod leases;
 mod available;
 mod workload;
@@ -18,7 +19,7 @@ use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::keyspace::{Conflict, DEFAULT_RECORD_BYTES_MAX};
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::Edit;
-use atoll_protocol::wire::{KeyspaceRequest, Reply, Request};
+use atoll_protocol::wire::{ClusterView, KeyspaceRequest, Reply, Request};
 use bytes::Bytes;
 
 use super::epochs::RETRY_DELAY;
@@ -51,12 +52,24 @@ pub(super) fn start_serial(world: &mut World) -> Serial {
         Request::CreateSerialKeyspace(definition(keyspace(), Conflict::Lww), Grouping::WholeKey),
         id,
     );
+    let cluster = fetch_cluster(world);
     let span = Duration::from_millis(world.plan().safety_ms);
     let workload = Arc::new(Workload::new(world.plan(), span));
     for number in 0..serial_clients {
         let protocol = if number < redis_clients { Protocol::Redis } else { Protocol::Native };
         let workload = workload.clone();
-        SerialClient::spawn(world, |client| async move { workload.drive(client, protocol).await });
+        let has_sdk = (world.plan().seed % 4 + u64::from(number)).is_multiple_of(4)
+            && world.plan().knobs.old_nodes.is_empty();
+        SerialClient::spawn(world, |mut client| {
+            client.sdk = cluster
+                .clone()
+                .filter(|_| has_sdk)
+                .map(|cluster| client.new_sdk(cluster, &world.members()));
+            async move { workload.drive(client, protocol).await }
+        });
+    }
+    if let Some(cluster) = cluster.filter(|_| world.plan().knobs.applications) {
+        applications::start(world, &cluster);
     }
     leases::contend(world, span);
     change_factors(world, id, span);
@@ -77,6 +90,15 @@ pub(super) fn check_serial(world: &mut World, serial: &Serial) {
             collections.judge(world);
         }
     }
+}
+
+/// The view that SDK clients start with.
+fn fetch_cluster(world: &mut World) -> Option<ClusterView> {
+    let (sender, mut receiver) = tokio::sync::oneshot::channel();
+    run_to_end(world, "no node describes the cluster", |mut client| async move {
+        drop(sender.send(client.admin.view(0).await));
+    });
+    receiver.try_recv().ok()?
 }
 
 fn start_collections(world: &mut World) -> Serial {

@@ -17,7 +17,7 @@ use crate::check::serial::Told;
 use crate::run::epochs::RETRY_DELAY;
 
 /// The number of a run's only database.
-const DATABASE: u16 = 0;
+pub(super) const DATABASE: u16 = 0;
 
 /// Why a transaction has no replies.
 pub(super) enum Failed {

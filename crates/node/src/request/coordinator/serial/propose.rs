@@ -14,10 +14,10 @@ use atoll_protocol::wire::{Acknowledged, Failure, Invalid, QuorumKind, SerialRep
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::{Decided, Pending};
+use super::{Decided, Pending, SerialChange};
 use crate::request::coordinator::request::PutParams;
 use crate::request::coordinator::running_put::{PutOperation, RunningPut};
-use crate::request::coordinator::{Coordinator, Target};
+use crate::request::coordinator::{Coordinator, Source, Target};
 use crate::telemetry::Arrival;
 use crate::telemetry::counters::Counter;
 
@@ -30,6 +30,9 @@ const DOUBLINGS_MAX: u32 = 6;
 impl Coordinator {
     /// Proposes a change at this node, behind those that wait for its key.
     pub(super) fn propose(&self, pending: Pending) {
+        if let Err(failure) = self.check_proposer(&pending.request) {
+            return self.pass_on(pending, failure);
+        }
         let Some(mut turn) = self.inner.serial.push(pending) else { return };
         let this = self.clone();
         self.inner.tasks.spawn_until_stopped("propose", async move {
@@ -37,6 +40,14 @@ impl Coordinator {
                 this.decide(batch).await;
             }
         });
+    }
+
+    fn check_proposer(&self, request: &SerialChange) -> Result<(), Failure> {
+        if request.change.action != Action::Read {
+            self.check_clock(&request.target)?;
+        }
+        let source = if request.hops == 0 { Source::Client } else { Source::Peer };
+        self.check_health(&request.target, request.level, source)
     }
 
     async fn decide(&self, mut batch: Vec<Pending>) {
@@ -68,7 +79,7 @@ impl Coordinator {
                     answer(Err(match &failure {
                         _ if request.change.action == Action::Read => not_applied(failure.clone()),
                         Failure::Unknown { .. } => failure.clone(),
-                        _ => Failure::nothing_acked(params.level),
+                        _ => self.unknown_outcome(&target, params.level),
                     }));
                 }
             }

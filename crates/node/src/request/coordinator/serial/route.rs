@@ -35,8 +35,7 @@ impl Coordinator {
         {
             return self.propose(pending);
         }
-        let failure =
-            Failure::Unavailable { level: pending.request.level, dc: None, needed: 1, alive: 0 };
+        let failure = self.no_coordinator(&pending.request.target, pending.request.level);
         self.forward(pending, proposers.into_vec(), failure);
     }
 
@@ -56,8 +55,12 @@ impl Coordinator {
         let (own, now) = (cluster.own(), request.arrival.at);
         let is_contended = serial.is_contended(request.target.stored.token(), now);
         let is_impaired = |node| match node == own {
-            true => replica.is_refusing() || replica.standing() != ServingState::Serving,
-            false => peers.is_quiet(node, now),
+            true => {
+                cluster.health.is_impaired()
+                    || replica.is_refusing()
+                    || replica.standing() != ServingState::Serving
+            }
+            false => peers.is_avoided(node, now),
         };
         let live = request
             .target
@@ -118,14 +121,14 @@ impl Coordinator {
         match self
             .inner
             .peers
-            .call_planned((node, target.planned()), &request, value.clone(), deadline)
+            .forward(node, target.planned(), (&request).into(), value.clone(), deadline)
             .await
         {
             Ok((PeerReply::Decided(reply), payload))
                 if matches!(change.action, Action::Redis(_)) =>
             {
-                let replies =
-                    codec::decode_payload(&payload).map_err(|_| Failure::nothing_acked(level));
+                let replies = codec::decode_payload(&payload)
+                    .map_err(|_| self.unknown_outcome(target, level));
                 Some(replies.map(|replies| Decided { reply, record: None, replies }))
             }
             Ok((PeerReply::Decided(reply), record)) => Some(Ok(Decided {
@@ -141,7 +144,7 @@ impl Coordinator {
             {
                 None
             }
-            Ok(_) | Err(_) => Some(Err(Failure::nothing_acked(level))),
+            Ok(_) | Err(_) => Some(Err(self.unknown_outcome(target, level))),
         }
     }
 }

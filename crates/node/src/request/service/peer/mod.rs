@@ -35,6 +35,7 @@ use super::params::RequestParams;
 use super::put::{Forwarded, Origin, PutRouter};
 use super::reports::Reports;
 use crate::cluster::net::PeerLink;
+use crate::control::handover::{HANDOVER_METHOD, answer_handover};
 use crate::deps::Deps;
 use crate::healing::handoff::BARRIER_METHOD;
 use crate::healing::repair;
@@ -200,6 +201,7 @@ impl PeerService {
                 self.parts.coordinator.operations().on_voted(from.peer, operation, vote, payload);
             }
             PeerNotice::Gossip(gossip) => {
+                self.parts.deps.peers.hear_health(from.peer, &extensions);
                 let wan = extensions.wan.map(|wan| *wan).unwrap_or_default();
                 self.parts.deps.peers.wan.announcements.receive(
                     from.peer,
@@ -275,6 +277,10 @@ impl PeerService {
             (PeerRequest::Call(call), _) if call.method == BARRIER_METHOD => {
                 (handoff.answer_barrier(&call).into(), Bytes::new())
             }
+            (PeerRequest::Call(call), _) if call.method == HANDOVER_METHOD => (
+                answer_handover(&self.parts.deps, from.peer, params.deadline).await.into(),
+                Bytes::new(),
+            ),
             (request, _) => {
                 let (reply, payload) =
                     self.answer_peer(from, request, payload, params, frame.epoch).await;

@@ -52,7 +52,7 @@ impl PutRouter {
                 continue;
             }
             let reply = peers
-                .call_extended(node, target.planned(), request.as_ref(), value.clone(), deadline)
+                .forward(node, target.planned(), request.as_ref(), value.clone(), deadline)
                 .await;
             let result = match reply {
                 Ok((PeerReply::Forwarded(acknowledged), _)) => Ok(acknowledged),
@@ -63,7 +63,12 @@ impl PutRouter {
                     continue;
                 }
                 // Nothing was written there, for example because its disk is full.
-                Ok((PeerReply::Failed(failure @ Failure::Storage { .. }), _)) => {
+                Ok((
+                    PeerReply::Failed(
+                        failure @ (Failure::Storage { .. } | Failure::NotServing { .. }),
+                    ),
+                    _,
+                )) => {
                     refused = Some(failure);
                     continue;
                 }
@@ -71,7 +76,7 @@ impl PutRouter {
                 Err(CallError::NotSent) => continue,
                 Err(CallError::Lost) if seeded_bug(Mutant::ForwardRetried) => continue,
                 Ok(_) | Err(CallError::Lost | CallError::Deadline | CallError::Malformed) => {
-                    Err(Failure::nothing_acked(level))
+                    Err(self.parts.coordinator.unknown_outcome(&target, level))
                 }
             };
             if let Some(span) = span {
@@ -89,21 +94,28 @@ impl PutRouter {
         if is_any_full {
             return answer(Err(overloaded(Limit::OutboxFrames)));
         }
-        let dc = target.view.dc_name(local).cloned();
-        answer(Err(Failure::Unavailable { level, dc, needed: 1, alive: 0 }));
+        answer(Err(self.parts.coordinator.no_coordinator(&target, level)));
     }
 
-    /// Live replicas, nearest first. A replica of another datacenter coordinates only when the local one has none
-    /// alive: its own level check then says what is missing.
+    /// Live replicas, nearest first. A replica of another datacenter coordinates only when the local one has no
+    /// healthy one: its own level check then says what is missing.
     fn forward_candidates(&self, target: &Target, local: DcIndex) -> Vec<NodeIndex> {
         let peers = &self.parts.deps.peers;
+        let now = self.parts.deps.env.mono();
         let mut candidates: Vec<_> = target
             .replicas
             .complete()
             .filter(|(node, _)| peers.liveness(*node) == Liveness::Alive)
-            .map(|(node, dc)| (dc != local, peers.rtt(node).unwrap_or(Duration::MAX), node))
+            .map(|(node, dc)| {
+                (
+                    peers.is_avoided(node, now),
+                    dc != local,
+                    peers.rtt(node).unwrap_or(Duration::MAX),
+                    node,
+                )
+            })
             .collect();
         candidates.sort();
-        candidates.into_iter().map(|(_, _, node)| node).collect()
+        candidates.into_iter().map(|(.., node)| node).collect()
     }
 }

@@ -8,13 +8,14 @@ use std::sync::Arc;
 use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::record::CellBody;
-use atoll_protocol::wire::{Acknowledged, Failure, PutBody, PutRequest, QuorumKind};
+use atoll_protocol::version::Context;
+use atoll_protocol::wire::{Acknowledged, Failure, Invalid, PutBody, PutRequest, QuorumKind};
 use bytes::Bytes;
 
 use super::ServiceParts;
 use super::check::{check_context, check_key, check_session, check_value};
 use super::params::RequestParams;
-use crate::request::coordinator::{Answer, Put, Target};
+use crate::request::coordinator::{Answer, Put, Source, Target};
 use crate::store::replica::Expiry;
 
 pub(super) use serial::Forwarded;
@@ -44,15 +45,7 @@ impl PutRouter {
         origin: Origin,
         answer: Answer<Acknowledged>,
     ) {
-        let target = check_key(&put.key)
-            .and_then(|()| Target::locate(&self.parts.deps.cluster, &put.keyspace, put.key.clone()))
-            .and_then(|target| {
-                check_value(&target, put.body, &value)?;
-                let context = check_context(&target, put.context.as_ref())?;
-                let at_least = check_session(&target, put.at_least.as_ref())?;
-                Ok((target, context, at_least))
-            });
-        let (target, context, at_least) = match target {
+        let (target, context, at_least) = match self.check_put(&put, &value) {
             Ok(checked) => checked,
             Err(invalid) => return answer(Err(invalid.into())),
         };
@@ -61,7 +54,11 @@ impl PutRouter {
         }
         let own = self.parts.deps.cluster.own();
         let is_replica = target.replicas.is_complete(own);
-        let is_passed_on = origin == Origin::Client && self.has_better_coordinator(&target);
+        let is_passed_on = match (self.check_coordinator(&target, &put, origin), origin) {
+            (Err(failure), Origin::Peer { .. }) => return answer(Err(failure)),
+            (Ok(()), Origin::Peer { .. }) => false,
+            (checked, Origin::Client) => checked.is_err() || self.has_better_coordinator(&target),
+        };
         if !is_replica || is_passed_on {
             let may_forward = match origin {
                 Origin::Client => true,
@@ -101,6 +98,35 @@ impl PutRouter {
             arrival,
         };
         self.parts.coordinator.put(put, answer);
+    }
+
+    /// Declines a put that an impaired node should not coordinate.
+    fn check_coordinator(
+        &self,
+        target: &Target,
+        put: &PutRequest,
+        origin: Origin,
+    ) -> Result<(), Failure> {
+        let coordinator = &self.parts.coordinator;
+        if put.ttl.or(target.keyspace.ttl).is_some() {
+            coordinator.check_clock(target)?;
+        }
+        let source = if origin == Origin::Client { Source::Client } else { Source::Peer };
+        coordinator.check_health(target, put.level, source)
+    }
+
+    /// Validates a put. Returns its target, its context and that of its session.
+    fn check_put(
+        &self,
+        put: &PutRequest,
+        value: &Bytes,
+    ) -> Result<(Target, Context, Option<Context>), Invalid> {
+        check_key(&put.key)?;
+        let target = Target::locate(&self.parts.deps.cluster, &put.keyspace, put.key.clone())?;
+        check_value(&target, put.body, value)?;
+        let context = check_context(&target, put.context.as_ref())?;
+        let at_least = check_session(&target, put.at_least.as_ref())?;
+        Ok((target, context, at_least))
     }
 
     /// Whether this node's disk takes no writes, and another replica of the key lives.

@@ -21,7 +21,7 @@ use atoll_storage::{Budget, Debt, Engine, Error, Pending, Progress, Work};
 use parking_lot::Mutex;
 
 use super::pace::{Held, Pacing, Turn, plan_pause, plan_turn};
-use crate::runtime::env::Env;
+use crate::runtime::env::{Env, IoKind};
 use crate::runtime::tasks::Tasks;
 use crate::runtime::workers::{Ending, Next, Report, Worker, Workers};
 use crate::server::config::Durability;
@@ -137,7 +137,7 @@ impl Worker for LogSync {
 
     async fn step(&mut self, _report: &Report) -> Next {
         let engine = self.engine.clone();
-        if let Err(error) = self.env.blocking(move || engine.sync()).await {
+        if let Err(error) = self.env.disk_io(IoKind::Sync, move || engine.sync()).await {
             self.env.exit(&format!("periodic sync failed: {error}"));
         }
         Next::Rest(self.interval)

@@ -17,6 +17,7 @@ metrics! {
     REQUESTS = histogram "atoll.coordinator.request.duration" "s", "Gets and puts of clients, from the request to the answer.";
 
     BUILD = gauge "atoll.build.info" "{build}", "Always 1; the version of the node is a label.";
+    DISK_STALLED = gauge "atoll.disk.stalled" "{disk}", "1 while disk operations hang or take seconds; otherwise 0.";
     READY = gauge "atoll.node.ready" "{node}", "1 if the node serves, as `/readyz` says; 0 if requests should go elsewhere.";
     UPTIME = gauge "atoll.node.uptime" "s", "Time since the node started.";
     CPU_TIME = counter "atoll.cpu.time" "s", "User and system CPU time of the process.";

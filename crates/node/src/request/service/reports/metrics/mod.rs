@@ -27,12 +27,13 @@ use crate::request::service::Service;
 use crate::runtime::disk::DiskSpace;
 use crate::runtime::env::Env;
 use crate::runtime::logging;
+use crate::telemetry::conditions::ConditionKind;
 use crate::telemetry::counters::Counters;
 use crate::telemetry::{Family, Metric, Snapshot, protocols};
 
 use catalogue::{
     BUILD, CLIENTS, CLOCK_DIFFERENCE, COMPACTED_BYTES, CONDITION, CPU_LIMIT, CPU_TIME, DATA_BYTES,
-    DISK_FREE, DISK_SIZE, EXPIRY, FILES_LIMIT, FILES_OPEN, FLUSHED_BYTES, GARBAGE_BYTES,
+    DISK_FREE, DISK_SIZE, DISK_STALLED, EXPIRY, FILES_LIMIT, FILES_OPEN, FLUSHED_BYTES, GARBAGE_BYTES,
     HINTS_OLDEST, HINTS_USED, HINTS_WAITING, LAG, LEVEL_ZERO, LOG_LOST, MEMORY_LIMIT,
     MEMORY_RESIDENT, NODES, OPERATIONS, PARTITIONS, PATH_LOST, PATH_RECEIVED, PATH_SENT,
     PATH_SENT_PACKETS, PURGE_BLOCKED, PURGE_WAITING, READY, REPAIR_AGE, REPAIR_CYCLE,
@@ -112,6 +113,7 @@ impl Service {
         let mut families = vec![
             BUILD.of([(vec![("version", facts.version.clone())], 1.0)]),
             READY.is(f64::from(u8::from(is_ready))),
+            DISK_STALLED.is(f64::from(u8::from(deps.conditions.has(ConditionKind::DiskStalled)))),
             UPTIME.is(uptime.as_secs_f64()),
             each(CONDITION, &codes, |(code, severity)| {
                 (vec![("code", code.clone()), ("severity", (*severity).to_owned())], 1.0)

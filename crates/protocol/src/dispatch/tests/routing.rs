@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::quorum::Level;
+use crate::ids::NodeIndex;
+use crate::quorum::Level;
 
-use crate::DcFailover::{Allowed, Never};
-use crate::link::Condition;
-use crate::routing::Reach::{AllDcs, OwnDc};
-use crate::routing::{Candidate, Holds, Location, choose, reach};
+use crate::dispatch::Condition;
+use crate::dispatch::routing::Reach::{AllDcs, OwnDc};
+use crate::dispatch::routing::{Candidate, Holds, Location, Reach, choose};
 
 const NEAR: Location = Location::Other(Duration::from_millis(20), Holds::Replica);
 const FAR: Location = Location::Other(Duration::from_millis(80), Holds::Replica);
@@ -102,11 +101,18 @@ fn equals_share() {
 }
 
 #[test]
-fn local_levels_stay_unless_told_otherwise() {
+fn local_levels_stay_in_their_datacenter() {
     for level in [Level::LocalOne, Level::LocalQuorum, Level::LocalQuorumPlus(1)] {
-        assert_eq!((reach(level, Never), reach(level, Allowed)), (OwnDc, AllDcs), "{level}");
+        assert_eq!(Reach::of(level), OwnDc, "{level}");
     }
     for level in [Level::One, Level::Quorum, Level::EachQuorum, Level::All] {
-        assert_eq!((reach(level, Never), reach(level, Allowed)), (AllDcs, AllDcs), "{level}");
+        assert_eq!(Reach::of(level), AllDcs, "{level}");
     }
+}
+
+#[test]
+fn an_avoided_replica_is_the_last_connected_one() {
+    let avoided = (REPLICA, Condition::Avoided);
+    assert_eq!(choices(&[avoided, (REPLICA, up(9, 99))]), [1]);
+    assert_eq!(choices(&[avoided, (REPLICA, SUSPECT), (REPLICA, IDLE), (NEAR, up(1, 0))]), [0]);
 }

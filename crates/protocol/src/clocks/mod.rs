@@ -6,7 +6,14 @@
 //! Units: a *base* is wall-clock time minus this process's monotonic time, in microseconds: it stays the same while both go
 //! on, so that readings of different moments can be compared.
 
+mod anchor;
+
 use crate::time::{MonoTime, WallTime};
+
+pub use anchor::ClockAnchor;
+
+/// How far a machine's clock may be from the cluster's time and still be used: more than a message takes between regions.
+pub const TOLERANCE_MICROS: u64 = 250_000;
 
 /// Farthest that two clocks may be apart and still agree: far more than time synchronisation leaves, and than a message takes.
 pub const APART_MAX_MICROS: u64 = 5_000_000;
@@ -26,6 +33,11 @@ pub fn wall(base: i64, now: MonoTime) -> WallTime {
 /// Whether two clocks agree.
 pub fn agree(left: i64, right: i64) -> bool {
     left.abs_diff(right) <= APART_MAX_MICROS
+}
+
+/// Whether two clocks differ by at most [`TOLERANCE_MICROS`].
+pub fn are_close(left: i64, right: i64) -> bool {
+    left.abs_diff(right) <= TOLERANCE_MICROS
 }
 
 /// The base on which more than half of at least three clocks agree; the middle one of these.

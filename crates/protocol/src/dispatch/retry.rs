@@ -5,13 +5,14 @@
 //! | not sent: send queue full | another node | another node |
 //! | sent: connection lost or timeout | another node | stop: outcome unknown |
 //! | reply: not serving, overloaded, storage | another node | another node: nothing was written |
-//! | reply: unavailable, session behind | another datacenter, if allowed | the same |
+//! | reply: unavailable | one more node of the datacenter, then another datacenter if allowed | the same |
+//! | reply: session behind | another datacenter, if allowed | the same |
 //! | reply: deadline or unknown | another node | stop |
 //! | reply: unknown keyspace that this client knows | another node | another node |
 //! | reply: invalid, denied, internal | stop | stop |
 //!
 //! A failed dial sends nothing, so trying the next node costs no budget. Neither does a retry after
-//! a node that is starting or stopping replies that it is not serving.
+//! a rejection by a node that is starting, stopping or impaired.
 //!
 //! A dead node fails all its requests in flight. Retrying them adds no load, so it is free unless
 //! the budget is exhausted. This applies after a lost connection, and after consecutive timeouts
@@ -25,9 +26,10 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use atoll_protocol::wire::{Failure, Invalid};
+use crate::mutants::{Mutant, seeded_bug};
+use crate::wire::{Failure, Invalid};
 
-use crate::error::Operation;
+use super::Access;
 
 /// The cost of one retry, in thousandths.
 const RETRY_COST: u64 = 1_000;
@@ -37,25 +39,40 @@ const BURST: u64 = 10;
 
 /// Why an attempt failed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum AttemptError<'a> {
+#[non_exhaustive]
+pub enum AttemptError<'a> {
     /// It was not sent.
     NotSent,
-    /// It was sent, and nothing came back.
-    NoAnswer,
+    /// The connection broke after it was sent.
+    Lost,
+    /// No reply arrived in time.
+    TimedOut(Silence),
     /// The node answered that it failed.
     Failed(&'a Failure),
+    /// The same, from a node that reports itself as impaired.
+    Impaired(&'a Failure),
+}
+
+/// What a timeout says of its node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Silence {
+    /// It is the first since the last reply: the node may only be slow.
+    Begins,
+    /// Nothing was heard since the timeout before: the node is probably dead.
+    Lasts,
 }
 
 /// Whether this client's own snapshot has the keyspace of the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum KeyspaceHere {
+pub(super) enum KeyspaceHere {
     Known,
     Unknown,
 }
 
 /// What to do next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(super) enum Verdict {
     /// Return the error.
     Stop,
     /// Ask another node.
@@ -65,21 +82,22 @@ pub(crate) enum Verdict {
 }
 
 /// Decides what follows `trouble`.
-pub(crate) fn decide(
+pub(super) fn decide(
     trouble: AttemptError<'_>,
-    operation: Operation,
+    operation: Access,
     keyspace: KeyspaceHere,
 ) -> Verdict {
     let if_read = match operation {
-        Operation::Read => Verdict::OtherNode,
-        Operation::Write => Verdict::Stop,
+        Access::Read => Verdict::OtherNode,
+        Access::Write if seeded_bug(Mutant::SdkRepeatsUnknownWrite) => Verdict::OtherNode,
+        Access::Write => Verdict::Stop,
     };
     let failure = match trouble {
         AttemptError::NotSent => return Verdict::OtherNode,
-        AttemptError::NoAnswer => return if_read,
-        AttemptError::Failed(failure) => failure,
+        AttemptError::Lost | AttemptError::TimedOut(_) => return if_read,
+        AttemptError::Failed(failure) | AttemptError::Impaired(failure) => failure,
     };
-    if failure.may_have_applied() && operation == Operation::Write {
+    if failure.may_have_applied() && operation == Access::Write {
         return Verdict::Stop;
     }
     match failure {
@@ -98,7 +116,7 @@ pub(crate) fn decide(
 }
 
 /// True if `failure` shows that this client's view of the cluster may be old.
-pub(crate) fn shows_old_view(failure: &Failure) -> bool {
+pub fn shows_old_view(failure: &Failure) -> bool {
     matches!(
         failure,
         Failure::NotServing { .. } | Failure::Invalid(Invalid::UnknownKeyspace { .. })
@@ -107,7 +125,7 @@ pub(crate) fn shows_old_view(failure: &Failure) -> bool {
 
 /// Retries that may still be made, shared by all requests of a client.
 #[derive(Debug)]
-pub(crate) struct RetryBudget {
+pub struct RetryBudget {
     /// What one request earns, in thousandths of a retry.
     earned: u64,
     /// What can be saved up, in thousandths of a retry.
@@ -117,7 +135,7 @@ pub(crate) struct RetryBudget {
 
 /// The state of the node that was asked before a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Asked {
+pub(super) enum Asked {
     /// It may be overloaded: the retry spends a token.
     Alive,
     /// The retry adds no load: it needs a token, but spends none.
@@ -126,26 +144,26 @@ pub(crate) enum Asked {
 
 impl RetryBudget {
     /// A budget of `percent` retries per 100 requests, initially full. 0 allows none.
-    pub(crate) fn new(percent: u32) -> Self {
+    pub fn new(percent: u32) -> Self {
         let cap = if percent == 0 { 0 } else { BURST * RETRY_COST };
         let earned = u64::from(percent) * RETRY_COST / 100;
         Self { earned, cap, saved: AtomicU64::new(cap) }
     }
 
     /// Credits the budget for one request.
-    pub(crate) fn earn(&self) {
+    pub fn earn(&self) {
         let more = |saved: u64| (saved < self.cap).then(|| self.cap.min(saved + self.earned));
         // A full budget is only read, so that threads do not contend for it.
         let _ = self.saved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
     }
 
     /// True if a retry could be paid for now.
-    pub(crate) fn can_spend(&self) -> bool {
+    pub(super) fn can_spend(&self) -> bool {
         self.saved.load(Ordering::Relaxed) >= RETRY_COST
     }
 
     /// Allows a retry, or not.
-    pub(crate) fn allows(&self, asked: Asked) -> bool {
+    pub(super) fn allows(&self, asked: Asked) -> bool {
         match asked {
             Asked::Alive => self.spend(),
             Asked::Gone => self.can_spend(),
@@ -153,7 +171,7 @@ impl RetryBudget {
     }
 
     /// Pays for a retry; false if there is not enough.
-    pub(crate) fn spend(&self) -> bool {
+    pub fn spend(&self) -> bool {
         let less = |saved: u64| saved.checked_sub(RETRY_COST);
         self.saved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok()
     }

@@ -1,16 +1,16 @@
-//! The table of `retry.rs`, and its purse.
+//! The table of `retry.rs`, and its budget.
 
 use std::time::Duration;
 
-use atoll_protocol::limits::Limit;
-use atoll_protocol::quorum::Level;
-use atoll_protocol::wire::{Failure, Invalid};
+use crate::limits::Limit;
+use crate::quorum::Level;
+use crate::wire::{Failure, Invalid};
 
 use super::name;
-use crate::error::Operation::{Read, Write};
-use crate::retry::KeyspaceHere::{Known, Unknown};
-use crate::retry::Verdict::{OtherDc, OtherNode, Stop};
-use crate::retry::{AttemptError, RetryBudget, decide};
+use crate::dispatch::Access::{Read, Write};
+use crate::dispatch::retry::KeyspaceHere::{Known, Unknown};
+use crate::dispatch::retry::Verdict::{OtherDc, OtherNode, Stop};
+use crate::dispatch::retry::{AttemptError, RetryBudget, decide};
 
 #[test]
 fn the_table_holds() {
@@ -26,7 +26,7 @@ fn the_table_holds() {
     let denied = Failure::Denied { operation: String::new(), needed: String::new() };
     let table = [
         (AttemptError::NotSent, OtherNode, OtherNode),
-        (AttemptError::NoAnswer, OtherNode, Stop),
+        (AttemptError::Lost, OtherNode, Stop),
         (AttemptError::Failed(&not_serving), OtherNode, OtherNode),
         (AttemptError::Failed(&overloaded), OtherNode, OtherNode),
         (AttemptError::Failed(&storage), OtherNode, OtherNode),

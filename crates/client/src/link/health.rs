@@ -1,0 +1,60 @@
+//! Feeds the replies, timeouts and probes of a link into its [`NodeHealth`].
+
+use std::time::{Duration, Instant};
+
+use atoll_protocol::dispatch::{Condition, NodeHealth, Silence};
+use atoll_protocol::ids::Epoch;
+use atoll_protocol::wire::{
+    self, Envelope, Extended, Extensions, Failure, Feature, Reply, Request,
+};
+use bytes::Bytes;
+use parking_lot::MutexGuard;
+
+use super::Link;
+use crate::runtime;
+
+impl Link {
+    pub(crate) fn health(&self) -> MutexGuard<'_, NodeHealth> {
+        self.shared.health.lock()
+    }
+
+    pub(super) fn condition(&self, now: Instant) -> Condition {
+        let degraded = self.health().degraded(self.age(now));
+        degraded.unwrap_or_else(|| Condition::Up {
+            rtt: self.rtt(),
+            inflight: self.inflight(),
+            burst: self.burst(now),
+        })
+    }
+
+    pub(crate) fn on_reply(&self, extensions: &Extensions, failure: Option<&Failure>) {
+        if extensions.is_impaired {
+            self.health().on_impaired();
+        } else {
+            self.health().on_result(failure);
+        }
+    }
+
+    pub(crate) fn on_timeout(&self) -> Silence {
+        self.health().on_timeout(self.age(runtime::now()))
+    }
+
+    /// Whether the node replies within `timeout`, and is not impaired. An older node's rejection of the probe counts as a reply.
+    pub(crate) async fn probe(&self, timeout: Duration) -> bool {
+        let mut request = Extended::<&Request>::from(&Request::Features);
+        request.extensions.accepts_extensions =
+            self.features().is_some_and(|features| features.has(Feature::Extensions));
+        let envelope = Envelope { request: 0, epoch: Epoch(0), budget: None };
+        let frame = request.to_frame(Bytes::new(), envelope).expect("the message has ten bytes");
+        let Ok(Ok(reply)) = tokio::time::timeout(timeout, self.call(frame)).await else {
+            self.on_timeout();
+            return false;
+        };
+        let is_impaired = wire::from_extended_frame::<Reply>(&reply)
+            .is_ok_and(|reply| reply.extensions.is_impaired);
+        if is_impaired {
+            self.health().on_impaired();
+        }
+        !is_impaired && !self.is_stopping()
+    }
+}

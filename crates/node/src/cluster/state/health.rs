@@ -1,0 +1,48 @@
+//! The impairments of this node: states in which it runs, but other nodes are better coordinators.
+
+use std::sync::atomic::{AtomicU8, Ordering};
+
+use tokio::sync::Notify;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Impairment {
+    Isolated,
+    DiskStalled,
+    /// The stall has lasted for seconds.
+    DiskHung,
+    ClockDisputed,
+    Stopping,
+}
+
+/// A set of impairments, which every request reads.
+#[derive(Debug, Default)]
+pub(crate) struct OwnHealth {
+    bits: AtomicU8,
+    changed: Notify,
+}
+
+impl OwnHealth {
+    pub(crate) fn is_impaired(&self) -> bool {
+        self.bits.load(Ordering::Relaxed) != 0
+    }
+
+    pub(crate) fn has(&self, impairment: Impairment) -> bool {
+        self.bits.load(Ordering::Relaxed) & 1 << impairment as u8 != 0
+    }
+
+    /// Adds or removes impairments. Each one has a single writer.
+    pub(crate) fn update(&self, states: &[(Impairment, bool)]) {
+        for &(impairment, is_present) in states {
+            if self.has(impairment) != is_present {
+                self.bits.fetch_xor(1 << impairment as u8, Ordering::Relaxed);
+                tracing::info!(?impairment, is_present, "the node's health has changed");
+                self.changed.notify_one();
+            }
+        }
+    }
+
+    /// Waits for a change. Only gossip calls it.
+    pub(crate) async fn changed(&self) {
+        self.changed.notified().await;
+    }
+}

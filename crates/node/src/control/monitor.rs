@@ -1,0 +1,64 @@
+//! Samples this node's disk and peers, and updates its health (`protocol::health`).
+
+use std::time::Duration;
+
+use atoll_protocol::health::{Contact, DiskState, SAMPLE_INTERVAL, StallDetector, is_isolated};
+use atoll_protocol::time::MonoTime;
+
+use crate::cluster::state::Impairment;
+use crate::deps::Deps;
+use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::env::IoKind;
+use crate::telemetry::conditions::ConditionKind;
+
+/// The silence after which a peer is probed. Gossip and heartbeats arrive once a second.
+const PROBE_AFTER: Duration = Duration::from_millis(1_100);
+
+/// Never returns.
+pub(crate) async fn monitor_health(deps: Deps) {
+    let mut detectors =
+        [IoKind::Read, IoKind::Write, IoKind::Sync].map(|kind| (kind, StallDetector::default()));
+    let started = deps.env.mono();
+    loop {
+        deps.env.sleep(SAMPLE_INTERVAL).await;
+        let states =
+            detectors.iter_mut().map(|(kind, detector)| detector.sample(deps.env.io_count(*kind)));
+        let disk =
+            states.max().filter(|_| !seeded_bug(Mutant::StalledDiskUnnoticed)).unwrap_or_default();
+        let now = deps.env.mono();
+        deps.cluster.health.update(&[
+            (Impairment::DiskStalled, disk >= DiskState::Stalled),
+            (Impairment::DiskHung, disk >= DiskState::Hung),
+            (Impairment::Isolated, now.since(started) > PROBE_AFTER && check_isolation(&deps, now)),
+        ]);
+        if disk >= DiskState::Hung {
+            let detail = "disk operations hang or take seconds, so other replicas coordinate this node's writes; check the volume and its I/O limits, or replace the node";
+            deps.conditions.raise(ConditionKind::DiskStalled, "", detail);
+        } else {
+            deps.conditions.clear(ConditionKind::DiskStalled, "");
+        }
+    }
+}
+
+/// Whether this node is isolated. It probes its silent peers if it may be.
+fn check_isolation(Deps { cluster, peers, .. }: &Deps, now: MonoTime) -> bool {
+    let view = cluster.view();
+    let others = || view.topology.holders().filter(|node| *node != cluster.own());
+    let is_heard = |node| now.since(peers.last_heard(node)) <= PROBE_AFTER;
+    if view.topology.nodes_in(cluster.own_dc()).any(is_heard) {
+        return false;
+    }
+    others().filter(|node| !is_heard(*node)).for_each(|node| peers.probe(node));
+    let responsive = Vec::from_iter(others().filter(|node| !peers.is_unresponsive(*node, now)));
+    let contact = |node| {
+        if responsive.contains(&node) {
+            Contact::Direct
+        } else if responsive.iter().any(|relay| peers.reaches_through(*relay, node)) {
+            Contact::Indirect
+        } else {
+            Contact::None
+        }
+    };
+    let contacts = others().filter_map(|node| Some((view.topology.node(node)?.dc, contact(node))));
+    is_isolated(cluster.own_dc(), &Vec::from_iter(contacts))
+}

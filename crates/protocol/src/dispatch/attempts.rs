@@ -1,0 +1,235 @@
+//! The attempts of one request: which node is next, how long it may take, and when to give up.
+//!
+//! Invariant: every pass over the nodes makes an attempt or ends the request, so a request is bounded even without its deadline.
+
+use std::time::Duration;
+
+use smallvec::SmallVec;
+
+use super::retry::{self, Asked, KeyspaceHere, Verdict};
+use super::{
+    Access, AttemptError, Condition, NodeHealth, Nodes, Preference, RetryBudget, Silence, routing,
+};
+use crate::ids::{DcIndex, NodeIndex};
+use crate::mutants::{Mutant, seeded_bug};
+use crate::time::MonoTime;
+use crate::wire::Failure;
+
+/// The pause before all nodes are asked again; it doubles each time.
+const PAUSE_FIRST: Duration = Duration::from_millis(10);
+
+/// Probes of one request. Each takes at most a quarter of the remaining time.
+const PROBES_MAX: u32 = 2;
+
+/// Nodes that are farther away are not probed: an extra round trip to another region would slow every occasional write.
+const PROBED_RTT_MAX: Duration = Duration::from_millis(25);
+
+/// The retry state of one request.
+#[derive(Debug)]
+pub struct Dispatch {
+    access: Access,
+    deadline: Duration,
+    attempt_timeout: Duration,
+    attempts_max: u32,
+    /// The nodes of this pass.
+    asked: SmallVec<[NodeIndex; 4]>,
+    /// Datacenters that cannot serve the request.
+    excluded: Vec<DcIndex>,
+    attempts: u32,
+    /// The attempts before this pass.
+    attempts_before: u32,
+    passes: u32,
+    probes: u32,
+    /// Whether a node has reported too few replicas.
+    was_unavailable: bool,
+}
+
+impl Dispatch {
+    /// A request that may take `deadline` in total.
+    pub fn new(
+        access: Access,
+        deadline: Duration,
+        attempt_timeout: Duration,
+        attempts_max: u32,
+    ) -> Self {
+        Self {
+            access,
+            deadline,
+            attempt_timeout,
+            attempts_max,
+            asked: SmallVec::new(),
+            excluded: Vec::new(),
+            attempts: 0,
+            attempts_before: 0,
+            passes: 0,
+            probes: 0,
+            was_unavailable: false,
+        }
+    }
+
+    /// How often the request has been sent.
+    pub fn attempts(&self) -> u32 {
+        self.attempts
+    }
+
+    /// Takes the best node that was not yet chosen in this pass.
+    pub fn choose(&mut self, nodes: &impl Nodes, random: u64) -> Option<NodeIndex> {
+        let node = self.best(nodes, random)?;
+        debug_assert!(!self.asked.contains(&node), "a node is asked once in a pass");
+        self.asked.push(node);
+        Some(node)
+    }
+
+    /// The timeout of the probe that the chosen node must answer first, if any. A write to a node that has died unnoticed would
+    /// have an unknown outcome.
+    pub fn probe_timeout(
+        &self,
+        nodes: &impl Nodes,
+        health: &NodeHealth,
+        now: MonoTime,
+        left: Duration,
+    ) -> Option<Duration> {
+        if self.access == Access::Read
+            || !health.is_idle(now)
+            || self.probes >= PROBES_MAX
+            || seeded_bug(Mutant::IdleNodeNotProbed)
+        {
+            return None;
+        }
+        let timeout = self.attempt_timeout.min(left / 4);
+        let is_far = matches!(nodes.condition(*self.asked.last()?), Condition::Up { rtt, .. } if rtt > PROBED_RTT_MAX.min(timeout / 2));
+        (!is_far && self.best(nodes, 0).is_some()).then_some(timeout)
+    }
+
+    /// The probe has shown a problem, so the driver chooses again. The node remains a last resort.
+    pub fn on_probe_failed(&mut self) {
+        assert!(self.probes < PROBES_MAX, "only a requested probe fails");
+        self.probes += 1;
+        self.asked.pop();
+    }
+
+    /// Counts an attempt and returns its timeout. A write, and the last attempt of a read, get all the time that is `left`.
+    pub fn begin_attempt(&mut self, budget: &RetryBudget, left: Duration) -> Duration {
+        debug_assert!(!self.asked.is_empty(), "a node was chosen");
+        self.attempts += 1;
+        let may_retry =
+            self.access == Access::Read && self.attempts < self.attempts_max && budget.can_spend();
+        if may_retry { left.min(self.attempt_timeout) } else { left }
+    }
+
+    /// Whether the request continues after its last attempt has failed. If so, the retry is charged to `budget`.
+    pub fn should_retry(
+        &mut self,
+        nodes: &impl Nodes,
+        budget: &RetryBudget,
+        error: AttemptError<'_>,
+        left: Duration,
+    ) -> bool {
+        assert!(self.attempts > self.attempts_before, "an attempt was made in this pass");
+        let keyspace =
+            if nodes.knows_keyspace() { KeyspaceHere::Known } else { KeyspaceHere::Unknown };
+        let verdict = retry::decide(error, self.access, keyspace);
+        if verdict == Verdict::Stop || self.attempts >= self.attempts_max || left.is_zero() {
+            return false;
+        }
+        let is_gone = matches!(error, AttemptError::Lost | AttemptError::TimedOut(Silence::Lasts));
+        let mut asked = if is_gone { Asked::Gone } else { Asked::Alive };
+        if verdict == Verdict::OtherDc {
+            let dc = self.asked.last().and_then(|node| dc_of(nodes, *node));
+            if self.asks_neighbour(nodes, dc, error, left) {
+                asked = Asked::Gone;
+            } else {
+                self.excluded.extend(dc);
+                if self.best(nodes, 0).is_none() {
+                    return false;
+                }
+            }
+        }
+        let is_free = matches!(
+            error,
+            AttemptError::Impaired(_) | AttemptError::Failed(Failure::NotServing { .. })
+        );
+        is_free || budget.allows(asked)
+    }
+
+    /// Starts another pass after every node was chosen, and returns the pause before it. `None` if no node could be reached.
+    pub fn next_pass(&mut self, retry_after: Option<Duration>) -> Option<Duration> {
+        if self.attempts == self.attempts_before {
+            return None;
+        }
+        let pause = PAUSE_FIRST * 2u32.pow(self.passes.min(16));
+        self.passes += 1;
+        self.attempts_before = self.attempts;
+        self.asked.clear();
+        debug_assert!(self.passes <= self.attempts, "every pass makes an attempt");
+        Some(retry_after.unwrap_or(pause))
+    }
+
+    /// Whether a second node of `dc` is asked. The first one may be the only node that reaches too few replicas.
+    fn asks_neighbour(
+        &mut self,
+        nodes: &impl Nodes,
+        dc: Option<DcIndex>,
+        error: AttemptError<'_>,
+        left: Duration,
+    ) -> bool {
+        let is_unavailable = matches!(
+            error,
+            AttemptError::Failed(Failure::Unavailable { .. })
+                | AttemptError::Impaired(Failure::Unavailable { .. })
+        );
+        if !is_unavailable
+            || std::mem::replace(&mut self.was_unavailable, true)
+            || left < self.deadline / 2
+            || seeded_bug(Mutant::UnavailableEndsDatacenter)
+        {
+            return false;
+        }
+        // The last attempt is reserved for another datacenter, unless the node has blamed itself.
+        let is_reserved = self.attempts + 1 == self.attempts_max
+            && matches!(error, AttemptError::Failed(_))
+            && routing::everyone(nodes).iter().any(|other| dc_of(nodes, other.node) != dc);
+        !is_reserved
+            && self.best(nodes, 0).is_some_and(|next| {
+                dc_of(nodes, next) == dc && nodes.condition(next).is_responsive()
+            })
+    }
+
+    fn best(&self, nodes: &impl Nodes, random: u64) -> Option<NodeIndex> {
+        let preference = nodes.preference();
+        if let Preference::Only(node) = preference {
+            return node.filter(|node| !self.asked.contains(node));
+        }
+        let is_open = |node| {
+            !self.asked.contains(&node)
+                && !self.excluded.iter().any(|dc| dc_of(nodes, node) == Some(*dc))
+        };
+        let mut near = routing::own_replicas(nodes);
+        // Load spreads to the other replicas once they are connected.
+        for unused in
+            near.iter().filter(|of| matches!(of.condition, Condition::Idle | Condition::Away))
+        {
+            nodes.connect(unused.node);
+        }
+        near.retain(|candidate| is_open(candidate.node));
+        if routing::has_healthy(&near) {
+            return if preference == Preference::First {
+                routing::first(&near)
+            } else {
+                routing::choose(&near, random)
+            };
+        }
+        let mut all = routing::everyone(nodes);
+        all.retain(|candidate| is_open(candidate.node));
+        routing::choose(&all, random)
+    }
+}
+
+/// The node's time budget for an attempt: its `timeout` less one round trip and 5%, but at least half.
+pub fn budget_for(timeout: Duration, rtt: Duration) -> Duration {
+    timeout.saturating_sub(rtt).saturating_sub(timeout / 20).max(timeout / 2)
+}
+
+fn dc_of(nodes: &impl Nodes, node: NodeIndex) -> Option<DcIndex> {
+    nodes.topology().node(node).map(|node| node.dc)
+}

@@ -1,0 +1,94 @@
+//! What a client has learned about the node at the other end of a connection.
+
+use std::time::Duration;
+
+use super::{Condition, Silence};
+use crate::health::Avoidance;
+use crate::time::MonoTime;
+use crate::wire::Failure;
+
+/// How long a node is suspect after a timeout, unless it replies. QUIC's idle timeout of 4 s closes a dead connection first.
+const SUSPICION: Duration = Duration::from_secs(5);
+
+/// The silence after which a write is preceded by a probe. It bounds how long after a crash a write can still be lost to it.
+const IDLE_AFTER: Duration = Duration::from_secs(1);
+
+/// The delay after the first failed dial; it doubles with each failure.
+const BACKOFF_FIRST: Duration = Duration::from_millis(50);
+
+/// The longest delay between dials: 50 ms × 2^5, rounded. A restarted node is found within it.
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
+
+const _: () = assert!(IDLE_AFTER.as_secs() < SUSPICION.as_secs());
+
+/// The health of one connected node.
+#[derive(Clone, Copy, Debug)]
+pub struct NodeHealth {
+    heard: MonoTime,
+    /// The last timeout since the last reply.
+    timed_out: Option<MonoTime>,
+    avoidance: Avoidance,
+}
+
+impl NodeHealth {
+    /// A connection that was established at `now`.
+    pub fn new(now: MonoTime) -> Self {
+        Self { heard: now, timed_out: None, avoidance: Avoidance::default() }
+    }
+
+    /// A reply has arrived, even if its request was abandoned.
+    pub fn on_heard(&mut self, now: MonoTime) {
+        self.heard = now;
+        self.timed_out = None;
+    }
+
+    /// The last reply says that the node is impaired.
+    pub fn on_impaired(&mut self) {
+        self.avoidance.on_impaired(self.heard);
+    }
+
+    /// The last reply does not, and has ended a request with `failure` or successfully.
+    pub fn on_result(&mut self, failure: Option<&Failure>) {
+        match failure {
+            None => self.avoidance.on_success(),
+            Some(
+                Failure::Unavailable { .. }
+                | Failure::Unknown { .. }
+                | Failure::Deadline { .. }
+                | Failure::Storage { .. }
+                | Failure::NotServing { .. },
+            ) => self.avoidance.on_failure(self.heard),
+            Some(_) => {}
+        }
+    }
+
+    /// A request or a probe has timed out.
+    pub fn on_timeout(&mut self, now: MonoTime) -> Silence {
+        let silence = if self.is_suspect(now) { Silence::Lasts } else { Silence::Begins };
+        self.timed_out = Some(now);
+        self.avoidance.on_failure(now);
+        silence
+    }
+
+    /// The node's condition, unless it is [up](Condition::Up).
+    pub fn degraded(&self, now: MonoTime) -> Option<Condition> {
+        if self.is_suspect(now) {
+            return Some(Condition::Suspect);
+        }
+        self.avoidance.is_active(now).then_some(Condition::Avoided)
+    }
+
+    /// Whether nothing recent is known about it.
+    pub(super) fn is_idle(&self, now: MonoTime) -> bool {
+        now.since(self.heard) > IDLE_AFTER && !self.is_suspect(now)
+    }
+
+    fn is_suspect(&self, now: MonoTime) -> bool {
+        self.timed_out.is_some_and(|at| now.since(at) < SUSPICION)
+    }
+}
+
+/// The delay after a failed dial that follows `failures` others.
+pub fn redial_backoff(failures: u32) -> Duration {
+    BACKOFF_MAX.min(BACKOFF_FIRST * 2u32.pow(failures.min(16)))
+}

@@ -1,0 +1,10 @@
+//! The decisions, in tables. The SDK's tests and the simulator run whole requests.
+
+mod retry;
+mod routing;
+
+use crate::ids::Name;
+
+fn name(text: &str) -> Name {
+    Name::new(text).unwrap()
+}

@@ -1,0 +1,53 @@
+//! Outlier detection: a node is avoided after consecutive failures, with exponential backoff.
+
+use std::time::Duration;
+
+use crate::mutants::{Mutant, seeded_bug};
+use crate::time::MonoTime;
+
+/// Consecutive failures before a node is avoided. An overloaded node that still completes requests keeps its share.
+const FAILURES_MIN: u32 = 3;
+
+/// The first period of avoidance: one default request deadline.
+const PERIOD_MIN: Duration = Duration::from_secs(1);
+
+/// The longest period, after three doublings. A recovered node is used again within it.
+const PERIOD_MAX: Duration = Duration::from_secs(8);
+
+/// What one client or node has learned from its requests to another node.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Avoidance {
+    failures: u32,
+    period: Duration,
+    until: MonoTime,
+}
+
+impl Avoidance {
+    /// Whether other nodes are preferred at `now`.
+    pub fn is_active(&self, now: MonoTime) -> bool {
+        now < self.until
+    }
+
+    /// A request has succeeded.
+    pub fn on_success(&mut self) {
+        *self = Self::default();
+    }
+
+    /// A request has failed for a reason that another node may not have.
+    pub fn on_failure(&mut self, now: MonoTime) {
+        self.failures = self.failures.saturating_add(1);
+        if self.failures >= FAILURES_MIN && !seeded_bug(Mutant::FailuresNotLearned) {
+            self.on_impaired(now);
+        }
+    }
+
+    /// The node has reported that it is impaired.
+    pub fn on_impaired(&mut self, now: MonoTime) {
+        // Requests that were already in flight do not extend the period.
+        if !self.is_active(now) {
+            self.period = (self.period * 2).clamp(PERIOD_MIN, PERIOD_MAX);
+            self.until = now.after(self.period);
+        }
+        debug_assert!(self.is_active(now), "the period is not empty");
+    }
+}

@@ -1,0 +1,77 @@
+//! The detectors, in tables.
+
+use std::time::Duration;
+
+use super::Contact::{Direct, Indirect, None as Silent};
+use super::DiskState::{Healthy, Hung, Stalled};
+use super::*;
+use crate::ids::DcIndex;
+use crate::time::MonoTime;
+
+fn at(millis: u64) -> MonoTime {
+    MonoTime::ZERO.after(Duration::from_millis(millis))
+}
+
+#[test]
+fn consecutive_failures_start_a_backoff_and_a_success_ends_it() {
+    let mut node = Avoidance::default();
+    for _ in 0..5 {
+        node.on_failure(at(0));
+        node.on_failure(at(0));
+        assert!(!node.is_active(at(0)));
+        node.on_success();
+    }
+    let mut now = 0;
+    for period in [1_000, 2_000, 4_000, 8_000, 8_000] {
+        (0..50).for_each(|_| node.on_failure(at(now)));
+        now += period;
+        assert!(node.is_active(at(now - 1)) && !node.is_active(at(now)));
+    }
+    node.on_failure(at(now));
+    assert!(node.is_active(at(now)), "one failure is enough until a request succeeds");
+    node.on_success();
+    assert!(!node.is_active(at(now)));
+}
+
+#[test]
+fn a_survivor_is_not_isolated() {
+    let check = |peers: &[(u8, Contact)]| {
+        is_isolated(
+            DcIndex(0),
+            &Vec::from_iter(peers.iter().map(|(dc, contact)| (DcIndex(*dc), *contact))),
+        )
+    };
+    assert!(check(&[(0, Silent), (0, Silent)]));
+    assert!(check(&[(1, Silent), (2, Silent)]));
+    assert!(check(&[(0, Silent), (1, Silent)]));
+    assert!(check(&[(0, Indirect), (0, Indirect), (1, Direct)]));
+    assert!(!check(&[]));
+    assert!(!check(&[(0, Silent)]));
+    assert!(!check(&[(1, Silent), (1, Silent), (1, Silent)]));
+    assert!(!check(&[(0, Direct), (0, Silent), (1, Silent), (2, Silent)]));
+    assert!(!check(&[(0, Silent), (0, Silent), (1, Direct)]));
+}
+
+/// The distinct states while operations take these numbers of samples, and in the idle time after them.
+fn states(operations: &[u32]) -> Vec<DiskState> {
+    let mut detector = StallDetector::default();
+    let mut count = IoCount::default();
+    let mut states = Vec::new();
+    for samples in operations {
+        count.started += 1;
+        states.extend((0..*samples).map(|_| detector.sample(count)));
+        count.completed += 1;
+    }
+    states.extend((0..100).map(|_| detector.sample(count)));
+    states.dedup();
+    states
+}
+
+#[test]
+fn only_a_disk_without_progress_is_stalled() {
+    assert_eq!(states(&[]), [Healthy]);
+    assert_eq!(states(&[8; 50]), [Healthy]);
+    assert_eq!(states(&[15, 1, 1]), [Healthy, Stalled, Healthy]);
+    assert_eq!(states(&[600]), [Healthy, Stalled, Hung, Healthy]);
+    assert_eq!(states(&[12, 6, 6, 6, 6, 12, 6, 12]), [Healthy, Stalled, Hung, Healthy]);
+}

@@ -1,0 +1,50 @@
+//! What an application may see while one node is sick.
+//!
+//! I39: a request may fail only if it is in flight when a fault begins, or starts within [`DETECTION`] after that. A clean stop,
+//! a wrong clock and the end of a fault excuse nothing.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use crate::plan::{Fault, FaultKind};
+
+pub(crate) const AVAILABLE: &str = "I39 one sick node fails no request";
+pub(crate) const UNEXPIRED: &str = "I40 one wrong clock expires nothing early";
+pub(crate) const COUNTED_ONCE: &str = "I25 a change takes effect at most once";
+
+/// The documented time in which requests learn to avoid a sick node.
+const DETECTION: Duration = Duration::from_secs(2);
+
+/// How long before and after its fault a node does not count as healthy: a restart, an idle timeout and a redial.
+const MARGIN: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(6);
+
+/// Whether a request may fail that ran `during` this part of the safety phase.
+pub(crate) fn may_fail(faults: &[Fault], during: &Range<Duration>) -> bool {
+    faults.iter().any(|fault| {
+        let at = Duration::from_millis(fault.at_ms);
+        let is_sudden = !matches!(
+            fault.kind,
+            FaultKind::Stop { .. }
+                | FaultKind::ClockJump { .. }
+                | FaultKind::Degrade { loss_per_mille: 0, .. }
+        );
+        is_sudden && at <= during.end && during.start <= at + DETECTION
+    })
+}
+
+/// Whether a load balancer would send a client to `node` at `now`. A node with a wrong clock or a full disk still gets clients.
+pub(crate) fn is_healthy(faults: &[Fault], node: u16, now: Duration) -> bool {
+    !faults.iter().any(|fault| {
+        let is_struck = match &fault.kind {
+            FaultKind::ClockJump { .. }
+            | FaultKind::DiskFull { .. }
+            | FaultKind::Degrade { .. } => false,
+            FaultKind::Cut { from, .. } => *from == [node],
+            kind => kind.nodes() == [node],
+        };
+        let at = Duration::from_millis(fault.at_ms);
+        is_struck
+            && at <= now + MARGIN.start
+            && now <= at + Duration::from_millis(fault.for_ms) + MARGIN.end
+    })
+}

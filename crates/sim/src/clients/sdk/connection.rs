@@ -1,0 +1,95 @@
+//! A connection of the simulated SDK, shared by concurrent requests.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use atoll_node::cluster::net::Link;
+use atoll_node::runtime::env::Env;
+use atoll_protocol::dispatch::{AttemptError, Condition, NodeHealth, budget_for};
+use atoll_protocol::frame::Frame;
+use atoll_protocol::ids::Epoch;
+use atoll_protocol::wire::{self, Envelope, Extended, NOTICE, Reply, Request};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+pub(super) struct Connection {
+    env: Env,
+    link: Arc<dyn Link>,
+    pub(super) health: Mutex<NodeHealth>,
+    pending: Mutex<BTreeMap<u64, oneshot::Sender<Frame>>>,
+    requests: AtomicU64,
+    is_stopping: AtomicBool,
+}
+
+impl Connection {
+    pub(super) fn start(env: &Env, link: Arc<dyn Link>) -> Arc<Self> {
+        let health = Mutex::new(NodeHealth::new(env.mono()));
+        let this = Arc::new(Self {
+            env: env.clone(),
+            link,
+            health,
+            pending: Mutex::default(),
+            requests: AtomicU64::new(1),
+            is_stopping: AtomicBool::new(false),
+        });
+        env.spawn("sdk-reader", Box::pin(this.clone().read_replies()));
+        this
+    }
+
+    pub(super) fn is_usable(&self) -> bool {
+        !self.link.is_closed() && !self.is_stopping.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn condition(&self) -> Condition {
+        let up =
+            Condition::Up { rtt: self.link.rtt(), inflight: self.pending.lock().len(), burst: 0 };
+        self.health.lock().degraded(self.env.mono()).unwrap_or(up)
+    }
+
+    /// Sends a request. A timeout and a reported impairment update the node's health.
+    pub(super) async fn call(
+        &self,
+        request: &Request,
+        payload: Bytes,
+        timeout: Duration,
+    ) -> Result<(Extended<Reply>, Bytes), AttemptError<'static>> {
+        let id = self.requests.fetch_add(1, Ordering::Relaxed);
+        let envelope = Envelope {
+            request: id,
+            epoch: Epoch(1),
+            budget: Some(budget_for(timeout, self.link.rtt())),
+        };
+        let mut request = Extended::<&Request>::from(request);
+        request.extensions.accepts_extensions = true;
+        let frame = request.to_frame(payload, envelope).expect("requests are short");
+        if !self.is_usable() || self.link.send(frame).is_err() {
+            return Err(AttemptError::NotSent);
+        }
+        let (sender, receiver) = oneshot::channel();
+        self.pending.lock().insert(id, sender);
+        let Some(received) = self.env.until(self.env.mono().after(timeout), receiver).await else {
+            self.pending.lock().remove(&id);
+            return Err(AttemptError::TimedOut(self.health.lock().on_timeout(self.env.mono())));
+        };
+        let frame = received.map_err(|_| AttemptError::Lost)?;
+        let reply = wire::from_extended_frame::<Reply>(&frame).expect("nodes send valid replies");
+        if reply.extensions.is_impaired {
+            self.health.lock().on_impaired();
+        }
+        Ok((reply, frame.payload))
+    }
+
+    async fn read_replies(self: Arc<Self>) {
+        while let Some(frame) = self.link.recv().await {
+            self.health.lock().on_heard(self.env.mono());
+            self.is_stopping.fetch_or(frame.request == NOTICE, Ordering::Relaxed);
+            if let Some(waiting) = self.pending.lock().remove(&frame.request) {
+                drop(waiting.send(frame));
+            }
+        }
+        self.pending.lock().clear();
+    }
+}

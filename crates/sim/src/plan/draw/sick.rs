@@ -1,0 +1,84 @@
+//! Plans in which one node at a time is sick, and applications must not notice. They are drawn only on request.
+
+use atoll_prng::Prng;
+
+use super::knobs::either_sign;
+use crate::plan::{DataFeatures, DcShape, Fault, FaultKind, Knobs, Plan, Workload};
+
+/// Applications use the SDK while one node is sick.
+pub const SICK: &str = "sick";
+
+/// The time between two faults, in which the nodes reconnect and stop avoiding each other.
+const RECOVERY_MS: u64 = 9_000;
+
+/// Two hours, which is twice the TTL of the applications' values.
+const CLOCK_STEP_MS: i64 = 7_200_000;
+
+impl Plan {
+    pub(super) fn draw_sick(&mut self) {
+        let mut prng = Prng::stream(self.seed, "plan/sick");
+        let nodes = if prng.per_mille(300) { 4 } else { 3 };
+        self.shape.dcs =
+            vec![DcShape { nodes, racks: 3, replication_factor: 3 }; 1 + prng.weighted(&[7, 2, 1])];
+        self.shape.rtt_ms = prng.between(10, 80);
+        let count = self.shape.nodes();
+        self.knobs = Knobs {
+            applications: true,
+            purge_after_ms: self.knobs.purge_after_ms,
+            cache_bytes: self.knobs.cache_bytes,
+            memtable_bytes: self.knobs.memtable_bytes.max(16 << 10),
+            skew_ms: (0..count).map(|_| either_sign(&mut prng, 50)).collect(),
+            ..Knobs::plain(count)
+        };
+        self.workload = Workload {
+            levels: vec!["LOCAL_QUORUM".to_owned(), "QUORUM".to_owned()],
+            operations: self.workload.operations.min(50),
+            keyspaces: 0,
+            topology_changes: 0,
+            factor_changes: 0,
+            elastic: 0,
+            lost_machines: 0,
+            incident: None,
+            data: DataFeatures { serial_clients: 2, redis_clients: 1, ..DataFeatures::default() },
+            ..self.workload.clone()
+        };
+        self.faults.clear();
+        let mut at_ms = prng.between(1_000, 3_000);
+        for _ in 0..prng.between(1, 2) {
+            let for_ms = prng.between(500, 8_000);
+            self.add_sickness(&mut prng, at_ms, for_ms);
+            self.safety_ms = at_ms + for_ms + 3_000;
+            at_ms += for_ms + RECOVERY_MS;
+        }
+    }
+
+    fn add_sickness(&mut self, prng: &mut Prng, at_ms: u64, for_ms: u64) {
+        let nodes = self.shape.nodes();
+        let node = u16::try_from(prng.below(nodes.into())).unwrap_or(0);
+        let others = Vec::from_iter((0..nodes).filter(|other| *other != node));
+        let mut add = |at_ms, kind| self.faults.push(Fault { at_ms, for_ms, kind });
+        match prng.below(7) {
+            0 => add(at_ms, FaultKind::Kill { node, power: prng.per_mille(500) }),
+            1 => add(at_ms, FaultKind::Stop { node }),
+            2 => add(at_ms, FaultKind::Pause { node }),
+            3 => add(at_ms, FaultKind::DiskHang { node }),
+            4 => add(at_ms, FaultKind::DiskFull { node }),
+            5 => {
+                add(at_ms, FaultKind::Cut { from: vec![node], to: others.clone() });
+                add(at_ms, FaultKind::Cut { from: others, to: vec![node] });
+            }
+            _ => {
+                let by_ms = if prng.per_mille(500) { CLOCK_STEP_MS } else { -CLOCK_STEP_MS };
+                add(at_ms, FaultKind::ClockJump { node, by_ms });
+                if prng.per_mille(500) {
+                    add(at_ms, FaultKind::Stop { node });
+                }
+                self.faults.push(Fault {
+                    at_ms: at_ms + for_ms,
+                    for_ms: 0,
+                    kind: FaultKind::ClockJump { node, by_ms: -by_ms },
+                });
+            }
+        }
+    }
+}

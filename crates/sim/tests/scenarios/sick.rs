@@ -1,0 +1,73 @@
+//! One of three nodes is sick while applications use the SDK. Every run checks I39 and I40.
+
+use atoll_sim::plan::FaultKind;
+
+use crate::builder::Scenario;
+use crate::trouble::{cut, kill, pause, stop};
+
+fn applications() -> Scenario {
+    Scenario::dcs(&[3]).seeds(1..=4).lasting(11_000).adjusted(|plan| {
+        plan.knobs.applications = true;
+        plan.workload.operations = 20;
+        plan.workload.data.serial_clients = 2;
+        plan.workload.data.redis_clients = 1;
+    })
+}
+
+fn check(scenario: Scenario) {
+    scenario.run().all_had(&["application request succeeded"]);
+}
+
+#[test]
+fn a_killed_or_paused_node_is_avoided() {
+    check(applications().during(3_000..9_000, kill(0)));
+    check(applications().during(3_000..9_000, pause(1)));
+}
+
+#[test]
+fn an_isolated_node_is_avoided() {
+    check(
+        applications()
+            .seeds(1..=8)
+            .during(2_000..9_000, cut(&[0], &[1, 2]))
+            .during(2_000..9_000, cut(&[1, 2], &[0])),
+    );
+}
+
+#[test]
+fn a_hung_or_full_disk_is_avoided() {
+    check(applications().during(1_000..9_000, FaultKind::DiskHang { node: 0 }));
+    check(applications().during(1_000..9_000, FaultKind::DiskFull { node: 0 }));
+}
+
+#[test]
+fn a_rolling_restart_fails_nothing() {
+    let all = vec![0, 1, 2];
+    let delay = FaultKind::Degrade {
+        from: all.clone(),
+        to: all,
+        loss_per_mille: 0,
+        duplicate_per_mille: 0,
+        jitter_ms: 30,
+        bytes_per_second: 0,
+    };
+    let scenario = applications().lasting(30_000).during(0..30_000, delay);
+    check((0..6).fold(scenario, |scenario, round| {
+        scenario.at(1_000 + 5_000 * u64::from(round), stop(round % 3))
+    }));
+}
+
+#[test]
+fn a_wrong_clock_expires_nothing() {
+    for by_ms in [7_200_000, -7_200_000] {
+        let stepped = || applications().at(2_000, FaultKind::ClockJump { node: 0, by_ms });
+        check(stepped());
+        // It restarts with that clock, and reaches only one peer.
+        check(
+            stepped()
+                .at(2_000, stop(0))
+                .during(2_000..10_000, cut(&[0], &[2]))
+                .during(2_000..10_000, cut(&[2], &[0])),
+        );
+    }
+}
