@@ -47,6 +47,8 @@ pub(super) fn encode(base: &[u8], record: &[u8]) -> Option<Bytes> {
             .set_parameter(CParameter::WindowLog((base.len() + record.len()).ilog2() + 1))
             .ok()?;
         context.set_parameter(CParameter::EnableLongDistanceMatching(true)).ok()?;
+        // At the default level, the overhead grows by 1.5 bytes per 1,000 of an incompressible record.
+        context.set_parameter(CParameter::CompressionLevel(1)).ok()?;
     }
     context.ref_prefix(base).ok()?;
     let mut frame = Vec::with_capacity(record.len() / SAVING_MIN);
