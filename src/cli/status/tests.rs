@@ -364,6 +364,20 @@ fn replication_is_summed_up_and_names_unknown_shares() {
 }
 
 #[test]
+fn the_total_backlog_counts_while_one_sender_falls_behind() {
+    for (growth, expected) in [(100, Some(60_000)), (300, None), (400, None)] {
+        let status = replicating(&[], |[fast, slow]| {
+            fast.backlog_hints = 100;
+            fast.backlog_trend = -300;
+            fast.catch_up = Some(Duration::from_secs(20));
+            slow.backlog_hints = 100;
+            slow.backlog_trend = growth;
+        });
+        assert_eq!(status.report.replication()[0].catch_up_ms, expected);
+    }
+}
+
+#[test]
 fn an_upper_bound_is_a_notice_unless_writes_are_known_to_wait() {
     for (hints, other_lag, degraded) in [(0, 30, 0), (1, 0, 1), (0, 31, 1)] {
         let status = replicating(&[], |[bounded, other]| {

@@ -74,8 +74,7 @@ impl ClusterReport {
         };
         let lag = links.iter().map(|link| link.lag).max();
         let measured = links.iter().filter(|link| !link.is_upper_bound).map(|link| link.lag).max();
-        let is_stuck = links.iter().any(|link| link.backlog_hints > 0 && link.catch_up.is_none());
-        let catch_up = links.iter().map(|link| link.catch_up.unwrap_or_default()).max();
+
         let unknown = from.nodes.iter().filter(|node| node.replication.is_none());
         DcReplication {
             from: from.name.clone(),
@@ -88,13 +87,23 @@ impl ClusterReport {
             uncompressed_bytes: sum(|link| link.uncompressed_bytes),
             bytes_per_second: sum(|link| link.bytes_per_second),
             bytes_per_second_max: self.network.link(from.name, to).settings.bytes_per_second_max,
-            catch_up_ms: catch_up.filter(|_| !is_stuck).map(millis),
+            catch_up_ms: catch_up_ms(&links),
             detours: links.iter().filter_map(|link| link.detour.clone()).collect(),
             unreachable_nodes: links.iter().flat_map(|link| &link.unreachable).cloned().collect(),
             unknown_nodes: unknown.map(|node| node.name.clone()).collect(),
             measured_lag: measured.unwrap_or_default(),
         }
     }
+}
+
+/// The time of the slowest sender. The senders share one link, so if one of them is not catching up yet, their total counts.
+fn catch_up_ms(links: &[&ReplicationLink]) -> Option<u64> {
+    if links.iter().all(|link| link.backlog_hints == 0 || link.catch_up.is_some()) {
+        return links.iter().map(|link| millis(link.catch_up.unwrap_or_default())).max();
+    }
+    let backlog = links.iter().map(|link| link.backlog_hints).fold(0, u64::saturating_add);
+    let trend = links.iter().map(|link| link.backlog_trend).fold(0, i64::saturating_add);
+    backlog.saturating_mul(60_000).checked_div(trend.min(0).unsigned_abs())
 }
 
 fn link_of<'a>(node: &'a NodeHealth, to: &Name) -> Option<&'a ReplicationLink> {

@@ -75,6 +75,17 @@ impl DrainRate {
         self.samples.push_back((now, backlog));
     }
 
+    /// The recent change of the size per minute.
+    pub fn trend(&self) -> i64 {
+        let (Some((from, before)), Some((to, after))) = (self.samples.front(), self.samples.back())
+        else {
+            return 0;
+        };
+        let change = (i128::from(*after) - i128::from(*before)) * 60_000;
+        let trend = change.checked_div(to.since(*from).as_millis().cast_signed());
+        trend.and_then(|trend| trend.try_into().ok()).unwrap_or(0)
+    }
+
     /// The time until the backlog is empty; `None` unless it is shrinking.
     pub fn time_to_drain(&self) -> Option<Duration> {
         let (now, left) = *self.samples.back()?;

@@ -34,6 +34,8 @@ pub struct ReplicationLink {
     pub bytes_per_second: u64,
     /// The estimated time until the backlog is sent. `None` with a backlog means that it is not shrinking.
     pub catch_up: Option<Duration>,
+    /// The recent change of the backlog, in hints per minute; negative while it shrinks.
+    pub backlog_trend: i64,
     /// The datacenter that forwards the writes while the direct link is cut.
     pub detour: Option<Name>,
     /// The nodes of `peer_dc` that this node cannot reach.
@@ -55,6 +57,7 @@ impl ReplicationLink {
             uncompressed_bytes: 0,
             bytes_per_second: 0,
             catch_up: None,
+            backlog_trend: 0,
             detour: None,
             unreachable: Vec::new(),
             reachable_elsewhere: Vec::new(),

@@ -58,6 +58,7 @@ impl Coordinator {
         link.detour = self.detour_to(view, dc).and_then(|via| view.dc_name(via).cloned());
         if let Some(samples) = self.inner.lag.lock().links.get(&dc) {
             link.bytes_per_second = samples.bytes_per_second;
+            link.backlog_trend = samples.backlog.trend();
             link.catch_up = samples.backlog.time_to_drain().filter(|_| link.backlog_hints > 0);
         }
         let name = |node: NodeIndex| view.node_name(node).cloned();
