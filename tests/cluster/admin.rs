@@ -67,5 +67,6 @@ async fn readiness_speaks_of_the_node_alone() {
         if is_down { Ok(()) } else { Err(status.to_string()) }
     })
     .await;
+    assert_eq!(http(&admin, "GET /trafficz").await.0, 200);
     assert_eq!(http(&admin, "GET /readyz").await, (200, "ok\n".to_owned()));
 }

@@ -2,7 +2,7 @@
 
 use std::process::ExitStatus;
 
-use crate::harness::{Cluster, Strace};
+use crate::harness::{Cluster, Strace, admin_port, http};
 
 /// Calls that write to files and their names.
 const WRITES: [&str; 2] = ["pwrite64", "ftruncate"];
@@ -75,6 +75,9 @@ async fn a_node_whose_disk_is_full_serves_reads_and_heals_by_itself() {
     // The coordinator keeps what it minted and may ship it later: the outcome is unknown, and said to be.
     refused.expect_code(5);
     cluster.node(0).prints(&["takes no writes", "the disk is full"]).await;
+    let admin = admin_port(&cluster.cli(), 0).await;
+    assert_eq!(http(&admin, "GET /readyz").await.0, 503);
+    assert_eq!(http(&admin, "GET /trafficz").await.0, 200);
     assert_values(&cluster).await;
     failing.lift().await;
     cluster.cli().ok(&["put", "d", "fourth"]).await;

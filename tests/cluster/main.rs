@@ -60,6 +60,7 @@ mod setup;
 
 mod contexts;
 mod sessions;
+mod sick_nodes;
 mod single;
 mod typed;
 

@@ -57,11 +57,26 @@ impl Strace {
         error: &str,
         folder: &Path,
     ) -> FailingCalls {
+        self.inject(node, calls, &format!("error={error}"), folder).await
+    }
+
+    /// Blocks every sync of `node` until the fault is lifted.
+    pub(crate) async fn hang_syncs(&self, node: &Process, folder: &Path) -> FailingCalls {
+        self.inject(node, &["fdatasync", "fsync"], "delay_enter=600s", folder).await
+    }
+
+    async fn inject(
+        &self,
+        node: &Process,
+        calls: &[&str],
+        effect: &str,
+        folder: &Path,
+    ) -> FailingCalls {
         let said: PathBuf = folder.join("strace.log");
         let calls = calls.join(",");
         let strace = Command::new("strace")
             .args(["--follow-forks", "--attach", &node.pid().to_string()])
-            .args(["--trace", &calls, "--inject", &format!("{calls}:error={error}")])
+            .args(["--trace", &calls, "--inject", &format!("{calls}:{effect}")])
             .args(self.files.iter().flat_map(|file| [Path::new("--trace-path"), file]))
             .args(["--output", "/dev/null"])
             .stdin(Stdio::null())

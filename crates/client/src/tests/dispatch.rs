@@ -98,13 +98,29 @@ async fn failures_that_would_repeat_are_not_repeated() {
     let level = Level::LocalQuorum;
     let unavailable = Failure::Unavailable { level, dc: Some(name("eu")), needed: 2, alive: 1 };
     let unknown = Failure::Unknown { level, dc: Some(name("eu")), needed: 2, acked: 1 };
-    cluster.script([Act::Fail(unavailable.clone()), Act::Fail(unknown)]);
+    cluster.script([unavailable.clone(), unavailable.clone(), unknown].map(Act::Fail));
     let error = within(users.put("k", "v").into_future()).await.unwrap_err();
     assert_eq!((error.kind(), error.may_have_applied()), (ErrorKind::Unavailable, false));
     assert_eq!(error.failure(), Some(&unavailable));
     let error = within(users.put("k", "v").into_future()).await.unwrap_err();
     assert_eq!((error.kind(), error.may_have_applied()), (ErrorKind::Unknown, true));
-    assert_eq!(cluster.data_requests().len(), 2);
+    assert_eq!(cluster.data_requests().len(), 3);
+}
+
+#[tokio::test]
+async fn one_unavailable_node_fails_nothing_and_spends_no_budget() {
+    let cluster = FakeCluster::three();
+    let users = within(cluster.client()).await.keyspace("default");
+    for _ in 0..40 {
+        cluster.script([Act::Fail(Failure::Unavailable {
+            level: Level::LocalQuorum,
+            dc: None,
+            needed: 2,
+            alive: 1,
+        })]);
+        within(users.get("k").into_future()).await.unwrap();
+    }
+    assert!(cluster.data_requests().chunks(2).all(|pair| pair[0].0 != pair[1].0));
 }
 
 #[tokio::test]
@@ -255,13 +271,14 @@ async fn unavailable_datacenter_is_left_where_that_is_allowed() {
     let client = within(cluster.builder().dc("eu").connect()).await.unwrap();
     let level = Level::LocalQuorum;
     let unavailable = Failure::Unavailable { level, dc: Some(name("eu")), needed: 2, alive: 1 };
-    cluster.script([Act::Fail(unavailable)]);
+    cluster.script([unavailable.clone(), unavailable].map(Act::Fail));
     let profile = Profile::new().dc_failover(DcFailover::Allowed);
     let roaming = client.keyspace("default").with(profile);
     within(roaming.put("k", "v").into_future()).await.unwrap();
     let nodes: Vec<_> = cluster.data_requests().into_iter().map(|(node, _)| node).collect();
     assert!(["n1", "n2"].contains(&nodes[0].as_str()), "{nodes:?}");
-    assert!(["n3", "n4"].contains(&nodes[1].as_str()), "{nodes:?}");
+    assert!(["n1", "n2"].contains(&nodes[1].as_str()) && nodes[0] != nodes[1], "{nodes:?}");
+    assert!(["n3", "n4"].contains(&nodes[2].as_str()), "{nodes:?}");
 }
 
 #[tokio::test]

@@ -8,7 +8,9 @@ use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::wire::Kind;
 
 use super::Recorder;
-use crate::check::releases::{DECODABLE, describe, is_probe, needs_wan, required_by};
+use crate::check::releases::{
+    DECODABLE, SDK_REQUEST_IDS, describe, is_probe, needs_wan, required_by,
+};
 use crate::plan::Release;
 
 impl Recorder {
@@ -42,8 +44,8 @@ impl Recorder {
     /// Checks a frame that a node of `release` sends.
     pub(super) fn send_as(&self, release: Release, frame: &mut Frame) {
         if Kind::from_byte(frame.kind) == Some(Kind::Reply) {
-            // The simulated clients do not accept extensions.
-            if required_by(frame) == Release::Current {
+            // Of the simulated clients, only the SDK accepts extensions.
+            if frame.request < SDK_REQUEST_IDS && required_by(frame) == Release::Current {
                 self.report_undecodable("a released client", frame);
             }
         } else if release != Release::Current && is_probe(frame) && required_by(frame) > release {

@@ -102,7 +102,8 @@ fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
     };
     let needed = [
         (world.plan().workload.lww_keys > 0).then_some(LWW),
-        world.plan().knobs.wan.as_ref().map(|_| clients::LOAD_KEYSPACE),
+        (world.plan().knobs.wan.is_some() || world.plan().knobs.applications)
+            .then_some(clients::LOAD_KEYSPACE),
     ];
     let (mut client, owner) = new_client(world, READ_DEADLINE)?;
     world.exec.spawn(

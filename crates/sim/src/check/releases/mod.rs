@@ -20,6 +20,9 @@ use crate::plan::Release;
 /// The name of the invariant.
 pub(crate) const DECODABLE: &str = "I36 older releases can decode what they are sent";
 
+/// The first request ID of the simulated SDK. Other clients count from 1.
+pub(crate) const SDK_REQUEST_IDS: u64 = 1 << 48;
+
 /// The number of variants of an enum in each of [`RELEASES`].
 type Variants = [u32; 3];
 

@@ -15,6 +15,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use crate::check::releases::SDK_REQUEST_IDS;
+
 pub(super) struct Connection {
     env: Env,
     link: Arc<dyn Link>,
@@ -32,7 +34,7 @@ impl Connection {
             link,
             health,
             pending: Mutex::default(),
-            requests: AtomicU64::new(1),
+            requests: AtomicU64::new(SDK_REQUEST_IDS),
             is_stopping: AtomicBool::new(false),
         });
         env.spawn("sdk-reader", Box::pin(this.clone().read_replies()));

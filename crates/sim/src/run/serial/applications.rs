@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use super::client::{SerialClient, keyspace};
 use super::redis::{DATABASE, Failed, command};
 use crate::check::applications::{AVAILABLE, COUNTED_ONCE, UNEXPIRED, is_healthy, may_fail};
+use crate::clients::LOAD_KEYSPACE;
 use crate::clients::sdk::Sdk;
 use crate::exec::Exec;
 use crate::plan::Fault;
@@ -96,7 +97,7 @@ impl Application {
         let counter = format!("app-{}-{}", self.number, pick % COUNTERS);
         match random % 6 {
             0 => {
-                let keyspace = Name::new("default").expect("a legal name");
+                let keyspace = Name::new(LOAD_KEYSPACE).expect("a legal name");
                 let put = PutRequest {
                     keyspace: keyspace.clone(),
                     key: key.clone(),
