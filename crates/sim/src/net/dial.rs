@@ -80,6 +80,10 @@ impl Net {
         if !self.shared.exec.is_alive(owner) || !self.shared.exec.is_alive(their_owner) {
             return None;
         }
+        // Clients take a completed handshake as a sign of life, which a paused process cannot give.
+        if protocol == Protocol::Client && self.shared.exec.is_paused(to) {
+            return None;
+        }
         state.next += 1;
         let id = state.next;
         state.pairs.insert(id, Pair::new([End::new(owner, now), End::new(their_owner, now)]));
