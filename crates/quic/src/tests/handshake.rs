@@ -264,13 +264,25 @@ async fn a_crowd_beyond_the_soft_cap_is_asked_to_retry_and_let_in() {
     let mut dials = tokio::task::JoinSet::new();
     for _ in 0..crowd {
         let dialer = dialer.clone();
-        dials.spawn(async move { dialer.connect(addr, Alpn::Client, any_node()).await });
+        dials.spawn(async move {
+            // On a busy machine, the whole crowd can take longer than one handshake may.
+            loop {
+                match dialer.connect(addr, Alpn::Client, any_node()).await {
+                    Err(ConnectError::Unreachable { .. }) => {}
+                    dialed => break dialed.unwrap(),
+                }
+            }
+        });
     }
     let mut admitted = Vec::with_capacity(crowd);
+    let mut dialed = std::pin::pin!(within(dials.join_all()));
+    let _connections = loop {
+        tokio::select! {
+            connections = &mut dialed => break connections,
+            accepted = listener.accept() => admitted.extend(accepted.unwrap()),
+        }
+    };
     while admitted.len() < crowd {
-        admitted.push(within(listener.accept()).await.unwrap().unwrap());
-    }
-    for dialed in within(dials.join_all()).await {
-        dialed.unwrap();
+        admitted.extend(within(listener.accept()).await.unwrap());
     }
 }

@@ -37,7 +37,7 @@ impl PutRouter {
             Err(failure) => return answer(Err(failure)),
         };
         let level = put.level;
-        let (mut is_any_full, mut refused) = (false, None);
+        let mut refused = None;
         let Deps { tracer, peers, .. } = &self.parts.deps;
         let span = arrival.trace.map(|trace| tracer.open(trace, arrival.at));
         let trace = span.map(|span| span.context());
@@ -48,7 +48,7 @@ impl PutRouter {
             self.parts.coordinator.next_candidate(&mut candidates, deadline).await
         {
             if self.parts.deps.peers.is_full(node) {
-                is_any_full = true;
+                refused.get_or_insert(overloaded(Limit::OutboxFrames));
                 continue;
             }
             let reply = peers
@@ -88,13 +88,9 @@ impl PutRouter {
             }
             return answer(result);
         }
-        if let Some(failure) = refused {
-            return answer(Err(failure));
-        }
-        if is_any_full {
-            return answer(Err(overloaded(Limit::OutboxFrames)));
-        }
-        answer(Err(self.parts.coordinator.no_coordinator(&target, level)));
+        answer(Err(
+            refused.unwrap_or_else(|| self.parts.coordinator.no_coordinator(&target, level))
+        ));
     }
 
     /// Live replicas, nearest first. A replica of another datacenter coordinates only when the local one has no
