@@ -63,6 +63,7 @@ impl Dispatcher {
             stale: Arc::clone(&stale),
             gate: Mutex::new(()),
             is_closed: AtomicBool::new(false),
+            releases: tokio::sync::watch::Sender::new(()),
         });
         Box::pin(dispatcher.refresh_local_addresses(links.first().cloned())).await;
         if is_outdated {

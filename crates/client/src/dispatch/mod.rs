@@ -62,6 +62,8 @@ pub(crate) struct Dispatcher {
     /// Held while the snapshot is replaced.
     gate: Mutex<()>,
     is_closed: AtomicBool,
+    /// Has one receiver for each lease that is being released.
+    pub(crate) releases: tokio::sync::watch::Sender<()>,
 }
 
 /// Counts since the client was made.
