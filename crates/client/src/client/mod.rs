@@ -4,6 +4,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use atoll_protocol::ids::Name;
 use atoll_protocol::trace::TraceContext;
@@ -22,6 +23,9 @@ mod session;
 
 pub use builder::ClientBuilder;
 pub use session::Session;
+
+/// How long `close` waits for lease releases: a write in flight, a read and a delete at the default deadline.
+const RELEASES_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A client for one Atoll cluster.
 ///
@@ -105,9 +109,12 @@ impl Client {
 
     /// Closes the connections of all handles, waiting up to 100 ms to notify the nodes.
     ///
+    /// It first waits up to 3 seconds for the release of dropped leases and cancelled acquisitions.
+    ///
     /// Requests in flight fail as if the connection were lost. Later requests fail with
     /// [`Error::Closed`](crate::Error::Closed).
     pub async fn close(&self) {
+        _ = tokio::time::timeout(RELEASES_TIMEOUT, self.dispatcher.releases.closed()).await;
         self.dispatcher.close().await;
     }
 }

@@ -1,6 +1,8 @@
 //! Leases: drives `protocol::serial::lease` with the SDK's clock, and renews in a background task.
 //!
-//! Invariant: whether a lease is held follows from the clock and the last renewal, so a stalled task cannot prolong it.
+//! Invariants
+//! - Whether a lease is held follows from the clock and the last renewal, so a stalled task cannot prolong it.
+//! - One task sends all requests of a lease. Cancelling the caller never interrupts a write, so the task can undo it.
 
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
@@ -10,20 +12,21 @@ use atoll_protocol::time::MonoTime;
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::{RequestFuture, Target};
+use super::{Limits, RequestFuture, Target};
 use crate::error::Error;
 use crate::runtime;
 
 /// A renewal needs a round trip within the TTL, and a crashed holder blocks the lease for as long.
 const TTL: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(7 * 24 * 3_600);
 
-/// Receives the result of a release.
-type Released = oneshot::Sender<Result<(), Error>>;
+/// Attempts to release a lease before it is left to expire: one for each of three replicas.
+const RELEASE_ATTEMPTS: u32 = 3;
 
 /// A request to acquire a lease, created by [`Keyspace::lease`](crate::Keyspace::lease). Awaiting
 /// it waits until the lease is available and returns a [`Lease`].
 ///
-/// Requires a serial keyspace.
+/// Requires a serial keyspace. The future is cancel safe: if it is dropped, a lease that it has
+/// already taken is released in the background. [`Client::close`](crate::Client::close) waits for that.
 ///
 /// ```no_run
 /// # async fn deploy(fence: u64) {}
@@ -59,14 +62,32 @@ pub struct Acquire {
 pub struct Lease {
     origin: Instant,
     tenure: watch::Receiver<Tenure>,
-    release: mpsc::Sender<Released>,
+    handle: Handle,
+}
+
+/// The caller's end of a [`Driver`]. Dropping it requests a release.
+#[derive(Debug)]
+struct Handle {
+    requests: mpsc::Sender<Release>,
+    releases: watch::Sender<()>,
+}
+
+/// A request to release the lease.
+struct Release {
+    result: Option<oneshot::Sender<Result<(), Error>>>,
+    /// Delays `Client::close` until it is dropped.
+    _pending: watch::Receiver<()>,
 }
 
 struct Driver {
     target: Target,
     machine: LeaseMachine,
     origin: Instant,
+    requests: mpsc::Receiver<Release>,
 }
+
+/// The result of an acquisition: the tenure, which each renewal updates.
+type Acquired = Result<watch::Receiver<Tenure>, Error>;
 
 impl Acquire {
     pub(super) fn new(target: Target, ttl: Duration) -> Self {
@@ -88,35 +109,21 @@ impl Acquire {
     }
 
     async fn run(self) -> Result<Lease, Error> {
-        let Self { mut target, ttl, wait, label } = self;
+        let Self { target, ttl, wait, label } = self;
         if !TTL.contains(&ttl) {
             return Err(Error::message(&format!(
                 "the TTL of a lease must be from 1 second to 7 days, not {ttl:?}"
             )));
         }
-        // Leaves time to renew at another node.
-        target.deadline = target.deadline.min((ttl / 3).max(*TTL.start()));
-        let (machine, origin) =
-            (LeaseMachine::new(ttl, runtime::prng().bits(), &label), runtime::now());
-        let mut driver = Driver { target, machine, origin };
-        loop {
-            tokio::time::sleep(driver.pause()).await;
-            match driver.step().await {
-                Err(error) if now(origin).since(MonoTime::ZERO) >= wait => return Err(error),
-                Err(error)
-                    if !error.is_retryable() && !matches!(error, Error::LeaseHeld { .. }) =>
-                {
-                    return Err(error);
-                }
-                Ok(()) | Err(_) => {}
-            }
-            if let Some(tenure) = driver.machine.tenure() {
-                let ((renewed, tenure), (release, asked)) =
-                    (watch::channel(tenure), mpsc::channel(1));
-                runtime::spawn(driver.renew(renewed, asked));
-                return Ok(Lease { origin, tenure, release });
-            }
-        }
+        let machine = LeaseMachine::new(ttl, runtime::prng().bits(), &label);
+        let origin = runtime::now();
+        let (sender, requests) = mpsc::channel(1);
+        let handle =
+            Handle { requests: sender, releases: target.keyspace.dispatcher.releases.clone() };
+        let (acquired, result) = oneshot::channel();
+        runtime::spawn(Driver { target, machine, origin, requests }.run(wait, acquired));
+        let tenure = result.await.unwrap_or(Err(Error::Closed))?;
+        Ok(Lease { origin, tenure, handle })
     }
 }
 
@@ -165,22 +172,75 @@ impl Lease {
     /// its TTL expires.
     pub async fn release(&self) -> Result<(), Error> {
         let (released, result) = oneshot::channel();
-        _ = self.release.send(released).await;
+        let release =
+            Release { result: Some(released), _pending: self.handle.releases.subscribe() };
+        _ = self.handle.requests.send(release).await;
         result.await.unwrap_or(Ok(()))
     }
 }
 
+impl Drop for Handle {
+    fn drop(&mut self) {
+        _ = self.requests.try_send(Release { result: None, _pending: self.releases.subscribe() });
+    }
+}
+
 impl Driver {
+    async fn run(mut self, wait: Duration, mut acquired: oneshot::Sender<Acquired>) {
+        let release = match self.acquire(wait, &mut acquired).await {
+            Ok(tenure) => {
+                let (renewed, tenure) = watch::channel(tenure);
+                _ = acquired.send(Ok(tenure));
+                self.renew(renewed).await
+            }
+            Err(error) => {
+                _ = acquired.send(Err(error));
+                self.requests.recv().await
+            }
+        };
+        let Some(mut release) = release else { return };
+        let result = self.release().await;
+        _ = release.result.take().map(|released| released.send(result));
+    }
+
+    async fn acquire(
+        &mut self,
+        wait: Duration,
+        caller: &mut oneshot::Sender<Acquired>,
+    ) -> Result<Tenure, Error> {
+        while tokio::time::timeout(self.pause(), caller.closed()).await.is_err() {
+            if let Err(error) = self.step().await {
+                let may_pass = error.is_retryable() || matches!(error, Error::LeaseHeld { .. });
+                if !may_pass || now(self.origin).since(MonoTime::ZERO) >= wait {
+                    return Err(error);
+                }
+            }
+            if let Some(tenure) = self.machine.tenure() {
+                return Ok(tenure);
+            }
+        }
+        Err(Error::Closed)
+    }
+
+    fn limits(&self) -> Limits {
+        Limits::begin(
+            &self.target.keyspace.profile,
+            self.target.deadline.min(self.machine.timeout()),
+        )
+    }
+
     fn pause(&self) -> Duration {
         self.machine.request().0.since(now(self.origin))
     }
 
     /// Sends the machine's next request, and hands it the answer.
     async fn step(&mut self) -> Result<(), Error> {
-        let (Self { target, machine, origin }, sent) = (&mut *self, runtime::now());
+        let limits = self.limits();
+        let sent = runtime::now();
+        let Self { target, machine, origin, .. } = self;
         let LeaseRequest::Write(change) = machine.request().1 else {
             let found = target
-                .get(target.level, target.begin())
+                .get(target.level, limits)
                 .await
                 .inspect_err(|_| machine.on_failed(now(*origin)))?;
             return match machine
@@ -193,7 +253,7 @@ impl Driver {
                 )),
             };
         };
-        let written = target.change(change, machine.value().clone(), target.begin()).await;
+        let written = target.change(change, machine.value().clone(), limits).await;
         match written.map(|(written, _)| written.version()) {
             Ok(Some(version)) => {
                 machine.on_written(MonoTime::ZERO.after(sent - *origin), now(*origin), version)
@@ -207,33 +267,54 @@ impl Driver {
         Ok(())
     }
 
-    async fn renew(mut self, renewed: watch::Sender<Tenure>, mut asked: mpsc::Receiver<Released>) {
-        let released = loop {
-            if let Ok(released) = tokio::time::timeout(self.pause(), asked.recv()).await {
-                break released;
+    /// Renews until a release is requested. Returns `None` if the lease is lost first.
+    async fn renew(&mut self, renewed: watch::Sender<Tenure>) -> Option<Release> {
+        loop {
+            if let Ok(release) = tokio::time::timeout(self.pause(), self.requests.recv()).await {
+                renewed.send_modify(|tenure| tenure.until = MonoTime::ZERO);
+                return release;
             }
             if renewed.borrow().until <= now(self.origin) {
-                return;
+                return None;
             }
             if let Err(error) = self.step().await {
                 tracing::debug!(%error, "the lease is not renewed yet");
             }
             renewed.send_modify(|tenure| *tenure = self.machine.tenure().unwrap_or(*tenure));
-        };
-        renewed.send_modify(|tenure| tenure.until = MonoTime::ZERO);
-        let result = self.release().await;
-        _ = released.map(|released| released.send(result));
+        }
     }
 
     async fn release(&mut self) -> Result<(), Error> {
-        if self.machine.release().is_none() {
-            self.step().await?;
+        for _ in 1..RELEASE_ATTEMPTS {
+            let result = self.try_release().await;
+            let now = now(self.origin);
+            let has_expired = self.machine.tenure().is_some_and(|tenure| tenure.until <= now);
+            match result {
+                // A renewal with an unknown outcome may have changed the version.
+                Err(Error::ConditionFailed { .. }) => self.machine.on_refused(),
+                Err(error) if error.is_retryable() && !has_expired => {
+                    self.machine.on_failed(now);
+                    tokio::time::sleep(self.pause()).await;
+                }
+                result => return result,
+            }
+        }
+        match self.try_release().await {
+            Err(Error::ConditionFailed { .. }) => Ok(()),
+            result => result,
+        }
+    }
+
+    async fn try_release(&mut self) -> Result<(), Error> {
+        if self.machine.needs_release() && self.machine.release().is_none() {
+            let read = self.step().await;
+            // Finding another holder is no error here.
+            if self.machine.needs_release() {
+                read?;
+            }
         }
         let Some(change) = self.machine.release() else { return Ok(()) };
-        match self.target.change(change, Bytes::new(), self.target.begin()).await {
-            Ok(_) | Err(Error::ConditionFailed { .. }) => Ok(()),
-            Err(error) => Err(error),
-        }
+        self.target.change(change, Bytes::new(), self.limits()).await.map(drop)
     }
 }
 

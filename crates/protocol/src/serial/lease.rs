@@ -26,6 +26,12 @@ const RENEWALS: u32 = 3;
 /// The longest pause between two reads of a contender, or before a retry.
 const POLL_MAX: Duration = Duration::from_millis(250);
 
+/// A renewal attempt gets this fraction of the TTL, so that several fit between the first third and the last fifth.
+const ATTEMPT_SHARE: u32 = 10;
+
+/// The shortest timeout of an attempt: the SDK's default deadline.
+const ATTEMPT_MIN: Duration = Duration::from_secs(1);
+
 /// The next request for the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseRequest {
@@ -66,6 +72,19 @@ pub struct LeaseMachine {
     /// Another holder's version, and when it was first seen.
     watched: Option<(Version, MonoTime)>,
     tenure: Option<Tenure>,
+    ownership: Ownership,
+    /// How long the last successful write took.
+    latency: Duration,
+    /// Failed requests since that write.
+    failures: u32,
+}
+
+/// Whether the key has this machine's value. It can without a tenure, if a reply was lost or late.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Ownership {
+    No,
+    Unknown,
+    At(Version),
 }
 
 impl LeaseMachine {
@@ -80,6 +99,9 @@ impl LeaseMachine {
             due: MonoTime::ZERO,
             watched: None,
             tenure: None,
+            ownership: Ownership::No,
+            latency: Duration::ZERO,
+            failures: 0,
         }
     }
 
@@ -106,16 +128,33 @@ impl LeaseMachine {
         )
     }
 
-    /// The change that releases the lease; `None` if a read must come first.
+    /// The timeout of the next request. A holder gives up early on a silent node, but allows more time if the cluster is slow.
+    pub fn timeout(&self) -> Duration {
+        let longest = (self.ttl / RENEWALS).max(ATTEMPT_MIN);
+        if self.tenure.is_none() {
+            return longest;
+        }
+        let first = (self.ttl / ATTEMPT_SHARE).max(self.latency * 2).max(ATTEMPT_MIN);
+        first.saturating_mul(1 + self.failures / 2).min(longest)
+    }
+
+    /// Whether the key may have this machine's value, so that it must be released.
+    pub fn needs_release(&self) -> bool {
+        self.ownership != Ownership::No
+    }
+
+    /// The change that releases the lease; `None` if a read must come first, or there is nothing to release.
     pub fn release(&self) -> Option<Change> {
-        self.tenure
-            .and(self.condition)
-            .map(|condition| Change { condition, action: Action::Delete })
+        let Ownership::At(version) = self.ownership else { return None };
+        Some(Change { condition: Precondition::Version(version), action: Action::Delete })
     }
 
     /// The write that was `sent` then has been applied.
     pub fn on_written(&mut self, sent: MonoTime, now: MonoTime, version: Version) {
         assert!(sent <= now, "the clock is monotonic");
+        self.ownership = Ownership::At(version);
+        self.latency = now.since(sent);
+        self.failures = 0;
         let from = if seeded_bug(Mutant::LeaseCountedFromAnswer) { now } else { sent };
         let until = from.after(self.ttl - self.ttl / 100);
         match &mut self.tenure {
@@ -130,17 +169,26 @@ impl LeaseMachine {
     /// The condition of the write did not hold.
     pub fn on_refused(&mut self) {
         self.condition = None;
+        if self.needs_release() {
+            self.ownership = Ownership::Unknown;
+        }
     }
 
     /// The request failed, or its outcome is unknown.
     pub fn on_failed(&mut self, now: MonoTime) {
-        (self.condition, self.due) = (None, now.after(POLL_MAX.min(self.ttl / 20)));
+        if self.condition.is_some() {
+            self.ownership = Ownership::Unknown;
+        }
+        self.failures = self.failures.saturating_add(1);
+        self.read_later(now);
     }
 
     /// The key has this version and value, or none.
     pub fn on_read(&mut self, now: MonoTime, found: Option<(Version, &[u8])>) -> Occupant {
-        self.on_failed(now);
+        self.read_later(now);
         let is_own = found.is_some_and(|(_, value)| value == self.value);
+        self.ownership =
+            found.filter(|_| is_own).map_or(Ownership::No, |(version, _)| Ownership::At(version));
         if let Some(tenure) = self.tenure.as_mut().filter(|_| !is_own) {
             tenure.until = tenure.until.min(now);
             return Occupant::None;
@@ -159,6 +207,11 @@ impl LeaseMachine {
         (self.condition, self.due) =
             (Some(Precondition::unchanged(found.map(|(version, _)| version))), now);
         Occupant::None
+    }
+
+    fn read_later(&mut self, now: MonoTime) {
+        self.condition = None;
+        self.due = now.after(POLL_MAX.min(self.ttl / 20));
     }
 }
 

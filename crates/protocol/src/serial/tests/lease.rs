@@ -71,3 +71,31 @@ fn a_holder_reads_after_an_unknown_renewal() {
     holder.on_read(at(42), None);
     assert_eq!((holder.tenure().unwrap().until, next_write(&holder)), (at(42), None));
 }
+
+#[test]
+fn an_acquisition_with_an_unknown_outcome_releases_only_its_own_value() {
+    for writer in [1, 2] {
+        let mut contender = machine(1);
+        assert!(!contender.needs_release());
+        contender.on_failed(at(1));
+        assert!(contender.needs_release() && contender.release().is_none());
+        for now in [2, 999] {
+            contender.on_read(at(now), Some((Version(7), machine(writer).value())));
+            assert_eq!(contender.release().is_some(), writer == 1);
+            assert_eq!(contender.needs_release(), writer == 1);
+        }
+    }
+}
+
+#[test]
+fn a_short_lease_has_time_to_renew_after_two_timeouts() {
+    let mut holder = LeaseMachine::new(Duration::from_secs(10), 1, "");
+    holder.on_written(at(0), at(0), Version(1));
+    let end_of_attempt = |holder: &LeaseMachine| holder.request().0.after(holder.timeout());
+    for _ in 0..2 {
+        holder.on_failed(end_of_attempt(&holder));
+    }
+    assert!(end_of_attempt(&holder) < at(8), "`lease run` stops its command then");
+    holder.on_written(at(6), at(7), Version(2));
+    assert_eq!(holder.timeout(), Duration::from_secs(2), "a slow cluster gets more time");
+}
