@@ -11,7 +11,14 @@ from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
 from ._native import Connection, Lease, Request, version_of
 from .arguments import Data, Duration, to_bytes, to_seconds
-from .errors import AtollError, BatchError, ConditionFailedError, ConflictError, InvalidError
+from .errors import (
+    AtollError,
+    BatchError,
+    ConditionFailedError,
+    ConflictError,
+    InvalidError,
+    LeaseLostError,
+)
 from .operations import Delete, Get, Operation, Put
 from .results import Result, Versions, Written
 
@@ -138,6 +145,13 @@ class Target(NamedTuple):
             self, to_bytes(key), to_seconds(ttl), to_seconds(wait), label
         )
         return lease
+
+    def check_held(self, key: Data, lease: Lease) -> None:
+        if lease._has_ended():
+            raise LeaseLostError(
+                f"lease {key!r} with fence {lease.fence} was lost before its block ended; "
+                "another holder may have run at the same time"
+            )
 
     def release(self, lease: Lease) -> Call[None]:
         # The lease then ends with its TTL. The work under it has not failed.

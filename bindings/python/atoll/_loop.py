@@ -14,7 +14,9 @@ class _Dispatcher:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.loop = loop
         self.completions = Completions()
-        self.waiting: dict[int, asyncio.Future[Any]] = {}
+        self.waiting: dict[int, asyncio.Future[None]] = {}
+        # Not in the futures: the traceback of a cancelled task would keep a lease alive there.
+        self.results: dict[int, Any] = {}
         self.tickets = itertools.count()
         loop.add_reader(self.completions.fileno(), self.deliver)
 
@@ -22,7 +24,8 @@ class _Dispatcher:
         for ticket, result in self.completions.drain():
             future = self.waiting.get(ticket)
             if future is not None and not future.done():
-                future.set_result(result)
+                self.results[ticket] = result
+                future.set_result(None)
 
 
 _dispatchers: weakref.WeakValueDictionary[int, _Dispatcher] = weakref.WeakValueDictionary()
@@ -37,12 +40,16 @@ async def run(connection: Connection, request: Request) -> Any:
     running = dispatcher.completions.submit(connection, request, ticket)
     future = dispatcher.waiting[ticket] = loop.create_future()
     try:
-        result = await future
+        await future
+        result = dispatcher.results[ticket]
     except asyncio.CancelledError:
         running.cancel()
+        # Drops a result that is already queued, even if the loop never runs again.
+        dispatcher.deliver()
         raise
     finally:
         del dispatcher.waiting[ticket]
+        dispatcher.results.pop(ticket, None)
     if isinstance(result, BaseException):
         raise result
     return result

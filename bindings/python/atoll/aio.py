@@ -98,10 +98,14 @@ class AsyncKeyspace(BaseKeyspace):
     async def lease(
         self, key: Data, ttl: Duration, *, wait: Duration | None = None, label: str | None = None
     ) -> AsyncIterator[Lease]:
-        """Hold a lease in a serial keyspace; raise ConditionFailedError if the wait is over."""
+        """Hold a lease in a serial keyspace; raise ConditionFailedError if the wait is over.
+
+        Leaving the block raises LeaseLostError if the lease was lost meanwhile.
+        """
         lease = await self._run(self._target.acquire(key, ttl, wait, label))
         try:
             yield lease
+            self._target.check_held(key, lease)
         finally:
             await self._run(self._target.release(lease))
 

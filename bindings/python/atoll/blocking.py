@@ -95,10 +95,14 @@ class Keyspace(BaseKeyspace):
     def lease(
         self, key: Data, ttl: Duration, *, wait: Duration | None = None, label: str | None = None
     ) -> Iterator[Lease]:
-        """Hold a lease in a serial keyspace; raise ConditionFailedError if the wait is over."""
+        """Hold a lease in a serial keyspace; raise ConditionFailedError if the wait is over.
+
+        Leaving the block raises LeaseLostError if the lease was lost meanwhile.
+        """
         lease = self._run(self._target.acquire(key, ttl, wait, label))
         try:
             yield lease
+            self._target.check_held(key, lease)
         finally:
             self._run(self._target.release(lease))
 

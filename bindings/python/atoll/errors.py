@@ -84,6 +84,10 @@ class ConditionFailedError(AtollError):
     """After add(): the value of the counter."""
 
 
+class LeaseLostError(AtollError):
+    """A lease ended before its block did, so another holder may have run at the same time."""
+
+
 class ConflictError(AtollError):
     """The key has too many siblings, or other writers keep overtaking an update."""
 

@@ -13,7 +13,7 @@ use tokio::task::AbortHandle;
 use crate::connection::Connection;
 use crate::outcome::Outcome;
 use crate::process::{PerProcess, lock, runtime};
-use crate::request::Request;
+use crate::request::{Plan, Request, Work};
 
 #[pyclass(frozen, module = "atoll._native")]
 pub(crate) struct Completions(Arc<Queue>);
@@ -45,6 +45,10 @@ impl Completions {
     fn submit(&self, connection: &Connection, request: &Request, ticket: u64) -> PyResult<Running> {
         let (queue, work) = (self.0.clone(), connection.prepare(request));
         let task = runtime()?.spawn(async move { queue.push(ticket, work.await) });
+        // A cancelled release must still happen, or the lease would be renewed for as long as Python refers to it.
+        if matches!(*request.0, Plan::Data { work: Work::Release(_), .. }) {
+            return Ok(Running(PerProcess::EMPTY));
+        }
         Ok(Running(PerProcess::new(task.abort_handle())))
     }
 

@@ -29,6 +29,11 @@ impl Lease {
         self.held.fence()
     }
 
+    /// Whether this process acquired the lease and no longer holds it.
+    fn _has_ended(&self) -> bool {
+        self.is_own() && self.held.remaining().is_zero()
+    }
+
     /// Seconds for which it is held without a further renewal; 0 once it is lost or released.
     #[getter]
     fn remaining(&self) -> f64 {

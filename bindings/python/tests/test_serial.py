@@ -2,6 +2,7 @@
 
 import asyncio
 import pickle
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import atoll
@@ -51,3 +52,47 @@ def test_a_lease_excludes_others_and_its_fence_grows(keys):
             asyncio.run(take())
     assert first.remaining == 0
     assert asyncio.run(take()) > first.fence
+
+
+def lose(keys: atoll.Keyspace, name: str, lease: atoll.Lease) -> None:
+    keys.set(name, "overwritten")
+    while lease.remaining:  # bounded poll: the TTL
+        time.sleep(0.02)
+
+
+def test_a_lost_lease_raises_unless_its_block_does(keys: atoll.Keyspace) -> None:
+    async def hold() -> None:
+        async with atoll.AsyncClient() as client, client.keyspace("serial").lease("a", 2) as lease:
+            lose(keys, "a", lease)
+
+    with pytest.raises(atoll.LeaseLostError):
+        asyncio.run(hold())
+    with pytest.raises(atoll.LeaseLostError), keys.lease("b", 2) as lease:
+        lose(keys, "b", lease)
+    with pytest.raises(KeyError), keys.lease("c", 2) as lease:
+        lose(keys, "c", lease)
+        raise KeyError
+
+
+@pytest.mark.parametrize("turns", range(5))
+def test_a_cancelled_task_leaves_no_lease(keys: atoll.Keyspace, turns: int) -> None:
+    name = f"cancelled-{turns}"
+
+    async def hold(locks: atoll.AsyncKeyspace) -> None:
+        async with locks.lease(name, 600):
+            pass
+
+    async def cancel() -> None:
+        async with atoll.AsyncClient(timeout=30) as client:
+            task = asyncio.create_task(hold(client.keyspace("serial")))
+            await asyncio.sleep(0)
+            # The loop is blocked, so each later turn moves the result one step toward the task.
+            assert any(keys.get(name) for _ in range(100_000))
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            task.cancel()
+            await asyncio.wait([task])
+            async with client.keyspace("serial").lease(name, 600, wait=30):
+                pass
+
+    asyncio.run(cancel())
