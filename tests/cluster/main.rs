@@ -23,6 +23,7 @@
 //! | `backups` | a backup restores completely into any cluster, or says what is wrong |
 //! | `files` | a load accounts for every row, and an export file is complete |
 //! | `batches` | each item has its result; a touch reaches all replicas |
+//! | `leases` | a cancelled acquisition is undone; `lease run` supervises all processes of its command |
 //! | `faults` | only on nodes that allow them, only for admins |
 //! | `certificates` | renewed ones are taken, and revoked ones refused, without another failed request |
 //! | `topology` | nodes join, move and leave while the others serve |
@@ -96,6 +97,7 @@ mod batches;
 mod altered;
 mod grants;
 mod serial;
+mod leases;
 
 mod console;
 mod gateway;

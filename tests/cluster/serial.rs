@@ -12,7 +12,7 @@ use crate::harness::{Cli, Cluster, PATIENCE, Process, Seats, admin_port, http, u
 use crate::topology::decided;
 
 /// Creates the serial keyspace `s`, and returns a command line that uses it.
-async fn serial(cluster: &Cluster) -> Cli {
+pub(crate) async fn serial(cluster: &Cluster) -> Cli {
     decided(&cluster.cli()).await;
     run(&cluster.cli(), "keyspace create s --conflict serial").await.expect_code(0);
     cluster.cli().with_env("ATOLL_KEYSPACE", "s")

@@ -2,11 +2,13 @@
 //!
 //! A build with `ATOLL_PORTABLE=1` takes the fallbacks on Linux too, so that they can be tested there.
 //!
-//! Invariant: a fallback costs speed or a metric, never durability. Files are synced through the standard library, which uses
+//! Invariant: a fallback costs speed, precision or a metric, never durability. Files are synced through the standard library, which uses
 //! `F_FULLFSYNC` on macOS.
 
 #![forbid(unsafe_code)]
 #![cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "fallbacks ignore hints"))]
+
+pub mod process;
 
 use std::fs::File;
 use std::num::NonZeroU64;

@@ -1,29 +1,29 @@
 //! `atoll lease run`: runs a command while holding a lease.
 //!
-//! Invariant: the command is killed before the lease ends, unless this process is itself paused or killed.
+//! Invariants
+//! - The lease is released only after all processes of the command have ended.
+//! - They are killed before the lease expires, unless this process itself gets SIGSTOP or SIGKILL.
+
+mod supervise;
+mod job;
+mod signals;
 
 use std::ffi::OsString;
-use std::io::{self, IsTerminal};
 use std::os::unix::process::ExitStatusExt;
-use std::process::ExitStatus;
+use std::process::Command;
 use std::time::Duration;
 
 use atoll_client::{Keyspace, Lease};
 use atoll_protocol::units::{parse_positive_span, parse_span};
 use clap::{Args, Subcommand};
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
-use tokio::process::Command;
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::common::{ConnectArgs, KeyspaceArg, key_bytes};
 use super::context::connect_for;
 use super::exit::Error;
-use super::node::Stops;
 use super::output::Console;
-
-/// The fractions of the TTL that remain when the command gets SIGTERM, and SIGKILL.
-const TERMINATE_AT: u32 = 5;
-const KILL_AT: u32 = 50;
+use job::Job;
+use signals::{Signals, take_default_action};
+use supervise::supervise;
 
 #[derive(Debug, Args)]
 pub(super) struct LeaseArgs {
@@ -35,8 +35,8 @@ pub(super) struct LeaseArgs {
 enum LeaseCommand {
     /// Run a command while holding a lease, and exit with its exit code
     ///
-    /// The command finds the fencing number in ATOLL_LEASE_FENCE. If the lease cannot be renewed, the command gets SIGTERM and then
-    /// SIGKILL before the lease ends, and the exit code is 9.
+    /// The command finds the fencing number in ATOLL_LEASE_FENCE. The lease is held until all its processes have ended, and signals
+    /// are forwarded to them. If the lease cannot be renewed, they get SIGTERM and then SIGKILL before it ends, and the exit code is 9.
     Run(RunArgs),
 }
 
@@ -64,8 +64,27 @@ pub(super) async fn lease(args: LeaseArgs, console: &mut Console) -> Result<(), 
     let LeaseCommand::Run(args) = args.command;
     let client = connect_for(&args.connect, &args.keyspace.keyspace).await?;
     let keyspace = client.keyspace(args.keyspace.keyspace.as_str());
-    let lease = acquire(&keyspace, &args, console).await.map_err(Error::read)?;
-    let status = supervise(&lease, &args).await;
+    let mut signals = Signals::listen().map_err(Error::io("listen for signals"))?;
+    let acquired = tokio::select! {
+        biased;
+        signal = signals.next_fatal() => Err(signal),
+        acquired = acquire(&keyspace, &args, console) => Ok(acquired),
+    };
+    if !matches!(acquired, Ok(Ok(_))) {
+        // Waits until a write that may have taken the lease is undone.
+        client.close().await;
+    }
+    let lease = match acquired {
+        Ok(acquired) => acquired.map_err(Error::read)?,
+        Err(signal) => {
+            take_default_action(signal);
+            return Err(Error::Command { code: (128 + signal.as_raw()).try_into().unwrap_or(1) });
+        }
+    };
+    let status = match spawn(&args.command, &lease) {
+        Ok(job) => supervise(job, &lease, args.ttl, &mut signals, console).await,
+        Err(error) => Err(error),
+    };
     if let Err(error) = lease.release().await {
         console.talk(format!("warning: the lease is not released, and ends with its TTL: {error}"));
     }
@@ -104,42 +123,14 @@ async fn acquire(
     }
 }
 
-async fn supervise(lease: &Lease, args: &RunArgs) -> Result<ExitStatus, Error> {
-    let mut stops = Stops::listen(None)?;
-    let mut hangups = signal(SignalKind::hangup()).map_err(Error::io("listen for signals"))?;
-    let (program, arguments) = args.command.split_first().expect("clap requires a command");
+fn spawn(words: &[OsString], lease: &Lease) -> Result<Job, Error> {
+    let (program, arguments) = words.split_first().expect("clap requires a command");
     let mut command = Command::new(program);
     command.args(arguments).env("ATOLL_LEASE_FENCE", lease.fence().to_string());
-    // In a process group of its own, signals reach its children too. But it could not read a terminal there.
-    let has_group = !io::stdin().is_terminal();
-    if has_group {
-        command.process_group(0);
-    }
-    let mut child = command.spawn().map_err(|error| {
+    Job::spawn(&mut command).map_err(|error| {
         Error::usage(
             format!("cannot run `{}`: {error}", program.display()),
             "check the command after `--`",
         )
-    })?;
-    let pid =
-        child.id().and_then(|id| Pid::from_raw(id.cast_signed())).expect("it was not waited for");
-    let send = |signal| {
-        _ = if has_group { kill_process_group(pid, signal) } else { kill_process(pid, signal) }
-    };
-    loop {
-        tokio::select! {
-            biased;
-            () = lease.expiring(args.ttl / TERMINATE_AT) => break,
-            status = child.wait() => return status.map_err(Error::io("wait for the command")),
-            name = stops.next_signal() => send(if name == "SIGINT" { Signal::INT } else { Signal::TERM }),
-            _ = hangups.recv() => send(Signal::HUP),
-        }
-    }
-    send(Signal::TERM);
-    let grace = lease.remaining().saturating_sub(args.ttl / KILL_AT);
-    if tokio::time::timeout(grace, child.wait()).await.is_err() || has_group {
-        send(Signal::KILL);
-    }
-    child.wait().await.map_err(Error::io("wait for the command"))?;
-    Err(Error::LeaseLost)
+    })
 }
