@@ -20,9 +20,11 @@
 mod decide;
 mod follow;
 mod force;
+mod history;
 mod strangers;
 mod vote;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use atoll_protocol::ids::{Epoch, NodeIndex};
@@ -60,6 +62,10 @@ struct Inner {
     directory: Directory,
     /// Held while a vote is read, answered and stored.
     voting: tokio::sync::Mutex<()>,
+    /// Held during an attempt, so that the proposals of this node do not outbid each other. Safety does not depend on it.
+    proposing: tokio::sync::Mutex<()>,
+    /// The digests of recent epochs.
+    history: Mutex<BTreeMap<Epoch, u64>>,
     /// A node that had a later epoch than this one, and that epoch.
     ahead: Mutex<Option<(NodeIndex, Epoch)>>,
     heard: Notify,
@@ -74,6 +80,8 @@ impl Epochs {
             deps: deps.clone(),
             directory,
             voting: tokio::sync::Mutex::default(),
+            proposing: tokio::sync::Mutex::default(),
+            history: Mutex::default(),
             ahead: Mutex::default(),
             heard: Notify::new(),
             era: Mutex::new((deps.cluster.view().topology.epoch().era(), deps.env.mono())),
@@ -98,6 +106,7 @@ impl Epochs {
             env.blocking(move || meta.store_topology(&topology)).await?;
             env.exit(RENUMBERED);
         }
+        self.remember(&topology);
         let view = env.blocking(move || to.change_topology(topology)).await?;
         if view.topology.epoch() == epoch {
             tracing::info!(%epoch, "the topology has changed");

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ChangeReport, Effect, KeyspaceRequest, Method, NodeMethod, NodeReply, Request, Rule};
 use crate::change::Change;
-use crate::ids::{KeyspaceId, Name};
+use crate::ids::{Epoch, KeyspaceId, Name};
 use crate::keyspace::Conflict;
 use crate::token::Grouping;
 use crate::topology::{KeyspaceSettings, Right};
@@ -54,6 +54,35 @@ impl Method for GetBuild {
 
 impl NodeMethod for GetBuild {
     type Report = Build;
+}
+
+/// Reports the digest of a recent topology epoch, from each node that remembers it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct GetEpochDigest {
+    /// The epoch.
+    pub epoch: Epoch,
+}
+
+impl GetEpochDigest {
+    /// Asks for the digest of `epoch`.
+    pub fn new(epoch: Epoch) -> Self {
+        Self { epoch }
+    }
+}
+
+impl Method for GetEpochDigest {
+    const NAME: &'static str = "topology.digest";
+    const EFFECT: Effect = Effect::Report;
+    type Reply = Vec<NodeReply<Option<u64>>>;
+
+    fn rule(&self) -> Rule<'_> {
+        Rule::Admin("reading topology digests")
+    }
+}
+
+impl NodeMethod for GetEpochDigest {
+    type Report = Option<u64>;
 }
 
 /// The parameters for creating a keyspace of any kind.

@@ -79,6 +79,9 @@ impl From<ChangeError> for Failure {
         let count = |voters| u16::try_from(voters).unwrap_or(u16::MAX);
         match error {
             ChangeError::Failed(failure) => failure,
+            ChangeError::Rejected(Rejection { reason: Reason::Undecided, .. }) => {
+                Self::nothing_acked(Level::One)
+            }
             ChangeError::Refused(_) | ChangeError::Rejected(_) | ChangeError::Overtaken => {
                 Invalid::Message { detail: error.to_string() }.into()
             }
@@ -105,8 +108,17 @@ enum Attempt {
     Outbid(Ballot),
     /// This voter has a later topology.
     Outdated(NodeIndex),
+    /// Enough voters are up, but some do not have this topology yet.
+    VotersBehind,
     /// So many voters have agreed, which are too few.
     Unanswered(usize),
+}
+
+/// The error for an unknown outcome while the voters are up. Replacing them would not help.
+fn contended() -> ChangeError {
+    let detail = "concurrent topology changes kept this one from being confirmed in time. It may have been made, or may still be, \
+                  and is safe to repeat";
+    Rejection::new(Reason::Undecided, detail).into()
 }
 
 fn is_stored(stored: Result<(), MetaError>) -> bool {
@@ -239,14 +251,14 @@ impl Epochs {
         let (asked, mut round) = (edits, 0);
         let mut proposed = Proposals::default();
         loop {
+            // Leaves time for an attempt, whose error says more than a timeout here.
+            let patience = ATTEMPT_MAX.min(deadline.since(env.mono()) / 2);
+            let turn = env.until(env.mono().after(patience), self.inner.proposing.lock()).await;
             let topology = cluster.view().topology.clone();
-            match proposed.led_to(&topology) {
+            match self.outcome(&mut proposed, &topology, deadline).await {
                 Some(false) => {}
                 Some(true) => return Ok(topology),
-                None => {
-                    let needed = topology.votes_needed();
-                    return Err(ChangeError::Undecided { answered: 0, needed });
-                }
+                None => return Err(contended()),
             }
             if !may_change(&topology) {
                 return Err(ChangeError::Overtaken);
@@ -259,9 +271,8 @@ impl Epochs {
             }
             round += 1;
             let ballot = Ballot { round, nonce: env.random_u64() };
-            let mut answered = 0;
-            proposed.add(&wanted);
-            match self.attempt(&topology, ballot, edits.clone()).await {
+            let mut error = contended();
+            match self.attempt(&topology, ballot, &edits, || proposed.add(&wanted)).await {
                 Attempt::Decided(decided) => {
                     let next = match decided == edits {
                         true => wanted,
@@ -278,14 +289,37 @@ impl Epochs {
                 }
                 Attempt::Outbid(greater) => round = greater.round,
                 Attempt::Outdated(voter) => _ = is_stored(self.follow(voter).await),
-                Attempt::Unanswered(voters) => answered = voters,
+                Attempt::VotersBehind => {}
+                Attempt::Unanswered(answered) => {
+                    error = ChangeError::Undecided { answered, needed: topology.votes_needed() };
+                }
             }
+            drop(turn);
             if env.mono() >= deadline {
-                let needed = topology.votes_needed();
-                return Err(ChangeError::Undecided { answered, needed });
+                return Err(error);
             }
-            env.sleep(env.jitter(RETRY_DELAY)).await;
+            if cluster.view().topology.epoch() == topology.epoch() {
+                env.sleep(env.jitter(RETRY_DELAY)).await;
+            }
         }
+    }
+
+    /// Whether one of the `proposed` topologies led to `current`; `None` if no node can tell.
+    async fn outcome(
+        &self,
+        proposed: &mut Proposals,
+        current: &Topology,
+        deadline: MonoTime,
+    ) -> Option<bool> {
+        let pending = proposed.0.clone();
+        if let Some(is_decided) = proposed.led_to(current) {
+            return Some(is_decided);
+        }
+        let &(epoch, _) = pending.first()?;
+        debug_assert!(pending.iter().all(|(of, _)| *of == epoch), "lost proposals are forgotten");
+        let until = deadline.min(self.inner.deps.env.mono().after(ATTEMPT_MAX));
+        let digest = self.ancestor_digest(current, epoch, until).await?;
+        Some(pending.contains(&(epoch, digest)))
     }
 
     /// `edits` with those that the proposer adds to every change of `topology`.
@@ -339,23 +373,39 @@ impl Epochs {
         self.inner.deps.env.blocking(move || topology.after(&edits)).await
     }
 
-    async fn attempt(&self, topology: &Topology, ballot: Ballot, edits: Vec<Edit>) -> Attempt {
+    /// Runs one ballot. Calls `on_offer` before the voters are asked to accept `edits`, which cannot be decided until then.
+    async fn attempt(
+        &self,
+        topology: &Topology,
+        ballot: Ballot,
+        edits: &[Edit],
+        mut on_offer: impl FnMut(),
+    ) -> Attempt {
         let until = self.inner.deps.env.mono().after(ATTEMPT_MAX);
-        let (mut proposal, mut request) = Proposal::new(topology, ballot, edits);
+        let (mut proposal, mut request) = Proposal::new(topology, ballot, edits.to_vec());
         'asking: loop {
             let voters = topology.voters().iter();
             let mut answers: FuturesUnordered<_> =
                 voters.map(|&voter| self.ask(voter, request.clone(), until)).collect();
             let mut answered = 0;
+            let mut behind = 0;
             while let Some((voter, reply)) = answers.next().await {
                 let Some(reply) = reply else { continue };
                 answered += usize::from(matches!(
                     reply,
                     BallotReply::Promised { .. } | BallotReply::Accepted
                 ));
+                // A voter that cannot store its vote reports epoch 0.
+                behind += usize::from(
+                    matches!(reply, BallotReply::NoVote { epoch } if (Epoch(1)..topology.epoch()).contains(&epoch)),
+                );
                 match proposal.take(voter, reply) {
                     Step::Wait => {}
                     Step::Ask(next) => {
+                        if matches!(&next, BallotRequest::Accept { accepted, .. } if accepted.edits == edits)
+                        {
+                            on_offer();
+                        }
                         request = next;
                         continue 'asking;
                     }
@@ -364,7 +414,12 @@ impl Epochs {
                     Step::Outdated => return Attempt::Outdated(voter),
                 }
             }
-            return Attempt::Unanswered(answered);
+            let has_majority = answered + behind >= topology.votes_needed();
+            return if has_majority {
+                Attempt::VotersBehind
+            } else {
+                Attempt::Unanswered(answered)
+            };
         }
     }
 

@@ -116,3 +116,26 @@ async fn a_voter_that_was_told_of_its_removal_votes_no_more() {
     assert!(deps.cluster.hear_of_removal(&removal_reason(name, Epoch(9))));
     assert_eq!(prepare(2_000).await, BallotReply::NoVote { epoch: parent.epoch });
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_outcome_of_a_proposal_is_known_several_epochs_later() {
+    let folder = tempfile::tempdir().unwrap();
+    let deps = first_of_three(&folder);
+    let epochs = Epochs::start(&deps, serving(&deps));
+    let grant = |topology: &Topology, client: &str| {
+        let edit = KeyspaceEdit::Grant(client.parse().unwrap(), Right::Read);
+        topology.after(&[Edit::Keyspace { keyspace: DEFAULT_KEYSPACE_ID, edit }]).unwrap()
+    };
+    let won = grant(&deps.cluster.view().topology, "a");
+    let lost = grant(&deps.cluster.view().topology, "b");
+    let current = grant(&grant(&won, "c"), "d");
+    let outcome = async |proposal: &Topology| {
+        let mut proposed = Proposals::default();
+        proposed.add(proposal);
+        epochs.outcome(&mut proposed, &current, deps.env.mono()).await
+    };
+    assert_eq!(outcome(&won).await, None);
+    epochs.install(won.clone()).await.unwrap();
+    assert_eq!([outcome(&won).await, outcome(&lost).await], [Some(true), Some(false)]);
+    assert!(Failure::from(contended()).may_have_applied());
+}

@@ -3,8 +3,8 @@
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::LinkChange;
 use atoll_protocol::wire::methods::{
-    AddNode, AlterKeyspace, Build, CreateKeyspace, GetBuild, GetKeyspaceSettings, GetNetwork,
-    GetReplication, KeyspaceCreated, LimitRate, SetLocalAddress,
+    AddNode, AlterKeyspace, Build, CreateKeyspace, GetBuild, GetEpochDigest, GetKeyspaceSettings,
+    GetNetwork, GetReplication, KeyspaceCreated, LimitRate, SetLocalAddress,
 };
 
 use super::alterations::Alteration;
@@ -24,6 +24,7 @@ pub(super) const METHODS: &[Route] = &[
     Route::new::<AddNode>(),
     Route::new::<LimitRate>(),
     Route::on_every_node::<GetBuild>(),
+    Route::on_every_node::<GetEpochDigest>(),
     Route::on_every_node::<GetReplication>(),
 ];
 
@@ -70,5 +71,11 @@ impl NodeHandler for GetBuild {
 impl NodeHandler for GetReplication {
     async fn handle_locally(&self, reports: &Reports, _deadline: MonoTime) -> Self::Report {
         reports.parts.coordinator.replication_links()
+    }
+}
+
+impl NodeHandler for GetEpochDigest {
+    async fn handle_locally(&self, reports: &Reports, _deadline: MonoTime) -> Self::Report {
+        reports.parts.epochs.remembered_digest(self.epoch)
     }
 }
