@@ -5,7 +5,7 @@
 //!    there are lowered. A node that merely leaves never lowers one.
 //! 3. When every keyspace fits again, the shrinking ends. When a retiring node holds no data, it is removed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::factors::{fit_all, most_in, name_of, target};
 use super::{Action, NewNode, Plan, Reason, Rejection, Removal, edited};
@@ -19,6 +19,8 @@ const ORDINARY: u32 = 100;
 
 /// Keyspaces that a description of a loss names; a condition is short.
 const KEYSPACES_NAMED: usize = 4;
+
+const LAST_REPLICAS: &str = "the last replicas of keys";
 
 /// The plan for edits that a client has composed.
 pub(super) fn check_edits(
@@ -167,18 +169,33 @@ pub fn due_steps(topology: &Topology, keyspaces: &KeyspaceMap, departing: &[Node
 
 /// What was lost, in words.
 pub fn describe_loss(loss: &Loss, topology: &Topology, keyspaces: &KeyspaceMap) -> String {
+    let (serial, plain): (Vec<_>, Vec<_>) =
+        loss.keyspaces.iter().partition(|(id, _)| id.is_serial());
+    let parts = [(LAST_REPLICAS, plain), ("a majority of the replicas of serial keys", serial)];
+    let parts = parts.iter().filter(|(_, counts)| !counts.is_empty());
+    let parts = parts
+        .map(|(what, counts)| describe_replicas(what, counts, &loss.nodes, topology, keyspaces));
+    Vec::from_iter(parts).join("; ")
+}
+
+fn describe_replicas(
+    what: &str,
+    counts: &[(KeyspaceId, u32)],
+    nodes: &[Name],
+    topology: &Topology,
+    keyspaces: &KeyspaceMap,
+) -> String {
     let all = topology.partitions().count();
     let describe = |(id, partitions): &(KeyspaceId, u32)| {
         let name =
             keyspaces.by_id(*id).map_or("?", |keyspace| name_of(keyspace, topology).as_str());
         format!("`{name}` ({partitions} of {all} partitions)")
     };
-    let mut named: Vec<String> =
-        loss.keyspaces.iter().take(KEYSPACES_NAMED).map(describe).collect();
-    let more = loss.keyspaces.len() - named.len();
+    let mut named: Vec<String> = counts.iter().take(KEYSPACES_NAMED).map(describe).collect();
+    let more = counts.len() - named.len();
     named.extend((more > 0).then(|| format!("{more} more")));
-    let nodes: Vec<&str> = loss.nodes.iter().map(Name::as_str).collect();
-    format!("the last replicas of keys in {} were on {}", named.join(", "), nodes.join(", "))
+    let nodes: Vec<&str> = nodes.iter().map(Name::as_str).collect();
+    format!("{what} in {} were on {}", named.join(", "), nodes.join(", "))
 }
 
 /// The member called `name`; `None` if it was removed, so that a repeated command succeeds.
@@ -249,10 +266,10 @@ fn depart(
     Ok(())
 }
 
-/// Adds `nodes` to the lost ones of `plan`, and records the keys that have no other replica.
+/// Adds `nodes` to the lost ones of `plan`, and records the keys that lose their last replica, or their majority if they are serial.
 ///
 /// # Errors
-/// There are such keys, and `removal` does not accept that.
+/// Keys lose their last replica, and `removal` does not accept that.
 fn declare_lost(
     nodes: &[NodeIndex],
     removal: Removal,
@@ -272,49 +289,79 @@ fn declare_lost(
         let joint = topology.factor_changes().filter_map(|(id, next)| Some((id, next.joint?)));
         plan.edits.extend(joint.map(|(keyspace, since)| Edit::TakeBackKeyspace(keyspace, since)));
     }
-    let without_replica =
-        without_replica(&plan.lost.iter().copied().collect(), topology, keyspaces);
-    if without_replica.is_empty() || seeded_bug(Mutant::LastReplicaDropped) {
+    if plan.lost.is_empty() || seeded_bug(Mutant::LastReplicaDropped) {
         return Ok(());
     }
-    let names = plan.lost.iter().filter_map(|node| Some(topology.node(*node)?.name.clone()));
-    let loss = Loss { nodes: names.collect(), keyspaces: without_replica };
-    assert!(!loss.nodes.is_empty(), "a loss names its nodes");
-    let described = describe_loss(&loss, topology, keyspaces);
-    if removal != Removal::LostWithData {
-        let detail = format!(
-            "{described}. If that data can be recovered, start the node with it. To give these keys up permanently, run `atoll \
-             topology lost`, `replace --lost` or `remove-dc --lost` with --accept-data-loss"
-        );
-        return Err(Rejection::new(Reason::LastReplicas, detail));
-    }
-    let detail = format!(
-        "data is lost: {described}. `atoll status` reports this until `atoll topology acknowledge-loss`"
+    record_loss(removal, topology, keyspaces, plan)
+}
+
+fn record_loss(
+    removal: Removal,
+    topology: &Topology,
+    keyspaces: &KeyspaceMap,
+    plan: &mut Plan,
+) -> Result<(), Rejection> {
+    let placement = Placement::compute(topology, keyspaces.pairs(topology));
+    let affected =
+        |is_affected| count_partitions(&plan.lost, topology, keyspaces, &placement, is_affected);
+    let mut without_replica = affected(|lost, all| lost == all);
+    // A serial write is acknowledged by any majority, so the survivors may never have seen it.
+    let mut without_majority = affected(|lost, all| lost > all / 2);
+    without_majority.retain(|(id, _)| id.is_serial());
+    let nodes = Vec::from_iter(
+        plan.lost.iter().filter_map(|node| Some(topology.node(*node)?.name.clone())),
     );
-    plan.actions.push(Action::new("data-lost", detail));
-    plan.edits.push(Edit::Internal(InternalEdit::RecordLoss(loss)));
+    assert!(!nodes.is_empty(), "a loss names its nodes");
+    let reminder = "`atoll status` reports this until `atoll topology acknowledge-loss`";
+    if !without_replica.is_empty() {
+        let described =
+            describe_replicas(LAST_REPLICAS, &without_replica, &nodes, topology, keyspaces);
+        if removal != Removal::LostWithData {
+            let detail = format!(
+                "{described}. If that data can be recovered, start the node with it. To give these keys up permanently, run `atoll \
+                 topology lost`, `replace --lost` or `remove-dc --lost` with --accept-data-loss"
+            );
+            return Err(Rejection::new(Reason::LastReplicas, detail));
+        }
+        plan.actions
+            .push(Action::new("data-lost", format!("data is lost: {described}. {reminder}")));
+    }
+    let mut loss = Loss { nodes, keyspaces: without_majority };
+    if !loss.keyspaces.is_empty() {
+        let detail = format!(
+            "warning: {}. Acknowledged writes may be lost: counters can go back, and held leases can be granted again. {reminder}",
+            describe_loss(&loss, topology, keyspaces)
+        );
+        plan.actions.push(Action::new("majority-lost", detail));
+    }
+    without_replica.retain(|(id, _)| !id.is_serial());
+    loss.keyspaces.extend(without_replica);
+    if !loss.keyspaces.is_empty() {
+        plan.edits.push(Edit::Internal(InternalEdit::RecordLoss(loss)));
+    }
     Ok(())
 }
 
-/// The keyspaces with partitions that lose their last replica with the `lost` nodes, and the number of such partitions.
-fn without_replica(
-    lost: &BTreeSet<NodeIndex>,
+/// Counts by keyspace the partitions that have a replica on a `lost` node, and for which `is_affected(lost replicas, all replicas)`.
+/// Replicas that were lost earlier count until they are replaced.
+fn count_partitions(
+    lost: &[NodeIndex],
     topology: &Topology,
     keyspaces: &KeyspaceMap,
+    placement: &Placement,
+    is_affected: fn(usize, usize) -> bool,
 ) -> Vec<(KeyspaceId, u32)> {
-    if lost.is_empty() {
-        return Vec::new();
-    }
-    let placement = Placement::compute(topology, keyspaces.pairs(topology));
     let count = |pairs: &Vec<(DcIndex, u8)>| {
-        let is_gone = |partition: &_| {
+        let is_counted = |partition: &_| {
             let rows = pairs
                 .iter()
                 .filter_map(|(dc, factor)| placement.replicas(*partition, *dc, *factor));
-            let mut left = rows.flatten().filter(|node| !topology.is_lost(**node)).peekable();
-            left.peek().is_some() && left.all(|node| lost.contains(node))
+            let replicas = rows.flatten();
+            let now = replicas.clone().filter(|node| lost.contains(node)).count();
+            let earlier = replicas.clone().filter(|node| topology.is_lost(**node)).count();
+            now > 0 && is_affected(now + earlier, replicas.count())
         };
-        u32::try_from(topology.partitions().iter().filter(is_gone).count()).unwrap_or(u32::MAX)
+        u32::try_from(topology.partitions().iter().filter(is_counted).count()).unwrap_or(u32::MAX)
     };
     let mut by_pairs = BTreeMap::new();
     let counts = keyspaces.iter().map(|keyspace| {

@@ -8,6 +8,7 @@
 //! Invariants
 //! - A change that is repeated plans no edit that changes anything.
 //! - No plan removes the last replica of a key without [`Removal::LostWithData`], and such a plan records the loss.
+//! - A plan that gives up a majority of the replicas of a serial key warns, and records that too.
 
 mod depart;
 mod factors;

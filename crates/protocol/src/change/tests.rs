@@ -121,6 +121,38 @@ fn the_last_replica_goes_only_with_consent_and_stays_on_record() {
 }
 
 #[test]
+fn giving_up_a_majority_of_a_serial_keyspace_warns_and_stays_on_record() {
+    let lost = |node| remove(node, Removal::Lost);
+    let whole_dc = Change::RemoveDc { dc: name("eu"), removal: Removal::Lost };
+    for (in_us, changes, losses) in [
+        (1, vec![whole_dc.clone()], 1),
+        (1, vec![lost("eu-1"), lost("us-1")], 1),
+        (1, vec![lost("eu-1")], 0),
+        // Every majority of four includes a survivor.
+        (2, vec![whole_dc], 0),
+    ] {
+        let mut cluster = Cluster::of(&[("eu", 2, 2), ("us", in_us, in_us)]);
+        let serial = Keyspace {
+            id: KeyspaceId(2).to_serial(),
+            name: name("exact"),
+            ..Keyspace::default_for(&cluster.topology)
+        };
+        cluster.keyspaces.insert_new(serial).unwrap();
+        let codes = changes.iter().flat_map(|change| cluster.make(change).unwrap());
+        assert_eq!(codes.filter(|code| code == "majority-lost").count(), losses, "{changes:?}");
+        cluster.assert_repeating_changes_nothing(changes.last().unwrap());
+        assert_eq!(cluster.topology.losses().len(), losses);
+        for loss in cluster.topology.losses() {
+            let text = describe_loss(loss, &cluster.topology, &cluster.keyspaces);
+            assert!(
+                text.contains("serial keys in `exact` (8 of 8") && !text.contains("default"),
+                "{text}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_second_loss_counts_the_first_one() {
     let mut cluster = Cluster::of(&[("eu", 2, 2), ("us", 1, 1)]);
     cluster.make(&remove("eu-1", Removal::Lost)).unwrap();

@@ -62,12 +62,12 @@ pub enum InternalEdit {
     },
 }
 
-/// Keys whose last replicas were declared lost.
+/// Keys whose last replicas, or serial keys whose majority, were declared lost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loss {
     /// The nodes that had them.
     pub nodes: Vec<Name>,
-    /// The keyspaces, each with the number of its partitions that lost all replicas.
+    /// The keyspaces, each with the number of its partitions that lost all replicas, or a majority if it is serial.
     pub keyspaces: Vec<(KeyspaceId, u32)>,
 }
 

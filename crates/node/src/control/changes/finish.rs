@@ -62,8 +62,10 @@ impl Changes {
         } else {
             format!(" (earlier losses: {})", earlier.len())
         };
+        let mut keyspaces = view.topology.losses().iter().flat_map(|loss| &loss.keyspaces);
+        let verb = if keyspaces.all(|(id, _)| id.is_serial()) { "may be" } else { "is" };
         let detail = format!(
-            "data is lost{earlier}; restore it from a copy if it matters, and run `atoll topology acknowledge-loss`: {}",
+            "data {verb} lost{earlier}; restore it from a copy if it matters, and run `atoll topology acknowledge-loss`: {}",
             describe_loss(last, &view.topology, &view.keyspaces)
         );
         conditions.raise(ConditionKind::DataLost, "", detail);
