@@ -1,6 +1,6 @@
 //! The error of an administrative operation. Callers map it to an exit code or an HTTP status.
 
-use atoll_client::Error as ClientError;
+use atoll_client::{Error as ClientError, Rejection, RejectionReason};
 
 /// Why an operation failed, and whether it may have changed the cluster.
 #[derive(Debug, thiserror::Error)]
@@ -25,4 +25,11 @@ pub enum Error {
     /// The change was made, but a later step failed.
     #[error(transparent)]
     Unfinished(ClientError),
+}
+
+impl Error {
+    /// The change was accepted, but a later one undid it before it completed.
+    pub(crate) fn cancelled(detail: String) -> Self {
+        Self::Change(ClientError::Rejected(Rejection::new(RejectionReason::Cancelled, detail)))
+    }
 }

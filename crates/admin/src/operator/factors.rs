@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use atoll_client::{Client, Topology};
-use atoll_protocol::ids::{KeyspaceId, Name};
+use atoll_client::{Client, KeyspaceDefinition, Topology};
+use atoll_protocol::ids::Name;
 use atoll_protocol::topology::NextFactors;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::POLL_INTERVAL;
 use super::waiting::{obstacle, wait_until_known};
+use super::{POLL_INTERVAL, refresh};
 use crate::Error;
 
 /// A replication factor change in progress.
@@ -66,16 +66,22 @@ pub async fn pending_factors(client: &Client, topology: &Topology) -> Vec<Pendin
     pending.collect()
 }
 
-/// Waits until the new replicas of keyspace `name` count toward quorums, and reports each stage.
+/// Waits until the `wanted` replicas of `keyspace` count toward quorums, and reports each stage.
+///
+/// # Errors
+/// A later change replaces one of these factors.
 pub async fn await_factors(
     client: &Client,
-    name: &Name,
-    id: KeyspaceId,
+    keyspace: &KeyspaceDefinition,
+    wanted: &[(Name, u8)],
     mut topology: Topology,
     report: &mut impl FnMut(&str),
 ) -> Result<(), Error> {
+    let name = &keyspace.name;
     let mut reported = String::new();
-    while let Some(next) = topology.next_factors(id) {
+    loop {
+        check_target(keyspace, wanted, &topology)?;
+        let Some(next) = topology.next_factors(keyspace.id) else { break };
         let obstacle = obstacle(client, &topology).await.map(|obstacle| format!("; {obstacle}"));
         let line = format!("`{name}`: {}{}", stage(next), obstacle.unwrap_or_default());
         if reported != line {
@@ -83,10 +89,34 @@ pub async fn await_factors(
             reported = line;
         }
         tokio::time::sleep(POLL_INTERVAL / 2).await;
-        topology = client.topology().await.map_err(Error::Unfinished)?;
+        refresh(client, &mut topology).await?;
     }
     if let Some(warning) = wait_until_known(client, topology.epoch()).await {
         report(&warning);
+    }
+    Ok(())
+}
+
+/// Checks that `keyspace` has the `wanted` factors, or is getting them. Other datacenters may change freely.
+fn check_target(
+    keyspace: &KeyspaceDefinition,
+    wanted: &[(Name, u8)],
+    topology: &Topology,
+) -> Result<(), Error> {
+    // As on the node, the last factor for a datacenter counts.
+    for (dc, wanted) in BTreeMap::from_iter(wanted.iter().cloned()) {
+        let actual = topology.dc_by_name(&dc).map_or(0, |(index, _)| {
+            match topology.next_factors(keyspace.id) {
+                Some(next) => next.factors.get(&index).copied().unwrap_or(0),
+                None => keyspace.replicas_in(topology, index),
+            }
+        });
+        if actual != wanted {
+            return Err(Error::cancelled(format!(
+                "another change has replaced {dc}={wanted} with {dc}={actual} for keyspace `{}`; repeat this command to override it",
+                keyspace.name
+            )));
+        }
     }
     Ok(())
 }

@@ -9,10 +9,7 @@ mod waiting;
 
 use std::time::Duration;
 
-use atoll_client::{
-    Action, Change, ChangeReport, Client, Error as ClientError, Rejection, RejectionReason,
-    Removal, Topology,
-};
+use atoll_client::{Action, Change, ChangeReport, Client, Error as ClientError, Removal, Topology};
 use atoll_protocol::ids::Name;
 
 use crate::Error;
@@ -58,10 +55,10 @@ pub async fn complete(
     actions.iter().cloned().map(Progress::Done).for_each(&mut *tell);
     let mut told = None;
     while !departing.is_empty() {
-        while has_data(&topology, &departing).map_err(Error::Change)? {
+        while has_data(&topology, &departing)? {
             tell(Progress::MoveBacklog(MoveBacklog::of(client, &topology).await));
             tokio::time::sleep(POLL_INTERVAL).await;
-            topology = client.topology().await.map_err(Error::Unfinished)?;
+            refresh(client, &mut topology).await?;
         }
         (ChangeReport { departing, .. }, topology) =
             send(client, change).await.map_err(Error::Unfinished)?;
@@ -74,6 +71,8 @@ pub async fn complete(
             }
             told = hints;
             tokio::time::sleep(POLL_INTERVAL).await;
+            // Repeating the change would override one that has cancelled it meanwhile.
+            refresh(client, &mut topology).await?;
         }
     }
     let is_removal =
@@ -89,18 +88,27 @@ pub fn removal_of(node: &Name) -> Change {
     Change::Remove { node: node.clone(), removal: Removal::Leaving }
 }
 
+/// Polls the topology. It never goes back: the node that answers may not have the change yet.
+async fn refresh(client: &Client, topology: &mut Topology) -> Result<(), Error> {
+    let polled = client.topology().await.map_err(Error::Unfinished)?;
+    if polled.epoch() >= topology.epoch() {
+        *topology = polled;
+    }
+    Ok(())
+}
+
 /// Whether one of the `departing` nodes still holds data.
 ///
 /// # Errors
 /// One of them has a share again, so that it would never leave.
-fn has_data(topology: &Topology, departing: &[Name]) -> Result<bool, ClientError> {
+fn has_data(topology: &Topology, departing: &[Name]) -> Result<bool, Error> {
     let mut members = departing.iter().filter_map(|name| topology.node_by_name(name));
     if let Some((_, node)) = members.clone().find(|(_, node)| node.capacity > 0) {
         let detail = format!(
             "another change has given `{}` a share again, which cancels its removal; repeat this command to remove it anyway",
             node.name
         );
-        return Err(ClientError::Rejected(Rejection::new(RejectionReason::Cancelled, detail)));
+        return Err(Error::cancelled(detail));
     }
     Ok(members.any(|(index, _)| topology.holds_data(index)))
 }

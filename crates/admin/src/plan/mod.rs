@@ -56,11 +56,16 @@ pub async fn alter_keyspace(
     check_space(client, vec![replication(keyspace, factors)]).await?;
     let (report, topology) = send_alter(client, params).await?;
     report.actions.iter().for_each(|action| progress(&action.detail));
-    let id = report.keyspace.map_or(keyspace.id, |changed| changed.definition.id);
-    operator::await_factors(client, name, id, topology, progress).await?;
+    let keyspace =
+        report.keyspace.as_ref().map_or(keyspace.as_ref(), |changed| &changed.definition);
+    operator::await_factors(client, keyspace, factors, topology, progress).await?;
     let reports = client.keyspace_reports().await.map_err(Error::Unfinished)?;
-    let changed = reports.into_iter().find(|report| report.definition.id == id);
-    changed.ok_or_else(unknown)
+    let changed = reports.into_iter().find(|report| report.definition.id == keyspace.id);
+    changed.filter(|report| report.dropped_until.is_none()).ok_or_else(|| {
+        Error::cancelled(format!(
+            "another change has dropped keyspace `{name}`; see `atoll keyspace list --dropped`"
+        ))
+    })
 }
 
 /// Sends `params` in a form that the node supports; returns the result, and the topology afterwards.
