@@ -406,9 +406,10 @@ async fn the_overview_follows_load_and_faults() {
     let all = admin.sees("us is down", |all| all["problems"][0]["code"] == "dc-down").await;
     assert_eq!(
         all["summary"],
-        "1 of 2 nodes is not answering: LOCAL_QUORUM fails in us, but works in eu."
+        "1 of 2 nodes is not answering: LOCAL_QUORUM fails in us, but works in eu. Serial keyspaces fail in eu."
     );
     assert_eq!(all["dcs"][0]["levels"][2], json!({"level": "QUORUM", "share": 0.0}));
+    assert_eq!(all["dcs"][0]["serial_share"], 0.0);
     admin.post("dev/start", json!({"target": "us-1"})).await.is(200);
     admin.sees("us is back", |all| all["health"] == "ok").await;
 }

@@ -99,18 +99,21 @@ fn table(cluster: &Status) -> Columns {
 
 /// The line above the nodes of a datacenter.
 fn heading(dc: &DcReplicas) -> String {
-    let share = |lacking| match lacking {
-        0 => "ok".to_owned(),
-        _ => format!("{}/{} partitions", dc.partitions - lacking, dc.partitions),
+    let total = f64::from(dc.partitions);
+    let describe = |share: f64| match share < 1.0 {
+        true => format!("{:.0}/{total} partitions", share * total),
+        false => "ok".to_owned(),
     };
+    let serial = dc.serial_share.map(|share| format!("   serial {}", describe(share)));
     format!(
-        "DC {}   {}/{} up   rf {}   LOCAL_QUORUM {}   ALL {}",
+        "DC {}   {}/{} up   rf {}   LOCAL_QUORUM {}   ALL {}{}",
         dc.dc,
         dc.up,
         dc.nodes,
         dc.replication_factor,
-        share(dc.without_quorum),
-        share(dc.without_all)
+        describe(1.0 - f64::from(dc.without_quorum) / total),
+        dc.all_share.map_or_else(|| NOTHING.to_owned(), describe),
+        serial.unwrap_or_default()
     )
 }
 

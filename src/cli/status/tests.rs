@@ -140,7 +140,7 @@ fn the_table_is_grouped_by_datacenter() {
         "cluster demo   epoch 1   2 DCs  6 nodes   rtt to eu-2",
         "health DEGRADED (1 node down, quorum intact everywhere)",
         "",
-        "DC eu   3/3 up   rf 3   LOCAL_QUORUM ok   ALL ok",
+        "DC eu   3/3 up   rf 3   LOCAL_QUORUM ok   ALL 0/256 partitions",
         "  ST  NODE  RACK  ADDRESS      VERSION  UPTIME    OWNS     DATA    RTT",
         "  UN  eu-1  a     127.0.0.1:1  0.1.0     1m15s  100.0%  2.0 KiB  1.3ms",
     ];

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use atoll_client::{Name, Topology};
-use atoll_node::request::service::Availability;
+use atoll_node::request::service::ClusterAvailability;
 use atoll_node::server::node::GatewayHost;
 use atoll_protocol::wire::methods::NetworkSettings;
 use schemars::JsonSchema;
@@ -43,8 +43,8 @@ pub struct ClusterReport {
     pub observer: Name,
     /// All nodes.
     pub nodes: Vec<NodeHealth>,
-    /// Availability by consistency level and datacenter.
-    pub availability: Vec<Availability>,
+    /// Availability by consistency level and datacenter, and that of serial keyspaces.
+    pub availability: ClusterAvailability,
     /// The nodes that the observer cannot reach, but others can.
     pub cut_off: BTreeSet<Name>,
     /// Link settings. A client's topology lacks them, so `atoll status` fetches them separately.
@@ -81,11 +81,18 @@ impl ClusterReport {
         topology: Arc<Topology>,
         observer: Name,
         nodes: Vec<NodeHealth>,
-        availability: impl FnOnce(IsCut<'_>) -> Vec<Availability>,
+        availability: impl FnOnce(IsCut<'_>) -> ClusterAvailability,
     ) -> Self {
         let cut_off = cut_off_nodes(&nodes, &observer);
         let network = NetworkSettings::of(&topology);
-        let report = Self { topology, observer, nodes, availability: Vec::new(), cut_off, network };
+        let report = Self {
+            topology,
+            observer,
+            nodes,
+            availability: ClusterAvailability::default(),
+            cut_off,
+            network,
+        };
         let dcs = report.dcs();
         let mut cuts = BTreeSet::new();
         for from in &dcs {
@@ -102,7 +109,7 @@ impl ClusterReport {
         let observer =
             topology.node(own).expect("a node keeps its index even after removal").name.clone();
         let nodes = nodes(&topology);
-        Self::new(topology, observer, nodes, |is_cut| host.overview(is_cut).availability)
+        Self::new(topology, observer, nodes, |is_cut| host.availability(is_cut))
     }
 
     /// The datacenters that have nodes, in topology order.

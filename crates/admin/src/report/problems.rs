@@ -54,6 +54,8 @@ pub(crate) enum Cause {
     Link(Name, Name),
     /// This datacenter lacks a quorum.
     Quorum(Name),
+    /// This datacenter reaches no majority of a serial keyspace.
+    SerialQuorum(Name),
     /// This node reports a condition.
     Condition(Name, Condition),
     /// A datacenter is behind another one.
@@ -71,13 +73,14 @@ impl ClusterReport {
         for (index, one) in running.iter().enumerate() {
             problems.extend(running.iter().skip(index).filter_map(|other| of_link(one, other)));
         }
-        for local in self.availability.iter().filter(|of| of.level == Level::LocalQuorum) {
+        for local in self.availability.levels.iter().filter(|of| of.level == Level::LocalQuorum) {
             if !problems.iter().any(|problem| problem.cuts_off(&local.dc))
                 && !self.is_only_cut_off(&local.dc)
             {
                 problems.extend(self.lost_quorum(local));
             }
         }
+        problems.extend(running.iter().filter_map(|dc| self.lost_serial_quorum(dc.name)));
         for node in running.iter().flat_map(|dc| &dc.nodes) {
             problems.extend(self.cut_off_node(node).or_else(|| of_node(node)));
             problems.extend(node.conditions.iter().map(|condition| of_condition(node, condition)));
@@ -165,6 +168,18 @@ impl ClusterReport {
         })
     }
 
+    fn lost_serial_quorum(&self, dc: &Name) -> Option<ClusterProblem> {
+        let share = self.availability.serial.get(dc).filter(|share| **share < 1.0)?;
+        let total = self.topology.partitions().count();
+        let lost = (1.0 - share) * f64::from(total);
+        let detail = format!(
+            "{lost:.0} of {total} partitions have no majority reachable from {dc} for at least one serial keyspace."
+        );
+        let problem =
+            ClusterProblem::new("no-serial-quorum", dc, detail, Cause::SerialQuorum(dc.clone()));
+        Some(problem.remedy("Restore the missing nodes or links. Until then, these keys can only be read, at ONE or LOCAL_ONE."))
+    }
+
     fn lost_quorum(&self, Availability { dc, share, .. }: &Availability) -> Option<ClusterProblem> {
         let total = self.topology.partitions().count();
         let lost = (1.0 - share.filter(|share| *share < 1.0)?) * f64::from(total);
@@ -190,6 +205,11 @@ impl ClusterProblem {
     /// Whether it says that `LOCAL_QUORUM` fails in `dc`.
     pub fn loses_quorum_in(&self, dc: &Name) -> bool {
         matches!(&self.cause, Cause::Quorum(lost) if lost == dc)
+    }
+
+    /// The datacenter in which it says that serial keyspaces fail.
+    pub fn serial_outage(&self) -> Option<&str> {
+        if let Cause::SerialQuorum(dc) = &self.cause { Some(dc.as_str()) } else { None }
     }
 
     fn new(code: &str, subject: &impl ToString, detail: String, cause: Cause) -> Self {

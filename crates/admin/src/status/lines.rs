@@ -69,12 +69,16 @@ impl Status {
                     .push(format!("{dc} {extent}unreachable from {}", report.unreachable_from(dc)));
             }
         }
+        let serial = Vec::from_iter(self.problems.iter().filter_map(ClusterProblem::serial_outage));
         if !lost.is_empty() {
             parts.push(format!("quorum lost in {}", lost.join(" ")));
         } else if self.problems.iter().any(|problem| matches!(problem.cause, Cause::Link(..))) {
             parts.push("links are cut".to_owned());
-        } else if parts.is_empty() {
+        } else if parts.is_empty() && serial.is_empty() {
             parts.push("quorum intact everywhere".to_owned());
+        }
+        if !serial.is_empty() {
+            parts.push(format!("serial keyspaces fail in {}", serial.join(" ")));
         }
         parts
     }
@@ -99,7 +103,7 @@ impl Status {
                 vec![format!("{node}: {code} for {}: {detail}", span(*since))]
             }
             Cause::MovesPaused => vec!["moves are paused until `atoll topology resume`".to_owned()],
-            Cause::Lag | Cause::OlderRelease => Vec::new(),
+            Cause::SerialQuorum(_) | Cause::Lag | Cause::OlderRelease => Vec::new(),
         };
         if lines.is_empty() { vec![problem.detail.clone()] } else { lines }
     }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use atoll_client::{Client, ClusterView, Error, ListenerStatus, Name, NodeState, Topology};
-use atoll_node::request::service::Availability;
+use atoll_node::request::service::ClusterAvailability;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wire::methods::GetNetwork;
 use futures_util::future::join_all;
@@ -87,12 +87,12 @@ impl Status {
             topology.clone().into(),
             view.answered_by.clone(),
             nodes,
-            |is_cut| Availability::of_cluster(view, &is_running, is_cut),
+            |is_cut| ClusterAvailability::of_cluster(view, &is_running, is_cut),
         );
         Self {
             problems: report.problems(),
+            dcs: replicas::count(view, &report.availability, &is_up, &is_running),
             report,
-            dcs: replicas::count(view, &is_up, &is_running),
             answers,
             factor_changes: Vec::new(),
             listeners: BTreeMap::new(),

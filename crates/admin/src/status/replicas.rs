@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use atoll_client::ClusterView;
+use atoll_client::{ClusterView, Level};
 use atoll_node::cluster::state::count_lacking;
+use atoll_node::request::service::ClusterAvailability;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_NAME;
 use atoll_protocol::topology::Placement;
@@ -25,9 +26,13 @@ pub struct DcReplicas {
     /// Partitions where some keyspace has no majority of its replicas up.
     #[serde(rename = "partitions_without_quorum")]
     pub without_quorum: u32,
-    /// Partitions where some keyspace has a replica down.
+    /// Partitions where some keyspace has a replica down in this datacenter.
     #[serde(rename = "partitions_without_all")]
     pub without_all: u32,
+    /// The share of partitions that clients here can use at `ALL`, which needs the other datacenters too.
+    pub all_share: Option<f64>,
+    /// The share of partitions that they can use in serial keyspaces; `None` if there are none.
+    pub serial_share: Option<f64>,
     /// Keyspaces with the same replication factor have the same placement.
     #[serde(skip)]
     pub(super) without_quorum_by_factor: BTreeMap<u8, u32>,
@@ -36,6 +41,7 @@ pub struct DcReplicas {
 /// One entry per datacenter that has nodes. A replica counts if it `is_running`, even if it has not answered.
 pub(super) fn count(
     view: &ClusterView,
+    availability: &ClusterAvailability,
     is_up: &dyn Fn(NodeIndex) -> bool,
     is_running: &dyn Fn(NodeIndex) -> bool,
 ) -> Vec<DcReplicas> {
@@ -54,6 +60,7 @@ pub(super) fn count(
         let by_factor = tables.into_iter().map(|(factor, table)| {
             (factor, count_lacking(std::iter::once(table), partitions, is_running).0)
         });
+        let all = availability.levels.iter().find(|of| of.level == Level::All && of.dc == dc.name);
         DcReplicas {
             dc: dc.name.clone(),
             nodes: topology.nodes_in(index).count(),
@@ -62,6 +69,8 @@ pub(super) fn count(
             partitions: partitions.count(),
             without_quorum,
             without_all,
+            all_share: all.and_then(|all| all.share),
+            serial_share: availability.serial.get(&dc.name).copied(),
             without_quorum_by_factor: by_factor.filter(|(_, count)| *count > 0).collect(),
         }
     });

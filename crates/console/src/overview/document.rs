@@ -26,7 +26,7 @@ pub(super) struct Overview {
     epoch: u64,
     sampled_at_ms: u64,
     interval_ms: u64,
-    /// `ok`, `degraded`, or `unavailable` if LOCAL_QUORUM fails somewhere.
+    /// `ok`, `degraded`, or `unavailable` if LOCAL_QUORUM or a serial keyspace fails somewhere.
     health: &'static str,
     summary: String,
     problems: Vec<ClusterProblem>,
@@ -53,6 +53,8 @@ struct DcOverview {
     nodes: usize,
     up: usize,
     levels: Vec<LevelShare>,
+    /// The share of partitions that work in serial keyspaces; null if there are none.
+    serial_share: Option<f64>,
     requests: Option<Requests>,
 }
 
@@ -109,14 +111,14 @@ pub(super) fn of(sample: &Sample, problems: Vec<ClusterProblem>) -> Overview {
     }
 }
 
-/// The health, and one sentence about it.
+/// The health, and a short summary.
 fn verdict(
     report: &ClusterReport,
     dcs: &[DcHealth<'_>],
     problems: &[ClusterProblem],
 ) -> (&'static str, String) {
     let (mut serving, mut failing, mut cut_off) = (Vec::new(), Vec::new(), Vec::new());
-    for of in report.availability.iter().filter(|of| of.level == Level::LocalQuorum) {
+    for of in report.availability.levels.iter().filter(|of| of.level == Level::LocalQuorum) {
         match of.share {
             Some(_) if problems.iter().any(|problem| problem.cuts_off(&of.dc)) => {
                 cut_off.push(of.dc.as_str())
@@ -135,6 +137,11 @@ fn verdict(
         1 => format!("1 of {total} nodes is not answering"),
         missing => format!("{missing} of {total} nodes are not answering"),
     };
+    let serial = Vec::from_iter(problems.iter().filter_map(ClusterProblem::serial_outage));
+    let serial = match serial.as_slice() {
+        [] => String::new(),
+        dcs => format!(" Serial keyspaces fail in {}.", listed(dcs)),
+    };
     if !failing.is_empty() {
         let rest = if serving.is_empty() {
             String::new()
@@ -143,8 +150,11 @@ fn verdict(
         };
         return (
             "unavailable",
-            format!("{nodes}: LOCAL_QUORUM fails in {}{rest}.", listed(&failing)),
+            format!("{nodes}: LOCAL_QUORUM fails in {}{rest}.{serial}", listed(&failing)),
         );
+    }
+    if !serial.is_empty() {
+        return ("unavailable", format!("{nodes}.{serial}"));
     }
     if !cut_off.is_empty() {
         let own = &report.observer;
@@ -176,12 +186,13 @@ fn requests<'a>(sample: &Sample, nodes: impl Iterator<Item = &'a NodeHealth>) ->
 }
 
 fn dc(sample: &Sample, dc: &DcHealth<'_>) -> DcOverview {
-    let levels = sample.report.availability.iter().filter(|of| of.dc == *dc.name);
+    let levels = sample.report.availability.levels.iter().filter(|of| of.dc == *dc.name);
     DcOverview {
         dc: dc.name.clone(),
         nodes: dc.nodes.len(),
         up: dc.up,
         levels: levels.map(|of| LevelShare { level: of.level, share: of.share }).collect(),
+        serial_share: sample.report.availability.serial.get(dc.name).copied(),
         requests: requests(sample, dc.nodes.iter().copied()),
     }
 }

@@ -162,6 +162,7 @@ export interface Dc {
   up: number;
   /** The share of partitions, from 0 to 1, that clients here can use; null if the level needs more replicas than exist. */
   levels: { level: Level; share: number | null }[];
+  serial_share: number | null;
   requests: Requests | null;
 }
 

@@ -3,6 +3,7 @@
 //! 1. For every partition of every keyspace: how many replicas there are in each datacenter, and how many of them are up.
 //!    Few partitions differ in that, so they are counted by it.
 //! 2. [`QuorumSpec`], which decides requests, decides for each level what is left.
+//! 3. Serial keyspaces need `QUORUM` whatever the level of the request, so they are also reported separately.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,6 +29,16 @@ pub struct Availability {
     /// The share of partitions that can be read and written, in the keyspace that is worst off. `None` if the level needs more replicas
     /// than any keyspace has.
     pub share: Option<f64>,
+}
+
+/// What clients can do in each datacenter.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct ClusterAvailability {
+    /// By consistency level and datacenter.
+    pub levels: Vec<Availability>,
+    /// The share of partitions that have a majority, in the serial keyspace that is worst off. Empty without serial keyspaces.
+    pub serial: BTreeMap<Name, f64>,
 }
 
 /// The cluster as one node sees it.
@@ -89,21 +100,30 @@ impl Service {
             cluster: view.topology.cluster().clone(),
             node: self.parts.facts.node.clone(),
             obstacles: self.obstacles(),
-            availability: availability(&view, &|node| deps.lives(node), is_cut),
+            availability: availability(&view, &|node| deps.lives(node), is_cut).levels,
             nodes: nodes.collect(),
             conditions: deps.conditions.list(),
         }
     }
+
+    /// What clients can do, as this node sees it.
+    pub(crate) fn availability(
+        &self,
+        is_cut: &dyn Fn(&Name, &Name) -> bool,
+    ) -> ClusterAvailability {
+        let deps = &self.parts.deps;
+        availability(&deps.cluster.view(), &|node| deps.lives(node), is_cut)
+    }
 }
 
-impl Availability {
+impl ClusterAvailability {
     /// Computes every level for every datacenter outside a node, which includes computing the placement.
     #[doc(hidden)]
     pub fn of_cluster(
         cluster: &ClusterView,
         is_up: &dyn Fn(NodeIndex) -> bool,
         is_cut: &dyn Fn(&Name, &Name) -> bool,
-    ) -> Vec<Self> {
+    ) -> Self {
         let view = View::new(cluster.topology.clone().into(), cluster.keyspaces.clone());
         availability(&view, is_up, is_cut)
     }
@@ -114,11 +134,15 @@ fn availability(
     view: &View,
     is_up: &dyn Fn(NodeIndex) -> bool,
     is_cut: &dyn Fn(&Name, &Name) -> bool,
-) -> Vec<Availability> {
+) -> ClusterAvailability {
     let mut groups = Vec::new();
-    for (_, keyspace) in view.representatives().filter(|(group, _)| {
-        view.keyspaces_of(*group).iter().any(|id| view.topology.is_in_use(*id))
-    }) {
+    let mut serial_groups = Vec::new();
+    for (group, keyspace) in view.representatives() {
+        let mut in_use = view.keyspaces_of(group);
+        in_use.retain(|id| view.topology.is_in_use(*id));
+        if in_use.is_empty() {
+            continue;
+        }
         let mut patterns = Patterns::new();
         for partition in view.topology.partitions().iter() {
             let replicas = view.replicas(keyspace, partition);
@@ -129,6 +153,9 @@ fn availability(
                 }
             }
             *patterns.entry(pattern).or_default() += 1;
+        }
+        if in_use.iter().any(|id| id.is_serial()) {
+            serial_groups.push(patterns.clone());
         }
         groups.push(patterns);
     }
@@ -144,11 +171,10 @@ fn availability(
         }
         seen
     };
-    let of_level = |level| {
+    let of_level = |level, groups: &[Patterns]| {
         let dcs = view.topology.dc_indices().zip(view.topology.dcs());
-        let (dcs, groups) =
-            (dcs.filter(|(index, _)| view.topology.nodes_in(*index).next().is_some()), &groups);
-        dcs.map(move |(index, dc)| Availability {
+        let dcs = dcs.filter(|(index, _)| view.topology.nodes_in(*index).next().is_some());
+        dcs.map(|(index, dc)| Availability {
             level,
             dc: dc.name.clone(),
             share: groups
@@ -156,8 +182,13 @@ fn availability(
                 .filter_map(|patterns| share(&seen_from(&dc.name, patterns), level, index))
                 .min_by(f64::total_cmp),
         })
+        .collect::<Vec<_>>()
     };
-    LEVELS.into_iter().flat_map(of_level).collect()
+    let serial = of_level(Level::Quorum, &serial_groups);
+    ClusterAvailability {
+        levels: LEVELS.into_iter().flat_map(|level| of_level(level, &groups)).collect(),
+        serial: serial.into_iter().filter_map(|of| Some((of.dc, of.share?))).collect(),
+    }
 }
 
 /// The share of `patterns` that `level` can serve for clients in `local`.

@@ -57,7 +57,7 @@ use put::PutRouter;
 use reply::ReplyContext;
 use reports::Reports;
 
-pub use availability::{Availability, NodeOverview, Overview};
+pub use availability::{Availability, ClusterAvailability, NodeOverview, Overview};
 pub use client::{OpenDatabase, RedisService};
 pub use parts::{ProcessFacts, ServiceParts};
 pub use reports::{SummaryAnswer, metric_definitions};

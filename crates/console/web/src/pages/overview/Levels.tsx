@@ -4,7 +4,11 @@ import { Card } from "../../ui/Card";
 import { Badge, toneOfShare } from "../../ui/status";
 import { Table } from "../../ui/Table";
 
-const LEVELS: { level: Level; needs: string }[] = [
+type Row = { level: Level | "Serial keyspaces"; needs: string };
+
+const SERIAL: Row = { level: "Serial keyspaces", needs: "a majority of all" };
+
+const LEVELS: Row[] = [
   { level: "ONE", needs: "any replica" },
   { level: "LOCAL_QUORUM", needs: "a local majority" },
   { level: "QUORUM", needs: "a majority of all" },
@@ -16,7 +20,7 @@ export function Levels({ dcs }: { dcs: Dc[] }) {
   return (
     <Card title="Consistency levels" hint="Can clients in each datacenter read and write at this level?">
       <Table
-        rows={LEVELS}
+        rows={dcs.some((dc) => dc.serial_share !== null) ? [...LEVELS, SERIAL] : LEVELS}
         id={(row) => row.level}
         columns={[
           {
@@ -27,16 +31,18 @@ export function Levels({ dcs }: { dcs: Dc[] }) {
               </span>
             ),
           },
-          ...dcs.map(({ dc, up, levels }) => ({
-            title: dc,
-            cell: (row: { level: Level }) => (
-              <Share down={up === 0} share={levels.find(({ level }) => level === row.level)?.share ?? null} />
-            ),
+          ...dcs.map((dc) => ({
+            title: dc.dc,
+            cell: (row: Row) => <Share down={dc.up === 0} share={shareOf(dc, row)} />,
           })),
         ]}
       />
     </Card>
   );
+}
+
+function shareOf({ levels, serial_share }: Dc, row: Row) {
+  return row === SERIAL ? serial_share : (levels.find(({ level }) => level === row.level)?.share ?? null);
 }
 
 function Share({ share, down }: { share: number | null; down: boolean }) {
