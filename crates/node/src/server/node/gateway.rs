@@ -17,7 +17,9 @@ use rustls_pki_types::CertificateDer;
 use super::{LocalConnector, Node};
 use crate::control::pki::reload::Certificates;
 use crate::deps::Deps;
-use crate::request::service::{Overview, RedisService, Service, SummaryAnswer};
+use crate::request::service::{
+    ClusterAvailability, Overview, RedisService, Service, SummaryAnswer,
+};
 use crate::runtime::env::Env;
 use crate::telemetry::conditions::ConditionKind;
 use crate::telemetry::protocols::GatewayMeter;
@@ -85,6 +87,11 @@ impl GatewayHost {
     /// The cluster as this node sees it, if `is_cut` says which datacenter cannot reach which other one.
     pub fn overview(&self, is_cut: &dyn Fn(&Name, &Name) -> bool) -> Overview {
         self.service.overview_with_cuts(is_cut)
+    }
+
+    /// What clients can do, including with serial keyspaces. `is_cut` is as for [`overview`](Self::overview).
+    pub fn availability(&self, is_cut: &dyn Fn(&Name, &Name) -> bool) -> ClusterAvailability {
+        self.service.availability(is_cut)
     }
 
     /// Asks every node for its summary. [Redact](Self::redact_conditions) the conditions before a caller sees them.
