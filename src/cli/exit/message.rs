@@ -126,7 +126,7 @@ fn parts_of_client(error: &ClientError, intent: Intent) -> (String, Vec<String>)
         }
         _ => (error.to_string(), Vec::new()),
     };
-    let last = outcome(error, intent, &what).into_iter().chain(advice(error.kind(), intent));
+    let last = outcome(error, intent, &what).into_iter().chain(advice(error, intent));
     more.extend(last.map(str::to_owned));
     (what, more)
 }
@@ -167,12 +167,15 @@ fn outcome(error: &ClientError, intent: Intent, said: &str) -> Option<&'static s
 }
 
 /// What to do about it, where the text itself does not say.
-fn advice(kind: ErrorKind, intent: Intent) -> Option<&'static str> {
-    match kind {
+fn advice(error: &ClientError, intent: Intent) -> Option<&'static str> {
+    match error.kind() {
         ErrorKind::Unavailable if intent == Intent::Change => {
             Some("try: again in a moment; `atoll status` shows the nodes")
         }
-        ErrorKind::Deadline if intent == Intent::Change => Some("try: a longer --deadline"),
+        ErrorKind::Deadline if !lower_level_helps(error) => Some("try: a longer --deadline"),
+        ErrorKind::Unavailable if !lower_level_helps(error) => {
+            Some("try: bring the missing nodes back (`atoll status` names them)")
+        }
         ErrorKind::Unavailable => Some(
             "try: a lower --level, or bring the missing nodes back (`atoll status` names them)",
         ),
@@ -182,4 +185,14 @@ fn advice(kind: ErrorKind, intent: Intent) -> Option<&'static str> {
         ErrorKind::Storage | ErrorKind::Internal => Some("the node's log has more"),
         _ => None,
     }
+}
+
+/// Whether a lower level is known to need fewer replicas. A failure at `QUORUM` may come from a serial keyspace, which raises
+/// lower levels to it.
+fn lower_level_helps(error: &ClientError) -> bool {
+    let ClientError::Failed { failure, .. } = error else { return false };
+    let (Failure::Unavailable { level, .. } | Failure::Deadline { level, .. }) = failure else {
+        return false;
+    };
+    !matches!(level, Level::One | Level::Quorum)
 }

@@ -139,3 +139,21 @@ fn the_node_that_answered_is_named_below() {
     let expected = "error: rf.eu: 9\n    fix: 3\n  answered by eu-1\n  nothing was written";
     assert_eq!(said, expected);
 }
+
+#[test]
+fn a_lower_level_is_suggested_only_where_it_can_help() {
+    for (level, helps) in [
+        (Level::All, true),
+        (Level::LocalQuorum, true),
+        (Level::Quorum, false),
+        (Level::One, false),
+    ] {
+        for failure in [
+            Failure::Unavailable { level, dc: None, needed: 2, alive: 1 },
+            Failure::Deadline { level, dc: None, needed: 2, answered: 1 },
+        ] {
+            let said = message(&Error::read(failed(failure, Operation::Read)));
+            assert_eq!(said.contains("--level"), helps, "{said}");
+        }
+    }
+}
