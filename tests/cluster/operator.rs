@@ -4,8 +4,11 @@ use std::fs;
 use std::net::TcpStream;
 
 use atoll_client::{Change, Role};
+use futures_util::future::join_all;
 
-use crate::harness::{Cli, Cluster, Outcome, Seats, admin_port, connect, http, name, until};
+use crate::harness::{
+    Cli, Cluster, Outcome, Process, Seats, admin_port, connect, http, name, until,
+};
 use crate::topology::{Newcomer, decided, read_all, settled, succeeds, write_all};
 
 async fn run(cli: &Cli, line: &str) -> Outcome {
@@ -127,4 +130,58 @@ async fn health_probes_answer_beside_any_number_of_idle_connections() {
     let idle: Vec<TcpStream> = (0..300).map(|_| TcpStream::connect(&address).unwrap()).collect();
     assert_eq!(http(&address, "GET /livez").await.0, 200);
     drop(idle);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_overtaken_factor_change_fails() {
+    let cluster = Cluster::start(Seats::one().await, &[("eu", 2)], &[]).await;
+    let cli = cluster.cli();
+    decided(&cli).await;
+    run(&cli, "keyspace create carts --rf eu=1").await.expect_code(0);
+    run(&cli, "topology pause").await.expect_code(0);
+    let mut command = cli.command(&["topology", "factor", "carts", "eu=2"]);
+    let mut first = Process::spawn(command.as_std_mut(), &cluster.path("first.log")).unwrap();
+    first.prints(&["paused"]).await;
+    run(&cli, "topology apply --factor carts:eu=1").await.expect_code(0);
+    let (status, output) = first.ended().await;
+    assert!(!status.success() && output.contains("replaced eu=2 with eu=1"), "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_edits_at_several_nodes_all_succeed() {
+    let cluster = Cluster::start(Seats::one().await, &[("eu", 1), ("us", 1), ("ap", 1)], &[]).await;
+    let cli = cluster.cli();
+    decided(&cli).await;
+    let grant = async |(worker, dc)| {
+        for round in 0..4 {
+            let line = format!(
+                "keyspace grant default app-{worker}-{round} read --dc {dc} --deadline 60s"
+            );
+            run(&cli, &line).await.expect_code(0);
+        }
+    };
+    join_all((0..9).zip(["eu", "us", "ap"].repeat(3)).map(grant)).await;
+    until("all grants are listed", async || {
+        let shown = run(&cli, "keyspace show default -o json").await;
+        if shown.text().matches("app-").count() == 36 { Ok(()) } else { Err(shown.to_string()) }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_serial_outage_is_reported_where_local_quorums_work() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 1), ("us", 1)], &[]).await;
+    let cli = crate::serial::serial(&cluster).await;
+    assert!(run(&cli, "status").await.text().contains("ALL ok   serial ok"));
+    cluster.kill(1);
+    let status = until("status shows the outage", async || {
+        let status = run(&cli, "status").await.to_string();
+        if status.contains("serial keyspaces fail in eu") { Ok(status) } else { Err(status) }
+    })
+    .await;
+    assert!(status.contains("LOCAL_QUORUM ok   ALL 0/16 partitions   serial 0/16"), "{status}");
+    for line in ["set k v", "get k", "add k 1"] {
+        let failed = run(&cli, line).await.expect_code(4);
+        assert!(!failed.stderr.contains("--level"), "{failed}");
+    }
 }
