@@ -70,6 +70,7 @@ class Pod(threading.Thread):
         self.grace = self.spec["terminationGracePeriodSeconds"]
         self.address = kubelet.network.attach()
         self.container, self.is_ready = None, False
+        self.has_started = False
         self.deleted = threading.Event()
 
     def kill(self):
@@ -112,13 +113,16 @@ class Pod(threading.Thread):
     def supervise(self, spec):
         self.report(spec, "Running", {"running": {}})
         while not self.deleted.wait(POLL_INTERVAL) and self.container.is_running():
-            kinds = ["readinessProbe"] + (
-                [] if self.is_ready else ["startupProbe", "livenessProbe"]
+            had_started = self.has_started
+            self.has_started = had_started or all(
+                self.probe(spec, kind) for kind in ("startupProbe", "livenessProbe")
             )
-            if self.set_ready(all(self.probe(spec, kind) for kind in kinds if kind in spec)):
+            is_ready = self.has_started and self.probe(spec, "readinessProbe")
+            if self.set_ready(is_ready) or self.has_started != had_started:
                 self.report(spec, "Running", {"running": {}})
         if self.grace and "lifecycle" in spec:
             self.container.run(*spec["lifecycle"]["preStop"]["exec"]["command"])
+        self.has_started = False
         self.set_ready(False)
         code = self.container.stop(self.grace)
         phase = "Failed" if code else "Succeeded"
@@ -127,6 +131,10 @@ class Pod(threading.Thread):
         self.report(spec, phase, {"terminated": {"exitCode": code}})
 
     def probe(self, spec, kind):
+        if kind not in spec:
+            return True
+        if "exec" in spec[kind]:
+            return self.container.attempt(*spec[kind]["exec"]["command"]).returncode == 0
         get = spec[kind]["httpGet"]
         (port,) = [port["containerPort"] for port in spec["ports"] if port["name"] == get["port"]]
         return request(self.address, port, get["path"])[0] == 200
@@ -138,12 +146,13 @@ class Pod(threading.Thread):
         return changed
 
     def report(self, spec, phase, state):
+        probes = {"started": self.has_started, "ready": self.is_ready}
         status = {
             "phase": phase,
             "podIP": self.address,
             "podIPs": [{"ip": self.address}],
             "conditions": [{"type": "Ready", "status": str(self.is_ready)}],
-            "containerStatuses": [{"name": spec["name"], "ready": self.is_ready, "state": state}],
+            "containerStatuses": [{"name": spec["name"], "state": state, **probes}],
         }
         self.call("PATCH", "/status", {"metadata": {"uid": self.uid}, "status": status})
 

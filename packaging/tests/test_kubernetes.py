@@ -29,6 +29,7 @@ def test_nodes_start_in_any_order_and_survive_new_addresses(release, api):
         address = release.pod(first).address
         wait_for(first, lambda: request(address, 7401, "/livez")[0] == 200)
         assert request(address, 7401, "/readyz")[0] == 503
+        assert request(address, 7401, "/trafficz")[0] == 503
         release.kubelet.held = {third}
         wait_for("two ready nodes", lambda: len(release.addresses()) == 2)
         eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": first}}

@@ -22,7 +22,7 @@ fi
 
 # A node cannot rejoin with its old data. A pod that is still waiting to join has none.
 list api/v1 persistentvolumeclaims
-joining=$(query 'wanted - members - (deployed - ready)')
+joining=$(query 'wanted - members - (deployed - started)')
 for node in $joining; do
     if grep -qF "\"data-$node\"" persistentvolumeclaims.json; then
         refuse "$node is not a member, but has an old volume; run 'kubectl --namespace $NAMESPACE delete --ignore-not-found pvc/data-$node pod/$node' and try again"

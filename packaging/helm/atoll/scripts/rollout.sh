@@ -16,10 +16,11 @@ delete_options() {
     query "pods.metadata | select(.name == \"$1\") | {preconditions: {uid}} | tojson"
 }
 
-# These pods serve nothing, and the new release may be their fix.
+# The new release may be the fix for an unready pod. Pods that have not started serve nothing, and are replaced together.
+# One that has started may still serve, so it waits until all others have started. They may need it to become ready.
 replace_unready_pods() {
     local pod
-    for pod in $(query 'outdated - ready'); do
+    for pod in $(query 'if wanted - started == [] then (outdated - ready)[:1] else outdated - started end'); do
         echo "replacing $pod, which is not ready"
         api DELETE api/v1 "pods/$pod" --json "$(delete_options "$pod")" >/dev/null || return
     done

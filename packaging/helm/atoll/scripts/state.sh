@@ -46,8 +46,9 @@ query() {
         def own_members: topology.nodes[] | select(.address == "\(.node).\(env.DOMAIN):7400");
         def members: [own_members.node];
         def running: pod_names(any(.status.containerStatuses[]?; .state.running));
+        def started: pod_names(any(.status.containerStatuses[]?; .started));
         def ready: pod_names(any(.status.conditions[]?; .type == "Ready" and .status == "True"));
         def outdated: pod_names((.metadata.name | IN(wanted[]))
             and (.metadata.labels["controller-revision-hash"] | IN(sets.status.updateRevision) | not));
-        '"$1"' | if type == "array" then join(" ") end'
+        '"$1"' | if type == "array" then join(" ") else . end'
 }

@@ -107,7 +107,13 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: {path: /readyz, port: admin}
+            exec:
+              command:
+                - sh
+                - -c
+                - | {{- .Files.Get "scripts/probe.sh" | trim | nindent 18 }}
+                - probe
+                - http://localhost:7401
             periodSeconds: 3
             timeoutSeconds: 3
           lifecycle:
