@@ -4,6 +4,10 @@ locals {
   has_balancer = var.load_balancer != null
   # The ports of a node that the load balancer connects to.
   balanced_ports = local.has_balancer ? merge({ gateway = local.gateway_port, health = local.admin_port }, local.protocol_ports) : {}
+
+  health_path = try(var.load_balancer.health_path, "/trafficz")
+  # Older nodes lack /trafficz. Without 404, the first upgraded node would get all traffic.
+  health_codes = local.health_path == "/trafficz" ? "200,404" : "200"
 }
 
 resource "aws_lb" "gateway" {
@@ -40,8 +44,8 @@ resource "aws_lb_target_group" "gateway" {
   health_check {
     protocol            = "HTTP"
     port                = local.admin_port
-    path                = "/readyz"
-    matcher             = "200"
+    path                = local.health_path
+    matcher             = local.health_codes
     interval            = 10
     timeout             = 5
     healthy_threshold   = 2

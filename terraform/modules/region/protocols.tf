@@ -40,8 +40,8 @@ resource "aws_lb_target_group" "protocol" {
   health_check {
     protocol            = "HTTP"
     port                = local.admin_port
-    path                = "/readyz"
-    matcher             = "200"
+    path                = local.health_path
+    matcher             = local.health_codes
     interval            = 10
     timeout             = 5
     healthy_threshold   = 2

@@ -176,8 +176,12 @@ variable "collector" {
 
 variable "load_balancer" {
   description = "Enables the HTTP gateways behind an internal load balancer; null for none. `names` are additional DNS names for the certificate."
-  type        = object({ port = optional(number, 443), names = optional(list(string), []) })
+  type        = object({ port = optional(number, 443), names = optional(list(string), []), health_path = optional(string, "/trafficz") })
   default     = null
+  validation {
+    condition     = var.load_balancer == null ? true : contains(["/trafficz", "/readyz"], var.load_balancer.health_path)
+    error_message = "`load_balancer.health_path` must be `/trafficz`, or `/readyz` for a release without it."
+  }
   validation {
     condition     = var.load_balancer == null ? true : var.load_balancer.port >= 1 && var.load_balancer.port <= 65535 && var.load_balancer.port % 1 == 0
     error_message = "`load_balancer.port` must be an integer from 1 to 65535."

@@ -252,14 +252,29 @@ run "groups_can_be_force_deleted" {
   }
 }
 
+run "load_balancer_of_an_older_release" {
+  command = plan
+  variables {
+    load_balancer = { health_path = "/readyz" }
+  }
+  assert {
+    condition     = [for check in aws_lb_target_group.gateway[0].health_check : "${check.path} ${check.matcher}"] == ["/readyz 200"]
+    error_message = "`health_path` is not used"
+  }
+}
+
 run "load_balancer" {
   variables {
     load_balancer = { names = ["kv.example.com"] }
     settings      = { gateway = { http = "0.0.0.0:8000" } }
   }
   assert {
-    condition     = aws_lb.gateway[0].internal && one(aws_lb_target_group.gateway[0].health_check).path == "/readyz"
-    error_message = "the load balancer is public, or does not check /readyz"
+    condition     = aws_lb.gateway[0].internal && one(aws_lb_target_group.gateway[0].health_check).path == "/trafficz"
+    error_message = "the load balancer is public, or does not check /trafficz"
+  }
+  assert {
+    condition     = one(aws_lb_target_group.gateway[0].health_check).matcher == "200,404"
+    error_message = "nodes without /trafficz get no traffic during an upgrade"
   }
   assert {
     condition     = [for rule in aws_vpc_security_group_ingress_rule.from_balancer : rule.to_port] == [8000, 7401] && aws_lb_target_group.gateway[0].port == 8000
@@ -290,8 +305,8 @@ run "redis_and_memcached_with_credentials" {
     error_message = "a gateway is off, or needs no TLS or credentials"
   }
   assert {
-    condition     = [for group in aws_lb_target_group.protocol : "${group.port} ${one(group.health_check).path}"] == ["11211 /readyz", "6379 /readyz"]
-    error_message = "a port is not forwarded, or not checked by /readyz"
+    condition     = [for group in aws_lb_target_group.protocol : "${group.port} ${one(group.health_check).path}"] == ["11211 /trafficz", "6379 /trafficz"]
+    error_message = "a port is not forwarded, or not checked by /trafficz"
   }
   assert {
     condition     = length(aws_lb_target_group_attachment.protocol) == 2 && length(aws_autoscaling_attachment.protocol) == 2
