@@ -123,6 +123,14 @@ groups:
         annotations:
           summary: 'the disk of {{ $labels.node }} has {{ $value | humanizePercentage }} left'
           runbook_url: docs/monitoring.md#atolldiskfilling
+      - alert: AtollDiskStalled
+        expr: '(atoll_disk_stalled) > 0'
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'the disk of {{ $labels.node }} does not complete writes'
+          runbook_url: docs/monitoring.md#atolldiskstalled
       - alert: AtollSlowSyncs
         expr: '(max by (node) (atoll_storage_sync_p99_seconds)) > 0.5'
         for: 5m

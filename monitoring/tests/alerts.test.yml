@@ -204,6 +204,21 @@ tests:
               summary: the disk of eu-1 has 10% left
               runbook_url: docs/monitoring.md#atolldiskfilling
       - { alertname: AtollDiskFilling, eval_time: 80m }
+  - name: AtollDiskStalled
+    interval: 1m
+    input_series:
+      - { series: 'atoll_disk_stalled{node="eu-1"}', values: '0x29 1x29 0x29' }
+      - { series: 'atoll_disk_stalled{node="eu-2"}', values: '0x28 1 0x59' }
+    alert_rule_test:
+      - { alertname: AtollDiskStalled, eval_time: 29m }
+      - alertname: AtollDiskStalled
+        eval_time: 55m
+        exp_alerts:
+          - exp_labels: { severity: warning, node: eu-1 }
+            exp_annotations:
+              summary: the disk of eu-1 does not complete writes
+              runbook_url: docs/monitoring.md#atolldiskstalled
+      - { alertname: AtollDiskStalled, eval_time: 80m }
   - name: AtollSlowSyncs
     interval: 1m
     input_series:

@@ -225,6 +225,10 @@ def watch(cluster, prometheus, disk):
     threading.Thread(target=cluster.write, args=[8_000]).start()
     see("a slow disk", "AtollSlowSyncs", "AtollWritesStall", repair=lambda: (slow.send_signal(signal.SIGTERM), slow.wait()))
 
+    hung = subprocess.Popen(["strace", "-f", "-p", str(node), "-e", "trace=fdatasync,fsync", "-e", "inject=fdatasync,fsync:delay_enter=60000000",
+                             "-o", "/dev/null"], stderr=subprocess.DEVNULL)
+    see("a hung disk", "AtollDiskStalled", repair=lambda: (hung.send_signal(signal.SIGTERM), hung.wait()))
+
     cluster.atoll("put", "deleted", "value")
     cluster.atoll("delete", "deleted")
     cluster.stop("eu-2", "eu-3", how=signal.SIGKILL)

@@ -305,6 +305,19 @@ const STORAGE: &[Figure] = &[
         }),
     },
     Figure {
+        title: "Stalled disks",
+        query: "atoll_disk_stalled",
+        legend: "{{node}}",
+        unit: Unit::Count,
+        alert: Some(Alert {
+            name: "AtollDiskStalled",
+            limit: Above(0.0),
+            lasts: MINUTE,
+            severity: Warning,
+            summary: "the disk of {{ $labels.node }} does not complete writes",
+        }),
+    },
+    Figure {
         title: "Slowest hundredth of log syncs (p99)",
         query: "max by (node) (atoll_storage_sync_p99_seconds)",
         legend: "{{node}}",
