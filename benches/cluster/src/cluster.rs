@@ -71,6 +71,15 @@ impl DevCluster {
         Ok(serde_json::from_slice(&output_of(command).await?)?)
     }
 
+    /// The value of a variable that `atoll dev env` exports.
+    pub async fn variable(&self, name: &str) -> Result<String, Failure> {
+        let mut command = Command::new(&self.atoll);
+        command.args(["dev", "env", "--dir"]).arg(self.cluster.dir());
+        let exports = String::from_utf8(output_of(command).await?)?;
+        let value = exports.lines().find_map(|line| line.strip_prefix(&format!("export {name}=")));
+        Ok(value.ok_or_else(|| format!("`atoll dev env` has no {name}"))?.to_owned())
+    }
+
     fn profile(&self) -> PathBuf {
         self.cluster.dir().join("client.toml")
     }
@@ -123,7 +132,8 @@ impl DevCluster {
         Ok(std::fs::write(&path, with_settings(&config, &header, settings))?)
     }
 
-    fn folder(&self, node: &str) -> PathBuf {
+    /// The directory with the configuration and data of `node`.
+    pub fn folder(&self, node: &str) -> PathBuf {
         self.cluster.dir().join("nodes").join(node)
     }
 
