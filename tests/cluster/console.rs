@@ -356,6 +356,7 @@ async fn data_and_maintenance_routes_match_the_command_line() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_overview_follows_load_and_faults() {
     let (cluster, admin) = dev(&["eu", "us"]).await;
+    atoll(&cluster.cli(), "keyspace create exact --conflict serial").await;
     assert!(cluster.output().contains("atoll console"));
     for (path, body) in [
         ("dev/kill", json!({"target": "us"})),
