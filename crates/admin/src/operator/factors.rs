@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use atoll_client::{Client, KeyspaceDefinition, Topology};
-use atoll_protocol::ids::Name;
+use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::topology::NextFactors;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -66,22 +66,30 @@ pub async fn pending_factors(client: &Client, topology: &Topology) -> Vec<Pendin
     pending.collect()
 }
 
-/// Waits until the `wanted` replicas of `keyspace` count toward quorums, and reports each stage.
-///
-/// # Errors
-/// A later change replaces one of these factors.
+/// Waits until the new replicas of keyspace `name` count toward quorums, and reports each stage.
 pub async fn await_factors(
     client: &Client,
-    keyspace: &KeyspaceDefinition,
-    wanted: &[(Name, u8)],
-    mut topology: Topology,
+    name: &Name,
+    id: KeyspaceId,
+    topology: Topology,
     report: &mut impl FnMut(&str),
 ) -> Result<(), Error> {
-    let name = &keyspace.name;
+    await_factors_while(client, name, id, topology, |_| Ok(()), report).await
+}
+
+/// The same, but fails as soon as `check` rejects a topology.
+pub(crate) async fn await_factors_while(
+    client: &Client,
+    name: &Name,
+    id: KeyspaceId,
+    mut topology: Topology,
+    check: impl Fn(&Topology) -> Result<(), Error>,
+    report: &mut impl FnMut(&str),
+) -> Result<(), Error> {
     let mut reported = String::new();
     loop {
-        check_target(keyspace, wanted, &topology)?;
-        let Some(next) = topology.next_factors(keyspace.id) else { break };
+        check(&topology)?;
+        let Some(next) = topology.next_factors(id) else { break };
         let obstacle = obstacle(client, &topology).await.map(|obstacle| format!("; {obstacle}"));
         let line = format!("`{name}`: {}{}", stage(next), obstacle.unwrap_or_default());
         if reported != line {
@@ -98,7 +106,7 @@ pub async fn await_factors(
 }
 
 /// Checks that `keyspace` has the `wanted` factors, or is getting them. Other datacenters may change freely.
-fn check_target(
+pub(crate) fn check_target(
     keyspace: &KeyspaceDefinition,
     wanted: &[(Name, u8)],
     topology: &Topology,

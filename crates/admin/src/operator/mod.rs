@@ -14,6 +14,7 @@ use atoll_protocol::ids::Name;
 
 use crate::Error;
 pub use factors::{PendingFactors, await_factors, pending_factors};
+pub(crate) use factors::{await_factors_while, check_target};
 use waiting::wait_until_known;
 pub use waiting::{MoveBacklog, wait_until_settled};
 

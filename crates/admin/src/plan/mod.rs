@@ -58,7 +58,8 @@ pub async fn alter_keyspace(
     report.actions.iter().for_each(|action| progress(&action.detail));
     let keyspace =
         report.keyspace.as_ref().map_or(keyspace.as_ref(), |changed| &changed.definition);
-    operator::await_factors(client, keyspace, factors, topology, progress).await?;
+    let check = |topology: &_| operator::check_target(keyspace, factors, topology);
+    operator::await_factors_while(client, name, keyspace.id, topology, check, progress).await?;
     let reports = client.keyspace_reports().await.map_err(Error::Unfinished)?;
     let changed = reports.into_iter().find(|report| report.definition.id == keyspace.id);
     changed.filter(|report| report.dropped_until.is_none()).ok_or_else(|| {

@@ -13,11 +13,11 @@ mod replication;
 mod reachability;
 mod node;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use atoll_client::{Name, Topology};
-use atoll_node::request::service::ClusterAvailability;
+use atoll_node::request::service::{Availability, ClusterAvailability};
 use atoll_node::server::node::GatewayHost;
 use atoll_protocol::wire::methods::NetworkSettings;
 use schemars::JsonSchema;
@@ -43,8 +43,10 @@ pub struct ClusterReport {
     pub observer: Name,
     /// All nodes.
     pub nodes: Vec<NodeHealth>,
-    /// Availability by consistency level and datacenter, and that of serial keyspaces.
-    pub availability: ClusterAvailability,
+    /// Availability by consistency level and datacenter.
+    pub availability: Vec<Availability>,
+    /// The share of partitions that each datacenter can use in serial keyspaces.
+    pub serial_availability: BTreeMap<Name, f64>,
     /// The nodes that the observer cannot reach, but others can.
     pub cut_off: BTreeSet<Name>,
     /// Link settings. A client's topology lacks them, so `atoll status` fetches them separately.
@@ -81,6 +83,20 @@ impl ClusterReport {
         topology: Arc<Topology>,
         observer: Name,
         nodes: Vec<NodeHealth>,
+        availability: impl FnOnce(IsCut<'_>) -> Vec<Availability>,
+    ) -> Self {
+        Self::with_serial(topology, observer, nodes, |is_cut| {
+            let mut cluster = ClusterAvailability::default();
+            cluster.levels = availability(is_cut);
+            cluster
+        })
+    }
+
+    /// The same, including the availability of serial keyspaces.
+    pub fn with_serial(
+        topology: Arc<Topology>,
+        observer: Name,
+        nodes: Vec<NodeHealth>,
         availability: impl FnOnce(IsCut<'_>) -> ClusterAvailability,
     ) -> Self {
         let cut_off = cut_off_nodes(&nodes, &observer);
@@ -89,7 +105,8 @@ impl ClusterReport {
             topology,
             observer,
             nodes,
-            availability: ClusterAvailability::default(),
+            availability: Vec::new(),
+            serial_availability: BTreeMap::new(),
             cut_off,
             network,
         };
@@ -100,7 +117,11 @@ impl ClusterReport {
             cuts.extend(unreachable.map(|to| (from.name, to.name)));
         }
         let availability = availability(&|from, to| cuts.contains(&(from, to)));
-        Self { availability, ..report }
+        Self {
+            availability: availability.levels,
+            serial_availability: availability.serial,
+            ..report
+        }
     }
 
     /// Builds a report inside a node. `nodes` gets that node's current topology.
@@ -109,7 +130,7 @@ impl ClusterReport {
         let observer =
             topology.node(own).expect("a node keeps its index even after removal").name.clone();
         let nodes = nodes(&topology);
-        Self::new(topology, observer, nodes, |is_cut| host.availability(is_cut))
+        Self::with_serial(topology, observer, nodes, |is_cut| host.availability(is_cut))
     }
 
     /// The datacenters that have nodes, in topology order.

@@ -73,7 +73,7 @@ impl ClusterReport {
         for (index, one) in running.iter().enumerate() {
             problems.extend(running.iter().skip(index).filter_map(|other| of_link(one, other)));
         }
-        for local in self.availability.levels.iter().filter(|of| of.level == Level::LocalQuorum) {
+        for local in self.availability.iter().filter(|of| of.level == Level::LocalQuorum) {
             if !problems.iter().any(|problem| problem.cuts_off(&local.dc))
                 && !self.is_only_cut_off(&local.dc)
             {
@@ -169,7 +169,7 @@ impl ClusterReport {
     }
 
     fn lost_serial_quorum(&self, dc: &Name) -> Option<ClusterProblem> {
-        let share = self.availability.serial.get(dc).filter(|share| **share < 1.0)?;
+        let share = self.serial_availability.get(dc).filter(|share| **share < 1.0)?;
         let total = self.topology.partitions().count();
         let lost = (1.0 - share) * f64::from(total);
         let detail = format!(

@@ -83,7 +83,7 @@ impl Status {
             running.iter().filter_map(|name| Some(view.topology.node_by_name(name)?.0)),
         );
         let is_running = |node| running.contains(&node);
-        let report = ClusterReport::new(
+        let report = ClusterReport::with_serial(
             topology.clone().into(),
             view.answered_by.clone(),
             nodes,
@@ -91,7 +91,7 @@ impl Status {
         );
         Self {
             problems: report.problems(),
-            dcs: replicas::count(view, &report.availability, &is_up, &is_running),
+            dcs: replicas::count(view, &report, &is_up, &is_running),
             report,
             answers,
             factor_changes: Vec::new(),

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use atoll_client::{ClusterView, Level};
 use atoll_node::cluster::state::count_lacking;
-use atoll_node::request::service::ClusterAvailability;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_NAME;
 use atoll_protocol::topology::Placement;
 use serde::Serialize;
+
+use crate::report::ClusterReport;
 
 /// The nodes and replicas of one datacenter.
 #[derive(Serialize)]
@@ -41,7 +42,7 @@ pub struct DcReplicas {
 /// One entry per datacenter that has nodes. A replica counts if it `is_running`, even if it has not answered.
 pub(super) fn count(
     view: &ClusterView,
-    availability: &ClusterAvailability,
+    report: &ClusterReport,
     is_up: &dyn Fn(NodeIndex) -> bool,
     is_running: &dyn Fn(NodeIndex) -> bool,
 ) -> Vec<DcReplicas> {
@@ -60,7 +61,7 @@ pub(super) fn count(
         let by_factor = tables.into_iter().map(|(factor, table)| {
             (factor, count_lacking(std::iter::once(table), partitions, is_running).0)
         });
-        let all = availability.levels.iter().find(|of| of.level == Level::All && of.dc == dc.name);
+        let all = report.availability.iter().find(|of| of.level == Level::All && of.dc == dc.name);
         DcReplicas {
             dc: dc.name.clone(),
             nodes: topology.nodes_in(index).count(),
@@ -70,7 +71,7 @@ pub(super) fn count(
             without_quorum,
             without_all,
             all_share: all.and_then(|all| all.share),
-            serial_share: availability.serial.get(&dc.name).copied(),
+            serial_share: report.serial_availability.get(&dc.name).copied(),
             without_quorum_by_factor: by_factor.filter(|(_, count)| *count > 0).collect(),
         }
     });

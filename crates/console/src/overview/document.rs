@@ -118,7 +118,7 @@ fn verdict(
     problems: &[ClusterProblem],
 ) -> (&'static str, String) {
     let (mut serving, mut failing, mut cut_off) = (Vec::new(), Vec::new(), Vec::new());
-    for of in report.availability.levels.iter().filter(|of| of.level == Level::LocalQuorum) {
+    for of in report.availability.iter().filter(|of| of.level == Level::LocalQuorum) {
         match of.share {
             Some(_) if problems.iter().any(|problem| problem.cuts_off(&of.dc)) => {
                 cut_off.push(of.dc.as_str())
@@ -186,13 +186,13 @@ fn requests<'a>(sample: &Sample, nodes: impl Iterator<Item = &'a NodeHealth>) ->
 }
 
 fn dc(sample: &Sample, dc: &DcHealth<'_>) -> DcOverview {
-    let levels = sample.report.availability.levels.iter().filter(|of| of.dc == *dc.name);
+    let levels = sample.report.availability.iter().filter(|of| of.dc == *dc.name);
     DcOverview {
         dc: dc.name.clone(),
         nodes: dc.nodes.len(),
         up: dc.up,
         levels: levels.map(|of| LevelShare { level: of.level, share: of.share }).collect(),
-        serial_share: sample.report.availability.serial.get(dc.name).copied(),
+        serial_share: sample.report.serial_availability.get(dc.name).copied(),
         requests: requests(sample, dc.nodes.iter().copied()),
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use atoll_admin::report::{ClusterReport, NodeHealth};
 use atoll_client::{Level, Name, Topology};
-use atoll_node::request::service::{Availability, ClusterAvailability, SummaryAnswer};
+use atoll_node::request::service::{Availability, SummaryAnswer};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::{Addresses, TopologyFile};
 use atoll_protocol::wire::{DcLinks, NodeSummary, RequestCounts};
@@ -67,8 +67,7 @@ fn overview(change: impl Fn(usize, &mut SummaryAnswer)) -> Value {
         level: Level::LocalQuorum,
         share: Some(dc.iter().any(|node| node.connections.is_some()).into()),
     };
-    let mut availability = ClusterAvailability::default();
-    availability.levels = nodes.chunks(100).map(available).collect();
+    let availability = nodes.chunks(100).map(available).collect();
     let report = ClusterReport::new(topology.into(), name("n0"), nodes, |_| availability);
     let first = Sample::new(WallTime::default(), report.clone(), answers(10), None);
     let sample = Sample::new(WallTime::default(), report, answers(12), Some(&first));

@@ -116,6 +116,18 @@ impl Service {
     }
 }
 
+impl Availability {
+    /// The levels of [`ClusterAvailability::of_cluster`].
+    #[doc(hidden)]
+    pub fn of_cluster(
+        cluster: &ClusterView,
+        is_up: &dyn Fn(NodeIndex) -> bool,
+        is_cut: &dyn Fn(&Name, &Name) -> bool,
+    ) -> Vec<Self> {
+        ClusterAvailability::of_cluster(cluster, is_up, is_cut).levels
+    }
+}
+
 impl ClusterAvailability {
     /// Computes every level for every datacenter outside a node, which includes computing the placement.
     #[doc(hidden)]

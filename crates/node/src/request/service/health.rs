@@ -23,8 +23,21 @@ impl Service {
         let health = &self.parts.deps.cluster.health;
         let isolated =
             health.has(Impairment::Isolated).then_some("the node is isolated from its peers");
-        let disk = health.has(Impairment::DiskHung).then_some("the disk is stalled");
+        let is_stalled = health.has(Impairment::DiskHung) && !self.are_all_neighbours_impaired();
+        let disk = is_stalled.then_some("the disk is stalled");
         self.lifecycle_obstacles().chain(isolated).chain(disk).collect()
+    }
+
+    /// Disks that stall together are probably overloaded, and a load balancer has no better node to choose.
+    fn are_all_neighbours_impaired(&self) -> bool {
+        let deps = &self.parts.deps;
+        let now = deps.env.mono();
+        let view = deps.cluster.view();
+        let neighbours = view.topology.holders_in(deps.cluster.own_dc());
+        let mut heard = neighbours
+            .filter(|node| *node != deps.cluster.own() && !deps.peers.is_quiet(*node, now))
+            .peekable();
+        heard.peek().is_some() && heard.all(|node| deps.peers.is_impaired(node, now))
     }
 
     fn lifecycle_obstacles(&self) -> impl Iterator<Item = &'static str> {
