@@ -22,6 +22,7 @@ fn quiet(seed: u64) -> Plan {
         knobs: Knobs {
             old_nodes: Vec::new(),
             wan: None,
+            applications: false,
             periodic_ms: None,
             memtable_bytes: 4_096,
             segment_bytes: 8_192,

@@ -71,3 +71,9 @@ fn a_wrong_clock_expires_nothing() {
         );
     }
 }
+
+/// The peers still have the connections of the old process.
+#[test]
+fn a_quick_restart_after_a_crash_fails_nothing_more() {
+    check(applications().during(3_000..5_500, kill(0)));
+}

@@ -65,6 +65,11 @@ impl SlotState {
 }
 
 impl Peers {
+    /// Whether `peer` has a link on trial. It is heard on that link, while frames for it may still go to a dead process.
+    pub(crate) fn is_contested(&self, peer: NodeIndex) -> bool {
+        self.slots[peer].state.read().links.iter().any(|open| open.trial != Trial::Over)
+    }
+
     /// Whether the process `boot` is the only one at the other end of open links of the peer. Costs a lock.
     pub fn is_alone(&self, link: &PeerLink, boot: u64) -> bool {
         let mut state = self.slots[link.peer].state.write();

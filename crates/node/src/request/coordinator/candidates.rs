@@ -25,7 +25,8 @@ impl Coordinator {
         let Inner { env, peers, cluster, .. } = &*self.inner;
         candidates.retain(|node| *node == cluster.own() || !self.is_cut_off_from(*node));
         let (first, now) = (*candidates.first()?, env.mono());
-        let is_heard = first == cluster.own() || now.since(peers.last_heard(first)) <= HEARD_WITHIN;
+        let is_heard = first == cluster.own()
+            || now.since(peers.last_heard(first)) <= HEARD_WITHIN && !peers.is_contested(first);
         if candidates.len() == 1 || is_heard || seeded_bug(Mutant::ForwardedToSilent) {
             return Some(candidates.remove(0));
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::change::Rejection;
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Failure, Feature, Invalid};
@@ -117,6 +118,22 @@ impl ServiceParts {
         failure: Option<&Failure>,
     ) {
         self.scaling.durations().record(asked, self.deps.env.mono().since(begun), failure);
+    }
+
+    /// [`wait_for_peers`](Self::wait_for_peers) for a client. If that could use up the deadline, the request is rejected while there is
+    /// still time to retry it elsewhere.
+    pub(super) async fn wait_for_start(&self, deadline: MonoTime) -> Result<(), Failure> {
+        let now = self.deps.env.mono();
+        let left = deadline.since(now);
+        if left > START_MAX || seeded_bug(Mutant::UnconnectedCountsAsDown) {
+            self.wait_for_peers(deadline).await;
+            return Ok(());
+        }
+        self.wait_for_peers(now.after(left / 2)).await;
+        match self.deps.replica.standing() {
+            ServingState::Undecided => Err(self.not_serving("it is starting")),
+            _ => Ok(()),
+        }
     }
 
     /// Waits while this node has just started and may not be connected to peers that are up: it must not tell its clients that they

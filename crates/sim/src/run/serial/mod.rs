@@ -52,6 +52,10 @@ pub(super) fn start_serial(world: &mut World) -> Serial {
         Request::CreateSerialKeyspace(definition(keyspace(), Conflict::Lww), Grouping::WholeKey),
         id,
     );
+    if world.plan().knobs.applications {
+        // Every node must know the new database before no request may fail.
+        world.run_until(world.exec.now().after(PATIENCE), World::has_one_topology);
+    }
     let cluster = fetch_cluster(world);
     let span = Duration::from_millis(world.plan().safety_ms);
     let workload = Arc::new(Workload::new(world.plan(), span));

@@ -104,7 +104,7 @@ impl ClientService {
     ) -> Result<(), Failure> {
         match self.is_on_hold(request.class) {
             true => self.parts.deps.replica.decided(deadline).await,
-            false => self.parts.wait_for_peers(deadline).await,
+            false => self.parts.wait_for_start(deadline).await?,
         }
         self.check_view(&self.parts.deps.cluster.view(), caller, request)
     }
