@@ -62,13 +62,8 @@ fn a_wrong_clock_expires_nothing() {
     for by_ms in [7_200_000, -7_200_000] {
         let stepped = || applications().at(2_000, FaultKind::ClockJump { node: 0, by_ms });
         check(stepped());
-        // It restarts with that clock, and reaches only one peer.
-        check(
-            stepped()
-                .at(2_000, stop(0))
-                .during(2_000..10_000, cut(&[0], &[2]))
-                .during(2_000..10_000, cut(&[2], &[0])),
-        );
+        // It restarts with that clock, and hears only one peer. Gateway clients return to it.
+        check(stepped().lasting(16_000).at(2_000, stop(0)).during(2_000..16_000, cut(&[2], &[0])));
     }
 }
 

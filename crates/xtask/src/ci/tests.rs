@@ -17,7 +17,7 @@ fn fast_leaves_out_the_tests_and_nothing_else() {
             || described == "bindings/python/tests/install"
     };
     let mut full = plan(Scope::Full);
-    assert_eq!(full.iter().filter(|step| is_test(step)).count(), 11);
+    assert_eq!(full.iter().filter(|step| is_test(step)).count(), 12);
     full.retain(|step| !is_test(step));
     assert_eq!(full, plan(Scope::WithoutTests));
 }
@@ -60,6 +60,7 @@ fn every_step_says_what_it_runs() {
         "cargo xtask sim run --with serial --seeds 200",
         "cargo xtask sim run --with redis,serial --seeds 100",
         "cargo xtask sim run --with mixed --seeds 200",
+        "cargo xtask sim run --with sick --seeds 100",
         "cargo xtask sim enumerate --images 30000",
         "terraform/tests/run quick",
         "cd benches/rivals && cargo test -p engines --no-default-features",

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use crate::enumerate;
 use crate::plan::{
-    ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, LOST_NODE, MIXED, MOVES, PURGES,
-    REDIS, REGROUPING, SCANS, SERIAL, THREE_REGIONS, TOUCHES, Tier,
+    ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, LOSSY_READS, LOST_NODE, MIXED,
+    MOVES, PURGES, REDIS, REGROUPING, SCANS, SERIAL, THREE_REGIONS, TOUCHES, Tier,
 };
 
 use super::candidates::{Candidate, reached};
@@ -41,6 +41,7 @@ const NEEDS: &[(&str, &[&str])] = &[
     ("add-repeated-by-forwarder", &[SERIAL]),
     ("peer-features-assumed", &[MIXED]),
     ("cluster-features-assumed", &[MIXED]),
+    ("hedge-budget-ignored", &[LOSSY_READS]),
     ("hashes-united", &[REDIS]),
     ("newest-hash-wins", &[REDIS]),
     ("removed-key-kept", &[BACKUPS, PURGES]),

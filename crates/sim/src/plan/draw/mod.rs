@@ -17,6 +17,7 @@ mod data;
 mod faults;
 mod incidents;
 mod knobs;
+mod lossy_reads;
 mod mixed;
 mod network;
 mod processes;
@@ -34,6 +35,7 @@ use super::{DcShape, Fault, FaultKind, Healers, Knobs, Mix, Plan, Tier};
 
 pub use data::{ALTERATIONS, BACKUPS, COLD_KEYS, SCANS, TOUCHES};
 pub use incidents::{EMPTIED_FOUNDER, LOST_DC, LOST_NODE, REGROUPING};
+pub use lossy_reads::LOSSY_READS;
 pub use mixed::MIXED;
 pub use serial::{REDIS, SERIAL};
 pub use sick::SICK;
@@ -145,6 +147,7 @@ impl Plan {
                 MIXED,
                 WAN,
                 SICK,
+                LOSSY_READS,
                 COLD_KEYS,
                 THREE_REGIONS,
                 LOST_NODE,
@@ -198,6 +201,9 @@ impl Plan {
             plan.draw_redis();
         }
         plan.draw_wan(share(WAN));
+        if share(LOSSY_READS) == Share::All {
+            plan.draw_lossy_reads();
+        }
         if share(SICK) == Share::All {
             plan.draw_sick();
         }
