@@ -49,7 +49,11 @@ fn check_isolation(Deps { cluster, peers, .. }: &Deps, now: MonoTime) -> bool {
         return false;
     }
     others().filter(|node| !is_heard(*node)).for_each(|node| peers.probe(node));
-    let responsive = Vec::from_iter(others().filter(|node| !peers.is_unresponsive(*node, now)));
+    let is_unresponsive = |node| match cluster.health.has(Impairment::Isolated) {
+        true => peers.is_still_unresponsive(node, now),
+        false => peers.is_unresponsive(node, now),
+    };
+    let responsive = Vec::from_iter(others().filter(|node| !is_unresponsive(*node)));
     let contact = |node| {
         if responsive.contains(&node) {
             Contact::Direct

@@ -10,6 +10,7 @@ use atoll_protocol::wan::{Class, PROBE_INTERVAL, PeerProgress, Traffic};
 use atoll_protocol::wire::{self, Envelope, PeerRequest};
 use bytes::Bytes;
 
+use super::peer_state::QUIET_AFTER;
 use super::peers::Peers;
 use super::wan::OutageBacklog;
 
@@ -48,6 +49,12 @@ impl Peers {
         probed.is_some_and(|probed| {
             now.since(probed.max(self.last_heard(peer))) > PROBE_SLACK + rtt * 2
         })
+    }
+
+    /// The same for a node that is already isolated. A probe is forgotten when its connection times out, even if a second
+    /// connection to `peer` is still open.
+    pub(crate) fn is_still_unresponsive(&self, peer: NodeIndex, now: MonoTime) -> bool {
+        self.is_unresponsive(peer, now) || now.since(self.last_heard(peer)) > QUIET_AFTER
     }
 
     /// Sends a probe, unless one is recent or in flight.
@@ -106,5 +113,26 @@ impl Peers {
             Some(OutageBacklog::Waiting) => self.state(peer).since < RECONNECT_SPREAD,
             None => false,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::net::fake_link::FakeLink;
+    use crate::runtime::env::RealEnv;
+
+    #[tokio::test]
+    async fn losing_one_of_two_silent_connections_does_not_end_an_isolation() {
+        let peers = Arc::new(Peers::new(RealEnv::create(), Arc::default(), 2, || 0));
+        let peer = NodeIndex(1);
+        peers.adopt(peer, FakeLink::create());
+        let newest = peers.adopt(peer, FakeLink::create());
+        peers.heard(peer);
+        let heard = peers.last_heard(peer);
+        assert!(!peers.is_still_unresponsive(peer, heard));
+        peers.probe(peer);
+        peers.drop_link(peer, newest, "timed out");
+        assert!(peers.is_still_unresponsive(peer, heard.after(Duration::from_secs(4))));
     }
 }

@@ -272,7 +272,7 @@ impl Coordinator {
     /// An isolated node does not wait for its connections to time out: it rejects a write while the client can still retry it.
     fn is_cut_off_from(&self, peer: NodeIndex) -> bool {
         self.inner.cluster.health.has(Impairment::Isolated)
-            && self.inner.peers.is_unresponsive(peer, self.inner.env.mono())
+            && self.inner.peers.is_still_unresponsive(peer, self.inner.env.mono())
             && !seeded_bug(Mutant::IsolatedNodeCoordinates)
     }
 
