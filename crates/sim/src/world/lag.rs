@@ -81,13 +81,7 @@ impl World {
     fn has_unknown_downtime(&self, number: usize) -> bool {
         let mut faults = self.plan.faults.iter();
         let is_set_back = faults.any(|fault| matches!(fault.kind, FaultKind::ClockJump { node, by_ms: ..0 } if usize::from(node) == number));
-        is_set_back
-            && self
-                .recorder
-                .state()
-                .history
-                .deaths
-                .iter()
-                .any(|(node, _)| usize::from(node.0) == number)
+        let life = self.nodes.get(number).and_then(|member| member.life.as_ref());
+        is_set_back && life.is_some_and(|(owner, _)| owner.life > 1)
     }
 }

@@ -63,7 +63,7 @@ fn a_wrong_clock_expires_nothing() {
         let stepped = || applications().at(2_000, FaultKind::ClockJump { node: 0, by_ms });
         check(stepped());
         // It restarts with that clock, and hears only one peer. Gateway clients return to it.
-        check(stepped().lasting(16_000).at(2_000, stop(0)).during(2_000..16_000, cut(&[2], &[0])));
+        check(stepped().lasting(16_000).at(2_000, stop(0)).during(2_500..16_000, cut(&[2], &[0])));
     }
 }
 
