@@ -57,6 +57,8 @@ impl World {
     pub fn rejoin(&mut self, number: usize, topology: &Arc<Topology>) {
         self.kill(number, Loss::PowerLost);
         self.replace_disk(number);
+        // The cluster may have started to use newer features while the node was lost.
+        self.install_current(number);
         let Some(member) = self.nodes.get_mut(number) else { return };
         let added = topology.node(member.own.0).and_then(|old| topology.node_by_name(&old.name));
         let Some((index, node)) = added else { return };

@@ -53,11 +53,17 @@ pub(crate) fn required_by(frame: &Frame) -> Release {
 /// Whether `frame` is beyond [`Release::Fourth`], which skips unknown optional extensions.
 pub(crate) fn needs_wan(frame: &Frame) -> bool {
     match Kind::from_byte(frame.kind) {
-Some(Kind::PeerNotice) => wire::from_frame::<PeerNotice>(frame).is_err(),
-Some(Kind::PeerRequest) => wire::from_extended_frame(frame).is_ok_and(|request| {
-request.extensions.is_delta || request.extensions.replicas.is_some() || matches!(request.message, PeerRequest::Call(call) if ["hints.barrier", "node.handover"].contains(&&*call.method)) }),
-kind => kind.is_none(),
-}
+        Some(Kind::PeerNotice) => wire::from_frame::<PeerNotice>(frame).is_err(),
+        Some(Kind::PeerRequest) => wire::from_extended_frame(frame).is_ok_and(|request| {
+            let methods = ["hints.barrier", "node.handover"];
+            let is_new_call = match &request.message {
+                PeerRequest::Call(call) => methods.contains(&&*call.method),
+                _ => false,
+            };
+            is_new_call || request.extensions.is_delta || request.extensions.replicas.is_some()
+        }),
+        kind => kind.is_none(),
+    }
 }
 
 /// Whether `frame` is a request that the protocol sends without negotiation, because the sender handles its rejection.
