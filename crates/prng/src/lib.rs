@@ -13,11 +13,14 @@
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
+mod json;
+
 mod stream;
 mod splitmix;
 
 #[cfg(test)]
 mod tests;
 
+pub use json::JsonProfiles;
 pub use splitmix::{SplitMix64, mix};
 pub use stream::Prng;

@@ -87,7 +87,7 @@ pub(super) struct WorkloadArgs {
     /// Number of keys, such as 10M
     #[arg(long, value_name = "COUNT", default_value = "100k", value_parser = units::count)]
     pub(super) keys: u64,
-    /// Value size distribution, such as fixed:1k or uniform:100..4k
+    /// Value size distribution, such as fixed:1k or uniform:100..4k for random bytes, json:1k or json:500..4k for JSON
     #[arg(long, value_name = "KIND", default_value = "fixed:1k")]
     pub(super) value: Lengths,
     /// Consistency level: LEVEL for all operations, or get=LOCAL_ONE:90,QUORUM:10; repeatable

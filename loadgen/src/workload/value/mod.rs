@@ -12,13 +12,14 @@
 //! ```
 //!
 //! Invariants
-//! - The filler does not compress: a store cannot look better than it is.
+//! - Unless JSON is asked for, the filler does not compress: a store cannot look better than it is.
 //! - A value that [`check`]s was written by this program for exactly this key, and is whole.
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
-use atoll_prng::Prng;
+use atoll_prng::{JsonProfiles, Prng};
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
@@ -54,6 +55,8 @@ pub(crate) struct Lengths {
     pub(crate) least: u32,
     /// The longest, in bytes.
     pub(crate) most: u32,
+    /// Whether values are JSON documents instead of random bytes.
+    is_json: bool,
 }
 
 /// The client that wrote a value, and when in its own order.
@@ -81,6 +84,8 @@ pub(crate) struct Writer {
 pub(crate) struct Values {
     lengths: Lengths,
     filler: Bytes,
+    /// The generator of JSON values, and its seed.
+    json: Option<(Arc<JsonProfiles>, u64)>,
 }
 
 impl Values {
@@ -91,7 +96,8 @@ impl Values {
         while filler.len() < size {
             filler.put_u64_le(prng.bits());
         }
-        Self { lengths, filler: filler.freeze() }
+        let json = lengths.is_json.then(|| (Arc::default(), prng.bits()));
+        Self { lengths, filler: filler.freeze(), json }
     }
 
     /// A length.
@@ -100,8 +106,13 @@ impl Values {
         self.lengths.least + u32::try_from(prng.below(span)).unwrap_or(0)
     }
 
-    /// Random bytes; not copied.
+    /// A JSON document, or random bytes, which are not copied.
     pub(crate) fn random(&self, length: u32, salt: u64) -> Bytes {
+        if let Some((profiles, seed)) = &self.json {
+            let mut value = Vec::new();
+            profiles.write(&mut value, length as usize, &mut Prng::process_stream(*seed, salt, 0));
+            return value.into();
+        }
         let from = usize::try_from(salt % FILLER_SLACK_BYTES as u64).unwrap_or(0);
         self.filler.slice(from..from + length as usize)
     }
@@ -151,19 +162,23 @@ impl FromStr for Lengths {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let form = || format!("`{text}` is not a kind of value; use fixed:1k or uniform:100..4k");
+        let form =
+            || format!("`{text}` is not a kind of value; use fixed:1k, uniform:100..4k or json:1k");
         let (kind, rest) = text.split_once(':').ok_or_else(form)?;
-        let lengths = match kind {
-            "fixed" => {
-                let length = units::bytes(rest)?;
-                Self { least: length, most: length }
-            }
-            "uniform" => {
-                let (least, most) = rest.split_once("..").ok_or_else(form)?;
-                Self { least: units::bytes(least)?, most: units::bytes(most)? }
-            }
+        let (least, most) = match (kind, rest.split_once("..")) {
+            ("uniform" | "json", Some(range)) => range,
+            ("fixed" | "json", _) => (rest, rest),
             _ => return Err(form()),
         };
+        let lengths = Self {
+            least: units::bytes(least)?,
+            most: units::bytes(most)?,
+            is_json: kind == "json",
+        };
+        let shortest = JsonProfiles::BYTES_MIN;
+        if lengths.is_json && (lengths.least as usize) < shortest {
+            return Err(format!("`{text}` is too short for JSON; use at least {shortest} bytes"));
+        }
         if lengths.least > lengths.most {
             return Err(format!("`{text}` begins above its end; turn it around"));
         }
@@ -178,11 +193,12 @@ impl FromStr for Lengths {
 
 impl fmt::Display for Lengths {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { least, most } = self;
+        let Self { least, most, is_json } = self;
+        let kind = |plain| if *is_json { "json" } else { plain };
         if least == most {
-            f.pad(&format!("fixed:{least}"))
+            f.pad(&format!("{}:{least}", kind("fixed")))
         } else {
-            f.pad(&format!("uniform:{least}..{most}"))
+            f.pad(&format!("{}:{least}..{most}", kind("uniform")))
         }
     }
 }

@@ -70,3 +70,16 @@ proptest! {
         prop_assert!(check(&bytes, key).is_none());
     }
 }
+
+#[test]
+fn json_values_are_valid_distinct_and_of_the_drawn_length() {
+    let json = values("json:21..3k");
+    for length in 21..3_000 {
+        let value = json.random(length, length.into());
+        assert_eq!(value.len(), length as usize);
+        assert!(serde_json::from_slice::<serde_json::Value>(&value).unwrap()["cart"].is_array());
+    }
+    assert_ne!(json.random(500, 1), json.random(500, 2));
+    assert_eq!("json:1k".parse::<Lengths>().unwrap().to_string(), "json:1024");
+    assert!("json:20".parse::<Lengths>().unwrap_err().contains("at least 21 bytes"));
+}
