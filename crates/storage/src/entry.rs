@@ -8,7 +8,7 @@
 //! Invariants
 //! - Within a source, entries are ordered by key, then by sequence number, newest first.
 //! - A put or a delete is a *base*: nothing older than it can be seen through it.
-//! - A pointer names bytes that never change; its digest is the XXH3 of exactly these bytes.
+//! - A pointer names bytes that never change; its digest is the XXH3 of the uncompressed value.
 
 use bytes::Bytes;
 
@@ -51,17 +51,25 @@ pub(crate) struct Pointer {
     pub(crate) file_id: u64,
     /// Where the value begins.
     pub(crate) offset: u64,
-    /// How long it is.
+    /// Its uncompressed length.
     pub(crate) bytes: u32,
+    /// The length of its encoding in a sorted value file. 0 in other files, which hold the plain value.
+    pub(crate) encoded_bytes: u32,
     /// XXH3-64 of the value.
     pub(crate) digest: u64,
 }
 
 impl Pointer {
-    /// Bytes that a copy of the value would take in a value file, as an operation on `key`.
+    /// Bytes to read at `offset`.
+    pub(crate) fn stored_bytes(&self) -> u32 {
+        if self.encoded_bytes == 0 { self.bytes } else { self.encoded_bytes }
+    }
+
+    /// Bytes that a copy of the value would take in a value file, as an operation on `key`. Sorted files omit the key.
     pub(crate) fn copy_bytes(&self, key: &[u8]) -> u64 {
-        let lengths = varint_bytes(key.len() as u64) + varint_bytes(u64::from(self.bytes));
-        1 + lengths + key.len() as u64 + u64::from(self.bytes)
+        let key_bytes = if self.encoded_bytes == 0 { key.len() as u64 } else { 0 };
+        let stored = u64::from(self.stored_bytes());
+        1 + varint_bytes(key_bytes) + varint_bytes(stored) + key_bytes + stored
     }
 }
 
@@ -94,9 +102,12 @@ impl Value {
         }
     }
 
-    /// Length of the bytes carried; 0 for a delete.
+    /// The stored length of the payload; 0 for a delete.
     pub(crate) fn payload_bytes(&self) -> u64 {
-        self.payload().map_or(0, Payload::len)
+        match self.payload() {
+            Some(Payload::Stored(pointer)) => pointer.stored_bytes().into(),
+            other => other.map_or(0, Payload::len),
+        }
     }
 
     /// Whether nothing older can be seen through it.

@@ -31,6 +31,9 @@ pub(crate) const RESERVE: &str = "RESERVE";
 
 const TEMPORARY: &str = ".tmp";
 
+/// The unit of read-ahead. On a volume of 3,000 IOPS and 125 MiB/s, reads of 43 KiB or more are limited by throughput.
+pub(crate) const READ_AHEAD_BYTES: u64 = 64 << 10;
+
 /// What a numbered file holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FileKind {
@@ -134,6 +137,12 @@ impl StoreFile {
     /// Says that these bytes will be read soon.
     pub(crate) fn prefetch(&self, offset: u64, bytes: u64) {
         self.file.prefetch(offset, bytes);
+    }
+
+    /// Prefetches these bytes and some that follow. The end is aligned, so that consecutive calls cause few, large reads.
+    pub(crate) fn read_ahead(&self, offset: u64, bytes: u64) {
+        let end = offset.saturating_add(bytes + READ_AHEAD_BYTES / 2) | (READ_AHEAD_BYTES - 1);
+        self.file.prefetch(offset, end - offset + 1);
     }
 
     /// Reads `count` bytes at `offset`, as [`read_exact`](StoreFile::read_exact) does, from where `source` allows.

@@ -18,7 +18,7 @@ use crate::files::{CURRENT, FileKind};
 use crate::finding::Item;
 use crate::harness::{FlatDisk, Source};
 use crate::inspect::dump_file;
-use crate::value_log::{RecordWalk, Stretch, ValueFile, ValueKind};
+use crate::value_log::{RecordWalk, Stretch, ValueFiles, ValueKind};
 use crate::wal::{
     Origin, RECORD_MAGIC, RecordHeader, SegmentHeader, record_header_bytes, replay,
     segment_header_bytes,
@@ -94,7 +94,8 @@ pub fn value_file(bytes: &[u8]) {
         let sequence = if raw { None } else { Some(&mut sequence) };
         let name = FileKind::Values.name(7);
         disk.put(&name, records_file(7, bytes, sequence));
-        let file = ValueFile::open(&disk, ValueKind::Values, 7).expect("it was put there");
+        let file =
+            ValueFiles::default().open(&disk, ValueKind::Values, 7).expect("it was put there");
         let (mut read, mut damages) = (0, Vec::new());
         let tally = file.verify(&mut |bytes| read += bytes, &mut damages).expect("it can be read");
         assert_eq!(read, tally.bytes);
@@ -103,6 +104,11 @@ pub fn value_file(bytes: &[u8]) {
     let disk = FlatDisk::default();
     disk.put(&FileKind::Values.name(7), bytes.to_vec());
     show(&disk, &FileKind::Values.name(7));
+}
+
+/// A sorted value file: written, changed anywhere, and read.
+pub fn sorted_values(bytes: &[u8]) {
+    crate::value_log::fuzzing::sorted_values(bytes, show);
 }
 
 /// A manifest, as it is and as records that check.
@@ -197,10 +203,11 @@ mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;
 
-    const HARNESSES: [fn(&[u8]); 16] = [
+    const HARNESSES: [fn(&[u8]); 17] = [
         super::batch,
         super::log,
         super::value_file,
+        super::sorted_values,
         super::manifest_edit,
         super::manifest,
         super::current,

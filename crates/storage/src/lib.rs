@@ -8,7 +8,7 @@
 //! 2. A full memtable is sealed; [`Engine::maintain`] flushes it to an SSTable in level 0.
 //!    Large values stay where the log has put them; the table points to them.
 //! 3. `maintain` also merges level 0 into deeper levels, so that the number of tables stays bounded, and copies values out
-//!    of files that are mostly garbage.
+//!    of the log and out of files that are mostly garbage, into sorted and compressed files.
 //! 4. [`Engine::get`] and [`Engine::scan`] gather the entries of a key from newest to oldest and join merge operands
 //!    lazily with the [`MergeOperator`].
 //! 5. [`Engine::open`] after a crash replays the log, logs it again into a new synced segment, and only then serves.
@@ -91,10 +91,11 @@ pub use disk::{Disk, DiskFile, Lock, LockError, OpenHow, RealDisk, SyncError};
 pub use engine::{
     Budget, Debt, DigestPage, Engine, INGEST_SEQUENCE_GAP, Ingest, LevelShape, Pending,
     PreparedIngest, Progress, Reclaim, Salvaged, ScanLimit, ScanPage, ScrubPosition, ScrubStep,
-    Snapshot, Statistics, Status, Survey, Work,
+    Snapshot, Statistics, Status, Survey, ValueSizes, Work,
 };
 pub use error::{Error, Limit, exhausted};
 pub use finding::{Damage, Field, Item, KeyRange, Note};
 pub use inspect::{Checked, FileFormat, InspectError, StoreReport, dump_file, verify_store};
 pub use merge::{MergeError, MergeOperator};
 pub use options::{Compression, Durability, Options};
+pub use value_log::{Packer, Unpacked, Unpacker};

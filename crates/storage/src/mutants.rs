@@ -187,4 +187,29 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a key is read before its range is copied.
     IngestKeepsRows = "ingest-keeps-rows", "bulk transfer", "P3", Tests("engine", "ingest::"),
         "a get misses an ingested record";
+
+    /// A pointer gets the digest of the compressed value (`storage/value_log/sorted`).
+    RewriteChangesDigest = "rewrite-changes-digest", "sorted values", "P1", Cluster,
+        "a rewritten value no longer has the digest that other replicas know";
+
+    /// A file that reuses a dictionary relies on the copy in another file (`storage/value_log/sorted`).
+    /// Circumstance: the file that trained it is removed, then a restart.
+    SharedDictionaryNotStored = "shared-dictionary-not-stored", "sorted values", "P1", Tests("engine", "rewrite::"),
+        "compressed values are lost with the file that first had their dictionary";
+
+    /// The dictionary and the footer count as garbage (`storage/value_log/file`).
+    DictionaryIsGarbage = "dictionary-is-garbage", "sorted values", "P9", Tests("engine", "rewrite::"),
+        "small sorted files are relocated forever";
+
+    /// A value from the staging file is not compared with its digest (`storage/value_log/staging`).
+    StagedValueUnchecked = "staged-value-unchecked", "sorted values", "P8", Tests("engine", "rewrite::"),
+        "damage to the temporary file is rewritten as valid data";
+
+    /// The receiver of a compressed value does not check its digest (`storage/value_log/packed`).
+    PackedValueUnchecked = "packed-value-unchecked", "sorted values", "P8", Tests("engine", "rewrite::"),
+        "damage on the sender's disk becomes valid data on the receiver";
+
+    /// A pass of the rewrite is not limited by the free space (`storage/engine/compactor/rewrite`).
+    RewriteIgnoresSpace = "rewrite-ignores-space", "sorted values", "P9", Tests("engine", "rewrite::"),
+        "converting existing data fills the disk";
 }

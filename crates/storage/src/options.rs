@@ -35,8 +35,8 @@ pub struct Options {
     /// A log segment of this many bytes seals its memtable. Above `memtable_bytes_max`, or it would decide alone;
     /// overwriting one key fills the log as fast as the memtable, so twice the memtable is ample.
     pub wal_segment_bytes_max: u64,
-    /// Values of at least this many bytes are written once: tables point to them in the log, or in a file of relocated
-    /// values. Smaller ones lie in tables. 512: a pointer takes about 20 bytes, a read of a separated value one read more
+    /// Tables point to values of at least this many bytes: first in the log, later in a sorted and compressed
+    /// file. Smaller ones lie in tables. 512: a pointer takes about 20 bytes, a read of a separated value one read more
     /// than an inline one, and an inline value is written again by every compaction (docs/decisions/0005).
     pub value_separation_bytes: u64,
     /// Bytes of blocks and values kept in memory for reads; 0 caches nothing.
@@ -45,7 +45,7 @@ pub struct Options {
     pub block_bytes: usize,
     /// How blocks are compressed that will be rewritten by a compaction further down.
     pub compression: Compression,
-    /// How blocks are compressed that nothing lies below.
+    /// How blocks are compressed that nothing lies below. With `None`, sorted value files are not compressed either.
     pub compression_bottom: Compression,
     /// Filter size. 10 bits make about 1 % false positives (split blocks cost a little over 0.6185^10 ≈ 0.8 %);
     /// 0 turns filters off.

@@ -24,7 +24,7 @@ use crate::error::Error;
 use crate::manifest::Edit;
 use crate::run::{LevelCursor, Run, TablePart};
 use crate::sstable::Table;
-use crate::value_log::ValueFile;
+use crate::value_log::{ValueFile, ValueKind};
 
 /// Levels: 128 MiB in level 1 and ten times more in each deeper one make 1.4 PiB in level 6.
 pub(crate) const LEVELS: usize = 7;
@@ -85,8 +85,17 @@ pub(crate) struct LiveValues {
     pub(crate) file: Arc<ValueFile>,
     /// Bytes of values that live tables point to, at most: what newer tables hide is still counted.
     pub(crate) live_bytes: u64,
+    /// The uncompressed size of those values. 0 unless the file is sorted.
+    pub(crate) raw_bytes: u64,
     /// Tables that point into it.
     tables: u64,
+}
+
+impl LiveValues {
+    /// Whether the values are in their long-term form.
+    pub(crate) fn is_sorted(&self) -> bool {
+        self.file.kind() == ValueKind::Sorted
+    }
 }
 
 /// All live tables.
@@ -241,10 +250,12 @@ impl Version {
             let file = &reference.file;
             let live = self.values.entry(file.file_id()).or_insert_with(|| LiveValues {
                 file: Arc::clone(file),
-                live_bytes: 0,
+                live_bytes: file.overhead_bytes(),
+                raw_bytes: 0,
                 tables: 0,
             });
             live.live_bytes += reference.live_bytes;
+            live.raw_bytes += reference.raw_bytes;
             live.tables += 1;
         }
     }
@@ -254,9 +265,10 @@ impl Version {
             let file_id = reference.file.file_id();
             let live = self.values.get_mut(&file_id).expect("it was counted when it was added");
             live.live_bytes -= reference.live_bytes;
+            live.raw_bytes -= reference.raw_bytes;
             live.tables -= 1;
             if live.tables == 0 {
-                assert!(live.live_bytes == 0, "references add up");
+                assert!(live.live_bytes == live.file.overhead_bytes(), "references add up");
                 self.values.remove(&file_id);
             }
         }

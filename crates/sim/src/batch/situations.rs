@@ -97,4 +97,5 @@ pub const KNOWN: &[&str] = &[
     "value found in the cache",
     "values in files of their own",
     "values relocated",
+    "values compressed",
 ];

@@ -366,7 +366,10 @@ fn padded(begin: String, mark: u64, length: usize) -> Vec<u8> {
     let mut value = begin.into_bytes();
     let mut word = mark;
     while value.len() < length {
-        word = word.wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(17) ^ mark;
+        // The second half of every other value compresses.
+        if value.len() < length / 2 || mark % 2 == 1 {
+            word = word.wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(17) ^ mark;
+        }
         value.extend_from_slice(&word.to_le_bytes());
     }
     value.truncate(length);

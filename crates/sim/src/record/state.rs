@@ -101,6 +101,7 @@ impl State {
         let reached = [
             ("values in files of their own", statistics.value_files),
             ("values relocated", statistics.relocations),
+            ("values compressed", statistics.values.saved_bytes().min(1)),
             ("value found in the cache", statistics.cache.values.hits),
         ];
         for (situation, count) in reached.into_iter().filter(|(_, count)| *count > 0) {

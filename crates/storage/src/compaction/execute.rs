@@ -3,7 +3,7 @@
 //! Called by the engine without any lock but the one that keeps compactions single; reads go on undisturbed.
 //!
 //! 1. One run per upper table of level 0, or one for the upper level; one run for the lower tables. A relocation has one
-//!    run over one table, which it writes anew in its own level.
+//!    run over adjacent tables, which it rewrites in their own level.
 //! 2. Key by key: gather, fold with the inputs' floor, append to the outputs.
 //!    A large compaction may be cut into pieces by ranges of keys, which several threads run.
 //! 3. Stop before the next key once `budget_bytes` were taken from the inputs or written as values (in the last piece).
@@ -170,14 +170,19 @@ pub(crate) fn combine(version: &Version, inputs: &Inputs, parts: Vec<PieceOutput
     outcome
 }
 
-/// Writes `table` anew in its level, without values in files that are to be left.
+/// Rewrites a table in its level, without values in the files to empty. It continues with adjacent tables that point into those
+/// files, so that small tables do not produce small value files.
 pub(crate) fn relocate(
     job: &Job<'_>,
     version: &Version,
     TableAt { level, file_id }: TableAt,
 ) -> Result<Outcome, Error> {
     assert!(level > 0, "tables of level 0 are in the order of their age, and cannot be split");
-    let table = select(version, level, &[file_id]);
+    let following = version.level(level).iter().skip_while(|live| live.file_id() != file_id);
+    let is_input = |live: &&LiveTable| {
+        live.file_id() == file_id || live.points_into(|id| job.leaving.contains(&id))
+    };
+    let table: Vec<LiveTable> = following.take_while(is_input).cloned().collect();
     // Nothing is dropped: whether something lies below was not looked at.
     let is_bold = seeded_bug(Mutant::RelocationTakesBottom);
     let floor = if is_bold { Floor::Bottom } else { Floor::Maybe };

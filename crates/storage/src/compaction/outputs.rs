@@ -28,7 +28,7 @@ use crate::fold::Fold;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::options::{Compression, Options};
 use crate::sstable::{Table, TableContext, TableMeta, TableShape, TableWriter};
-use crate::value_log::{ValueKind, ValueWriter};
+use crate::value_log::{Effort, SortedWriter, ValueKind, ValueWriter};
 
 /// Mints the ids of the store's files.
 #[derive(Debug)]
@@ -72,13 +72,18 @@ pub(crate) struct OutputContext<'a> {
 pub(crate) trait Values: Fetch {
     /// The kind of value file `file_id`.
     fn kind(&self, file_id: u64) -> ValueKind;
+
+    /// Fetches a value of `key` for a caller that asks in key order.
+    fn fetch_in_order(&self, _key: &[u8], pointer: &Pointer) -> Result<Bytes, Error> {
+        self.fetch(pointer)
+    }
 }
 
 /// Where payloads are, and where they shall not stay.
 pub(crate) struct OutputRules {
     /// The segment of logged payloads.
     pub(crate) logged_in: Option<u64>,
-    /// Value files to be emptied.
+    /// Value files to be emptied. For a flush, that can only be its segment.
     pub(crate) leaving: BTreeSet<u64>,
     /// How blocks are compressed.
     pub(crate) compression: Compression,
@@ -93,13 +98,21 @@ pub(crate) struct Outputs<'a> {
     context: OutputContext<'a>,
     rules: OutputRules,
     writer: Option<TableWriter>,
-    values: Option<ValueWriter>,
+    /// With the id of its file.
+    values: Option<(u64, ValueOutput)>,
     finished: Vec<TableWriter>,
     /// Value files with damage.
     damaged: BTreeSet<u64>,
     /// Files to remove unless the outputs are finished.
     created: Vec<(FileKind, u64)>,
     pub(crate) counts: Counts,
+}
+
+/// The new value file.
+enum ValueOutput {
+    /// Joined values are recent and often overwritten again, so they are not compressed yet.
+    Joined(ValueWriter),
+    Sorted(Box<SortedWriter>),
 }
 
 /// What was written.
@@ -172,9 +185,11 @@ impl<'a> Outputs<'a> {
 
     /// Completes all files, durably, and opens the tables.
     pub(crate) fn finish(mut self) -> Result<Finished, Error> {
-        if let Some(values) = self.values.take() {
-            self.counts.value_bytes = values.finish()?;
-        }
+        self.counts.value_bytes = match self.values.take() {
+            Some((_, ValueOutput::Joined(file))) => file.finish()?,
+            Some((_, ValueOutput::Sorted(file))) => file.finish()?,
+            None => 0,
+        };
         self.finished.extend(self.writer.take());
         let writers = std::mem::take(&mut self.finished);
         let metas: Result<Vec<TableMeta>, Error> =
@@ -229,13 +244,18 @@ impl<'a> Outputs<'a> {
             Payload::Inline(bytes) if separate => self.write_value(key, entry, bytes)?,
             Payload::Inline(_) => (payload.clone(), 0),
             Payload::Logged { bytes, .. } if !separate => (Payload::Inline(bytes.clone()), 0),
+            Payload::Logged { bytes, .. } if !self.rules.leaving.is_empty() => {
+                self.write_value(key, entry, bytes)?
+            }
             Payload::Logged { bytes, offset, digest } => {
                 let file_id = self.rules.logged_in.expect("only a flush has logged payloads");
-                let (bytes, offset, digest) = (length_u32(bytes.len()), *offset, *digest);
-                (Payload::Stored(Pointer { file_id, offset, bytes, digest }), 0)
+                let bytes = length_u32(bytes.len());
+                let pointer =
+                    Pointer { file_id, offset: *offset, bytes, encoded_bytes: 0, digest: *digest };
+                (Payload::Stored(pointer), 0)
             }
             Payload::Stored(pointer) if self.rules.leaving.contains(&pointer.file_id) => {
-                match self.context.values.fetch(pointer) {
+                match self.context.values.fetch_in_order(key, pointer) {
                     Ok(bytes) => self.write_value(key, entry, &bytes)?,
                     Err(Error::Corrupt { .. }) if seeded_bug(Mutant::RelocationBlessesDamage) => {
                         self.write_value(key, entry, &Bytes::from_static(b"anything"))?
@@ -268,14 +288,26 @@ impl<'a> Outputs<'a> {
         if self.values.is_none() {
             let file_id = self.context.file_ids.mint();
             self.created.push((FileKind::Values, file_id));
-            self.values = Some(ValueWriter::create(self.context.tables.disk, file_id)?);
+            let OutputContext { tables, options, .. } = self.context;
+            let file = ValueWriter::create(tables.disk, file_id)?;
+            let output = if self.rules.leaving.is_empty() {
+                ValueOutput::Joined(file)
+            } else {
+                let sorted =
+                    SortedWriter::new(file, tables.values.dictionaries(), options, Effort::Normal);
+                ValueOutput::Sorted(Box::new(sorted))
+            };
+            self.values = Some((file_id, output));
         }
-        let values = self.values.as_mut().expect("it was created above");
+        let (_, values) = self.values.as_mut().expect("it was created above");
         let kind = match &entry.value {
             Value::Merge(_) => OperationKind::Merge,
             Value::Put(_) | Value::Delete => OperationKind::Put,
         };
-        let pointer = values.append(kind, key, bytes)?;
+        let pointer = match values {
+            ValueOutput::Joined(file) => file.append(kind, key, bytes)?,
+            ValueOutput::Sorted(file) => file.append(bytes)?,
+        };
         Ok((Payload::Stored(pointer), u64::from(pointer.bytes)))
     }
 
@@ -287,7 +319,9 @@ impl<'a> Outputs<'a> {
         }
         let kind = if self.rules.logged_in == Some(pointer.file_id) {
             ValueKind::Segment
-        } else if self.values.as_ref().is_some_and(|own| own.file_id() == pointer.file_id) {
+        } else if pointer.encoded_bytes > 0 {
+            ValueKind::Sorted
+        } else if self.values.as_ref().is_some_and(|(own, _)| *own == pointer.file_id) {
             ValueKind::Values
         } else {
             self.context.values.kind(pointer.file_id)

@@ -5,6 +5,7 @@
 //!
 //! Source: RocksDB's `level0_slowdown_writes_trigger`.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::Engine;
@@ -15,6 +16,9 @@ const PAUSE_NANOS_PER_BYTE: u64 = 4;
 
 /// Lengths of the pause between the first one and a full level 0. The last limits a writer to 4 MB/s.
 const PAUSE_STEPS: usize = 7;
+
+/// The backlog of the rewrite, as a percentage of its limit, from which it is overdue.
+const OVERDUE_PERCENT: u64 = 50;
 
 /// Work that waits, of the kinds that writers would have to do themselves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,8 +40,21 @@ impl Engine {
     /// How long a writer should wait after it has written `bytes`, so that compaction catches up. Mostly zero.
     pub fn write_pause(&self, bytes: u64) -> Duration {
         let tables_l0 = self.store.tree.load().version.level(0).len();
-        write_pause(&self.store.options, tables_l0, bytes)
+        let backlog = self.compactor.backlog_percent.load(Ordering::Relaxed);
+        write_pause(&self.store.options, tables_l0, bytes).max(backlog_pause(backlog, bytes))
     }
+
+    /// Whether so many values wait to be rewritten that writers will soon be slowed down.
+    pub fn is_rewrite_overdue(&self) -> bool {
+        self.compactor.backlog_percent.load(Ordering::Relaxed) >= OVERDUE_PERCENT
+    }
+}
+
+/// The pause starts at the limit of the backlog, and doubles with each further tenth.
+fn backlog_pause(percent: u64, bytes: u64) -> Duration {
+    let Some(excess) = percent.checked_sub(100) else { return Duration::ZERO };
+    let step = (excess / 10).min(PAUSE_STEPS as u64 - 1);
+    Duration::from_nanos(bytes.saturating_mul(PAUSE_NANOS_PER_BYTE << step))
 }
 
 fn write_pause(options: &Options, tables_l0: usize, bytes: u64) -> Duration {

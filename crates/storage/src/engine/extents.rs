@@ -4,21 +4,29 @@
 
 use bytes::Bytes;
 
-use crate::entry::{Pointer, digest};
+use crate::entry::Pointer;
 use crate::error::Error;
 use crate::files::ReadSource;
+use crate::value_log::Packer;
 use crate::version::Version;
 
 /// Unwanted bytes between two values of an extent; copying them costs less than a system call.
 const GAP_BYTES_MAX: u64 = 1_024;
 
-/// The values behind `wanted`, which it sorts by position. Each is stored in the place that comes with its pointer.
+/// Bytes of values in a page from which the scan is expected to continue, so that reading ahead pays.
+const LONG_SCAN_BYTES: u64 = 16 << 10;
+
+/// The values behind `wanted`, which it sorts by position. Each is stored in the place that comes with its pointer. With a
+/// `packer`, they are packed.
 pub(super) fn read_values(
     version: &Version,
     wanted: &mut [(Pointer, &mut Bytes)],
+    mut packer: Option<&mut Packer>,
 ) -> Result<(), Error> {
     wanted.sort_unstable_by_key(|(pointer, _)| (pointer.file_id, pointer.offset));
     let (extents, positions) = plan(wanted.iter().map(|(pointer, _)| *pointer));
+    let is_long =
+        wanted.iter().map(|(pointer, _)| u64::from(pointer.bytes)).sum::<u64>() >= LONG_SCAN_BYTES;
     let mut buffer = vec![0; extents.iter().map(|extent| extent.bytes as usize).sum()];
     let (mut rest, mut cold) = (buffer.as_mut_slice(), Vec::new());
     for extent in &extents {
@@ -28,19 +36,34 @@ pub(super) fn read_values(
         );
         // The device gets all requests at once.
         if !file.read_unchecked(extent.offset, part, ReadSource::Memory) {
-            file.prefetch(extent);
+            if is_long {
+                file.read_ahead(extent);
+            } else {
+                file.prefetch(extent);
+            }
             cold.push((file, extent.offset, part));
         }
     }
     assert!(rest.is_empty(), "the extents fill the buffer");
     for (file, offset, part) in cold {
-        file.read_unchecked(offset, part, ReadSource::Disk);
+        if !file.read_unchecked(offset, part, ReadSource::Disk) {
+            // Values that were read in part must not be packed.
+            part.fill(0);
+        }
     }
     let buffer = Bytes::from(buffer);
     for ((pointer, value), at) in wanted.iter_mut().zip(positions) {
-        **value = buffer.slice(at..at + pointer.bytes as usize);
-        if digest(value) != pointer.digest {
-            **value = version.value_file(pointer).read(pointer, ReadSource::Disk)?;
+        let file = version.value_file(pointer);
+        let stored = buffer.slice(at..at + pointer.stored_bytes() as usize);
+        if let Some(packed) = packer.as_mut().and_then(|it| it.pack(file, pointer, &stored)) {
+            **value = packed;
+            continue;
+        }
+        **value = file
+            .decode(pointer, stored, ReadSource::Disk)
+            .or_else(|_| file.read(pointer, ReadSource::Disk))?;
+        if packer.is_some() {
+            **value = Packer::plain(value);
         }
     }
     Ok(())
@@ -50,6 +73,7 @@ pub(super) fn read_values(
 fn plan(sorted: impl Iterator<Item = Pointer>) -> (Vec<Pointer>, Vec<usize>) {
     let (mut extents, mut positions, mut total) = (Vec::<Pointer>::new(), Vec::new(), 0);
     for pointer in sorted {
+        let pointer = Pointer { bytes: pointer.stored_bytes(), encoded_bytes: 0, ..pointer };
         let joined =
             extents.last_mut().filter(|last| last.file_id == pointer.file_id).and_then(|last| {
                 debug_assert!(last.offset <= pointer.offset);
@@ -73,7 +97,13 @@ mod tests {
 
     #[test]
     fn near_values_of_one_file_share_an_extent() {
-        let pointer = |(file_id, offset, bytes)| Pointer { file_id, offset, bytes, digest: 0 };
+        let pointer = |(file_id, offset, bytes)| Pointer {
+            file_id,
+            offset,
+            bytes,
+            encoded_bytes: 0,
+            digest: 0,
+        };
         let values = [(1, 100, 10), (1, 115, 20), (1, 5_000, 30), (2, 5_030, 40)];
         let (extents, positions) = plan(values.into_iter().map(pointer));
         assert_eq!(extents, [(1, 100, 35), (1, 5_000, 30), (2, 5_030, 40)].map(pointer));

@@ -3,7 +3,8 @@
 //! Called by maintenance, and by writers when too many memtables wait.
 //!
 //! 1. Sync the memtable's segment and those before it (they are synced already with `Durability::Fsync`).
-//! 2. Write the keys, with small values inline and pointers into the segment for large ones.
+//! 2. Write the keys, with small values inline and pointers into the segment for large ones. Under light writes, large ones are
+//!    sorted and compressed at once, which saves reading the segment later.
 //! 3. Commit the table and the log's new low-water mark.
 //! 4. Unlink the segment if nothing points into it; otherwise it lives as long as its values.
 //!
@@ -27,6 +28,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::sstable::Table;
 
 use super::compactor::Compactor;
+use super::demand::Rewriting;
 use super::log_sync::LogSync;
 use super::progress::Work;
 use super::store::{Change, Flushed, Removal, Store, unlink};
@@ -51,18 +53,18 @@ impl Flusher {
 
     /// Flushes the oldest sealed memtable, if there is one; waits for a running flush first.
     pub(super) fn flush_oldest(&self) -> Result<Option<Work>, Error> {
-        self.flush(&self.running.lock())
+        self.flush(&self.running.lock(), Rewriting::Paused)
     }
 
     /// The same, unless another thread is flushing.
-    pub(super) fn try_flush_oldest(&self) -> Result<Option<Work>, Error> {
-        self.running.try_lock().map_or(Ok(None), |running| self.flush(&running))
+    pub(super) fn try_flush_oldest(&self, rewriting: Rewriting) -> Result<Option<Work>, Error> {
+        self.running.try_lock().map_or(Ok(None), |running| self.flush(&running, rewriting))
     }
 
     /// Flushes every sealed memtable.
     pub(super) fn flush_all(&self) -> Result<(), Error> {
         let running = self.running.lock();
-        while self.flush(&running)?.is_some() {}
+        while self.flush(&running, Rewriting::Paused)?.is_some() {}
         assert!(self.store.tree.load().sealed.is_empty());
         Ok(())
     }
@@ -73,7 +75,11 @@ impl Flusher {
         self.compactor.drop_ranges(ranges, sequence)
     }
 
-    fn flush(&self, _running: &MutexGuard<'_, ()>) -> Result<Option<Work>, Error> {
+    fn flush(
+        &self,
+        _running: &MutexGuard<'_, ()>,
+        rewriting: Rewriting,
+    ) -> Result<Option<Work>, Error> {
         let store = &*self.store;
         store.health.check_readable()?;
         let tree = store.tree.load_full();
@@ -84,7 +90,9 @@ impl Flusher {
         if !seeded_bug(Mutant::FlushedSegmentNotSynced) {
             self.log_sync.sync_sealed(segment_id)?;
         }
-        let tables = store.health.settle(write_memtable(store, memtable))?;
+        let is_sorted = rewriting == Rewriting::Early && self.compactor.is_worth_sorting(memtable);
+        let leaving = BTreeSet::from_iter(is_sorted.then_some(segment_id));
+        let tables = store.health.settle(write_memtable(store, memtable, leaving))?;
         assert!(tables.iter().all(|t| t.meta().sequence_max <= memtable.sequence_last()));
         let newer = tree.sealed.iter().rev().nth(1).unwrap_or(&tree.active);
         let flushed =
@@ -111,12 +119,16 @@ impl Flusher {
 }
 
 /// Writes `memtable` to one table, or to none if all of it was dropped.
-fn write_memtable(store: &Store, memtable: &Memtable) -> Result<Vec<Arc<Table>>, Error> {
+fn write_memtable(
+    store: &Store,
+    memtable: &Memtable,
+    leaving: BTreeSet<u64>,
+) -> Result<Vec<Arc<Table>>, Error> {
     let version = store.tree.version();
     let reading = store.reading(&version);
     let rules = OutputRules {
         logged_in: Some(memtable.segment_id()),
-        leaving: BTreeSet::new(),
+        leaving,
         compression: store.options.compression,
         table_bytes: u64::MAX,
         repaired: Vec::new(),

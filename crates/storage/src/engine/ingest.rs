@@ -1,6 +1,6 @@
-//! Bulk ingestion: sorted merge operands become one table and one value file, without the log or a memtable.
+//! Bulk ingestion: sorted merge operands become one table and a few value files, without the log or a memtable.
 //!
-//! 1. [`Ingest::add`] appends large values to the value file, and keeps keys and small values in memory.
+//! 1. [`Ingest::add`] compresses large values into a sorted value file, and keeps keys and small values in memory.
 //! 2. [`Engine::prepare_ingest`] writes the table. Its sequence numbers lie ahead of the log, so writes continue meanwhile.
 //! 3. [`Engine::commit_ingest`] stops writes, flushes the memtables, and adds the table to level 0 with one manifest edit. The log
 //!    continues after the table's sequence numbers.
@@ -14,14 +14,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::batch::{OperationKind, Purpose};
-use crate::compaction::{Demand, OutputContext, OutputRules, Outputs, Values};
-use crate::entry::{Entry, Fetch, Payload, Pointer, Value};
+use crate::batch::Purpose;
+use crate::compaction::{Demand, OutputRules, Outputs};
+use crate::entry::{Entry, Payload, Pointer, Value};
 use crate::error::{Error, Limit};
 use crate::files::FileKind;
 use crate::fold::Fold;
 use crate::sstable::Table;
-use crate::value_log::{ValueKind, ValueWriter};
+use crate::value_log::{Effort, SortedWriter, Unpacked, ValueWriter};
 
 use super::store::{Removal, Store};
 use super::{Budget, Engine};
@@ -35,13 +35,17 @@ const EARLY_FLUSH_BYTES: u64 = 2 << 20;
 /// Bytes between two checks of the free disk space.
 const FREE_SPACE_EVERY_BYTES: u64 = 1 << 20;
 
+/// The value files of one ingestion, so that their runs average at least 8 MiB. Values with further dictionaries are recompressed.
+const VALUE_FILES_MAX: usize = 8;
+
 /// Merge operands that are being collected.
 pub struct Ingest {
     store: Arc<Store>,
     entries: Vec<(Box<[u8]>, Payload)>,
-    values: Option<ValueWriter>,
-    /// The id of the value file, until a table refers to it.
-    value_file: Option<u64>,
+    /// One for each dictionary.
+    values: Vec<SortedWriter>,
+    /// Their ids, until a table refers to them.
+    value_files: Vec<u64>,
     bytes: u64,
     memory_bytes: u64,
     next_space_check: u64,
@@ -63,10 +67,22 @@ impl Ingest {
     /// # Panics
     /// If keys do not ascend.
     pub fn add(&mut self, key: &[u8], operand: &Bytes) -> Result<(), Error> {
+        self.add_unpacked(key, &operand.clone().into())
+    }
+
+    /// Like [`add`](Ingest::add), for an operand that may be compressed already.
+    ///
+    /// # Errors
+    /// As [`add`](Ingest::add).
+    ///
+    /// # Panics
+    /// If keys do not ascend.
+    pub fn add_unpacked(&mut self, key: &[u8], unpacked: &Unpacked) -> Result<(), Error> {
+        let operand = unpacked.value();
         assert!(self.entries.last().is_none_or(|(last, _)| **last < *key), "keys ascend");
         self.check(key, operand)?;
         let payload = if operand.len() as u64 >= self.store.options.value_separation_bytes {
-            let appended = self.append(key, operand);
+            let appended = self.append(unpacked);
             Payload::Stored(self.store.health.settle(appended)?)
         } else {
             self.memory_bytes += operand.len() as u64;
@@ -85,7 +101,7 @@ impl Ingest {
     /// # Errors
     /// [`Error::Disk`], [`Error::Poisoned`]. The ingestion must then be dropped.
     pub fn write_back(&mut self) -> Result<(), Error> {
-        self.store.health.settle(self.values.as_mut().map_or(Ok(()), ValueWriter::sync_records))
+        self.store.health.settle(self.values.iter_mut().try_for_each(SortedWriter::sync_records))
     }
 
     /// Whether it should be committed: it has the size of a log segment, or the memory of a quarter of a memtable.
@@ -115,19 +131,27 @@ impl Ingest {
         Ok(())
     }
 
-    fn append(&mut self, key: &[u8], operand: &Bytes) -> Result<Pointer, Error> {
-        let values = match &mut self.values {
-            Some(values) => values,
-            none => {
-                let file_id = *self.value_file.insert(self.store.file_ids.mint());
-                none.insert(ValueWriter::create(&*self.store.disk, file_id)?)
-            }
-        };
-        values.append(OperationKind::Merge, key, operand)
+    /// Values that came with a dictionary go to its file. Others are compressed with the dictionary of the first file.
+    fn append(&mut self, operand: &Unpacked) -> Result<Pointer, Error> {
+        let found = self.values.iter().position(|file| file.suits(operand));
+        let index = found.unwrap_or(self.values.len() % VALUE_FILES_MAX);
+        if index == self.values.len() {
+            let Store { disk, value_files, options, file_ids, .. } = &*self.store;
+            let file_id = file_ids.mint();
+            self.value_files.push(file_id);
+            let file = ValueWriter::create(&**disk, file_id)?;
+            self.values.push(SortedWriter::new(
+                file,
+                value_files.dictionaries(),
+                options,
+                Effort::Fast,
+            ));
+        }
+        self.values.get_mut(index).expect("it was found or added").append_unpacked(operand)
     }
 
     fn write_table(&mut self) -> Result<Option<Arc<Table>>, Error> {
-        self.values.take().map(ValueWriter::finish).transpose()?;
+        self.values.drain(..).try_for_each(|file| file.finish().map(drop))?;
         let (store, version) = (&*self.store, self.store.tree.version());
         let reading = store.reading(&version);
         let rules = OutputRules {
@@ -137,10 +161,7 @@ impl Ingest {
             table_bytes: u64::MAX,
             repaired: Vec::new(),
         };
-        let mut outputs = Outputs::new(
-            OutputContext { values: &NewValueFile, ..store.output_context(&reading) },
-            rules,
-        );
+        let mut outputs = Outputs::new(store.output_context(&reading), rules);
         let first = store.tree.sequence_visible() + INGEST_SEQUENCE_GAP + 1;
         for (sequence, (key, payload)) in (first..).zip(self.entries.drain(..)) {
             outputs.add(&key, Fold::One(Entry { sequence, value: Value::Merge(payload) }))?;
@@ -148,7 +169,7 @@ impl Ingest {
         let mut finished = outputs.finish()?;
         assert!(finished.tables.len() <= 1, "an ingestion does not split");
         assert!(finished.counts.value_bytes == 0, "values are written once");
-        self.value_file = None;
+        self.value_files.clear();
         Ok(finished.tables.pop())
     }
 }
@@ -159,8 +180,8 @@ impl Engine {
         Ingest {
             store: Arc::clone(&self.store),
             entries: Vec::new(),
-            values: None,
-            value_file: None,
+            values: Vec::new(),
+            value_files: Vec::new(),
             bytes: 0,
             memory_bytes: 0,
             next_space_check: 0,
@@ -204,7 +225,7 @@ impl Engine {
 
 impl Drop for Ingest {
     fn drop(&mut self) {
-        if let Some(file_id) = self.value_file {
+        for file_id in self.value_files.drain(..) {
             self.store.removals.extend([Removal::unread(FileKind::Values.name(file_id))]);
         }
     }
@@ -215,20 +236,5 @@ impl Drop for PreparedIngest {
         if let Some(table) = self.table.take() {
             self.store.remove_unused(&[table]);
         }
-    }
-}
-
-/// Describes the value file of an ingestion, which no version has yet.
-struct NewValueFile;
-
-impl Fetch for NewValueFile {
-    fn fetch(&self, _: &Pointer) -> Result<Bytes, Error> {
-        unreachable!("an ingestion relocates no value")
-    }
-}
-
-impl Values for NewValueFile {
-    fn kind(&self, _: u64) -> ValueKind {
-        ValueKind::Values
     }
 }

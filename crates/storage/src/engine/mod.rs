@@ -74,7 +74,7 @@ mod health;
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::batch::Batch;
+use crate::batch::{Batch, Purpose};
 use crate::compaction::Demand;
 use crate::disk::{Disk, Lock};
 use crate::error::Error;
@@ -93,11 +93,11 @@ pub(crate) use recovery::{live_segments, refuse_headless_store};
 pub use scan::{DigestPage, ScanLimit, ScanPage};
 pub use scrub::{ScrubPosition, ScrubStep};
 pub use snapshot::Snapshot;
-pub use statistics::{LevelShape, Statistics};
+pub use statistics::{LevelShape, Statistics, ValueSizes};
 pub use survey::Survey;
 
 use compactor::Compactor;
-use demand::DemandMeter;
+use demand::{DemandMeter, Rewriting};
 use flusher::Flusher;
 use log_sync::LogSync;
 use reclaim::Reclaimer;
@@ -106,6 +106,9 @@ use reserve::Reserve;
 use store::Store;
 use warm::Warmer;
 use writer::{Writer, WriterDeps};
+
+/// An idle store flushes a memtable of more than this fraction of its limit, so that its values are compressed too.
+const IDLE_FLUSH_FRACTION: u64 = 32;
 
 /// A key-value store in one directory.
 pub struct Engine {
@@ -245,7 +248,28 @@ impl Engine {
     /// [`Error::Disk`], [`Error::Overloaded`] and [`Error::Corrupt`]: nothing changed, try again later.
     /// [`Error::Closed`], [`Error::Poisoned`]: stop.
     pub fn maintain(&self, budget: Budget) -> Result<Progress, Error> {
-        let progress = self.with_reserve(|| self.maintain_once(budget))?;
+        self.maintain_with(budget, None)
+    }
+
+    /// Like [`maintain`](Engine::maintain), but postpones the rewrite of values in key order.
+    ///
+    /// # Errors
+    /// As [`maintain`](Engine::maintain).
+    pub fn maintain_without_rewrite(&self, budget: Budget) -> Result<Progress, Error> {
+        self.maintain_with(budget, Some(Rewriting::Paused))
+    }
+
+    /// Sets the test for values that expire too soon to be worth rewriting. By default, none do.
+    pub fn set_expires_soon(&self, test: impl Fn(&bytes::Bytes) -> bool + Send + Sync + 'static) {
+        *self.compactor.expires_soon.lock() = Some(Arc::new(test));
+    }
+
+    fn maintain_with(
+        &self,
+        budget: Budget,
+        rewriting: Option<Rewriting>,
+    ) -> Result<Progress, Error> {
+        let progress = self.with_reserve(|| self.maintain_once(budget, rewriting))?;
         if progress == Progress::Idle {
             self.store.reserve.ensure(&*self.store.disk, &self.store.options);
         }
@@ -314,6 +338,11 @@ impl Engine {
         &self.store.options
     }
 
+    /// How much of the values is sorted and compressed. Takes no lock.
+    pub fn value_sizes(&self) -> ValueSizes {
+        ValueSizes::of(&self.store.tree.version())
+    }
+
     /// Counters and sizes, each of its own moment. Waits for no I/O, except a running removal of files and the
     /// making of a log segment ahead of its use.
     pub fn statistics(&self) -> Statistics {
@@ -325,6 +354,7 @@ impl Engine {
         };
         let levels: Vec<LevelShape> = (0..LEVELS).map(shape).collect();
         let values = tree.version.values();
+
         Statistics {
             status: store.health.status(),
             sequence_visible: store.tree.sequence_visible(),
@@ -336,6 +366,7 @@ impl Engine {
             value_files: values.len() as u64,
             value_file_bytes: values.values().map(|live| live.file.bytes()).sum(),
             value_live_bytes: values.values().map(|live| live.live_bytes).sum(),
+            values: ValueSizes::of(&tree.version),
             memtable_bytes: tree.memtables().map(|memtable| memtable.bytes()).sum(),
             memtables_sealed: tree.sealed.len() as u64,
             wal_bytes: self.writer.log_bytes(),
@@ -359,19 +390,30 @@ impl Engine {
     ///
     /// 1. Unlink files that no version needs and no reader holds any more.
     /// 2. Make the next log segment before the active one is full, so that no writer waits for that.
-    /// 3. Flush the oldest sealed memtable, if there is one.
+    /// 3. Flush the oldest sealed memtable, if there is one. An idle store seals the active one first.
     /// 4. Sync the log when much of it is not durable.
     /// 5. Otherwise do one unit of compaction or relocation, or a piece of one that another thread is at.
     /// 6. While nothing is written, read the key tree into the cache.
-    fn maintain_once(&self, budget: Budget) -> Result<Progress, Error> {
+    fn maintain_once(
+        &self,
+        budget: Budget,
+        rewriting: Option<Rewriting>,
+    ) -> Result<Progress, Error> {
         self.store.health.check_writable()?;
         self.store.sweep();
         self.writer.prepare_spare()?;
         let demand = self.demand.observe(self.store.tree.sequence_visible());
-        let flushed = self.flusher.try_flush_oldest()?;
+        let is_worth_flushing = self.store.tree.load().active.bytes()
+            > self.store.options.memtable_bytes_max / IDLE_FLUSH_FRACTION;
+        if self.demand.is_idle() && is_worth_flushing && self.has_space_for(Purpose::Store) {
+            self.writer.seal_active()?;
+        }
+        let flushed =
+            self.flusher.try_flush_oldest(rewriting.unwrap_or(self.demand.by_flush_rate()))?;
+        let rewriting = rewriting.unwrap_or(self.demand.rewriting(demand, flushed));
         self.writer.write_behind()?;
         let has_sealed = !self.store.tree.load().sealed.is_empty();
-        let step = self.compactor.step(flushed, budget, demand)?;
+        let step = self.compactor.step(flushed, budget, demand, rewriting)?;
         let did = match step.did {
             // A table that cannot be read is no reason to stop: reads of it report the error.
             None if demand == Demand::Calm => self.warmer.warm_table(&self.store).unwrap_or(None),

@@ -35,7 +35,7 @@ pub enum Work {
     Flush,
     /// Tables were merged downwards.
     Compaction,
-    /// Values were copied out of files that are mostly garbage.
+    /// Values were copied out of files that are unsorted or mostly garbage, or such a copy was prepared.
     Relocation,
     /// A table was read into the cache.
     Warming,

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::cache::CacheUse;
 use crate::error::Error;
+use crate::value_log::Packer;
 
 use super::Engine;
 use super::scan::{DigestPage, ScanLimit, ScanPage};
@@ -103,6 +104,23 @@ impl Engine {
         self.store.health.check_readable()?;
         let tree = self.store.tree.load_full();
         self.store.view(&tree).scan(range, limit, takes)
+    }
+
+    /// Like [`scan_some`](Engine::scan_some), but the values are packed for another store. `limit` counts about
+    /// their [weight](Packer::weight).
+    ///
+    /// # Errors
+    /// As [`scan`](Engine::scan), except that damage to a compressed value is found only when it is unpacked.
+    pub fn scan_packed(
+        &self,
+        range: Range<&[u8]>,
+        limit: ScanLimit,
+        takes: &dyn Fn(&[u8]) -> bool,
+        packer: &mut Packer,
+    ) -> Result<ScanPage, Error> {
+        self.store.health.check_readable()?;
+        let tree = self.store.tree.load_full();
+        self.store.view(&tree).scan_packed(range, limit, takes, Some(packer))
     }
 
     /// Keys of the range `start..end` in key order, with the digests of their values: what a comparison of replicas needs.

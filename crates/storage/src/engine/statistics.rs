@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::cache::CacheStatistics;
 use crate::compaction::Counts;
+use crate::version::Version;
 
 use super::health::Status;
 
@@ -36,6 +37,8 @@ pub struct Statistics {
     pub value_file_bytes: u64,
     /// Bytes of values in them that tables point to; what newer tables hide is still counted.
     pub value_live_bytes: u64,
+    /// How much of that is sorted and compressed.
+    pub values: ValueSizes,
     /// Estimated bytes of all memtables.
     pub memtable_bytes: u64,
     /// Memtables waiting for a flush.
@@ -82,6 +85,43 @@ pub struct Statistics {
     pub torn_bytes: u64,
     /// What the cache holds and how often it helped.
     pub cache: CacheStatistics,
+}
+
+/// The live values in value files, by their form. Short values are in tables, and are not counted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ValueSizes {
+    /// Bytes in sorted files, as stored.
+    pub sorted_bytes: u64,
+    /// The uncompressed size of those values.
+    pub sorted_raw_bytes: u64,
+    /// Bytes that are not sorted and compressed yet.
+    pub unsorted_bytes: u64,
+}
+
+impl ValueSizes {
+    pub(super) fn of(version: &Version) -> Self {
+        let mut sizes = Self::default();
+        for live in version.values().values() {
+            if live.is_sorted() {
+                sizes.sorted_bytes += live.live_bytes;
+                sizes.sorted_raw_bytes += live.raw_bytes;
+            } else {
+                sizes.unsorted_bytes += live.live_bytes.min(live.file.bytes());
+            }
+        }
+        sizes
+    }
+
+    /// The stored size of sorted values divided by their uncompressed size. 1 if there are none.
+    pub fn compression_ratio(self) -> f64 {
+        ratio(self.sorted_bytes.max(1), self.sorted_raw_bytes.max(1))
+    }
+
+    /// The disk space that compression saves.
+    pub fn saved_bytes(self) -> u64 {
+        self.sorted_raw_bytes.saturating_sub(self.sorted_bytes)
+    }
 }
 
 /// One level of the tree.
@@ -161,6 +201,7 @@ impl Counters {
             value_files: 0,
             value_file_bytes: 0,
             value_live_bytes: 0,
+            values: ValueSizes::default(),
             memtable_bytes: 0,
             memtables_sealed: 0,
             wal_bytes: 0,

@@ -8,7 +8,7 @@
 //!    the cache has the join.
 //! 3. A scan merges runs over all of them and stops at its limit.
 //! 4. Values are read through the cache by gets; scans read what is cached, and leave the cache as it is.
-//! 5. Values lie in the order in which they were written. A scan reads those of its page in that order (`extents.rs`).
+//! 5. A scan reads the values of its page in file order, and reads ahead in sorted files (`extents.rs`).
 //!
 //! Invariants
 //! - No lock is held while the disk is read.
@@ -30,7 +30,7 @@ use crate::merge::MergeOperator;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::run::{MergedRuns, Run};
 use crate::sstable::KeyHash;
-use crate::value_log::ValueKind;
+use crate::value_log::{Packer, ValueKind};
 use crate::version::Version;
 
 use super::extents::read_values;
@@ -88,10 +88,22 @@ impl View<'_> {
         limit: ScanLimit,
         takes: &dyn Fn(&[u8]) -> bool,
     ) -> Result<ScanPage, Error> {
+        self.scan_packed(range, limit, takes, None)
+    }
+
+    pub(super) fn scan_packed(
+        &self,
+        range: Range<&[u8]>,
+        limit: ScanLimit,
+        takes: &dyn Fn(&[u8]) -> bool,
+        packer: Option<&mut Packer>,
+    ) -> Result<ScanPage, Error> {
         let read = |source| {
             self.walk(range.clone(), limit, takes, |stack, key, reading| {
                 if let Some(pointer) = stack.lone_pointer() {
-                    return Ok(Some((pointer.bytes as usize, (Some(pointer), Bytes::new()))));
+                    let bytes =
+                        if packer.is_some() { Packer::weight_of(&pointer) } else { pointer.bytes };
+                    return Ok(Some((bytes as usize, (Some(pointer), Bytes::new()))));
                 }
                 let value =
                     stack.resolve(key, self.merge, &FromSource(reading, source))?.into_value();
@@ -110,13 +122,17 @@ impl View<'_> {
         let (examined, (mut entries, next)) = (page.examined, page.into_entries());
         let mut wanted = Vec::new();
         for (_, (pointer, value)) in &mut entries {
-            let Some(pointer) = *pointer else { continue };
-            match self.cache.value(pointer.file_id, pointer.offset) {
-                Some(cached) => *value = cached,
-                None => wanted.push((pointer, value)),
+            match (*pointer, &packer) {
+                (None, None) => {}
+                (None, Some(_)) => *value = Packer::plain(value),
+                (Some(pointer), Some(_)) => wanted.push((pointer, value)),
+                (Some(pointer), None) => match self.cache.value(pointer.file_id, pointer.offset) {
+                    Some(cached) => *value = cached,
+                    None => wanted.push((pointer, value)),
+                },
             }
         }
-        read_values(&self.tree.version, &mut wanted)?;
+        read_values(&self.tree.version, &mut wanted, packer)?;
         let entries = entries.into_iter().map(|(key, (_, value))| (key, value)).collect();
         Ok(ScanPage { entries, next, examined })
     }
@@ -284,6 +300,16 @@ impl Reading<'_> {
 }
 
 impl Values for Reading<'_> {
+    fn fetch_in_order(&self, _key: &[u8], pointer: &Pointer) -> Result<Bytes, Error> {
+        match self.fetch_from(pointer, ReadSource::Memory) {
+            Err(Error::NotInMemory) => {
+                self.version.value_file(pointer).read_ahead(pointer);
+                self.fetch(pointer)
+            }
+            result => result,
+        }
+    }
+
     fn kind(&self, file_id: u64) -> ValueKind {
         let live = self.version.values().get(&file_id);
         live.expect("a table lists the files that it points into").file.kind()

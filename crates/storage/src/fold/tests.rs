@@ -40,6 +40,7 @@ impl Fetch for Digits {
 fn value(text: &str) -> Value {
     let payload = match text.split_once('@') {
         Some((_, offset)) => Payload::Stored(Pointer {
+            encoded_bytes: 0,
             file_id: 1,
             offset: offset.parse().unwrap(),
             bytes: 1,

@@ -24,7 +24,7 @@ use crate::finding::{Damage, Note};
 use crate::levels::damage_of_levels;
 use crate::manifest::{ManifestPart, State, is_present, parts, read_current, read_state};
 use crate::sstable::{Table, TableContext};
-use crate::value_log::{ValueFile, ValueFiles, ValueKind};
+use crate::value_log::{ValueFiles, ValueKind};
 
 use super::error::InspectError;
 use super::log::verify_log;
@@ -229,7 +229,7 @@ impl Inspection<'_> {
         for (file_id, kind) in std::mem::take(&mut self.value_files) {
             self.live.insert(kind.file_kind().name(file_id));
             let mut damages = Vec::new();
-            let opened = ValueFile::open(self.disk, kind, file_id);
+            let opened = ValueFiles::default().open(self.disk, kind, file_id);
             match opened.and_then(|file| file.verify(&mut |_bytes| {}, &mut damages)) {
                 Ok(tally) => {
                     let (bytes, entries) = (tally.bytes, tally.operations);

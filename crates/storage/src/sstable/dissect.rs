@@ -190,6 +190,7 @@ fn entry_item(offset: u64, key: &[u8], entry: &Entry) -> Item {
             .number("value_bytes", pointer.bytes)
             .number("value_file", pointer.file_id)
             .number("value_at", pointer.offset)
+            .number("stored_bytes", pointer.stored_bytes())
             .digest("value_digest", pointer.digest),
     }
 }

@@ -145,6 +145,7 @@ fn entries(source: &mut Source<'_>) -> Vec<(Vec<u8>, Entry)> {
         let key = source.short().to_vec();
         let inline = Payload::Inline(Bytes::copy_from_slice(source.short()));
         let pointer = Pointer {
+            encoded_bytes: 0,
             file_id: u64::from(kind >> 4) % 2 + 1,
             offset: sequence % 50,
             bytes: u32::from(kind % 50),

@@ -25,6 +25,8 @@ pub(crate) struct ReferenceRecord {
     pub(crate) file_id: u64,
     /// Bytes of it that the table's entries point to.
     pub(crate) live_bytes: u64,
+    /// The uncompressed size of those values. 0 unless the file is sorted.
+    pub(crate) raw_bytes: u64,
 }
 
 /// Counts the references of a table while it is written.
@@ -53,12 +55,15 @@ impl ReferenceCounter {
             let kind = self.kinds.get(&pointer.file_id);
             let kind = *kind.expect("the kind of a value file is declared before pointers into it");
             let file_id = pointer.file_id;
-            self.records.push(ReferenceRecord { kind, file_id, live_bytes: 0 });
+            self.records.push(ReferenceRecord { kind, file_id, live_bytes: 0, raw_bytes: 0 });
             self.records.len() - 1
         });
         let record = self.records.get_mut(at).expect("positions are those of records");
         assert!(record.file_id == pointer.file_id);
         record.live_bytes += pointer.copy_bytes(key);
+        if record.kind == ValueKind::Sorted {
+            record.raw_bytes += u64::from(pointer.bytes);
+        }
         at as u64
     }
 
@@ -75,6 +80,9 @@ pub(super) fn encode(records: &[ReferenceRecord]) -> Vec<u8> {
         out.push(record.kind.tag());
         put_varint(&mut out, record.file_id);
         put_varint(&mut out, record.live_bytes);
+        if record.kind == ValueKind::Sorted {
+            put_varint(&mut out, record.raw_bytes);
+        }
     }
     out
 }
@@ -91,10 +99,11 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Vec<ReferenceRecord>> {
         let kind = ValueKind::from_tag(reader.u8()?)?;
         let file_id = reader.varint()?;
         let live_bytes = reader.varint()?;
+        let raw_bytes = if kind == ValueKind::Sorted { reader.varint()? } else { 0 };
         if !file_ids.insert(file_id) {
             return None;
         }
-        records.push(ReferenceRecord { kind, file_id, live_bytes });
+        records.push(ReferenceRecord { kind, file_id, live_bytes, raw_bytes });
     }
     debug_assert!(records.len() == file_ids.len());
     Some(records)
@@ -114,22 +123,30 @@ mod tests {
         counter.declare(5, ValueKind::Segment);
         counter.declare(300, ValueKind::Values);
         counter.declare(6, ValueKind::Values);
-        let pointer = |file_id, bytes| Pointer { file_id, offset: 0, bytes, digest: 0 };
+        let pointer =
+            |file_id, bytes| Pointer { file_id, offset: 0, bytes, encoded_bytes: 0, digest: 0 };
         let positions = [(300, 100), (5, 7), (300, 100)]
             .map(|(id, bytes)| counter.count(b"key", &pointer(id, bytes)));
         assert_eq!(positions, [0, 1, 0]);
         let encoded = encode(counter.records());
         assert_eq!(encoded, [1, 2, 0xac, 2, 0xd4, 1, 1, 5, 13]);
         let expected = [
-            ReferenceRecord { kind: ValueKind::Values, file_id: 300, live_bytes: 212 },
-            ReferenceRecord { kind: ValueKind::Segment, file_id: 5, live_bytes: 13 },
+            ReferenceRecord {
+                kind: ValueKind::Values,
+                file_id: 300,
+                live_bytes: 212,
+                raw_bytes: 0,
+            },
+            ReferenceRecord { kind: ValueKind::Segment, file_id: 5, live_bytes: 13, raw_bytes: 0 },
         ];
         assert_eq!(decode(&encoded).unwrap(), expected);
     }
 
     #[test]
     fn malformed_bytes_are_refused() {
-        for bytes in [&[][..], &[2], &[1, 3, 1, 1], &[1, 1, 5], &[1, 1, 5, 7, 2, 5, 7]] {
+        for bytes in
+            [&[][..], &[2], &[1, 3, 1, 1], &[1, 4, 1, 1], &[1, 1, 5], &[1, 1, 5, 7, 2, 5, 7]]
+        {
             assert_eq!(decode(bytes), None, "{bytes:?}");
         }
         assert_eq!(decode(&[1]), Some(Vec::new()));

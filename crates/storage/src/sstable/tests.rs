@@ -74,7 +74,13 @@ impl Bench {
 }
 
 fn pointer(file_id: u64, bytes: u32) -> Payload {
-    Payload::Stored(Pointer { file_id, offset: 1_000, bytes, digest: u64::from(bytes) })
+    Payload::Stored(Pointer {
+        file_id,
+        offset: 1_000,
+        bytes,
+        encoded_bytes: 0,
+        digest: u64::from(bytes),
+    })
 }
 
 fn sample(count: u64) -> Entries {

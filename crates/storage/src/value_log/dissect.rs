@@ -8,12 +8,14 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use crate::batch::{OperationKind, operations};
+use crate::batch::{Operation, OperationKind, operations};
 use crate::entry::digest;
 use crate::files::StoreFile;
 use crate::finding::{Item, Sink};
 use crate::wal::{Origin, RecordHeader, SegmentHeader, record_header_bytes, segment_header_bytes};
 
+use super::compress::Encoding;
+use super::footer::{DICTIONARY_KEY, FOOTER_KEY, Footer};
 use super::verify::{RecordWalk, Stretch};
 
 /// Hands all structures of `file`, which is `end` bytes long, to `sink`.
@@ -24,6 +26,7 @@ pub(crate) fn dissect_records(
     sink: &mut Sink<'_>,
 ) -> ControlFlow<()> {
     sink(header_item(file, file_id, end))?;
+
     let mut walk = RecordWalk::new(file, file_id, end);
     loop {
         match walk.step() {
@@ -65,6 +68,7 @@ fn dissect_record(
     offset: u64,
     header: &RecordHeader,
     encoded: Bytes,
+
     sink: &mut Sink<'_>,
 ) -> ControlFlow<()> {
     let item = Item::new(offset, "record")
@@ -75,6 +79,8 @@ fn dissect_record(
     sink(item)?;
     let begin = offset + record_header_bytes();
     let mut at = begin;
+    // Only sorted files omit keys. Their footer may be what is damaged.
+    let is_sorted = has_no_keys(&encoded);
     for (number, operation) in (0u64..).zip(operations(encoded)) {
         let Some(operation) = operation else {
             let bytes = (offset + header.record_bytes()).saturating_sub(at);
@@ -88,7 +94,10 @@ fn dissect_record(
         let mut item = Item::new(at, kind)
             .number("sequence", header.sequence_first.saturating_add(number))
             .key("key", &operation.key);
-        if operation.kind != OperationKind::Delete {
+        if is_sorted {
+            item =
+                sorted_item(at, &operation).number("value_at", begin + operation.value_at as u64);
+        } else if operation.kind != OperationKind::Delete {
             item = item
                 .number("value_bytes", operation.value.len() as u64)
                 .number("value_at", begin + operation.value_at as u64)
@@ -98,4 +107,30 @@ fn dissect_record(
         at = begin + (operation.value_at + operation.value.len()) as u64;
     }
     ControlFlow::Continue(())
+}
+
+fn has_no_keys(encoded: &Bytes) -> bool {
+    operations(encoded.clone())
+        .flatten()
+        .all(|operation| matches!(&operation.key[..], [] | DICTIONARY_KEY | FOOTER_KEY))
+}
+
+/// An operation of a sorted value file.
+fn sorted_item(at: u64, Operation { key, value, .. }: &Operation) -> Item {
+    let bytes = value.len() as u64;
+    let item = match &key[..] {
+        DICTIONARY_KEY => {
+            Some(Item::new(at, "dictionary").number("bytes", bytes).digest("digest", digest(value)))
+        }
+        FOOTER_KEY => Footer::decode(value).map(|footer| {
+            Item::new(at, "footer")
+                .number("dictionary_at", footer.offset)
+                .number("dictionary_bytes", footer.bytes)
+                .digest("dictionary_digest", footer.digest)
+        }),
+        _ => Encoding::split(value).map(|(encoding, _)| {
+            Item::new(at, "value").text("encoding", encoding.name()).number("stored_bytes", bytes)
+        }),
+    };
+    item.unwrap_or_else(|| Item::damaged(at, bytes, "malformed operation"))
 }

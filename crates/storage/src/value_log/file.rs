@@ -4,7 +4,7 @@
 //!
 //! Invariant: `read` returns a value only if its digest is right.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 
@@ -14,13 +14,25 @@ use crate::error::Error;
 use crate::files::{FileKind, ReadSource, StoreFile};
 use crate::mutants::{Mutant, seeded_bug};
 
+use super::compress::{Encoding, decompress};
+use super::dictionary::{Dictionaries, Dictionary};
+use super::footer::Footer;
+
+/// The longest value that a caller which cannot wait decompresses. It takes about 0.1 ms.
+const MEMORY_VALUE_BYTES_MAX: u32 = 64 << 10;
+
+/// The footer of a sorted file, and the framing of the footer and the dictionary.
+const SORTED_FRAMING_BYTES: u64 = 52;
+
 /// Which kind of file values lie in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ValueKind {
     /// A log segment whose memtable was flushed.
     Segment,
-    /// A file of joined or relocated values.
+    /// Uncompressed values in key order: joined ones, and those that older releases relocated.
     Values,
+    /// Compressed values in key order.
+    Sorted,
 }
 
 impl ValueKind {
@@ -28,7 +40,7 @@ impl ValueKind {
     pub(crate) fn file_kind(self) -> FileKind {
         match self {
             ValueKind::Segment => FileKind::Segment,
-            ValueKind::Values => FileKind::Values,
+            ValueKind::Values | ValueKind::Sorted => FileKind::Values,
         }
     }
 
@@ -37,6 +49,7 @@ impl ValueKind {
         match self {
             ValueKind::Segment => 1,
             ValueKind::Values => 2,
+            ValueKind::Sorted => 3,
         }
     }
 
@@ -45,6 +58,7 @@ impl ValueKind {
         match tag {
             1 => Some(ValueKind::Segment),
             2 => Some(ValueKind::Values),
+            3 => Some(ValueKind::Sorted),
             _ => None,
         }
     }
@@ -57,36 +71,120 @@ pub(crate) struct ValueFile {
     file: StoreFile,
     /// Length of the file when it was opened; it does not grow.
     bytes: u64,
+    /// Bytes that are in use although no pointer names them.
+    overhead_bytes: u64,
+    /// Loaded when the file is opened. If that fails, reads that need it try again.
+    dictionary: OnceLock<Arc<Dictionary>>,
+    dictionaries: Arc<Dictionaries>,
 }
 
 impl ValueFile {
     /// Opens value file `file_id`; a missing one is corruption, because a table points into it.
-    pub(crate) fn open(
+    pub(super) fn open(
         disk: &dyn Disk,
         kind: ValueKind,
         file_id: u64,
+        dictionaries: &Arc<Dictionaries>,
     ) -> Result<Arc<ValueFile>, Error> {
         let name = kind.file_kind().name(file_id);
         let missing = "a value file that a table points into is missing";
         let file = StoreFile::open_named(disk, &name, missing)?;
         let bytes = file.len()?;
-        Ok(Arc::new(ValueFile { file_id, kind, file, bytes }))
+        let dictionaries = Arc::clone(dictionaries);
+        let mut opened = ValueFile {
+            file_id,
+            kind,
+            file,
+            bytes,
+            overhead_bytes: 0,
+            dictionary: OnceLock::new(),
+            dictionaries,
+        };
+        // Damage here fails the reads of this file, not the opening of the store.
+        if kind == ValueKind::Sorted
+            && let Ok(footer) = Footer::read(&opened.file, bytes)
+        {
+            if !seeded_bug(Mutant::DictionaryIsGarbage) {
+                opened.overhead_bytes = u64::from(footer.bytes) + SORTED_FRAMING_BYTES;
+            }
+            if footer.bytes > 0 {
+                let _ = opened.load_dictionary(footer);
+            }
+        }
+        Ok(Arc::new(opened))
     }
 
     /// The value behind `pointer`: one read of exactly its bytes, from where `source` allows.
     pub(crate) fn read(&self, pointer: &Pointer, source: ReadSource) -> Result<Bytes, Error> {
         debug_assert!(pointer.file_id == self.file_id, "the pointer is into this file");
-        let count = usize::try_from(pointer.bytes)
+        let count = usize::try_from(pointer.stored_bytes())
             .map_err(|_| self.file.corrupt(pointer.offset, "value is too long"))?;
-        let end = pointer.offset.checked_add(u64::from(pointer.bytes));
+        let end = pointer.offset.checked_add(pointer.stored_bytes().into());
         if end.is_none_or(|end| end > self.bytes) {
             return Err(self.file.corrupt(pointer.offset, "the file ends before the value"));
         }
-        let value = self.file.read(pointer.offset, count, source)?;
+        self.decode(pointer, self.file.read(pointer.offset, count, source)?, source)
+    }
+
+    /// The checked value of `pointer`, given its `stored` bytes.
+    pub(crate) fn decode(
+        &self,
+        pointer: &Pointer,
+        stored: Bytes,
+        source: ReadSource,
+    ) -> Result<Bytes, Error> {
+        let value = if pointer.encoded_bytes == 0 {
+            stored
+        } else {
+            self.decompress(pointer, &stored, source)?
+        };
         if digest(&value) != pointer.digest && !seeded_bug(Mutant::ValueDigestSkipped) {
             return Err(self.file.corrupt(pointer.offset, "value does not match its digest"));
         }
         Ok(value)
+    }
+
+    fn decompress(
+        &self,
+        pointer: &Pointer,
+        stored: &Bytes,
+        source: ReadSource,
+    ) -> Result<Bytes, Error> {
+        let malformed = || self.file.corrupt(pointer.offset, "value cannot be decompressed");
+        let (encoding, body) = Encoding::split(stored).ok_or_else(malformed)?;
+        let cannot_wait = source == ReadSource::Memory;
+        let dictionary = match (encoding, self.dictionary.get()) {
+            (Encoding::Raw, _) if body.len() == pointer.bytes as usize => {
+                return Ok(stored.slice_ref(body));
+            }
+            (Encoding::Raw, _) => return Err(malformed()),
+            _ if cannot_wait && pointer.bytes > MEMORY_VALUE_BYTES_MAX => {
+                return Err(Error::NotInMemory);
+            }
+            (Encoding::Zstd, _) => None,
+            (Encoding::ZstdWithDictionary, Some(dictionary)) => Some(dictionary),
+            (Encoding::ZstdWithDictionary, None) if cannot_wait => return Err(Error::NotInMemory),
+            (Encoding::ZstdWithDictionary, None) => {
+                Some(self.load_dictionary(Footer::read(&self.file, self.bytes)?)?)
+            }
+        };
+        decompress(body, dictionary.map(Arc::as_ref), pointer.bytes as usize)
+            .map(Bytes::from)
+            .ok_or_else(malformed)
+    }
+
+    /// Prefers the copy of another open file, which saves a read and survives damage to this one.
+    fn load_dictionary(&self, footer: Footer) -> Result<&Arc<Dictionary>, Error> {
+        let mut dictionary = self.dictionaries.find(footer.digest);
+        if dictionary.is_none() {
+            let bytes = self.file.read_exact(footer.offset, footer.bytes as usize)?;
+            if digest(&bytes) == footer.digest {
+                dictionary = self.dictionaries.load(&bytes);
+            }
+        }
+        let damaged = || self.file.corrupt(footer.offset, "the compression dictionary is damaged");
+        let dictionary = dictionary.ok_or_else(damaged)?;
+        Ok(self.dictionary.get_or_init(|| dictionary))
     }
 
     /// Tries to fill `buffer` from `offset`; returns whether it did. The caller checks the digests of the values in it.
@@ -102,7 +200,27 @@ impl ValueFile {
     /// Says that the value behind `pointer` will be read soon.
     pub(crate) fn prefetch(&self, pointer: &Pointer) {
         debug_assert!(pointer.file_id == self.file_id, "the pointer is into this file");
-        self.file.prefetch(pointer.offset, pointer.bytes.into());
+        self.file.prefetch(pointer.offset, pointer.stored_bytes().into());
+    }
+
+    /// The same for a reader that continues in key order, which is the order of all files but log segments.
+    pub(crate) fn read_ahead(&self, pointer: &Pointer) {
+        match self.kind {
+            ValueKind::Segment => self.prefetch(pointer),
+            ValueKind::Values | ValueKind::Sorted => {
+                self.file.read_ahead(pointer.offset, pointer.stored_bytes().into())
+            }
+        }
+    }
+
+    /// Bytes that are in use although no pointer names them: the dictionary and the footer.
+    pub(crate) fn overhead_bytes(&self) -> u64 {
+        self.overhead_bytes
+    }
+
+    /// The dictionary, if it is loaded.
+    pub(super) fn dictionary(&self) -> Option<&Arc<Dictionary>> {
+        self.dictionary.get()
     }
 
     /// The file.

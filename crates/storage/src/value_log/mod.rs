@@ -1,7 +1,7 @@
 //! The value log: files of values that tables point into.
 //!
-//! Values from `value_separation_bytes` on are written once: the log segment of a memtable stays after the flush, and
-//! the table keeps pointers into it. Joined and relocated values go to files of their own kind.
+//! Values of at least `value_separation_bytes` stay in their log segment after the flush, and the table points to them. Those
+//! that survive are later rewritten in key order and compressed ([`SortedWriter`]).
 //!
 //! 1. A *value file* is a log segment (`.wal`) whose memtable was flushed, or a file written by [`ValueWriter`]
 //!    (`.vlog`); in both, values lie in records of operations, with the same checksums.
@@ -18,7 +18,18 @@
 //!
 //! Source: Lu et al., "WiscKey", FAST 2016; counting by table as in RocksDB's BlobDB, without its persistent counters.
 
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
+
 mod registry;
+
+mod staging;
+
+mod expiry;
+
+mod sorted;
+
+mod packed;
 
 mod writer;
 
@@ -28,8 +39,19 @@ mod verify;
 
 mod file;
 
+mod footer;
+
+mod dictionary;
+
+mod compress;
+
+pub(crate) use compress::Effort;
 pub(crate) use dissect::dissect_records;
+pub(crate) use expiry::ExpiresSoon;
 pub(crate) use file::{ValueFile, ValueKind};
+pub use packed::{Packer, Unpacked, Unpacker};
 pub(crate) use registry::ValueFiles;
+pub(crate) use sorted::SortedWriter;
+pub(crate) use staging::{SegmentReader, Staging};
 pub(crate) use verify::{RecordWalk, Stretch, are_well_formed};
 pub(crate) use writer::ValueWriter;

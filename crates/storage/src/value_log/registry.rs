@@ -12,15 +12,21 @@ use parking_lot::Mutex;
 use crate::disk::Disk;
 use crate::error::Error;
 
+use super::dictionary::Dictionaries;
 use super::file::{ValueFile, ValueKind};
 
 /// The open value files of a store.
 #[derive(Default)]
 pub(crate) struct ValueFiles {
     open: Mutex<BTreeMap<u64, Weak<ValueFile>>>,
+    dictionaries: Arc<Dictionaries>,
 }
 
 impl ValueFiles {
+    pub(crate) fn dictionaries(&self) -> &Arc<Dictionaries> {
+        &self.dictionaries
+    }
+
     /// The file, opened if it is not open yet. Ids are unique across kinds: a file of another kind is corruption of the table
     /// that says so.
     pub(crate) fn open(
@@ -37,7 +43,7 @@ impl ValueFiles {
             }
             return Ok(file);
         }
-        let file = ValueFile::open(disk, kind, file_id)?;
+        let file = ValueFile::open(disk, kind, file_id, &self.dictionaries)?;
         assert!(file.file_id() == file_id);
         if open.len().is_power_of_two() {
             // Now and then, so that opening a store with many files is not quadratic.

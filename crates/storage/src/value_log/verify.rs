@@ -24,7 +24,8 @@ use crate::wal::{
     RECORD_MAGIC, RecordHeader, SegmentHeader, record_header_bytes, segment_header_bytes,
 };
 
-use super::file::ValueFile;
+use super::file::{ValueFile, ValueKind};
+use super::footer::Footer;
 
 /// How much is read at once in search of the next valid record, in bytes: 64 KiB, a large read for any disk.
 const SEARCH_BYTES: u64 = 64 * 1_024;
@@ -97,6 +98,13 @@ impl ValueFile {
             }
         }
         assert!(tally.bytes == bytes, "header and records tile the file");
+        // A file that was truncated between two records has no other fault.
+        if self.kind() == ValueKind::Sorted
+            && damages.len() == before
+            && let Err(error) = Footer::read(self.file(), bytes)
+        {
+            damages.push(Damage::of(error)?);
+        }
         Ok(tally)
     }
 }
@@ -173,6 +181,11 @@ impl<'a> RecordWalk<'a> {
     /// From the first record of the file, which is `end` bytes long.
     pub(crate) fn new(file: &'a StoreFile, file_id: u64, end: u64) -> RecordWalk<'a> {
         RecordWalk { file, file_id, end, offset: segment_header_bytes().min(end) }
+    }
+
+    /// Skips ahead to `offset`. Unless a record starts there, the next stretch is reported as damaged.
+    pub(super) fn skip_to(&mut self, offset: u64) {
+        self.offset = self.offset.max(offset);
     }
 
     /// The next stretch, or `None` at the end of the file.

@@ -1,6 +1,6 @@
 //! [`ValueWriter`]: writes values that tables will point to into a file of their own.
 //!
-//! Used by flush for joined values, by compaction for joined and relocated ones. A file belongs to one unit of work.
+//! Used by flush and compaction for joined values, and by `sorted.rs`. A file belongs to one unit of work.
 //!
 //! 1. Values gather as operations in a buffer; [`RECORD_BYTES`] of them become a record, as in the log.
 //! 2. [`finish`](ValueWriter::finish) syncs the file. The caller syncs the directory and commits the tables that point
@@ -69,21 +69,33 @@ impl ValueWriter {
         key: &[u8],
         value: &Bytes,
     ) -> Result<Pointer, Error> {
+        let offset = self.append_operation(kind, key, value)?;
+        Ok(Pointer {
+            file_id: self.file_id,
+            offset,
+            bytes: length_u32(value.len()),
+            encoded_bytes: 0,
+            digest: digest(value),
+        })
+    }
+
+    /// Appends an operation, and returns the offset of its value.
+    pub(super) fn append_operation(
+        &mut self,
+        kind: OperationKind,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<u64, Error> {
         if self.record.is_empty() {
             self.record.resize(RECORD_HEADER_BYTES, 0);
         }
         let value_at = put_operation(&mut self.record, kind, key, value);
         self.operations += 1;
-        let pointer = Pointer {
-            file_id: self.file_id,
-            offset: self.end + value_at as u64,
-            bytes: length_u32(value.len()),
-            digest: digest(value),
-        };
+        let offset = self.end + value_at as u64;
         if self.record.len() >= RECORD_BYTES {
             self.write_record()?;
         }
-        Ok(pointer)
+        Ok(offset)
     }
 
     /// Syncs the records that were written since the last sync, if there are any.

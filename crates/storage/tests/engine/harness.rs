@@ -109,9 +109,18 @@ pub(crate) fn get(engine: &Engine, key: &str) -> Option<String> {
 
 /// Runs maintenance until there is nothing to do, also nothing that waits for calm; returns the units.
 pub(crate) fn settle(engine: &Engine) -> usize {
+    settle_by(|| engine.maintain(Budget { bytes: 1 }))
+}
+
+/// The same, but values stay in the log unless their segment is mostly garbage.
+pub(crate) fn settle_unsorted(engine: &Engine) -> usize {
+    settle_by(|| engine.maintain_without_rewrite(Budget { bytes: 1 }))
+}
+
+fn settle_by(maintain: impl Fn() -> Result<Progress, Error>) -> usize {
     let (mut units, mut idle) = (0, 0);
     while idle < 8 {
-        match engine.maintain(Budget { bytes: 1 }).unwrap() {
+        match maintain().unwrap() {
             Progress::Idle => idle += 1,
             Progress::Worked { .. } => {
                 idle = 0;

@@ -73,7 +73,9 @@ fn level_0_and_free_space_stay_within_their_limits() {
 fn write_back_syncs_each_record_once_and_commits_nothing() {
     let disk = MemDisk::default();
     let engine = open(&disk);
-    let (mut ingest, value) = (engine.ingest(), "v".repeat(1_024));
+    let mut ingest = engine.ingest();
+    let mut value = vec![0; 1_024];
+    atoll_prng::Prng::stream(1, "incompressible").fill(&mut value);
     ingest.write_back().unwrap();
     let before = disk.syncs();
     for number in 0..600 {
@@ -86,5 +88,8 @@ fn write_back_syncs_each_record_once_and_commits_nothing() {
     assert!(crashed.named("vlog").is_empty());
     assert!(engine.commit_ingest(engine.prepare_ingest(ingest).unwrap()).unwrap());
     let engine = open(&disk.crash(Loss::Everything));
-    assert_eq!(["k000", "k599"].map(|key| get(&engine, key).unwrap()), [value.clone(), value]);
+    assert_eq!(
+        [b"k000", b"k599"].map(|key| engine.get(key).unwrap().unwrap()),
+        [value.clone(), value]
+    );
 }

@@ -7,7 +7,7 @@ use atoll_storage::{
     verify_store,
 };
 
-use crate::harness::{content, get, merge, open, open_with, put, settle, tiny};
+use crate::harness::{content, get, merge, open, open_with, put, settle_unsorted, tiny};
 use crate::mem_disk::{Call, Loss, MemDisk};
 
 /// Distance of flipped bytes: an odd number, so that every field of every format is hit in some file.
@@ -28,7 +28,7 @@ fn stored() -> MemDisk {
             .unwrap();
             merge(&engine, &format!("sum{:02}", index % 20), "+1").unwrap();
         }
-        settle(&engine);
+        settle_unsorted(&engine);
     }
     for index in 0..5 {
         put(&engine, &format!("late{index}"), "in the log only").unwrap();

@@ -29,6 +29,8 @@ mod model;
 
 mod reads;
 
+mod rewrite;
+
 mod salvage;
 
 mod share;
@@ -40,5 +42,7 @@ mod values;
 mod values_kept;
 
 mod harness;
+
+mod metered_disk;
 
 mod mem_disk;

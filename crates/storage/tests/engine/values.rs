@@ -2,14 +2,19 @@
 
 use atoll_storage::{Batch, Budget, Compression, Durability, Engine, Error, Options, ScanLimit};
 
-use crate::harness::{content, delete, get, merge, open_with, put, settle, tiny};
+use crate::harness::{content, delete, get, merge, open_with, put, settle, settle_unsorted, tiny};
 use crate::mem_disk::{Call, Loss, MemDisk};
 
 const LIMIT: ScanLimit = ScanLimit { entries_max: 1_000, bytes_max: 1 << 20 };
 
 /// Values of 50 bytes and more are separated; level 0 is merged at once, so that garbage is found.
 fn separating() -> Options {
-    Options { value_separation_bytes: 50, tables_l0_trigger: 1, ..tiny() }
+    Options {
+        value_separation_bytes: 50,
+        tables_l0_trigger: 1,
+        compression_bottom: Compression::None,
+        ..tiny()
+    }
 }
 
 fn long(index: usize, round: usize) -> String {
@@ -45,7 +50,7 @@ fn values_are_written_once_and_survive_everything() {
     let disk = MemDisk::default();
     let engine = open_with(&disk, separating()).unwrap();
     write_round(&engine, 200, 0);
-    settle(&engine);
+    settle_unsorted(&engine);
     let statistics = engine.statistics();
     assert!(statistics.value_files > 5, "{statistics:?}");
     assert!(statistics.value_live_bytes > 180 * 100, "values lie in value files");
@@ -188,7 +193,7 @@ fn a_damaged_value_fails_its_key_only_and_keeps_its_file() {
     engine.close().unwrap();
     drop(engine);
     let engine = open_with(&disk, options).unwrap();
-    settle(&engine);
+    settle_unsorted(&engine);
     // One byte of the value of key 3.
     let needle = long(3, 0).into_bytes();
     let (name, at) = disk
@@ -214,12 +219,12 @@ fn a_damaged_value_fails_its_key_only_and_keeps_its_file() {
         for index in (0..40).filter(|index| *index != 3) {
             put(&engine, &key(index), &long(index, round)).unwrap();
         }
-        settle(&engine);
+        settle_unsorted(&engine);
     }
     assert!(matches!(engine.get(key(3).as_bytes()), Err(Error::Corrupt { .. })));
     assert!(disk.names().contains(&name));
     put(&engine, &key(3), "repaired").unwrap();
-    settle(&engine);
+    settle_unsorted(&engine);
     assert_eq!(get(&engine, &key(3)).as_deref(), Some("repaired"));
 }
 
@@ -228,7 +233,7 @@ fn a_missing_or_foreign_value_file_is_corruption() {
     let disk = MemDisk::default();
     let engine = open_with(&disk, separating()).unwrap();
     write_round(&engine, 60, 0);
-    settle(&engine);
+    settle_unsorted(&engine);
     engine.close().unwrap();
     drop(engine);
     let names = disk.named(".wal");

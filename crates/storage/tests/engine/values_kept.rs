@@ -2,7 +2,7 @@
 
 use atoll_storage::{Budget, Engine, Error, Options};
 
-use crate::harness::{delete, get, merge, open_with, put, settle, tiny};
+use crate::harness::{delete, get, merge, open_with, put, settle, settle_unsorted, tiny};
 use crate::mem_disk::{Call, Loss, MemDisk};
 
 /// Every value is separated, every level-0 table is compacted, nothing is answered from memory.
@@ -68,12 +68,12 @@ fn a_relocation_leaves_damage_where_it_is() {
     put(&engine, "b", &"garbage ".repeat(100)).unwrap();
     put(&engine, "c", "another one next to it").unwrap();
     let engine = reopened(&disk, engine);
-    settle(&engine);
+    settle_unsorted(&engine);
     let (name, at) = find(&disk, "a value that is separated");
     disk.flip(&name, at);
     put(&engine, "b", &"fresh ".repeat(20)).unwrap();
     let engine = reopened(&disk, engine);
-    settle(&engine);
+    settle_unsorted(&engine);
     let statistics = engine.statistics();
     assert!(statistics.relocations > 0, "{statistics:?}");
     assert_eq!(statistics.damaged_values, 1, "{statistics:?}");

@@ -5,8 +5,9 @@
 //! 2. If no merge is due, a table that holds a part of a dropped range.
 //! 3. During a reclamation pass, the shallowest table with entries from before the pass is merged down, until all of them are
 //!    in the deepest level.
-//! 4. Last, value files with much garbage are emptied: they are chosen once, then the tables that point into them are
+//! 4. Value files with much garbage are emptied: they are chosen once, then the tables that point into them are
 //!    rewritten, one bounded unit after the other, until none does.
+//! 5. Last, values are rewritten in key order in the same way (`rewrite.rs`).
 //!
 //! Invariants
 //! - The set of files to empty is fixed for a pass, so that a pass ends.
@@ -18,8 +19,12 @@ use crate::compaction::pick::{
     Allowance, Choice, Inputs, Shape, TableProgress, choose, limit_level_0, move_down,
 };
 use crate::compaction::{Demand, FileShape, TableAt, Urgency, choose_files, limit_files};
+use crate::engine::demand::Rewriting;
 use crate::options::Options;
 use crate::version::{LEVELS, LiveTable, Version};
+
+use super::rewrite::{Plan, Rewrite, short_runs};
+use super::stage::Stage;
 
 /// Share of level 0 in all bytes from which on it is merged down while nothing is written: what it hides is garbage that
 /// is not known yet.
@@ -31,7 +36,9 @@ pub(super) struct Emptying {
     /// Those of the pass that is going on.
     pub(super) leaving: BTreeSet<u64>,
     /// Those that cannot be emptied, because a value in them is damaged.
-    damaged: BTreeSet<u64>,
+    pub(super) damaged: BTreeSet<u64>,
+    pub(super) rewrite: Rewrite,
+    pub(super) stage: Stage,
 }
 
 impl Emptying {
@@ -46,6 +53,7 @@ impl Emptying {
 #[derive(Clone, Copy)]
 pub(super) struct Situation {
     pub(super) demand: Demand,
+    pub(super) rewriting: Rewriting,
     /// Free bytes of the disk.
     pub(super) free_bytes: u64,
     /// Free bytes below which ordinary writes are refused.
@@ -53,6 +61,11 @@ pub(super) struct Situation {
 }
 
 impl Situation {
+    /// Bytes of files that one pass of the rewrite may take on. It may need twice as much space, for staging and for its output.
+    pub(super) fn rewrite_room(self) -> u64 {
+        self.free_bytes.saturating_sub(self.free_bytes_min.saturating_mul(2)) / 4
+    }
+
     /// Whether the free space is less than twice the limit of ordinary writes.
     fn is_short(self) -> bool {
         self.free_bytes / 2 < self.free_bytes_min
@@ -65,6 +78,10 @@ pub(super) enum Unit {
     Merge(Inputs),
     /// Write a table anew in its level.
     Relocate(TableAt),
+    /// The same for a pass of the rewrite.
+    Rewrite(TableAt),
+    /// Estimate how much of a value file is about to expire.
+    Sample(u64),
 }
 
 /// The next unit of `version`, if one is due; begins a pass of relocation if nothing else is.
@@ -78,7 +95,16 @@ pub(super) fn choose_unit(
     version: &Version,
     situation: Situation,
 ) -> Option<Unit> {
-    let unit = choose_next(options, emptying, reclaiming, version, situation);
+    if situation.is_short() || reclaiming.is_some() {
+        // Its files may have the garbage that is to be freed.
+        emptying.rewrite.pass.clear();
+    }
+    let unit = choose_next(options, emptying, reclaiming, version, situation)
+        .or_else(|| choose_rewrite(options, emptying, version, situation));
+    let Emptying { stage, leaving, rewrite, .. } = emptying;
+    stage.release_unless(|id| {
+        !situation.is_short() && (leaving.contains(id) || rewrite.pass.contains(id))
+    });
     if !situation.is_short() {
         return unit;
     }
@@ -87,8 +113,8 @@ pub(super) fn choose_unit(
         Some(Unit::Merge(inputs)) => {
             inputs.uppers.contains(&file_id) || inputs.lowers.contains(&file_id)
         }
-        Some(Unit::Relocate(table)) => table.file_id == file_id,
-        None => false,
+        Some(Unit::Relocate(table) | Unit::Rewrite(table)) => table.file_id == file_id,
+        Some(Unit::Sample(_)) | None => false,
     };
     let is_left = |live: &LiveTable| live.trimmed_to.is_some() && !is_continued(live.file_id());
     find_below_level_0(version, is_left).map(Unit::Relocate).or(unit)
@@ -102,13 +128,12 @@ fn choose_next(
     situation: Situation,
 ) -> Option<Unit> {
     let room = situation.free_bytes / 2;
-    let levels: Vec<Vec<_>> =
-        (0..LEVELS).map(|level| version.level(level).iter().map(shape).collect()).collect();
+    let levels = shapes(version);
     let merge = |inputs| Unit::Merge(limit_level_0(&levels, inputs, room));
     if let Choice::Merge(inputs) = choose(&levels, allowance(options, version, situation.demand)) {
         return Some(merge(inputs));
     }
-    if let Some(table) = next_rewrite(version) {
+    if let Some(table) = next_with_dropped(version) {
         return Some(Unit::Relocate(table));
     }
     if let Some(sequence) = *reclaiming {
@@ -130,6 +155,7 @@ fn choose_next(
         .values()
         .iter()
         .filter(|(file_id, _)| !emptying.damaged.contains(file_id))
+        .filter(|(file_id, _)| !emptying.rewrite.pass.contains(file_id))
         .map(|(file_id, live)| {
             let shape = FileShape { bytes: live.file.bytes(), live_bytes: live.live_bytes };
             (*file_id, shape)
@@ -144,9 +170,36 @@ fn choose_next(
     table.map(Unit::Relocate)
 }
 
+fn choose_rewrite(
+    options: &Options,
+    Emptying { rewrite, damaged, .. }: &mut Emptying,
+    version: &Version,
+    situation: Situation,
+) -> Option<Unit> {
+    if situation.rewriting == Rewriting::Paused || rewrite.damaged_table.is_some() {
+        return None;
+    }
+    if let Some(table) = next_relocation(version, &rewrite.pass) {
+        return Some(Unit::Rewrite(table));
+    }
+    let room = situation.rewrite_room();
+    rewrite.pass = short_runs(options, version, damaged, room).unwrap_or_default();
+    match rewrite.plan(options, version, situation.rewriting, room) {
+        _ if !rewrite.pass.is_empty() => {}
+        Plan::Nothing => return None,
+        Plan::Sample(file_id) => return Some(Unit::Sample(file_id)),
+        Plan::MergeLevel0 => {
+            let levels = shapes(version);
+            return Some(Unit::Merge(limit_level_0(&levels, move_down(&levels, 0, 0), room)));
+        }
+        Plan::Pass(files) => rewrite.pass = files,
+    }
+    next_relocation(version, &rewrite.pass).map(Unit::Rewrite)
+}
+
 /// A reclamation pass stays urgent up to twice the limit of writes, so that they are not refused again at once.
 fn urgency(situation: Situation, reclaiming: Option<u64>) -> Urgency {
-    let Situation { demand, free_bytes, free_bytes_min } = situation;
+    let Situation { demand, free_bytes, free_bytes_min, .. } = situation;
     match reclaiming {
         Some(_) if situation.is_short() => Urgency::Full,
         Some(_) => Urgency::Reclaim,
@@ -177,7 +230,7 @@ fn hides_garbage(version: &Version) -> bool {
 }
 
 /// The next table below level 0 that was written before a range was dropped and may hold some of it.
-fn next_rewrite(version: &Version) -> Option<TableAt> {
+fn next_with_dropped(version: &Version) -> Option<TableAt> {
     find_below_level_0(version, |live| holds_dropped(version, live))
 }
 
@@ -196,6 +249,10 @@ fn find_below_level_0(
 
 fn holds_dropped(version: &Version, live: &LiveTable) -> bool {
     version.dropped().iter().any(|dropped| live.may_hold(dropped))
+}
+
+fn shapes(version: &Version) -> Vec<Vec<Shape>> {
+    (0..LEVELS).map(|level| version.level(level).iter().map(shape).collect()).collect()
 }
 
 fn shape(live: &LiveTable) -> Shape {

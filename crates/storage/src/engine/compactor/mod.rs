@@ -14,6 +14,10 @@
 
 mod choose;
 
+mod stage;
+
+mod rewrite;
+
 mod salvage;
 
 mod share;
@@ -21,7 +25,7 @@ mod share;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -30,12 +34,16 @@ use crate::batch::Purpose;
 use crate::compaction::pick::Inputs;
 use crate::compaction::{Demand, Job, Outcome, combine, relocate, split};
 use crate::dropped::DroppedRange;
+use crate::entry::Payload;
 use crate::error::Error;
 use crate::files::FileKind;
+use crate::memtable::Memtable;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::sstable::Table;
+use crate::value_log::ExpiresSoon;
 use crate::version::{LiveTable, Version};
 
+use super::demand::Rewriting;
 use super::progress::{Budget, Pending, Work};
 use super::store::{Change, Store, unlink};
 use super::view::Reading;
@@ -44,6 +52,7 @@ pub use salvage::Salvaged;
 
 use choose::{Emptying, Situation, Unit, choose_unit};
 use share::SharedUnit;
+use stage::StagedReading;
 
 /// A unit writes at most about this fraction of the free disk space, because its inputs are freed only after it.
 const UNIT_FRACTION_OF_FREE: u64 = 8;
@@ -58,6 +67,9 @@ pub(super) struct Compactor {
     offered: Mutex<Option<Arc<SharedUnit>>>,
     /// Calls of maintenance that found a unit running, since the last one began.
     helpers_seen: AtomicUsize,
+    /// The backlog of the rewrite, as a percentage of its limit.
+    pub(super) backlog_percent: AtomicU64,
+    pub(super) expires_soon: Mutex<Option<Arc<ExpiresSoon>>>,
     store: Arc<Store>,
 }
 
@@ -74,6 +86,8 @@ impl Compactor {
             reclaiming: Mutex::default(),
             offered: Mutex::default(),
             helpers_seen: AtomicUsize::new(0),
+            backlog_percent: AtomicU64::new(0),
+            expires_soon: Mutex::default(),
             store,
         }
     }
@@ -91,7 +105,7 @@ impl Compactor {
 
     /// Does one unit, if one is due; waits for a running one first.
     pub(super) fn compact(&self, budget: Budget, demand: Demand) -> Result<Option<Work>, Error> {
-        self.run_unit(&mut self.running.lock(), budget, demand)
+        self.run_unit(&mut self.running.lock(), budget, demand, Rewriting::Paused)
     }
 
     /// Does one unit, or a piece of the running one, unless the caller has `flushed`; says whether more is due.
@@ -100,6 +114,7 @@ impl Compactor {
         flushed: Option<Work>,
         budget: Budget,
         demand: Demand,
+        rewriting: Rewriting,
     ) -> Result<Step, Error> {
         let Some(mut emptying) = self.running.try_lock() else {
             let has_helped = flushed.is_none() && self.help();
@@ -110,10 +125,10 @@ impl Compactor {
         };
         let did = match flushed {
             Some(_) => flushed,
-            None => self.run_unit(&mut emptying, budget, demand)?,
+            None => self.run_unit(&mut emptying, budget, demand, rewriting)?,
         };
-        let has_more =
-            did.is_some() && self.choose(&mut emptying, demand, self.store.free_bytes()).is_some();
+        let has_more = did.is_some()
+            && self.choose(&mut emptying, self.situation(demand, rewriting)).is_some();
         let pending = if has_more { Pending::More } else { Pending::Nothing };
         Ok(Step { did, pending })
     }
@@ -121,6 +136,7 @@ impl Compactor {
     /// Drops the entries of `ranges` up to `sequence`, all of which are in tables or older memtables.
     pub(super) fn drop_ranges(&self, ranges: &[Range<&[u8]>], sequence: u64) -> Result<(), Error> {
         let _running = self.running.lock();
+        self.store.value_files.dictionaries().retire();
         let some = ranges.iter().filter(|range| range.start < range.end);
         let dropped = some.map(|range| DroppedRange {
             id: self.store.file_ids.mint(),
@@ -153,22 +169,28 @@ impl Compactor {
         Ok(())
     }
 
+    fn situation(&self, demand: Demand, rewriting: Rewriting) -> Situation {
+        let free_bytes_min = self.store.reserve.limit(&self.store.options, Purpose::Store);
+        Situation { demand, rewriting, free_bytes: self.store.free_bytes(), free_bytes_min }
+    }
+
     /// The next unit, and the version that it was chosen from.
     fn choose(
         &self,
         emptying: &mut Emptying,
-        demand: Demand,
-        free_bytes: u64,
+        situation: Situation,
     ) -> Option<(Unit, Arc<Version>)> {
-        let Store { options, reserve, tree, .. } = &*self.store;
-        let free_bytes_min = reserve.limit(options, Purpose::Store);
-        let situation = Situation { demand, free_bytes, free_bytes_min };
+        let Store { options, tree, .. } = &*self.store;
         let mut reclaiming = self.reclaiming.lock();
         let tree = tree.load_full();
         // A pass waits for the flush of the memtables that it covers.
         let oldest = tree.sealed.last().map(|memtable| memtable.sequence_last());
         let waits = oldest.is_some() && oldest <= *reclaiming;
         let pass = if waits { &mut None } else { &mut *reclaiming };
+        let backlog = emptying.rewrite.update(options, &tree.version, &emptying.damaged);
+        // Slowing writers down does not help a rewrite that has no room.
+        let has_room = situation.rewrite_room() >= options.wal_segment_bytes_max;
+        self.backlog_percent.store(if has_room { backlog } else { 0 }, Ordering::Relaxed);
         let unit = choose_unit(options, emptying, pass, &tree.version, situation)?;
         Some((unit, Arc::clone(&tree.version)))
     }
@@ -177,9 +199,14 @@ impl Compactor {
     fn replan(&self, emptying: &mut Emptying, error: &Error) {
         match error {
             // The files were chosen when the disk had more room.
-            Error::Overloaded { .. } => emptying.leaving.clear(),
+            Error::Overloaded { .. } => {
+                emptying.leaving.clear();
+                emptying.rewrite.pass.clear();
+                emptying.stage.release_unless(|_| false);
+            }
             // A pass cannot merge a damaged table; it goes on with the value files.
-            Error::Corrupt { .. } => {
+            Error::Corrupt { file, .. } => {
+                emptying.rewrite.damaged_table = FileKind::parse(file).map(|(_, id)| id);
                 let mut reclaiming = self.reclaiming.lock();
                 *reclaiming = reclaiming.map(|_| 0);
             }
@@ -192,23 +219,47 @@ impl Compactor {
         emptying: &mut Emptying,
         budget: Budget,
         demand: Demand,
+        rewriting: Rewriting,
     ) -> Result<Option<Work>, Error> {
         let store = &*self.store;
         store.health.check_readable()?;
-        let free_bytes = store.free_bytes();
-        let Some((unit, version)) = self.choose(emptying, demand, free_bytes) else {
+        let situation = self.situation(demand, rewriting);
+        let Some((unit, version)) = self.choose(emptying, situation) else {
             return Ok(None);
         };
-        let room = (free_bytes / UNIT_FRACTION_OF_FREE).max(store.options.table_bytes / 16);
+        let room =
+            (situation.free_bytes / UNIT_FRACTION_OF_FREE).max(store.options.table_bytes / 16);
         // Less than a table would leave many small tables behind.
         let budget = Budget { bytes: budget.bytes.max(store.options.table_bytes).min(room) };
         let (work, outcome) = match &unit {
             Unit::Merge(inputs) => {
                 (Work::Compaction, self.merge_shared(&emptying.leaving, &version, inputs, budget))
             }
-            Unit::Relocate(table) => {
-                let reading = store.reading(&version);
-                let job = self.job(&reading, &emptying.leaving, budget);
+            Unit::Sample(file_id) => {
+                self.sample(emptying, &version, *file_id);
+                return Ok(Some(Work::Relocation));
+            }
+            Unit::Relocate(table) | Unit::Rewrite(table) => {
+                let Emptying { leaving, rewrite, stage, .. } = &mut *emptying;
+                let leaving =
+                    if matches!(unit, Unit::Rewrite(_)) { &rewrite.pass } else { &*leaving };
+                // Staging leaves room for the output.
+                let output: u64 = leaving
+                    .iter()
+                    .filter_map(|id| version.values().get(id))
+                    .map(|live| live.live_bytes)
+                    .sum();
+                if stage.step(
+                    store,
+                    &version,
+                    leaving,
+                    (3 * situation.rewrite_room()).saturating_sub(output),
+                ) {
+                    return Ok(Some(Work::Relocation));
+                }
+                let values = StagedReading { stage, reading: store.reading(&version) };
+                let mut job = self.job(&values.reading, leaving, budget);
+                job.context.values = &values;
                 (Work::Relocation, relocate(&job, &version, *table))
             }
         };
@@ -219,12 +270,47 @@ impl Compactor {
         emptying.note_damaged(&outcome.damaged);
         if work == Work::Relocation && seeded_bug(Mutant::EmptiedFileUnlinkedEarly) {
             let kinds = [FileKind::Segment, FileKind::Values];
-            let names = emptying.leaving.iter().flat_map(|id| kinds.map(|kind| kind.name(*id)));
+            let names = emptying
+                .leaving
+                .union(&emptying.rewrite.pass)
+                .flat_map(|id| kinds.map(|kind| kind.name(*id)));
             names.for_each(|name| _ = unlink(&*store.disk, &name));
         }
         store.install(outcome.into(), None)?;
         store.sweep();
         Ok(Some(work))
+    }
+
+    /// Whether the disk has room for a sorted copy of the values of `memtable`, and few of them expire soon.
+    pub(super) fn is_worth_sorting(&self, memtable: &Memtable) -> bool {
+        let test = self.expires_soon.lock().clone();
+        let mut all = 0;
+        let mut expiring = 0;
+        let walked = memtable.walk(&[], |_, stack| {
+            if let Some(Payload::Logged { bytes, .. } | Payload::Inline(bytes)) =
+                stack.payloads().next()
+                && bytes.len() as u64 >= self.store.options.value_separation_bytes
+            {
+                all += bytes.len() as u64;
+                if test.as_ref().is_some_and(|test| test(bytes)) {
+                    expiring += bytes.len() as u64;
+                }
+            }
+            stack.clear();
+            Ok::<_, Error>(())
+        });
+        let room = self.situation(Demand::Busy, Rewriting::Early).rewrite_room();
+        walked.is_ok() && all <= room && expiring <= all / rewrite::EXPIRING_FRACTION
+    }
+
+    /// Estimates how much of a value file is about to expire.
+    fn sample(&self, emptying: &mut Emptying, version: &Version, file_id: u64) {
+        let test = self.expires_soon.lock().clone();
+        let separation = self.store.options.value_separation_bytes;
+        let lasting = test
+            .zip(version.values().get(&file_id))
+            .map(|(test, live)| live.file.lasting_bytes(&*test, separation));
+        emptying.rewrite.lasting_bytes.insert(file_id, lasting.unwrap_or(u64::MAX));
     }
 
     /// Merges `inputs`, with the help of other threads if there are any: as many as have called `maintain` since the last unit

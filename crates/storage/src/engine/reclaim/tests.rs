@@ -164,6 +164,25 @@ fn deletions_lead_out_of_a_full_disk() {
 }
 
 #[test]
+fn deletions_lead_out_of_a_disk_that_is_full_of_compressed_values() {
+    let disk = FlatDisk::with_capacity(1_024 * KIB);
+    let options = Options { compression_bottom: Compression::Zstd, ..options() };
+    let engine = Engine::open(Arc::new(disk.clone()), options, Arc::new(Unused)).unwrap();
+    let mut rig = Rig { disk, engine, value: vec![7; 1_000], written: 0, passes: 0 };
+    let mut prng = atoll_prng::Prng::stream(1, "values");
+    let mut refusals = 0;
+    while refusals < 10 {
+        prng.fill(&mut rig.value[..250]);
+        refusals = if rig.store().is_ok() { 0 } else { refusals + 1 };
+        rig.interval();
+    }
+    assert!(rig.written > 1_500, "only {} values fit", rig.written);
+    rig.delete(0..rig.written, 3, Purpose::Delete);
+    rig.interval();
+    rig.store().unwrap();
+}
+
+#[test]
 fn deletions_use_the_reserve_if_other_files_have_filled_the_disk() {
     for bytes in VALUE_SIZES {
         let mut rig = Rig::new(2_048 * KIB, bytes);

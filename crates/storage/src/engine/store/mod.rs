@@ -51,7 +51,7 @@ pub(super) struct Store {
     pub(super) removals: Removals,
     pub(super) reserve: Reserve,
     pub(super) deletions: Deletions,
-    value_files: ValueFiles,
+    pub(super) value_files: ValueFiles,
     manifest: Mutex<Manifest>,
 }
 

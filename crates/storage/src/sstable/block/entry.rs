@@ -149,7 +149,17 @@ impl EntryHead {
         let offset = reader.varint()?;
         let bytes = u32::try_from(reader.varint()?).ok()?;
         let digest = reader.u64()?;
-        (reader.remaining() == 0).then_some(Pointer { file_id, offset, bytes, digest })
+        let encoded_bytes = match reader.remaining() {
+            0 => 0,
+            _ => u32::try_from(reader.varint()?).ok().filter(|bytes| *bytes > 0)?,
+        };
+        (reader.remaining() == 0).then_some(Pointer {
+            file_id,
+            offset,
+            bytes,
+            encoded_bytes,
+            digest,
+        })
     }
 }
 
@@ -159,6 +169,9 @@ pub(super) fn put_pointer(out: &mut Vec<u8>, position: u64, pointer: &Pointer) {
     put_varint(out, pointer.offset);
     put_varint(out, u64::from(pointer.bytes));
     out.extend_from_slice(&pointer.digest.to_le_bytes());
+    if pointer.encoded_bytes > 0 {
+        put_varint(out, pointer.encoded_bytes.into());
+    }
 }
 
 /// The varint that `bytes` begin with, and its length.

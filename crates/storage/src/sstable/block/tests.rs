@@ -9,8 +9,13 @@ use crate::fold::Stack;
 use crate::sstable::references::ReferenceCounter;
 use crate::value_log::ValueKind;
 
-const POINTER: Pointer =
-    Pointer { file_id: 9, offset: 300, bytes: 4_000, digest: 0x0807_0605_0403_0201 };
+const POINTER: Pointer = Pointer {
+    file_id: 9,
+    offset: 300,
+    bytes: 4_000,
+    encoded_bytes: 0,
+    digest: 0x0807_0605_0403_0201,
+};
 
 fn inline(bytes: &'static [u8]) -> Payload {
     Payload::Inline(Bytes::from_static(bytes))

@@ -29,7 +29,7 @@ use bytes::Bytes;
 use crate::cache::{Cache, CacheClass, CacheUse};
 use crate::disk::Disk;
 use crate::error::Error;
-use crate::files::{FileKind, StoreFile};
+use crate::files::{FileKind, READ_AHEAD_BYTES, StoreFile};
 use crate::finding::KeyRange;
 use crate::value_log::{ValueFile, ValueFiles};
 
@@ -60,6 +60,8 @@ pub(crate) struct Reference {
     pub(crate) file: Arc<ValueFile>,
     /// Bytes of it that the table's entries point to.
     pub(crate) live_bytes: u64,
+    /// The uncompressed size of those values. 0 unless the file is sorted.
+    pub(crate) raw_bytes: u64,
 }
 
 /// An immutable sorted file with its filters and its top index in memory.
@@ -101,7 +103,11 @@ impl Table {
                 let what = "the table points to more of a value file than there is in it";
                 return Err(file.corrupt(footer.references().offset, what));
             }
-            references.push(Reference { file: values, live_bytes: record.live_bytes });
+            references.push(Reference {
+                file: values,
+                live_bytes: record.live_bytes,
+                raw_bytes: record.raw_bytes,
+            });
         }
         let file_ids: Vec<u64> = records.iter().map(|record| record.file_id).collect();
         assert!(footer.file_id == meta.file_id && footer.end() < meta.bytes);
@@ -150,6 +156,11 @@ impl Table {
     ) -> Result<Bytes, Error> {
         let (file_id, offset) = (self.meta.file_id, block.offset);
         self.cache.get_or_read(CacheClass::Block, file_id, offset, || {
+            // A walk that crosses into a new window is likely to continue.
+            let end = offset + u64::from(block.bytes);
+            if fill == CacheUse::Bypass && offset / READ_AHEAD_BYTES < end / READ_AHEAD_BYTES {
+                self.file.read_ahead(offset, block.bytes.into());
+            }
             let payload = frame::read_from(fill.source(), &self.file, file_id, block)?;
             let payload = check(payload).ok_or_else(|| self.malformed(offset))?;
             if fill != CacheUse::Bypass {

@@ -118,7 +118,7 @@ impl<'a> Tally<'a> {
             let live = at.and_then(|at| self.live_bytes.get_mut(at)).ok_or("unknown value file")?;
             *live = live.saturating_add(pointer.copy_bytes(key));
             let file = at.and_then(|at| self.table.references.get(at)).map(|found| &found.file);
-            let end = pointer.offset.checked_add(u64::from(pointer.bytes));
+            let end = pointer.offset.checked_add(pointer.stored_bytes().into());
             if file.is_none_or(|file| end.is_none_or(|end| end > file.bytes())) {
                 return Err("a pointer leads out of its value file");
             }

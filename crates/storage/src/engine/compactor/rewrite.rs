@@ -1,0 +1,166 @@
+//! Chooses the value files to rewrite in key order and compressed (decision 0053).
+//!
+//! 1. Unsorted files are rewritten in passes, oldest first. Under load they wait, so that overwritten values are not copied.
+//! 2. Files with many values that are about to expire are skipped.
+//! 3. Each pass adds one sorted run. Runs become shorter per table as their keys move down the tree, and are merged when a table
+//!    points into too many short ones.
+//!
+//! Invariant: nothing here is stored. After a restart, the references of the tables show what is left.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::engine::demand::Rewriting;
+use crate::mutants::{Mutant, seeded_bug};
+use crate::options::Options;
+use crate::version::{LiveTable, LiveValues, Version};
+
+/// Files in one pass. Staging takes about 100 KiB of memory for each.
+pub(super) const PASS_FILES_MAX: usize = 512;
+
+/// Under heavy writes, a pass starts when this many memtables of live values wait. That is four times the size of level 1, which
+/// each pass rewrites.
+const BATCH_MEMTABLES: u64 = 16;
+
+/// Under light writes, it also starts when this fraction of all values waits.
+const LIGHT_FRACTION: u64 = 50;
+
+/// The backlog may reach the larger of this many memtables and [`BACKLOG_FRACTION`] of all values before writers slow down.
+const BACKLOG_MEMTABLES: u64 = 128;
+const BACKLOG_FRACTION: u64 = 8;
+
+/// A file is skipped if more than this fraction of its live values is about to expire.
+pub(super) const EXPIRING_FRACTION: u64 = 4;
+
+/// Short runs that one table may point into. A scan reads ahead in each.
+const SHORT_RUNS_MAX: usize = 32;
+
+/// The state of the rewrite.
+#[derive(Default)]
+pub(super) struct Rewrite {
+    /// The files of the current pass.
+    pub(super) pass: BTreeSet<u64>,
+    /// For each sampled file, the bytes that do not expire soon.
+    pub(super) lasting_bytes: BTreeMap<u64, u64>,
+    /// The unsorted files that are worth rewriting, with their live bytes.
+    waiting: BTreeMap<u64, u64>,
+    /// The uncompressed size of all values.
+    total_bytes: u64,
+    /// The least that has waited since the store was opened. Converting it must not slow down writers.
+    inherited_bytes: Option<u64>,
+    /// A table that could not be read. No pass can finish until it is salvaged.
+    pub(super) damaged_table: Option<u64>,
+}
+
+/// The next step towards a pass.
+pub(super) enum Plan {
+    Nothing,
+    /// Relocation cannot rewrite tables of level 0.
+    MergeLevel0,
+    /// Find out how much of this file is about to expire.
+    Sample(u64),
+    Pass(BTreeSet<u64>),
+}
+
+impl Rewrite {
+    /// Updates the state for `version`, and returns the backlog as a percentage of its limit.
+    pub(super) fn update(
+        &mut self,
+        options: &Options,
+        version: &Version,
+        damaged: &BTreeSet<u64>,
+    ) -> u64 {
+        self.damaged_table.take_if(|id| version.find_table(|live| live.file_id() == *id).is_none());
+        if self.damaged_table.is_some() {
+            self.pass.clear();
+            return 0;
+        }
+        let files = version.values();
+        self.lasting_bytes.retain(|id, _| files.contains_key(id));
+        self.pass.retain(|id| files.contains_key(id) && !damaged.contains(id));
+        let waiting = files.iter().filter(|(id, live)| {
+            !live.is_sorted() && !damaged.contains(id) && !self.is_expiring(live)
+        });
+        self.waiting = waiting.map(|(id, live)| (*id, live.live_bytes)).collect();
+        self.total_bytes = files.values().map(|live| live.raw_bytes.max(live.live_bytes)).sum();
+        let waiting: u64 = self.waiting.values().sum();
+        let inherited = self.inherited_bytes.unwrap_or(waiting).min(waiting);
+        self.inherited_bytes = Some(inherited);
+        let limit = options.memtable_bytes_max.saturating_mul(BACKLOG_MEMTABLES);
+        (waiting - inherited) * 100 / limit.max(self.total_bytes / BACKLOG_FRACTION)
+    }
+
+    /// Plans a pass over unsorted files of at most `room` bytes.
+    pub(super) fn plan(
+        &self,
+        options: &Options,
+        version: &Version,
+        rewriting: Rewriting,
+        room: u64,
+    ) -> Plan {
+        let batch = options.memtable_bytes_max.saturating_mul(BATCH_MEMTABLES);
+        let threshold = match rewriting {
+            Rewriting::Paused => return Plan::Nothing,
+            Rewriting::InBatches => batch,
+            Rewriting::Early => batch.min(self.total_bytes / LIGHT_FRACTION),
+            Rewriting::Everything => 0,
+        };
+        let recent = level_0_files(version);
+        let candidates = self
+            .waiting
+            .iter()
+            .filter(|(id, _)| rewriting != Rewriting::InBatches || !recent.contains(id));
+        if candidates.clone().map(|(_, bytes)| bytes).sum::<u64>() <= threshold {
+            return Plan::Nothing;
+        }
+        let mut bytes = 0;
+        let fitting = candidates.map(|(id, _)| *id).take(PASS_FILES_MAX).take_while(|id| {
+            bytes += version.values().get(id).map_or(0, |live| live.file.bytes());
+            bytes <= room || seeded_bug(Mutant::RewriteIgnoresSpace)
+        });
+        let pass: BTreeSet<u64> = fitting.collect();
+        match pass.iter().find(|id| !self.lasting_bytes.contains_key(id)) {
+            Some(id) => Plan::Sample(*id),
+            None if pass.is_empty() => Plan::Nothing,
+            None if pass.is_disjoint(&recent) => Plan::Pass(pass),
+            None => Plan::MergeLevel0,
+        }
+    }
+
+    /// Once the expired values are purged, only lasting ones are live, and the file is no longer skipped.
+    fn is_expiring(&self, live: &LiveValues) -> bool {
+        let live_bytes = live.live_bytes.min(live.file.bytes());
+        let lasting = self.lasting_bytes.get(&live.file.file_id());
+        lasting.is_some_and(|lasting| {
+            live_bytes.saturating_sub(*lasting) > live_bytes / EXPIRING_FRACTION
+        })
+    }
+}
+
+/// The short runs of the first table that has too many, if their files fit into `room` bytes.
+pub(super) fn short_runs(
+    options: &Options,
+    version: &Version,
+    damaged: &BTreeSet<u64>,
+    room: u64,
+) -> Option<BTreeSet<u64>> {
+    // With less room, units are so small that they would write short runs again.
+    if room / 2 < options.table_bytes {
+        return None;
+    }
+    let of_table = |live: &LiveTable| {
+        let short = live.table.references().iter().filter(|reference| {
+            (1..options.table_bytes / 4).contains(&reference.raw_bytes)
+                && !damaged.contains(&reference.file.file_id())
+        });
+        let short = short.take(PASS_FILES_MAX).map(|reference| &reference.file);
+        let is_due = short.clone().count() > SHORT_RUNS_MAX
+            && short.clone().map(|file| file.bytes()).sum::<u64>() <= room;
+        is_due.then(|| short.map(|file| file.file_id()).collect())
+    };
+    version.tables().filter(|(level, _)| *level > 0).find_map(|(_, live)| of_table(live))
+}
+
+fn level_0_files(version: &Version) -> BTreeSet<u64> {
+    let references = version.level(0).iter().flat_map(|live| live.table.references());
+    references.map(|reference| reference.file.file_id()).collect()
+}

@@ -1,0 +1,123 @@
+//! Prepares log segments so that a relocation does not read them from the device at random.
+//!
+//! 1. A segment in the page cache needs nothing.
+//! 2. If the pass is small, cold segments are read into the page cache sequentially.
+//! 3. If it is large, or the page cache does not keep them, they are staged (`value_log/staging.rs`). That writes them once more.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::rewrite::PASS_FILES_MAX;
+use crate::compaction::Values;
+use crate::engine::store::Store;
+use crate::engine::view::Reading;
+use crate::entry::{Fetch, Pointer};
+use crate::error::Error;
+use crate::value_log::{SegmentReader, Staging, ValueKind};
+use crate::version::{LiveValues, Version};
+
+/// A segment is staged only if this fraction of it is live. Below that, random reads of 1 KiB are faster on a cloud volume.
+const LIVE_FRACTION: u64 = 16;
+
+/// The largest pass, in files, that the page cache is expected to hold: 4 GiB with default options.
+const CACHED_FILES_MAX: usize = 128;
+
+/// The staged segments.
+#[derive(Default)]
+pub(super) struct Stage {
+    staging: Option<Staging>,
+    /// Includes the segments that could not be staged. They are read directly.
+    tried: BTreeSet<u64>,
+    /// The segments that were read into the page cache, and how often one of them had to be read again.
+    loaded: BTreeSet<u64>,
+    reloads: usize,
+    /// The segment that is being read.
+    reader: Option<SegmentReader>,
+}
+
+impl Stage {
+    /// Does one step of preparing the segments in `leaving`, using at most `room` bytes. Returns whether there was one to do.
+    pub(super) fn step(
+        &mut self,
+        store: &Store,
+        version: &Version,
+        leaving: &BTreeSet<u64>,
+        room: u64,
+    ) -> bool {
+        let next = self.reader.take().or_else(|| self.next_segment(store, version, leaving, room));
+        let Some(mut reader) = next else { return false };
+        let is_staged = self.tried.contains(&reader.file_id());
+        if is_staged {
+            reader.collect(store.options.value_separation_bytes);
+        } else {
+            reader.load();
+        }
+        if !reader.is_done() {
+            self.reader = Some(reader);
+        } else if is_staged {
+            if self.staging.is_none() {
+                self.staging = Staging::create(&*store.disk, store.file_ids.mint()).ok();
+            }
+            let written = self.staging.as_mut().and_then(|staging| staging.add(reader).ok());
+            store.counters.relocated_bytes.add(written.unwrap_or(0));
+        }
+        true
+    }
+
+    fn next_segment(
+        &mut self,
+        store: &Store,
+        version: &Version,
+        leaving: &BTreeSet<u64>,
+        room: u64,
+    ) -> Option<SegmentReader> {
+        let is_evicted = self.reloads > self.loaded.len();
+        let uses_cache = leaving.len() <= CACHED_FILES_MAX && !is_evicted;
+        let is_due = |LiveValues { file, live_bytes, .. }: &&LiveValues| {
+            file.kind() == ValueKind::Segment
+                && self.tried.len() < PASS_FILES_MAX
+                && !self.tried.contains(&file.file_id())
+                && *live_bytes >= file.bytes() / LIVE_FRACTION
+                && (uses_cache || file.bytes() <= room)
+                && (is_evicted || !file.is_cached(store.file_ids.next()))
+        };
+        let file = &leaving.iter().filter_map(|id| version.values().get(id)).find(is_due)?.file;
+        if uses_cache {
+            self.reloads += usize::from(!self.loaded.insert(file.file_id()));
+        } else {
+            self.tried.insert(file.file_id());
+        }
+        Some(SegmentReader::new(file.clone()))
+    }
+
+    /// Frees the temporary file unless it has a segment that `is_needed` accepts.
+    pub(super) fn release_unless(&mut self, is_needed: impl Fn(&u64) -> bool) {
+        if !self.tried.union(&self.loaded).any(is_needed) {
+            *self = Self::default();
+        }
+    }
+}
+
+/// Reads staged values from their runs, and others from their files.
+pub(super) struct StagedReading<'a> {
+    pub(super) stage: &'a Stage,
+    pub(super) reading: Reading<'a>,
+}
+
+impl Fetch for StagedReading<'_> {
+    fn fetch(&self, pointer: &Pointer) -> Result<Bytes, Error> {
+        self.reading.fetch(pointer)
+    }
+}
+
+impl Values for StagedReading<'_> {
+    fn kind(&self, file_id: u64) -> ValueKind {
+        self.reading.kind(file_id)
+    }
+
+    fn fetch_in_order(&self, key: &[u8], pointer: &Pointer) -> Result<Bytes, Error> {
+        let staged = self.stage.staging.as_ref().and_then(|staging| staging.get(key, pointer));
+        staged.map_or_else(|| self.reading.fetch_in_order(key, pointer), Ok)
+    }
+}

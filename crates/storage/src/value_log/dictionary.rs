@@ -1,0 +1,97 @@
+//! Zstandard dictionaries of sorted value files.
+//!
+//! Each file stores its own copy, so it depends on no other file. Files with equal dictionaries share one in memory.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use zstd::zstd_safe::DDict;
+
+use crate::entry::digest;
+
+/// Smaller dictionaries are plain sample text, because trained entropy tables would take much of their space.
+const TRAINED_BYTES_MIN: usize = 4 << 10;
+
+/// Files that use a dictionary before it is trained again: about 1 GiB of values. Training takes 0.15 s.
+const FILES_PER_DICTIONARY: u32 = 32;
+
+/// A dictionary that is ready for decompression.
+pub(super) struct Dictionary {
+    pub(super) digest: u64,
+    pub(super) bytes: Box<[u8]>,
+    pub(super) prepared: DDict<'static>,
+}
+
+impl Dictionary {
+    /// Returns `None` if `bytes` are malformed.
+    pub(super) fn new(bytes: &[u8]) -> Option<Arc<Self>> {
+        Some(Arc::new(Self {
+            digest: digest(bytes),
+            bytes: bytes.into(),
+            prepared: DDict::try_create(bytes)?,
+        }))
+    }
+}
+
+/// The dictionaries of one store.
+#[derive(Default)]
+pub(crate) struct Dictionaries {
+    /// By digest.
+    loaded: Mutex<BTreeMap<u64, Weak<Dictionary>>>,
+    /// The last one trained, and the number of files that it was offered to.
+    latest: Mutex<Option<(Trained, u32)>>,
+}
+
+/// A dictionary for compression.
+#[derive(Clone)]
+pub(super) struct Trained {
+    pub(super) bytes: Bytes,
+    /// The compressed size of its training samples, in thousandths of their size.
+    pub(super) per_mille: usize,
+}
+
+impl Dictionaries {
+    pub(super) fn find(&self, digest: u64) -> Option<Arc<Dictionary>> {
+        self.loaded.lock().get(&digest)?.upgrade()
+    }
+
+    /// Prepares `bytes` for decompression. Returns `None` if they are malformed.
+    pub(super) fn load(&self, bytes: &[u8]) -> Option<Arc<Dictionary>> {
+        let dictionary = Dictionary::new(bytes)?;
+        let mut loaded = self.loaded.lock();
+        loaded.retain(|_, dictionary| dictionary.strong_count() > 0);
+        loaded.insert(dictionary.digest, Arc::downgrade(&dictionary));
+        Some(dictionary)
+    }
+
+    /// The dictionary that a new file should try before it trains one.
+    pub(super) fn offer(&self) -> Option<Trained> {
+        let mut latest = self.latest.lock();
+        let (trained, files) =
+            latest.as_mut().filter(|(_, files)| *files < FILES_PER_DICTIONARY)?;
+        *files += 1;
+        Some(trained.clone())
+    }
+
+    pub(super) fn publish(&self, trained: Trained) {
+        *self.latest.lock() = Some((trained, 1));
+    }
+
+    /// Stops offering the last dictionary, which may contain fragments of deleted values.
+    pub(crate) fn retire(&self) {
+        *self.latest.lock() = None;
+    }
+}
+
+/// Builds a dictionary of at most `bytes_max` from `samples`.
+pub(super) fn train(samples: &[Vec<u8>], bytes_max: usize) -> Bytes {
+    if bytes_max >= TRAINED_BYTES_MIN
+        && let Ok(trained) = zstd::dict::from_samples(samples, bytes_max)
+    {
+        return trained.into();
+    }
+    // The zero keeps a value that starts with Zstandard's magic number from being parsed as a trained dictionary.
+    std::iter::once(0).chain(samples.iter().flatten().copied()).take(bytes_max).collect()
+}

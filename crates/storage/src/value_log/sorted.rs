@@ -1,0 +1,172 @@
+//! [`SortedWriter`]: writes a sorted value file, in which values are in key order and compressed one by one (decision 0053).
+//!
+//! 1. The first values are compressed without a dictionary, and sampled. Small files therefore store none.
+//! 2. The store's latest dictionary is adopted if it suits the samples. Otherwise sampling continues, and a new one is trained.
+//!
+//! Invariant: a pointer has the length and digest of the uncompressed value.
+
+use std::sync::Arc;
+
+use super::compress::{Effort, Encoder};
+use super::dictionary::{Dictionaries, Trained, train};
+use super::footer::{DICTIONARY_KEY, FOOTER_KEY, Footer};
+use super::packed::Unpacked;
+use super::writer::ValueWriter;
+use crate::batch::OperationKind;
+use crate::codec::length_u32;
+use crate::entry::{Pointer, digest};
+use crate::error::Error;
+use crate::mutants::{Mutant, seeded_bug};
+use crate::options::{Compression, Options};
+
+/// The size of a dictionary with default options. Twice as much saves another 3%, but decompresses a sixth slower.
+const DICTIONARY_BYTES_MAX: u64 = 64 << 10;
+
+/// The size of a dictionary in stores with tiny files.
+const DICTIONARY_BYTES_MIN: u64 = 16;
+
+/// Sample bytes per dictionary byte for training. Three times as many gain less than 1%.
+const TRAINING_FACTOR: usize = 16;
+
+/// Only the start of a long value is sampled. The rest finds its matches within the value.
+const SAMPLE_BYTES_MAX: usize = 8 << 10;
+
+/// A dictionary is reused unless its results are larger than this percentage of those for its training samples.
+const REUSE_PERCENT_MAX: usize = 130;
+
+/// Writes one sorted value file.
+pub(crate) struct SortedWriter {
+    file: ValueWriter,
+    effort: Effort,
+    encoder: Encoder,
+    dictionaries: Arc<Dictionaries>,
+    dictionary_bytes: usize,
+    /// `None` once the file has a dictionary.
+    samples: Option<Vec<Vec<u8>>>,
+    sampled_bytes: usize,
+    footer: Footer,
+}
+
+impl SortedWriter {
+    /// Writes to the empty `file`.
+    pub(crate) fn new(
+        file: ValueWriter,
+        dictionaries: &Arc<Dictionaries>,
+        options: &Options,
+        effort: Effort,
+    ) -> Self {
+        let effort =
+            if options.compression_bottom == Compression::None { Effort::Off } else { effort };
+        let dictionary_bytes =
+            (options.table_bytes / 64).clamp(DICTIONARY_BYTES_MIN, DICTIONARY_BYTES_MAX);
+        Self {
+            file,
+            effort,
+            encoder: Encoder::new(effort, &[]),
+            dictionaries: Arc::clone(dictionaries),
+            dictionary_bytes: usize::try_from(dictionary_bytes).unwrap_or(0),
+            samples: Some(Vec::new()),
+            sampled_bytes: 0,
+            footer: Footer::default(),
+        }
+    }
+
+    pub(crate) fn append(&mut self, value: &[u8]) -> Result<Pointer, Error> {
+        let stored = self.encoder.encode(value);
+        let pointer = Pointer {
+            file_id: self.file.file_id(),
+            offset: self.file.append_operation(OperationKind::Put, &[], stored)?,
+            bytes: length_u32(value.len()),
+            encoded_bytes: length_u32(stored.len()),
+            digest: digest(if seeded_bug(Mutant::RewriteChangesDigest) { stored } else { value }),
+        };
+        if pointer.encoded_bytes <= pointer.bytes {
+            self.sample(value)?;
+        }
+        Ok(pointer)
+    }
+
+    /// Whether `value` can be appended without being compressed again.
+    pub(crate) fn suits(&self, value: &Unpacked) -> bool {
+        self.samples.is_some()
+            || value.compressed.as_ref().is_none_or(|it| it.dictionary.digest == self.footer.digest)
+    }
+
+    /// Appends a value from another store. It stays compressed as it is, unless the file has another dictionary.
+    pub(crate) fn append_unpacked(
+        &mut self,
+        Unpacked { value, compressed }: &Unpacked,
+    ) -> Result<Pointer, Error> {
+        let Some(compressed) = compressed else { return self.append(value) };
+        let dictionary = &compressed.dictionary;
+        if self.samples.is_some() {
+            self.adopt(Encoder::new(self.effort, &dictionary.bytes), &dictionary.bytes)?;
+        }
+        if self.footer.digest != dictionary.digest {
+            return self.append(value);
+        }
+        Ok(Pointer {
+            file_id: self.file.file_id(),
+            offset: self.file.append_operation(OperationKind::Put, &[], &compressed.stored)?,
+            bytes: length_u32(value.len()),
+            encoded_bytes: length_u32(compressed.stored.len()),
+            digest: compressed.digest,
+        })
+    }
+
+    /// See [`ValueWriter::sync_records`].
+    pub(crate) fn sync_records(&mut self) -> Result<(), Error> {
+        self.file.sync_records()
+    }
+
+    /// Completes and syncs the file, and returns its length.
+    pub(crate) fn finish(mut self) -> Result<u64, Error> {
+        self.file.append_operation(OperationKind::Put, FOOTER_KEY, &self.footer.encode())?;
+        self.file.finish()
+    }
+
+    fn sample(&mut self, value: &[u8]) -> Result<(), Error> {
+        let Some(samples) = &mut self.samples else { return Ok(()) };
+        let sample = value.get(..SAMPLE_BYTES_MAX).unwrap_or(value);
+        samples.push(sample.to_vec());
+        let before = self.sampled_bytes;
+        self.sampled_bytes += sample.len();
+        if (before..self.sampled_bytes).contains(&self.dictionary_bytes)
+            && let Some(offered) = self.dictionaries.offer()
+        {
+            let mut encoder = Encoder::new(self.effort, &offered.bytes);
+            if per_mille(&mut encoder, samples) * 100 <= offered.per_mille * REUSE_PERCENT_MAX {
+                self.adopt(encoder, &offered.bytes)?;
+                if seeded_bug(Mutant::SharedDictionaryNotStored) {
+                    self.footer.offset = 0;
+                }
+                return Ok(());
+            }
+        }
+        if self.sampled_bytes >= self.dictionary_bytes * TRAINING_FACTOR {
+            let bytes = train(samples, self.dictionary_bytes);
+            let mut encoder = Encoder::new(self.effort, &bytes);
+            let per_mille = per_mille(&mut encoder, samples);
+            self.adopt(encoder, &bytes)?;
+            self.dictionaries.publish(Trained { bytes, per_mille });
+        }
+        Ok(())
+    }
+
+    fn adopt(&mut self, encoder: Encoder, dictionary: &[u8]) -> Result<(), Error> {
+        assert!(self.footer == Footer::default(), "a file has one dictionary");
+        assert!(!dictionary.is_empty(), "a length of 0 in the footer means no dictionary");
+        let offset = self.file.append_operation(OperationKind::Put, DICTIONARY_KEY, dictionary)?;
+        self.footer =
+            Footer { offset, bytes: length_u32(dictionary.len()), digest: digest(dictionary) };
+        self.encoder = encoder;
+        self.samples = None;
+        Ok(())
+    }
+}
+
+/// The stored size of `samples`, in thousandths of their size.
+fn per_mille(encoder: &mut Encoder, samples: &[Vec<u8>]) -> usize {
+    let stored: usize = samples.iter().map(|sample| encoder.encode(sample).len()).sum();
+    stored * 1_000 / samples.iter().map(Vec::len).sum::<usize>().max(1)
+}
