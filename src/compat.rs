@@ -135,6 +135,7 @@ pub mod tasks {
 
 /// See [`atoll_node::runtime::throttle`].
 pub mod throttle {
+    #[expect(deprecated, reason = "released names")]
     pub use atoll_node::runtime::throttle::{
         BackgroundThrottle, RateLimit, SAMPLES_MIN, StepTime, Traffic, WorkTimes,
     };

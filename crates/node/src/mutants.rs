@@ -105,7 +105,7 @@ atoll_seeded_bug::mutants! {
 
     /// A node that gives data away rests as long as other background work (`healing/repair/pace`).
     /// Circumstance: nodes join to relieve a node whose requests are slow.
-    ReliefStarves = "relief-starves", "moves without a guaranteed share", "P9", Tests("atoll_node", "healing::repair::"),
+    ReliefStarves = "relief-starves", "moves without a guaranteed share", "P9", Tests("atoll_node", "runtime::pacer::"),
         "a busy node hands over so slowly that help comes after the peak";
 
     /// A node that owns a partition again goes on under the counters of its earlier copy (`control/rebalance/take_over`).

@@ -2,6 +2,7 @@
 
 pub mod workers;
 pub mod throttle;
+pub mod pacer;
 pub mod per_node;
 pub mod tasks;
 pub mod disk;

@@ -86,6 +86,8 @@ counters! {
     RepairBytes = "repair_bytes", Bytes, "atoll.repair.traffic" "By";
     /// The part of it that went to other datacenters, and came from there.
     RepairBytesFar = "repair_bytes_between_datacenters", Bytes, "atoll.repair.far.traffic" "By";
+    /// Bytes that bulk transfers to this node saved, because values arrived compressed.
+    RepairBytesSaved = "repair_bytes_saved", Bytes, "atoll.repair.saved.traffic" "By";
     /// Comparisons that failed.
     RepairFailures = "repair_failures", Count, "atoll.repair.failures" "{comparison}";
     /// Merkle trees that were not those of what is stored.

@@ -51,6 +51,8 @@ pub enum Feature {
     Wan = 17,
     /// Health in gossip, and the handover of a stopping node.
     Health = 18,
+    /// Bulk pieces whose values stay compressed.
+    PackedPieces = 19,
 }
 
 /// A set of [features](Feature).
@@ -111,7 +113,8 @@ impl Features {
         .with(Feature::Console)
         .with(Feature::Extensions)
         .with(Feature::Wan)
-        .with(Feature::Health);
+        .with(Feature::Health)
+        .with(Feature::PackedPieces);
 
     /// These, and `feature`.
     #[must_use]

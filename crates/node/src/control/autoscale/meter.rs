@@ -98,7 +98,11 @@ impl LoadMeter {
         let data = stored.table_bytes + stored.value_file_bytes;
         let free = self.data_dir.as_deref().and_then(DiskSpace::of).map(|room| room.free);
         let disk = free.and_then(|free| (data * 1_000).checked_div(data + free));
-        Signals { data, disk: disk.unwrap_or(0), ..self.measure() }
+        let signals = self.measure();
+        // The rate is measured in uncompressed bytes, but compared with `data`.
+        let stored_per_mille = (data * 1_000).checked_div(data + stored.values.saved_bytes());
+        let copy_rate = signals.copy_rate * stored_per_mille.unwrap_or(1_000).max(1) / 1_000;
+        Signals { data, disk: disk.unwrap_or(0), copy_rate, ..signals }
     }
 
     /// The part of its processors that requests took in the last seconds. Called now and then, so that these are few.

@@ -14,6 +14,7 @@ use atoll_protocol::token::Partition;
 use super::Moves;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::pacer::WorkClass;
 use crate::store::replica::{Replica, ReplicaError, StoredKey};
 
 /// Bytes of keys looked at before requests get their turn.
@@ -42,7 +43,7 @@ impl Moves {
             if after.is_none() {
                 return Ok(());
             }
-            replica.yield_to_requests(began).await;
+            replica.pace(WorkClass::Cleanup, began).await;
         }
     }
 }

@@ -130,14 +130,17 @@ impl Moves {
     /// Notes how much the copies `under_way` bring, and in which time: a plan tells by that how long the next change takes.
     async fn measured<T>(&self, under_way: impl Future<Output = T>) -> T {
         let Deps { env, counters, replica, .. } = &self.inner.deps;
-        let (began, before) = (env.mono(), counters.get(Counter::RepairBytes));
+        let uncompressed =
+            || counters.get(Counter::RepairBytes) + counters.get(Counter::RepairBytesSaved);
+        let began = env.mono();
+        let before = uncompressed();
         let copied = under_way.await;
         let took = env.mono().since(began).as_millis();
-        let (bytes, time) = match replica.has_requests() {
+        let (bytes, time) = match replica.pacer().is_busy(env.mono()) {
             true => (Counter::MoveBytesBusy, Counter::MoveTimeBusy),
             false => (Counter::MoveBytes, Counter::MoveTime),
         };
-        counters.add(bytes, counters.get(Counter::RepairBytes) - before);
+        counters.add(bytes, uncompressed() - before);
         counters.add(time, took.try_into().unwrap_or(0));
         copied
     }

@@ -22,6 +22,9 @@ use crate::runtime::workers::{Next, Report, Worker};
 /// Between two looks.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The first wait of the copier. A new node connects to its sources within milliseconds.
+const RETRY_MIN: Duration = Duration::from_millis(20);
+
 /// The longest time that a partition is joint before its old owner refuses older requests. By then most coordinators know the
 /// epoch, and their earlier requests have ended. Safety does not depend on it: a refused request is planned again.
 pub(super) const SPREAD: Duration = Duration::from_secs(1);
@@ -86,13 +89,15 @@ fn is_complete(
 pub(super) struct Copier {
     moves: Moves,
     size: StepSize,
+    /// The wait after the next step that copies nothing.
+    retry: Duration,
     /// The epoch at the start of the last step.
     epoch: Epoch,
 }
 
 impl Copier {
     pub(super) fn new(moves: Moves) -> Self {
-        Self { moves, size: StepSize::MOVES, epoch: Epoch(0) }
+        Self { moves, size: StepSize::MOVES, retry: RETRY_MIN, epoch: Epoch(0) }
     }
 }
 
@@ -128,7 +133,12 @@ impl Worker for Copier {
             inner.taken_over.copied.lock().extend(trees.into_iter().map(|tree| (tree, from)));
         }
         self.size.adapt(has_copied.then(|| inner.deps.env.mono().since(began)));
-        if has_copied { Next::Step } else { Next::Wait(POLL_INTERVAL) }
+        if has_copied {
+            return Next::Step;
+        }
+        let wait = self.retry;
+        self.retry = (wait * 3 / 2).min(POLL_INTERVAL);
+        Next::Wait(wait)
     }
 }
 

@@ -21,7 +21,13 @@ impl Directory {
 
     /// The fastest transfer that `node` supports.
     pub(crate) fn transfer_from(&self, node: NodeIndex) -> Transfer {
-        if self.knows(node, Feature::Bulk) { Transfer::Bulk } else { Transfer::Records }
+        if self.knows(node, Feature::PackedPieces) {
+            Transfer::Packed
+        } else if self.knows(node, Feature::Bulk) {
+            Transfer::Bulk
+        } else {
+            Transfer::Records
+        }
     }
 
     /// What the other nodes understand, as far as that is known.

@@ -1,7 +1,7 @@
 //! Replica rebuild: refills an empty or outdated data directory from the other replicas, until the node may serve reads again.
 //!
 //! 1. The node persists that it is refilling. It deletes its purge frontiers, which cover writes that it may no longer have, and
-//!    begins a new incarnation.
+//!    begins a new incarnation. Then it copies each partition in bulk from one owner.
 //! 2. It waits until every coordinator knows the new directory, so that no put in flight counts an acknowledgement from the
 //!    previous one. The puts of an unreachable coordinator have timed out after [`PUT_MAX`].
 //! 3. It compares every partition twice with every other reachable owner. The first pass fetches their records and adopts their
@@ -9,7 +9,7 @@
 //! 4. Once every partition has been compared with enough owners (`protocol::directory::CaughtUp`), the node serves reads under
 //!    the next generation of the directory, and notifies all nodes.
 //!
-//! Hinted handoff and regular anti-entropy (`healing/repair`) continue meanwhile.
+//! Hinted handoff continues meanwhile. Regular anti-entropy (`healing/repair`) resumes after the bulk copy.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,12 +20,15 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::Directory;
-use crate::healing::repair::{MerkleTreeId, OwnedTree, Urgency};
+use crate::healing::repair::{MerkleTreeId, OwnedTree, Transfer, Urgency};
 use crate::store::meta::{Meta, MetaError};
 use crate::telemetry::conditions::ConditionKind;
 
 /// Longest time for which a put may be under way: the longest budget of a request.
 const PUT_MAX: Duration = Duration::from_secs(60);
+
+/// How long after the start the bulk copy waits for all possible sources to connect.
+const CONNECT_WAIT: Duration = Duration::from_secs(2);
 
 /// Comparisons of a partition with one owner before that owner counts as a source.
 const PASSES: u8 = 2;
@@ -43,6 +46,7 @@ impl Directory {
     /// Returns once the node serves.
     pub(super) async fn fill(&self) {
         self.begin_filling().await;
+        self.copy_in_bulk().await;
         let mut passes = Passes::new();
         let env = &self.inner.deps.env;
         let mut introduced_at = env.mono();
@@ -65,6 +69,23 @@ impl Directory {
             // Only a wake-up.
             let _ = deps.env.until(again, self.inner.changed.notified()).await;
         }
+    }
+
+    async fn copy_in_bulk(&self) {
+        let deps = &self.inner.deps;
+        while !self.is_known_everywhere()
+            && deps.env.mono().since(self.inner.started) < CONNECT_WAIT
+        {
+            let _ = deps
+                .env
+                .until(deps.env.mono().after(RETRY_DELAY), self.inner.changed.notified())
+                .await;
+        }
+        let transfer = |node| match self.inner.others.standing(node) {
+            ServingState::Serving if deps.lives(node) => self.transfer_from(node),
+            _ => Transfer::Records,
+        };
+        self.inner.repair.refill(transfer).await;
     }
 
     async fn begin_filling(&self) {

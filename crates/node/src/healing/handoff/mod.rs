@@ -61,6 +61,7 @@ use crate::deps::Deps;
 use crate::healing::repair::{MerkleTreeId, Repair};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::Env;
+use crate::runtime::pacer::WorkClass;
 use crate::store::replica::{Replica, StoredKey};
 use crate::telemetry::counters::{Counter, Counters};
 
@@ -291,8 +292,7 @@ impl Handoff {
 
     /// How long delivery pauses for requests, after working since `began`.
     fn rest_after(&self, began: MonoTime) -> Duration {
-        let replica = &self.inner.replica;
-        if replica.is_busy() { replica.rest_in_turn_after(began) } else { Duration::ZERO }
+        self.inner.replica.pause(WorkClass::Handoff, began)
     }
 
     fn status(&self) -> HintsStatus {

@@ -3,7 +3,7 @@
 //! 1. A holder offers keys and digests. What this node holds just so is as good as delivered: another holder brought it, or
 //!    a later put did. Of the rest, each record is asked of one holder, and awaited from it for a while.
 //! 2. The holder delivers what it was asked for; it is joined, and durable before the answer.
-//! 3. Each answer tells for how long this node wants no more: its requests come first (`runtime/throttle`).
+//! 3. Each answer tells for how long this node wants no more: its requests come first (`runtime/pacer`).
 //!
 //! Invariants
 //! - What is awaited keeps no node from delivering it; without that memory it would only come more than once.

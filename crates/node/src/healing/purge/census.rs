@@ -18,6 +18,7 @@ use super::ledger::DeadCount;
 use super::{Family, Purge};
 use crate::cluster::state::View;
 use crate::healing::repair::{MerkleTreeId, runs_of, tokens_of};
+use crate::runtime::pacer::WorkClass;
 use crate::store::replica::{ReplicaError, StoredKey};
 
 /// Bytes of records read at once.
@@ -132,7 +133,7 @@ impl Purge {
                     visit(key, &record);
                 }
             }
-            replica.yield_to_requests(began).await;
+            replica.pace(WorkClass::Cleanup, began).await;
             if !more {
                 return Ok(());
             }

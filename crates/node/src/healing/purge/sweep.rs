@@ -14,6 +14,7 @@ use super::{Family, MOVING, Purge, is_moving, owners_of};
 use crate::cluster::state::View;
 use crate::healing::repair::{MerkleTreeId, runs_of};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::pacer::WorkClass;
 use crate::telemetry::counters::Counter;
 
 /// Why a page of keys was not swept.
@@ -80,7 +81,7 @@ impl Purge {
             let began = self.deps().env.mono();
             let request = PurgeRequest::Sweep { frontier: frontier.clone(), keys: keys.to_vec() };
             self.sweep_page(owners, request).await?;
-            self.deps().replica.yield_to_requests(began).await;
+            self.deps().replica.pace(WorkClass::Cleanup, began).await;
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use super::pace::Urgency;
 use super::plan::MerkleTreeId;
 use super::rounds::STEP_PARTITIONS;
 use super::state::Initiator;
+use crate::runtime::pacer::WorkClass;
 use crate::telemetry::counters::Counter;
 
 /// A tree of this node, and who else keeps it.
@@ -71,8 +72,8 @@ impl Initiator {
         let partitions: Vec<_> = step.iter().map(|tree| tree.partition).collect();
         let scope = self.open_scope(peer, group, partitions.clone()).await?;
         let mut compared = self.differing(peer, group, partitions.clone()).await?;
-        if (transfer, urgency) == (Transfer::Bulk, Urgency::Paced) {
-            let copied = self.copy_in_bulk(peer, group, compared.differing.clone()).await;
+        if transfer != Transfer::Records && urgency == Urgency::Paced {
+            let copied = self.copy_in_bulk(transfer, peer, group, compared.differing.clone()).await;
             if let Err(error) = &copied {
                 tracing::debug!(
                     ?peer,
@@ -94,7 +95,7 @@ impl Initiator {
                 Err(trouble) => tracing::debug!(?peer, ?trouble, "not repaired yet"),
             }
             if urgency == Urgency::Paced {
-                self.rest_beside_requests(pace).await;
+                self.pace(WorkClass::Transfer, pace).await;
             }
         }
         let valid = self.close_scope(scope, equal).await?;

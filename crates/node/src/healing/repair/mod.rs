@@ -11,7 +11,7 @@
 //! 2. What the peer is known to have missed ([`Repair::compare_soon`]) is compared soon, without waiting for its turn.
 //! 3. Within a datacenter every two replicas compare; of two datacenters one replica each (`plan.rs`).
 //! 4. Whatever differs is joined: a record is shipped if the other side lacks something of it. Repair pauses while the
-//!    node serves requests (`runtime/throttle`). New replicas first copy whole ranges (`bulk`).
+//!    node serves requests (`runtime/pacer`). New replicas first copy whole ranges (`bulk`).
 //!
 //! 5. In 24 rounds every tree is built anew once, and compared with the one that was kept up to date (`verify.rs`).
 //! 6. What one side has purged is not repaired but forgotten by the other side, too (`purged.rs`).
@@ -122,6 +122,8 @@ impl Repair {
         let nodes = view.topology.nodes().len();
         let trees = Trees::new(view.topology.partitions().count());
         let local = Arc::new(LocalReplica {
+            started_empty: (replica.sequence() == 0).then(|| env.mono()),
+            is_refilled: false.into(),
             env: env.clone(),
             cluster: cluster.clone(),
             replica,
@@ -236,8 +238,9 @@ impl Repair {
     ) -> Vec<MerkleTreeId> {
         let partitions: Vec<Partition> = trees.iter().map(|tree| tree.partition).collect();
         // While one stream hashes or syncs, the others use the network.
-        let is_idle = (transfer, urgency) == (Transfer::Bulk, Urgency::Paced)
-            && !self.initiator.local.replica.is_busy();
+        let is_idle = transfer != Transfer::Records
+            && urgency == Urgency::Paced
+            && !self.initiator.local.replica.pacer().is_busy(self.initiator.env.mono());
         let shares =
             trees.chunks(trees.len().div_ceil(if is_idle { STREAMS_PER_PEER } else { 1 }).max(1));
         let caught_up = join_all(
@@ -247,6 +250,11 @@ impl Repair {
         .concat();
         self.initiator.local.received.lock().extend(partitions);
         caught_up
+    }
+
+    /// Copies in bulk what this node mostly lacks, from the owners whose `transfer` allows it.
+    pub(crate) async fn refill(&self, transfer: impl Fn(NodeIndex) -> Transfer) {
+        self.initiator.refill(transfer).await;
     }
 
     /// Joins what all other replicas hold of `ranges` of stored keys into what is stored here.

@@ -144,7 +144,7 @@ impl Initiator {
         due.now.extend(self.schedule.pending.take(peer));
         due.wake(env.mono());
         progress.note_pending(peer, due.len());
-        if progress.is_paused() || self.schedule.is_deferred(peer) {
+        if progress.is_paused() || self.schedule.is_deferred(peer) || self.local.awaits_refill() {
             return Next::Rest(POLL_INTERVAL);
         }
         if !due.now.is_empty() {

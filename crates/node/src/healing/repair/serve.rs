@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::{Incarnation, NodeIndex};
 use atoll_protocol::merkle::{Leaf, PlacementGroup};
 use atoll_protocol::token::Partition;
@@ -12,6 +13,7 @@ use atoll_protocol::wire::{
 };
 use bytes::Bytes;
 
+use super::bulk::PieceRequest;
 use super::claims::Side;
 use super::error::{failure, invalid, malformed};
 use super::plan::MerkleTreeId;
@@ -20,6 +22,7 @@ use super::records::split;
 use super::scope::Opening;
 use super::state::Responder;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::pacer::WorkClass;
 use crate::store::replica::StoredKey;
 
 /// Bytes of keys looked for at once where their records follow: about [`RECORDS_MAX`] keys of 56 bytes with digest.
@@ -57,12 +60,12 @@ impl Responder {
             }
             RepairRequest::KeyCounts { sets: group, partitions } => {
                 check_partitions(&partitions)?;
-                RepairReply::KeyCounts(
-                    self.local.key_counts(group, partitions).await.map_err(failure)?,
-                )
+                let counts = self.local.key_counts(group, partitions).await;
+                RepairReply::KeyCounts(counts.map_err(failure)?)
             }
             RepairRequest::Piece { sets: group, ranges, start, bytes_max } => {
-                return self.piece(from, group, ranges, start, bytes_max).await;
+                let request = PieceRequest { group, ranges, start, bytes_max, payload };
+                return self.piece(from, request).await;
             }
             RepairRequest::Fetch { keys } => {
                 check_count(keys.len())?;
@@ -105,7 +108,9 @@ impl Responder {
     fn is_busy_for(&self, from: NodeIndex, request: &RepairRequest) -> Result<bool, Failure> {
         Ok(match request {
             RepairRequest::Leaves { partition, .. } => {
-                self.schedule.is_deferred(from) || !self.is_free_for(from, *partition)
+                self.local.awaits_refill()
+                    || self.schedule.is_deferred(from)
+                    || !self.is_free_for(from, *partition)
             }
             RepairRequest::Holdings { partition, leaves, .. }
             | RepairRequest::Everything { partition, leaves, .. } => {
@@ -159,8 +164,9 @@ impl Responder {
         partitions: Vec<Partition>,
     ) -> Result<RepairReply, Failure> {
         check_partitions(&partitions)?;
-        if self.schedule.is_deferred(from) {
-            // It lacks what its hints are bringing: most partitions would differ.
+        let is_filling = self.local.replica.standing() == ServingState::Filling;
+        if self.schedule.is_deferred(from) || is_filling && self.local.awaits_refill() {
+            // One side lacks what hints or a bulk copy are bringing: most partitions would differ.
             return Ok(RepairReply::Busy);
         }
         let frontiers = self.local.frontiers_digest(group, &partitions);
@@ -222,7 +228,7 @@ impl Responder {
         let (lengths, payload) = self.local.records(keys.clone()).await?;
         keys.truncate(lengths.len());
         let more = more_holdings || keys.len() < held;
-        self.local.rest_for_requests(began).await;
+        self.local.replica.pace(WorkClass::Transfer, began).await;
         Ok((RepairReply::Everything { keys, lengths, more }, payload))
     }
 }

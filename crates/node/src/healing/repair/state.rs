@@ -10,9 +10,11 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -33,6 +35,10 @@ use crate::telemetry::counters::Counters;
 
 /// What this node holds.
 pub(super) struct LocalReplica {
+    /// When the process started, if it had no data then.
+    pub(super) started_empty: Option<MonoTime>,
+    /// Whether the bulk phase of a refill has ended.
+    pub(super) is_refilled: AtomicBool,
     pub(super) env: Env,
     pub(super) cluster: Arc<Cluster>,
     pub(super) replica: Replica,

@@ -15,6 +15,7 @@ use atoll_storage::{Error, KeyRange, Salvaged, Survey};
 
 use super::{Evidence, Scrub};
 use crate::healing::repair::Gathered;
+use crate::runtime::pacer::WorkClass;
 use crate::runtime::workers::Report;
 
 /// Pause before a file is tried again for the first time: a peer may be busy, or not connected yet.
@@ -114,13 +115,13 @@ impl Scrub {
             let (engine, name, given_up) =
                 (self.inner.engine.clone(), file.to_owned(), lost.clone());
             let salvage = move || engine.salvage(&name, &given_up);
+            let began = self.inner.deps.env.mono();
             let salvaged = self.inner.deps.env.blocking(salvage).await;
             self.inner.repair.rehash(&lost);
             match salvaged {
                 Ok(Salvaged::Done) => return Outcome::Gone,
                 Ok(Salvaged::More) => {
-                    let began = self.inner.deps.env.mono();
-                    self.inner.deps.replica.yield_to_requests(began).await;
+                    self.inner.deps.replica.pace(WorkClass::Transfer, began).await;
                 }
                 Ok(Salvaged::Again) => return Outcome::Again,
                 Err(error) => return self.failed(file, &error),

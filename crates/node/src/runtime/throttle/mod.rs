@@ -1,17 +1,14 @@
-//! Throttling of background work.
+//! Accounting for background work. The [`Pacer`](super::pacer::Pacer) decides its share of the time.
 //!
-//! - [`BackgroundThrottle`]: the pause after a step, based on request latency.
-//! - [`RateLimit`]: the pause after a step, based on the bytes that it read or wrote.
-//! - [`Traffic`]: whether the node is receiving requests.
+//! - [`RateLimit`]: a configured limit in bytes per second.
 //! - [`WorkTimes`]: the duration of a step that calls a peer, excluding waits.
 
 mod rate;
-mod requests;
-mod traffic;
-mod transfer;
+mod released;
 mod work;
 
+pub use super::pacer::SAMPLES_MIN;
 pub use rate::RateLimit;
-pub use requests::{BackgroundThrottle, SAMPLES_MIN};
-pub use traffic::Traffic;
+#[expect(deprecated, reason = "released names")]
+pub use released::{BackgroundThrottle, Traffic};
 pub use work::{StepTime, WorkTimes};

@@ -367,7 +367,8 @@ fn accept_links(deps: &Deps, service: &Service, transport: Arc<dyn Transport>) -
 
 fn start_maintenance(deps: &Deps, engine: Arc<Engine>, pacing: Pacing, durability: Durability) {
     let writes = deps.replica.writes().clone();
-    let maintenance = Maintenance { env: deps.env.clone(), engine, writes, pacing };
+    let pacer = deps.replica.pacer().clone();
+    let maintenance = Maintenance { env: deps.env.clone(), engine, writes, pacing, pacer };
     maintenance.start(&deps.workers, &deps.storage_tasks, durability);
 }
 

@@ -40,6 +40,7 @@ mod read;
 mod refusal;
 mod scan;
 mod range;
+mod pacing;
 mod apply;
 mod serial;
 mod signal;
@@ -67,8 +68,8 @@ use parking_lot::RwLock;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 
 use crate::runtime::env::Env;
+use crate::runtime::pacer::Pacer;
 use crate::runtime::tasks::Tasks;
-use crate::runtime::throttle::{BackgroundThrottle, Traffic};
 use crate::telemetry::counters::Counters;
 
 use commit::Committer;
@@ -135,8 +136,7 @@ struct Inner {
     marks: DirtyLeaves,
     deletions: DeletionMarks,
     frontiers: Frontiers,
-    throttle: BackgroundThrottle,
-    traffic: Traffic,
+    pacer: Arc<Pacer>,
     refusal: Refusal,
     /// Whether reads are answered: a [`ServingState`] as a number.
     standing: AtomicU8,
@@ -211,6 +211,11 @@ pub enum ReplicaError {
 }
 
 impl Replica {
+    /// How much of the stored values is sorted and compressed. It does not block.
+    pub(crate) fn value_sizes(&self) -> atoll_storage::ValueSizes {
+        self.inner.engine.value_sizes()
+    }
+
     /// A replica on `engine` that goes on from `life`.
     pub fn start(
         env: Env,
@@ -232,8 +237,7 @@ impl Replica {
             marks: DirtyLeaves::new(partitions),
             deletions: DeletionMarks::new(partitions),
             frontiers: Frontiers::new(life.frontiers),
-            throttle: BackgroundThrottle::default(),
-            traffic: Traffic::default(),
+            pacer: Arc::default(),
             refusal: Refusal::default(),
             standing: AtomicU8::new(ServingState::Serving as u8),
             decided: Notify::new(),

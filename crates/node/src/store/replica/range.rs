@@ -6,7 +6,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
-use std::time::Duration;
 
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::limits::Limit;
@@ -18,6 +17,7 @@ use atoll_storage::{ScanLimit, ScanPage};
 use bytes::Bytes;
 
 use super::{Inner, Replica, ReplicaError, StoredKey};
+use crate::runtime::pacer::WorkClass;
 
 /// Lists that one node makes at once; more wait.
 pub(super) const LISTS_MAX: usize = 16;
@@ -28,18 +28,7 @@ const KEYS_MAX: u32 = 4_096;
 /// Most bytes of a list: one mebibyte is the most that a message has beside its payload.
 const BYTES_MAX: u32 = 768 * 1_024;
 
-/// Longest rest for other requests before a list is answered.
-const REST_MAX: Duration = Duration::from_millis(200);
-
-/// Least rest for them, in times of what the list took: most of the work for a page comes after its list.
-const REST_FACTOR: u32 = 8;
-
 impl Replica {
-    /// Whether a scan at `pace` has to leave room for gets and puts now.
-    pub fn throttles(&self, pace: Pace) -> bool {
-        pace == Pace::Resting && self.is_busy()
-    }
-
     /// Lists the keys of a range. The records come beside the list, if they are asked for.
     ///
     /// # Errors
@@ -63,9 +52,8 @@ impl Replica {
             Pace::Resting => env.background(listing).await,
         };
         drop(permit);
-        if self.throttles(pace) {
-            let least = env.mono().since(began) * REST_FACTOR;
-            env.sleep(self.rest_in_turn_after(began).max(least).min(REST_MAX)).await;
+        if pace == Pace::Resting {
+            self.pace(WorkClass::Scan, began).await;
         }
         listed
     }

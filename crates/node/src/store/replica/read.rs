@@ -96,7 +96,7 @@ impl Replica {
         let stored = self.inner.env.disk_io(IoKind::Read, from_disk).await;
         // Whatever else reads this disk makes it slower.
         let now = self.inner.env.mono();
-        self.inner.throttle.note(now, now.since(began));
+        self.inner.pacer.note_latency(now, now.since(began));
         stored
     }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use atoll_protocol::merkle::Holding;
 use atoll_protocol::record::Record;
 use atoll_protocol::token::{Partition, Token};
-use atoll_storage::{Batch, Purpose, ScanLimit, ScanPage};
+use atoll_storage::{Batch, Packer, Purpose, ScanLimit, ScanPage};
 use bytes::Bytes;
 
 use super::{Replica, ReplicaError, StoredKey};
@@ -90,8 +90,13 @@ impl Replica {
         range: Range<&[u8]>,
         limit: ScanLimit,
         takes: &dyn Fn(&[u8]) -> bool,
+        packer: Option<&mut Packer>,
     ) -> Result<ScanPage, ReplicaError> {
-        self.inner.engine.scan_some(range, limit, takes).map_err(|error| self.inner.unread(&error))
+        let page = match packer {
+            Some(packer) => self.inner.engine.scan_packed(range, limit, takes, packer),
+            None => self.inner.engine.scan_some(range, limit, takes),
+        };
+        page.map_err(|error| self.inner.unread(&error))
     }
 
     /// Records of the tokens `range`, both inclusive, above `after`: a page of about `bytes_max` bytes, and whether there are

@@ -41,7 +41,7 @@ impl Replica {
         let (inner, since) = (self.inner.clone(), self.inner.env.mono());
         let then = Box::new(move |ballot| {
             let now = inner.env.mono();
-            inner.throttle.note(now, now.since(since));
+            inner.pacer.note_latency(now, now.since(since));
             then(ballot);
         });
         self.submit_vote(key, VoteJob { record, sender: Sender::Proposer, then });

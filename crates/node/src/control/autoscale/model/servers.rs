@@ -7,16 +7,13 @@ use atoll_protocol::scale::{Kind, Signals};
 use atoll_protocol::time::MonoTime;
 
 use super::ServerModel;
-use crate::runtime::throttle::BackgroundThrottle;
+use crate::runtime::pacer::{Pacer, WorkClass};
 
 /// A load beyond that is refused.
 const LOAD_MAX: f64 = 0.99;
 
-/// Requests that the throttle is told of in a second, if there are as many.
+/// Requests that the pacer is told of in a second, if there are as many.
 const SAMPLES: u32 = 50;
-
-/// A step of copying, for the throttle.
-const STEP: Duration = Duration::from_millis(10);
 
 /// One server.
 #[derive(Debug)]
@@ -34,7 +31,7 @@ pub(super) struct Server {
     pub(super) asked: f64,
     /// The part of its processors that copied in the last step.
     pub(super) copying: f64,
-    throttle: BackgroundThrottle,
+    pacer: Pacer,
 }
 
 /// What a server is about to do.
@@ -55,7 +52,7 @@ impl Server {
             stage: Stage::Serving,
             asked: 0.0,
             copying: 0.0,
-            throttle: BackgroundThrottle::default(),
+            pacer: Pacer::default(),
         }
     }
 
@@ -102,20 +99,21 @@ impl Server {
         })
     }
 
-    /// Tells the throttle how requests fare in this second.
+    /// Tells the pacer how requests fare in this second.
     pub(super) fn note_requests(&self, model: &ServerModel, now: Duration) {
         let (at, p99) = (MonoTime::ZERO.after(now), self.p99(model));
         let samples = if self.asked < f64::from(SAMPLES) { 0 } else { SAMPLES };
         for sample in 0..samples {
-            self.throttle.note(at, if sample == 0 { p99 } else { p99 / 4 });
+            self.pacer.note_latency(at, if sample == 0 { p99 } else { p99 / 4 });
         }
     }
 
     /// The part of its processors that it may copy with.
     pub(super) fn may_copy(&self, model: &ServerModel, now: Duration) -> f64 {
-        let rest = self.throttle.rest(MonoTime::ZERO.after(now), STEP);
+        // The model assumes the slower case, in which data is copied record by record.
+        let percent = self.pacer.share(WorkClass::Repair, MonoTime::ZERO.after(now));
         let free = (1.0 - self.load(model)).max(0.0);
-        free * STEP.as_secs_f64() / (STEP + rest).as_secs_f64()
+        free * f64::from(percent) / 100.0
     }
 }
 

@@ -6,6 +6,7 @@
 //!
 //! Invariant: a copy is complete only after the comparison that follows. That also brings what a transfer has skipped or lost.
 
+mod refill;
 mod send;
 
 use std::time::Duration;
@@ -15,6 +16,7 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::{LEAVES, Leaf, PlacementGroup};
 use atoll_protocol::token::{Partition, Token};
 use atoll_protocol::wire::{RepairReply, RepairRequest, decode_piece};
+use atoll_storage::{Packer, Unpacker};
 use bytes::Bytes;
 use futures_util::future::{OptionFuture, join};
 
@@ -22,8 +24,11 @@ use super::claims::Side;
 use super::error::{RepairError, unexpected};
 use super::ranges::{runs_of, tokens_of};
 use super::state::{Initiator, LocalReplica};
+use crate::runtime::pacer::WorkClass;
 use crate::store::replica::{RecordIngest, StoredKey};
 use crate::telemetry::counters::Counter;
+
+pub(super) use send::PieceRequest;
 
 /// Transfers that one node receives at once. Each holds two pieces, and the keys of one ingestion.
 pub(super) const TRANSFERS_MAX: usize = 4;
@@ -53,6 +58,8 @@ pub(crate) enum Transfer {
     Records,
     /// In bulk first.
     Bulk,
+    /// The same, and compressed values are sent as stored.
+    Packed,
 }
 
 /// The rest of one transfer.
@@ -63,11 +70,16 @@ struct Source {
     /// The stored key at which the next piece starts.
     start: Bytes,
     piece_bytes: u32,
+    /// `None` if records are fetched uncompressed.
+    unpacker: Option<Unpacker>,
 }
 
-/// A piece that is not checked yet, with the bounds of its keys.
+/// A piece whose records are not checked yet, with the bounds of its keys.
 struct Piece {
-    payload: Bytes,
+    records: Vec<(Bytes, Bytes)>,
+    unpacker: Option<Unpacker>,
+    /// The size of its payload.
+    bytes: usize,
     ranges: Vec<(Token, Token)>,
     start: Bytes,
     end: Option<Bytes>,
@@ -77,6 +89,7 @@ impl Initiator {
     /// Copies what this node mostly lacks of `partitions`. Returns whether there was such data.
     pub(super) async fn copy_in_bulk(
         &self,
+        transfer: Transfer,
         peer: NodeIndex,
         group: PlacementGroup,
         mut partitions: Vec<Partition>,
@@ -93,13 +106,14 @@ impl Initiator {
             self.local.frontiers_of(group, &[partition]).is_empty()
                 && self.claims.claim(partition, claim, self.env.mono())
         });
-        let copied = self.copy_claimed(peer, group, &partitions).await;
+        let copied = self.copy_claimed(transfer, peer, group, &partitions).await;
         partitions.into_iter().for_each(|partition| self.claims.release(partition, claim));
         copied
     }
 
     async fn copy_claimed(
         &self,
+        transfer: Transfer,
         peer: NodeIndex,
         group: PlacementGroup,
         partitions: &[Partition],
@@ -107,7 +121,15 @@ impl Initiator {
         let (replica, ranges) =
             (&self.local.replica, self.lacking_ranges(peer, group, partitions).await?);
         let piece_bytes = PIECE_BYTES_FIRST.min(self.local.piece_bytes_max(self.peers.rtt(peer)));
-        let mut source = Source { peer, group, ranges, start: Bytes::new(), piece_bytes };
+        // A dictionary has fragments of any keyspace, so it must stay in its datacenter.
+        let is_near = self
+            .cluster
+            .view()
+            .topology
+            .node(peer)
+            .is_some_and(|of| of.dc == self.cluster.own_dc());
+        let unpacker = (is_near && transfer == Transfer::Packed).then(Unpacker::default);
+        let mut source = Source { peer, group, ranges, start: Bytes::new(), piece_bytes, unpacker };
         if source.ranges.is_empty() {
             return Ok(false);
         }
@@ -170,8 +192,8 @@ impl Initiator {
             start: start.clone(),
             bytes_max: source.piece_bytes,
         };
-        let (RepairReply::Piece { next }, payload) =
-            self.ask(source.peer, request, Bytes::new()).await?
+        let known = source.unpacker.as_mut().map(Unpacker::request).unwrap_or_default();
+        let (RepairReply::Piece { next }, payload) = self.ask(source.peer, request, known).await?
         else {
             return Err(unexpected());
         };
@@ -184,28 +206,47 @@ impl Initiator {
         source.piece_bytes = if is_quick { source.piece_bytes * 2 } else { source.piece_bytes / 2 }
             .max(PIECE_BYTES_MIN)
             .min(self.local.piece_bytes_max(self.peers.rtt(source.peer)));
-        Ok(Piece { payload, ranges, start, end: next })
+        let bytes = payload.len();
+        let mut records = decode_piece(payload).ok_or_else(damaged)?;
+        if let Some(unpacker) = &mut source.unpacker {
+            let Some(((_, header), rest)) =
+                records.split_first().filter(|((key, _), _)| key.is_empty())
+            else {
+                return Err(unexpected());
+            };
+            let packed = rest.iter().map(|(_, packed)| packed);
+            unpacker.accept(header, packed.clone()).ok_or_else(damaged)?;
+            let saved: usize =
+                packed.map(|it| Packer::unpacked_len(it).saturating_sub(it.len())).sum();
+            self.counters.add(Counter::RepairBytesSaved, saved as u64);
+
+            records.remove(0);
+        }
+        Ok(Piece { records, unpacker: source.unpacker.clone(), bytes, ranges, start, end: next })
     }
 
     async fn write_piece(
         &self,
         mut ingest: RecordIngest,
-        piece: Piece,
+        mut piece: Piece,
     ) -> Result<RecordIngest, RepairError> {
         let (topology, began) = (self.cluster.view().topology.clone(), self.env.mono());
         // Small pieces come from a peer that serves requests, and whose log may be on the same device.
         let is_busy =
-            self.local.replica.is_busy() || piece.payload.len() < PIECE_BYTES_FIRST as usize;
+            self.local.replica.pacer().is_busy(began) || piece.bytes < PIECE_BYTES_FIRST as usize;
         let write = move || {
-            let damaged =
-                || RepairError::Failed("a piece of a bulk transfer is damaged".to_owned());
-            for (key, record) in decode_piece(piece.payload.clone()).ok_or_else(damaged)? {
+            for (key, record) in std::mem::take(&mut piece.records) {
                 let key =
                     StoredKey::parse(key).filter(|key| piece.covers(key)).ok_or_else(unexpected)?;
                 // The peer may not know of the erasure yet.
                 if !StoredKey::keyspace_in(key.as_bytes()).is_some_and(|id| topology.is_erased(id))
                 {
-                    ingest.add(&key, &record)?;
+                    match &piece.unpacker {
+                        Some(unpacker) => {
+                            ingest.add(&key, unpacker.unpack(&record).ok_or_else(damaged)?)?
+                        }
+                        None => ingest.add(&key, record)?,
+                    }
                 }
             }
             if is_busy {
@@ -214,7 +255,7 @@ impl Initiator {
             Ok::<_, RepairError>(ingest)
         };
         let ingest = self.env.background(write).await?;
-        self.local.replica.pace_transfer(began).await;
+        self.local.replica.pace(WorkClass::Transfer, began).await;
         if !ingest.is_full() {
             return Ok(ingest);
         }
@@ -233,9 +274,9 @@ impl LocalReplica {
     /// Each piece takes a round trip, so distant peers need large ones. Small ones delay requests less, and fit the CPU's cache.
     fn piece_bytes_max(&self, rtt: Option<Duration>) -> u32 {
         let micros = u32::try_from(rtt.unwrap_or_default().as_micros()).unwrap_or(u32::MAX);
-        let (rate, least, most) = match self.replica.is_busy() {
-            true => (BUSY_BYTES_PER_MICRO, PIECE_BYTES_MIN, PIECE_BYTES_MAX / 4),
-            false => (8 * BUSY_BYTES_PER_MICRO, PIECE_BYTES_MAX / 4, PIECE_BYTES_MAX),
+        let (rate, least, most) = match self.replica.pacer().step_bytes(self.env.mono()) {
+            Some(step) => (BUSY_BYTES_PER_MICRO, step, PIECE_BYTES_MAX / 4),
+            None => (8 * BUSY_BYTES_PER_MICRO, PIECE_BYTES_MAX / 4, PIECE_BYTES_MAX),
         };
         let limit = micros.saturating_mul(rate).clamp(least, most);
         u32::try_from(self.replica.memtable_bytes() / 8).unwrap_or(limit).clamp(1, limit)
@@ -249,6 +290,10 @@ impl Piece {
             && *key.bytes() >= self.start
             && self.end.as_ref().is_none_or(|end| key.bytes() < end)
     }
+}
+
+fn damaged() -> RepairError {
+    RepairError::Failed("a piece of a bulk transfer is damaged".to_owned())
 }
 
 /// The leaves to copy, and the peer's keys in them. Leaves that are empty on both sides are included, which keeps ranges long.

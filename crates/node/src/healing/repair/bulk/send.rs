@@ -4,13 +4,14 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::token::Token;
 use atoll_protocol::wire::{Failure, RepairReply, encode_piece};
-use atoll_storage::ScanLimit;
+use atoll_storage::{Packer, ScanLimit, ScanPage};
 use bytes::Bytes;
 
 use super::PIECE_BYTES_MAX;
 use crate::healing::repair::error::{failure, invalid};
 use crate::healing::repair::ranges::sets_of;
 use crate::healing::repair::state::Responder;
+use crate::runtime::pacer::WorkClass;
 use crate::store::replica::{Replica, ReplicaError, StoredKey};
 
 /// Keys of one read. Their values are requested from the device together.
@@ -19,15 +20,21 @@ const PAGE_KEYS: usize = 1_024;
 /// What examining a key counts against the size of a piece, so that a piece over other keyspaces ends too.
 const EXAMINED_KEY_BYTES: usize = 16;
 
+/// A request for the records of `ranges` from the stored key `start`, up to about `bytes_max`.
+pub(in crate::healing::repair) struct PieceRequest {
+    pub(crate) group: PlacementGroup,
+    pub(crate) ranges: Vec<(Token, Token)>,
+    pub(crate) start: Bytes,
+    pub(crate) bytes_max: u32,
+    /// Empty, or the request of an `Unpacker`.
+    pub(crate) payload: Bytes,
+}
+
 impl Responder {
-    /// The records of `ranges` from the stored key `start`, up to about `bytes_max`.
     pub(in crate::healing::repair) async fn piece(
         &self,
         to: NodeIndex,
-        group: PlacementGroup,
-        ranges: Vec<(Token, Token)>,
-        start: Bytes,
-        bytes_max: u32,
+        PieceRequest { group, ranges, start, bytes_max, payload }: PieceRequest,
     ) -> Result<(RepairReply, Bytes), Failure> {
         if !ranges.is_sorted_by(|left, right| left.0 <= left.1 && left.1 < right.0) {
             return Err(invalid("token ranges must ascend"));
@@ -36,47 +43,54 @@ impl Responder {
             (self.local.replica.clone(), self.local.cluster.view(), self.local.env.mono());
         let bytes = bytes_max.clamp(1, self.local.piece_bytes_max(self.peers.rtt(to))) as usize;
         let read = move || {
-            read_piece(&replica, &ranges, &start, bytes, &|key| sets_of(&view, key) == Some(group))
+            let mut packer = Packer::new(&payload);
+            let takes = |key: &[u8]| sets_of(&view, key) == Some(group);
+            let mut page = read_piece(&replica, (&ranges, &start), bytes, &takes, packer.as_mut())?;
+            if let Some(packer) = packer {
+                page.entries.insert(0, (Bytes::new(), packer.into_header()));
+            }
+            Ok((
+                RepairReply::Piece { next: page.next.map(Bytes::from) },
+                encode_piece(&page.entries),
+            ))
         };
         let piece = self.local.env.background(read).await;
-        self.local.replica.pace_transfer(began).await;
-        piece.map_err(|error| failure(error.into()))
+        self.local.replica.pace(WorkClass::Transfer, began).await;
+        piece.map_err(|error: ReplicaError| failure(error.into()))
     }
 }
 
 fn read_piece(
     replica: &Replica,
-    ranges: &[(Token, Token)],
-    start: &[u8],
+    (ranges, start): (&[(Token, Token)], &[u8]),
     mut bytes_left: usize,
     takes: &dyn Fn(&[u8]) -> bool,
-) -> Result<(RepairReply, Bytes), ReplicaError> {
-    let mut records = Vec::new();
+    mut packer: Option<&mut Packer>,
+) -> Result<ScanPage, ReplicaError> {
+    let length: fn(&[u8]) -> usize =
+        if packer.is_some() { Packer::unpacked_len } else { <[u8]>::len };
+    let weight: fn(&[u8]) -> usize = if packer.is_some() { Packer::weight } else { length };
+    if packer.is_some() {
+        bytes_left = bytes_left.min((PIECE_BYTES_MAX / Packer::EXPANSION_MAX) as usize);
+    }
+    let mut piece = ScanPage::default();
     for range in ranges.iter().copied().map(StoredKey::range) {
-        let mut next = Some(start.max(&range.start).to_vec());
-        while let Some(from) = next {
+        piece.next = Some(start.max(&range.start).to_vec());
+        while let Some(from) = &piece.next {
             if bytes_left == 0 {
-                return Ok((
-                    RepairReply::Piece { next: Some(from.into()) },
-                    encode_piece(&records),
-                ));
+                return Ok(piece);
             }
-            let page = replica.encoded_records(
-                &from..&range.end,
-                ScanLimit { entries_max: PAGE_KEYS, bytes_max: bytes_left },
-                takes,
-            )?;
+            let limit = ScanLimit { entries_max: PAGE_KEYS, bytes_max: bytes_left };
+            let page =
+                replica.encoded_records(from..&range.end, limit, takes, packer.as_deref_mut())?;
             let bytes: usize =
-                page.entries.iter().map(|(key, record)| key.len() + record.len()).sum();
-            (bytes_left, next) =
-                (bytes_left.saturating_sub(bytes + page.examined * EXAMINED_KEY_BYTES), page.next);
+                page.entries.iter().map(|(key, record)| key.len() + weight(record)).sum();
+            bytes_left = bytes_left.saturating_sub(bytes + page.examined * EXAMINED_KEY_BYTES);
+            piece.next = page.next;
             // A longer record might not fit the frame. The comparison fetches it in parts.
-            records.extend(
-                page.entries
-                    .into_iter()
-                    .filter(|(_, record)| record.len() <= PIECE_BYTES_MAX as usize),
-            );
+            let fits = |(_, record): &(Bytes, Bytes)| length(record) <= PIECE_BYTES_MAX as usize;
+            piece.entries.extend(page.entries.into_iter().filter(fits));
         }
     }
-    Ok((RepairReply::Piece { next: None }, encode_piece(&records)))
+    Ok(piece)
 }

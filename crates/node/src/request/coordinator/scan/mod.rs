@@ -46,9 +46,6 @@ const WORK_MAX: Duration = Duration::from_millis(50);
 /// Bytes of keys and records after which a page ends.
 const BYTES_MAX: usize = 768 * 1_024;
 
-/// The same beside gets and puts, which wait while a page is sent: this takes about 0.1 ms.
-const BYTES_THROTTLED: usize = 24 * 1_024;
-
 /// A list has no more keys than a page has items of this size, also if it has only their digests.
 const LISTED_BYTES_MIN: usize = 192;
 
@@ -301,8 +298,9 @@ impl Coordinator {
     async fn fill_page(&self, scan: &Scan) -> Result<ScanPage, Failure> {
         let env = &self.inner.env;
         let began = env.mono();
-        let bytes =
-            if self.inner.replica.throttles(scan.pace) { BYTES_THROTTLED } else { BYTES_MAX };
+        let step =
+            self.inner.replica.pacer().step_bytes(began).filter(|_| scan.pace == Pace::Resting);
+        let bytes = step.map_or(BYTES_MAX, |bytes| bytes as usize);
         let whole = PageBudget { items: scan.items_max.max(1), bytes };
         let mut filling = Filling::new(Some(scan.range.start.clone()), whole);
         let rtt = self.round_trip_of(scan);

@@ -67,7 +67,7 @@ impl ClientService {
         {
             return reply_to.fail(malformed());
         }
-        self.busy.extend(params.arrival.at);
+        self.parts.deps.replica.pacer().note_request(params.arrival.at);
         let results = self.results(items.len(), Reply::Puts, reply_to);
         for (index, BatchedPut { key, context, body, ttl, length }) in items.into_iter().enumerate()
         {

@@ -34,7 +34,7 @@ use crate::telemetry::request_latency::RequestKind;
 
 use admission::NotAdmitted;
 use decode::{ClientRequest, Operation, decode};
-use records::BusyUntil;
+
 use stopping::Stopping;
 
 pub use redis::{OpenDatabase, RedisService};
@@ -46,7 +46,6 @@ pub(super) struct ClientService {
     puts: Arc<PutRouter>,
     replies: Arc<ReplyContext>,
     stopping: Stopping,
-    busy: BusyUntil,
 }
 
 impl ClientService {
@@ -56,14 +55,7 @@ impl ClientService {
         puts: Arc<PutRouter>,
         replies: Arc<ReplyContext>,
     ) -> Self {
-        Self {
-            parts,
-            admin,
-            puts,
-            replies,
-            stopping: Stopping::default(),
-            busy: BusyUntil::default(),
-        }
+        Self { parts, admin, puts, replies, stopping: Stopping::default() }
     }
 
     /// Begins gets and puts where their frame arrives; everything else gets a task of its own.
@@ -132,7 +124,7 @@ impl ClientService {
             return reply_to.fail(failure);
         }
         let RequestParams { local, deadline, arrival } = params;
-        self.busy.extend(arrival.at);
+        self.parts.deps.replica.pacer().note_request(arrival.at);
         let target = check_key(&get.key)
             .and_then(|()| Target::locate(&self.parts.deps.cluster, &get.keyspace, get.key))
             .and_then(|target| {
@@ -185,7 +177,7 @@ impl ClientService {
         {
             return reply_to.fail(failure);
         }
-        self.busy.extend(params.arrival.at);
+        self.parts.deps.replica.pacer().note_request(params.arrival.at);
         let (asked, parts) = (RequestKind::Put(write_level(request.level)), self.parts.clone());
         self.puts.change(
             request,
@@ -216,7 +208,7 @@ impl ClientService {
         if let Err(failure) = self.check_body(put.body) {
             return reply_to.fail(failure);
         }
-        self.busy.extend(params.arrival.at);
+        self.parts.deps.replica.pacer().note_request(params.arrival.at);
         let answer = reply_to.into_put_answer(put.level, params.arrival.at);
         self.puts.put(put, value, params, Origin::Client, answer);
     }

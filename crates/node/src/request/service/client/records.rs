@@ -1,12 +1,10 @@
 //! Reads records with their digests for a backup: a page of a scan, or a list of keys.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
 use atoll_protocol::scan::{KeyFilter, Segment};
-use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::time::WallTime;
 use atoll_protocol::wire::{
     FETCH_KEYS_MAX, Failure, Invalid, Pace, RecordDetail, RecordItem, RecordSelection,
     RecordsReply, RecordsRequest, Reply, ScanRequest, Wanted,
@@ -20,26 +18,6 @@ use crate::request::service::params::RequestParams;
 use crate::request::service::reply::ReplyTo;
 use crate::request::service::values::{ValueForm, values};
 use crate::store::replica::StoredKey;
-
-/// A node counts as busy for at least this long after a get or put, and at most twice as long.
-const BUSY_FOR: Duration = Duration::from_millis(100);
-
-/// Until when the node counts as busy with gets and puts of clients. The reads of a backup do not count.
-#[derive(Default)]
-pub(super) struct BusyUntil(AtomicU64);
-
-impl BusyUntil {
-    /// Notes a request. It rarely writes, so that cores do not contend.
-    pub(super) fn extend(&self, now: MonoTime) {
-        if !self.covers(now.after(BUSY_FOR)) {
-            self.0.store(now.after(2 * BUSY_FOR).as_nanos(), Ordering::Relaxed);
-        }
-    }
-
-    fn covers(&self, at: MonoTime) -> bool {
-        at.as_nanos() < self.0.load(Ordering::Relaxed)
-    }
-}
 
 impl ClientService {
     pub(super) fn records(
@@ -94,7 +72,7 @@ impl ClientService {
             .map(|found| item(found, std::mem::take(&mut skip), form, &mut values))
             .collect::<Result<_, _>>()?;
         let cursor = next.map(|next| beginning.at(next.into()).encode());
-        let is_busy = self.busy.covers(self.parts.deps.env.mono());
+        let is_busy = self.parts.deps.replica.pacer().has_clients(self.parts.deps.env.mono());
         Ok((RecordsReply { items, cursor, is_busy }, values.freeze()))
     }
 }

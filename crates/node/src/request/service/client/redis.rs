@@ -139,7 +139,7 @@ impl RedisService {
         let kind = RequestKind::Get(level);
         let requirements = Requirements::data(&open.keyspace.name, Right::Read, Some(kind));
         service.admit(&get.target.view, client, &requirements, at).ok()?;
-        service.busy.extend(at);
+        service.parts.deps.replica.pacer().note_request(at);
         parts.record_latency(kind, at, None);
         Some(reply)
     }
@@ -250,7 +250,7 @@ impl ClientService {
             Ok(call) => call,
             Err(invalid) => return answer(Err(invalid.into())),
         };
-        self.busy.extend(params.arrival.at);
+        self.parts.deps.replica.pacer().note_request(params.arrival.at);
         let (asked, parts) = (kind_of(right, call.level), self.parts.clone());
         let answer = move |result: Result<_, _>| {
             parts.record_latency(asked, params.arrival.at, result.as_ref().err());

@@ -8,6 +8,7 @@ use atoll_protocol::wire::{
 use super::{NodeAnswer, Reports};
 use crate::runtime::disk::DiskSpace;
 use crate::telemetry::counters::{HAS_REQUESTS, REQUESTS_LOAD, TIMED_REQUESTS};
+use crate::telemetry::value_sizes;
 
 impl Reports {
     /// Asks every node for its workers and counters.
@@ -28,9 +29,11 @@ impl Reports {
         let mut counters = self.parts.deps.counters.list();
         counters.extend(room.into_iter().flat_map(DiskSpace::counters));
         let replica = &self.parts.deps.replica;
+        counters.extend(value_sizes::counters(replica.value_sizes()));
+        let now = self.parts.deps.env.mono();
         for (name, value) in [
-            (HAS_REQUESTS, replica.has_requests().into()),
-            (TIMED_REQUESTS, replica.timed_requests().into()),
+            (HAS_REQUESTS, replica.pacer().is_busy(now).into()),
+            (TIMED_REQUESTS, replica.pacer().timed_requests(now).into()),
             (REQUESTS_LOAD, self.parts.scaling.load_lately()),
         ] {
             counters.push(CounterStatus { name: name.to_owned(), unit: Unit::Count, value });

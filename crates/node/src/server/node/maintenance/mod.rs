@@ -3,6 +3,7 @@
 //! 1. Two workers of one kind: while one compacts, the other flushes what is sealed.
 //! 2. An idle worker waits until much was written, or for a moment ([`IDLE_PAUSE`]).
 //! 3. After a unit, `pace.rs` says how long compaction and relocation pause; after a failure only flushes are tried for a while.
+//!    The rewrite of values also pauses for requests, unless it is overdue.
 //! 4. Every [`RECLAIM_EVERY`] a worker asks the engine whether deleted data is worth reclaiming; the first two do the work.
 //! 5. Under `periodic` durability another worker syncs the log on its interval.
 //!
@@ -17,11 +18,15 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::record::Record;
+use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_storage::{Budget, Debt, Engine, Error, Pending, Progress, Work};
+use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::pace::{Held, Pacing, Turn, plan_pause, plan_turn};
 use crate::runtime::env::{Env, IoKind};
+use crate::runtime::pacer::{Pacer, WorkClass};
 use crate::runtime::tasks::Tasks;
 use crate::runtime::workers::{Ending, Next, Report, Worker, Workers};
 use crate::server::config::Durability;
@@ -41,6 +46,9 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// minute for the pass itself.
 const RECLAIM_EVERY: Duration = Duration::from_secs(5);
 
+/// Values that expire within this time are not worth sorting and compressing.
+const EXPIRY_HORIZON: Duration = Duration::from_secs(60 * 60);
+
 /// Background work of one engine. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Maintenance {
@@ -48,6 +56,7 @@ pub(super) struct Maintenance {
     pub(super) engine: Arc<Engine>,
     pub(super) writes: Arc<WriteSignal>,
     pub(super) pacing: Pacing,
+    pub(super) pacer: Arc<Pacer>,
 }
 
 /// What the compactors share.
@@ -58,6 +67,8 @@ struct Shared {
     is_flushing: bool,
     /// Bytes that compaction and relocation have written, as last seen.
     seen_bytes: u64,
+    /// The end of the pause of the rewrite.
+    rewrite_at: MonoTime,
 }
 
 /// What a visit to the engine came to.
@@ -151,7 +162,8 @@ impl Maintenance {
             return Next::Wait(span.min(IDLE_PAUSE));
         }
         let begun = self.env.mono();
-        let visit = self.visit().await;
+        let rewrite_at = shared.lock().rewrite_at;
+        let visit = self.visit(rewrite_at).await;
         if turn == Turn::Flush {
             shared.lock().is_flushing = false;
         }
@@ -164,6 +176,11 @@ impl Maintenance {
                 if let Some((bytes, debt)) = visit.after {
                     report.pending(debt.tables_l0 + debt.memtables_sealed);
                     self.account(shared, self.env.mono().since(begun), (bytes, debt));
+                }
+                if did == Work::Relocation && begun >= rewrite_at {
+                    let now = self.env.mono();
+                    shared.lock().rewrite_at =
+                        now.after(self.pacer.pause(WorkClass::Rewrite, now, now.since(begun)));
                 }
                 if did == Work::Flush && pending == Pending::More {
                     self.writes.wake();
@@ -211,10 +228,17 @@ impl Maintenance {
         }
     }
 
-    async fn visit(&self) -> Visit {
+    async fn visit(&self, rewrite_at: MonoTime) -> Visit {
+        let may_rewrite = self.env.mono() >= rewrite_at;
+        let horizon = self.env.wall().after(EXPIRY_HORIZON);
+        self.engine.set_expires_soon(move |record| expires_by(record, horizon));
+        let is_overdue = self.engine.is_rewrite_overdue();
         let engine = self.engine.clone();
         let job = move || {
-            let progress = engine.maintain(Budget::default());
+            let progress = match may_rewrite || is_overdue {
+                true => engine.maintain(Budget::default()),
+                false => engine.maintain_without_rewrite(Budget::default()),
+            };
             let is_paced = matches!(
                 progress,
                 Ok(Progress::Worked { did: Work::Compaction | Work::Relocation, .. })
@@ -227,7 +251,7 @@ impl Maintenance {
             Visit { progress, after }
         };
         // Writers would soon wait for this job, and beside them a job of low priority takes ten times as long.
-        match self.pacing.is_near_bound(self.engine.debt()) {
+        match is_overdue || self.pacing.is_near_bound(self.engine.debt()) {
             true => self.env.blocking(job).await,
             false => self.env.background(job).await,
         }
@@ -241,4 +265,9 @@ impl Maintenance {
         let pause = plan_pause(written, took, debt, &self.pacing);
         shared.held.paced_until = shared.held.paced_until.max(self.env.mono()).after(pause);
     }
+}
+
+/// Whether all values of an encoded record have expired by `horizon`.
+fn expires_by(record: &Bytes, horizon: WallTime) -> bool {
+    Record::decode(record.clone()).is_ok_and(|record| record.value_bytes(horizon).is_none())
 }

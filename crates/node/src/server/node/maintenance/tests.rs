@@ -31,7 +31,7 @@ impl Bench {
         let engine = Arc::new(Engine::open(disk, options, Arc::new(JoinRecords)).unwrap());
         let env = RealEnv::create();
         let (tasks, writes) = (Tasks::new(env.clone()), Arc::default());
-        let maintenance = Maintenance { env, engine, writes, pacing };
+        let maintenance = Maintenance { env, engine, writes, pacing, pacer: Arc::default() };
         Self { maintenance, tasks, written: 0, _folder: folder }
     }
 
@@ -151,7 +151,7 @@ async fn deleted_data_is_flushed_without_further_writes() {
     assert_eq!(engine.statistics().memtables_sealed, 0, "nothing was deleted");
     let mut batch = Batch::new();
     batch.delete(b"key");
-    batch.note_deleted(bytes::Bytes::from_static(b"key"));
+    batch.note_deleted(Bytes::from_static(b"key"));
     engine.write(batch).unwrap();
     bench.maintenance.reclaim().await.unwrap();
     while engine.maintain(Budget::default()).unwrap() != Progress::Idle {}

@@ -181,3 +181,20 @@ async fn data_of_4bece52_opens_whole() {
     assert!(session.cells().all(|(_, cell)| cell.expires_at.is_some()));
     data.engine.close().unwrap();
 }
+
+#[tokio::test]
+async fn released_data_converts_to_sorted_values_with_equal_records() {
+    let all = atoll_storage::ScanLimit { entries_max: 1 << 20, bytes_max: 1 << 30 };
+    let records = |data: &Data| data.engine.scan(&[]..&[0xff; 32], all).unwrap().entries;
+    for fixture in [FIXTURE_3DC9DA8, FIXTURE_4BECE52] {
+        let released = Released::unpack(fixture);
+        let (data, _) = released.open("eu-1");
+        let before = records(&data);
+        assert!(data.engine.value_sizes().unsorted_bytes > 0);
+        (0..50).for_each(|_| _ = data.engine.maintain(Default::default()).unwrap());
+        let sizes = data.engine.value_sizes();
+        assert!(sizes.unsorted_bytes == 0 && sizes.sorted_bytes > 0, "{sizes:?}");
+        drop(data);
+        assert_eq!(records(&released.open("eu-1").0), before);
+    }
+}

@@ -15,8 +15,7 @@ use atoll_protocol::merkle::Leaf;
 use atoll_protocol::record::Record;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::token::{Partition, Token};
-use atoll_storage::{Ingest, PreparedIngest};
-use bytes::Bytes;
+use atoll_storage::{Ingest, PreparedIngest, Unpacked};
 use tokio::sync::oneshot;
 
 use super::stripe::{Job, Resume};
@@ -40,10 +39,17 @@ struct Contents {
 
 impl RecordIngest {
     /// Adds a record; keys must ascend. Blocks on disk.
-    pub(crate) fn add(&mut self, key: &StoredKey, bytes: &Bytes) -> Result<(), ReplicaError> {
-        let record = Record::decode(bytes.clone())
+    pub(crate) fn add(
+        &mut self,
+        key: &StoredKey,
+        record: impl Into<Unpacked>,
+    ) -> Result<(), ReplicaError> {
+        let unpacked = record.into();
+        let record = Record::decode(unpacked.value().clone())
             .map_err(|error| ReplicaError::Storage(error.to_string()))?;
-        self.files.add(key.as_bytes(), bytes).map_err(|error| self.inner.ingest_failed(&error))?;
+        self.files
+            .add_unpacked(key.as_bytes(), &unpacked)
+            .map_err(|error| self.inner.ingest_failed(&error))?;
         self.inner.key_index.note(key.as_bytes());
         let (partitions, contents) = (self.inner.partitions, &mut self.contents);
         let (partition, leaf) = (key.partition(partitions), Leaf::of(key.token(), partitions));

@@ -15,7 +15,7 @@ use crate::store::replica::tests::{Bench, KEYSPACE, Step, blind, key};
 async fn foreign_tombstone(bench: &Bench, key: &StoredKey) -> RecordIngest {
     let (other, mut ingest) = (Bench::new(), bench.replica.ingest());
     other.replica.begin_incarnation(Incarnation(8));
-    ingest.add(key, &other.write(key, CellBody::Tombstone, blind(key)).await.bytes).unwrap();
+    ingest.add(key, other.write(key, CellBody::Tombstone, blind(key)).await.bytes).unwrap();
     ingest
 }
 

@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 
 use super::{Replica, ReplicaError, StoredKey};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::pacer::WorkClass;
 use crate::runtime::workers::{Next, Report, Worker};
 
 /// Memory for one keyspace: about 30,000 short keys.
@@ -147,7 +148,7 @@ impl Worker for KeyIndexer {
         if left == 0 {
             Next::End
         } else {
-            Next::Rest(self.replica.rest_after(env.mono().since(began)))
+            Next::Rest(self.replica.pause(WorkClass::Cleanup, began))
         }
     }
 }

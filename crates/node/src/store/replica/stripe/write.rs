@@ -66,7 +66,7 @@ impl Stripe {
             // Waiters that are gone need no answer.
             match (waiter, &result) {
                 (Waiter::Mint(minter, since), Ok(())) => {
-                    self.inner.throttle.note(now, now.since(since));
+                    self.inner.pacer.note_latency(now, now.since(since));
                     minter.settled(WriteOutcome::Durable);
                 }
                 (Waiter::Mint(minter, _), Err(_)) => minter.settled(WriteOutcome::Refused),

@@ -53,6 +53,8 @@ metrics! {
     DISK_SIZE = gauge "atoll.disk.size" "By", "Size of the file system where the data directory is.";
     DATA_BYTES = gauge "atoll.storage.size" "By", "Bytes in tables, value files and memtables.";
     GARBAGE_BYTES = gauge "atoll.storage.garbage" "By", "Bytes in value files that no table points to.";
+    UNSORTED_BYTES = gauge "atoll.storage.unsorted" "By", "Bytes of values that are not sorted and compressed yet. Scans and transfers read them at random.";
+    COMPRESSION_RATIO = gauge "atoll.storage.compression_ratio" "{share}", "Stored size of sorted values divided by their uncompressed size; 1 if there are none.";
     LEVEL_ZERO = gauge "atoll.storage.level_zero" "{table}", "Tables in level 0. Many of them slow reads down: compaction is behind.";
     SEALED = gauge "atoll.storage.sealed_memtables" "{memtable}", "Memtables that wait for a flush.";
     WRITTEN_BYTES = counter "atoll.storage.written" "By", "Bytes of data that the engine was given to write.";

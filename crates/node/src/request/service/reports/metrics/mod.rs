@@ -32,13 +32,13 @@ use crate::telemetry::counters::Counters;
 use crate::telemetry::{Family, Metric, Snapshot, protocols};
 
 use catalogue::{
-    BUILD, CLIENTS, CLOCK_DIFFERENCE, COMPACTED_BYTES, CONDITION, CPU_LIMIT, CPU_TIME, DATA_BYTES,
-    DISK_FREE, DISK_SIZE, DISK_STALLED, EXPIRY, FILES_LIMIT, FILES_OPEN, FLUSHED_BYTES,
-    GARBAGE_BYTES, HINTS_OLDEST, HINTS_USED, HINTS_WAITING, LAG, LEVEL_ZERO, LOG_LOST,
-    MEMORY_LIMIT, MEMORY_RESIDENT, NODES, OPERATIONS, PARTITIONS, PATH_LOST, PATH_RECEIVED,
-    PATH_SENT, PATH_SENT_PACKETS, PURGE_BLOCKED, PURGE_WAITING, READY, REPAIR_AGE, REPAIR_CYCLE,
-    REPAIR_PENDING, REQUESTS, ROUND_TRIP, SCRUB_DAMAGED, SEALED, STALLS, SYNC_P99, UPTIME,
-    WORKER_ERRORS, WRITTEN_BYTES,
+    BUILD, CLIENTS, CLOCK_DIFFERENCE, COMPACTED_BYTES, COMPRESSION_RATIO, CONDITION, CPU_LIMIT,
+    CPU_TIME, DATA_BYTES, DISK_FREE, DISK_SIZE, DISK_STALLED, EXPIRY, FILES_LIMIT, FILES_OPEN,
+    FLUSHED_BYTES, GARBAGE_BYTES, HINTS_OLDEST, HINTS_USED, HINTS_WAITING, LAG, LEVEL_ZERO,
+    LOG_LOST, MEMORY_LIMIT, MEMORY_RESIDENT, NODES, OPERATIONS, PARTITIONS, PATH_LOST,
+    PATH_RECEIVED, PATH_SENT, PATH_SENT_PACKETS, PURGE_BLOCKED, PURGE_WAITING, READY, REPAIR_AGE,
+    REPAIR_CYCLE, REPAIR_PENDING, REQUESTS, ROUND_TRIP, SCRUB_DAMAGED, SEALED, STALLS, SYNC_P99,
+    UNSORTED_BYTES, UPTIME, WORKER_ERRORS, WRITTEN_BYTES,
 };
 
 /// Names and values of labels.
@@ -68,6 +68,9 @@ impl Service {
         families.extend(self.of_peers(&view));
         families.extend(self.of_replication(&view));
         families.extend(of_storage(&storage));
+        let values = self.parts.deps.replica.value_sizes();
+        families.push(UNSORTED_BYTES.is(values.unsorted_bytes as f64));
+        families.push(COMPRESSION_RATIO.is(values.compression_ratio()));
         families.extend(of_hints(&view, &hints));
         families.extend(self.of_background());
         let samples = self.parts.scaling.durations().samples();

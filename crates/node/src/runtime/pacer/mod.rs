@@ -1,0 +1,170 @@
+//! [`Pacer`]: shares a node's time between requests and background work (decision 0054).
+//!
+//! 1. Background work proceeds in short steps, and asks for a pause after each. An idle node never pauses.
+//! 2. Each [`WorkClass`] gets a share of the elapsed time, which includes waits for the disk. Concurrent work of one class shares it.
+//! 3. Shares fall while request latency is above its baseline, and rise otherwise (`latency.rs`).
+//!
+//! Invariant: a class keeps its minimum share at any latency.
+
+#[cfg(test)]
+mod tests;
+
+mod latency;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use atoll_protocol::time::MonoTime;
+use parking_lot::Mutex;
+
+use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::env::Env;
+use latency::{Latency, PRESSURE_MAX};
+
+pub use latency::SAMPLES_MIN;
+
+/// The resolution of the runtime's timers. Shorter pauses accumulate.
+const PAUSE_MIN: Duration = Duration::from_millis(1);
+
+/// What one client request adds to a leaky bucket that drains in real time. It fills above 50 requests per second.
+const REQUEST_WEIGHT: Duration = Duration::from_millis(20);
+
+/// The content of that bucket from which the node counts as busy.
+const BUCKET_BUSY: Duration = Duration::from_millis(60);
+
+/// The capacity of that bucket.
+const BUCKET_MAX: Duration = Duration::from_millis(240);
+
+/// The size of a step at the lowest pressure. Requests wait about 0.4 ms while it is encrypted and sent.
+const STEP_BYTES_MAX: u32 = 128 << 10;
+
+/// A kind of background work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum WorkClass {
+    /// Moves, refills, and repair while a replica is missing.
+    Transfer,
+    /// Scans and exports.
+    Scan,
+    /// Sorting and compressing values.
+    Rewrite,
+    /// Hint delivery.
+    Handoff,
+    /// Anti-entropy.
+    Repair,
+    /// Purging, indexing, and removing data that has moved.
+    Cleanup,
+}
+
+impl WorkClass {
+    /// Its percentage of the time at `pressure`, which is `None` if too few requests are timed.
+    fn share(self, pressure: Option<usize>) -> u32 {
+        let shares: [u32; PRESSURE_MAX + 1] = match self {
+            Self::Transfer if !seeded_bug(Mutant::ReliefStarves) => [80, 70, 60, 50, 40],
+            Self::Scan | Self::Rewrite => [50, 40, 30, 20, 12],
+            Self::Transfer | Self::Handoff | Self::Repair | Self::Cleanup => [25, 17, 11, 6, 3],
+        };
+        pressure.and_then(|pressure| shares.get(pressure)).copied().unwrap_or(50)
+    }
+
+    /// The longest pause. It is well below the timeout of the peer or client that waits for the step.
+    fn pause_max(self) -> Duration {
+        Duration::from_millis(match self {
+            Self::Scan => 200,
+            Self::Transfer => 1_000,
+            Self::Repair | Self::Cleanup => 2_000,
+            Self::Handoff | Self::Rewrite => 4_000,
+        })
+    }
+}
+
+/// Measures the requests of one node, and paces its background work.
+#[derive(Debug, Default)]
+pub struct Pacer {
+    /// When the bucket of client requests will be empty, in nanoseconds.
+    drained_at: AtomicU64,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    latency: Latency,
+    /// When each class is within its share again.
+    resumes_at: BTreeMap<WorkClass, MonoTime>,
+}
+
+impl Pacer {
+    /// Counts a get or put of a client. Under load it rarely writes, so CPUs do not contend.
+    pub fn note_request(&self, now: MonoTime) {
+        let content = self.bucket(now);
+        if content < BUCKET_MAX {
+            self.drained_at
+                .store(now.after(content + REQUEST_WEIGHT).as_nanos(), Ordering::Relaxed);
+        }
+    }
+
+    /// Records the latency of a write or a disk read. Under contention the sample is dropped, so that no request waits.
+    pub fn note_latency(&self, now: MonoTime, took: Duration) {
+        if let Some(mut state) = self.state.try_lock() {
+            state.latency.at(now).record(took);
+        }
+    }
+
+    /// Whether clients are sending gets and puts to this node. The reads of scans and backups do not count.
+    pub fn has_clients(&self, now: MonoTime) -> bool {
+        self.bucket(now) >= BUCKET_BUSY
+    }
+
+    /// Whether the node is serving requests, as their coordinator or as a replica.
+    pub fn is_busy(&self, now: MonoTime) -> bool {
+        self.has_clients(now) || self.timed_requests(now) >= SAMPLES_MIN
+    }
+
+    /// The number of latency samples in the last second.
+    pub fn timed_requests(&self, now: MonoTime) -> u32 {
+        self.state.lock().latency.at(now).last_samples()
+    }
+
+    /// The bytes that one step should send, or `None` on an idle node.
+    pub fn step_bytes(&self, now: MonoTime) -> Option<u32> {
+        let pressure = self.state.lock().latency.at(now).pressure();
+        self.is_busy(now).then(|| STEP_BYTES_MAX >> u32::from(pressure != Some(0)))
+    }
+
+    /// The pause after a step of `class` that has `worked` until `now`.
+    pub fn pause(&self, class: WorkClass, now: MonoTime, worked: Duration) -> Duration {
+        let share = self.share(class, now);
+        if !self.is_busy(now) {
+            return Duration::ZERO;
+        }
+        let mut state = self.state.lock();
+        let resumes_at = state.resumes_at.entry(class).or_default();
+        let period = worked * 100 / share;
+        // Idle time earns no credit, except for what a timer has overslept.
+        let was_idle = now.since(*resumes_at) > worked + 2 * PAUSE_MIN;
+        let next = if was_idle { now.after(period - worked) } else { resumes_at.after(period) };
+        *resumes_at = next.min(now.after(class.pause_max()));
+        Some(resumes_at.since(now)).filter(|pause| *pause >= PAUSE_MIN).unwrap_or_default()
+    }
+
+    /// Sleeps for the pause after a step that started at `began`.
+    pub async fn pace(&self, env: &Env, class: WorkClass, began: MonoTime) {
+        let now = env.mono();
+        let pause = self.pause(class, now, now.since(began));
+        if !pause.is_zero() {
+            env.sleep(pause).await;
+        }
+    }
+
+    /// The percentage of the time that `class` gets on a busy node. Asking counts as background work.
+    pub(crate) fn share(&self, class: WorkClass, now: MonoTime) -> u32 {
+        let mut state = self.state.lock();
+        state.latency.at(now).note_background();
+        class.share(state.latency.pressure())
+    }
+
+    fn bucket(&self, now: MonoTime) -> Duration {
+        MonoTime::from_nanos(self.drained_at.load(Ordering::Relaxed)).since(now)
+    }
+}

@@ -1,0 +1,64 @@
+//! Access to the node's [`Pacer`], which the replica owns because it times the requests.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::Pace;
+
+use super::Replica;
+use crate::runtime::pacer::{Pacer, WorkClass};
+
+impl Replica {
+    /// The node's pacer.
+    pub fn pacer(&self) -> &Arc<Pacer> {
+        &self.inner.pacer
+    }
+
+    /// Sleeps for the pause after a step of `class` that started at `began`.
+    pub(crate) async fn pace(&self, class: WorkClass, began: MonoTime) {
+        self.pacer().pace(&self.inner.env, class, began).await;
+    }
+
+    /// The pause after a step of `class` that started at `began`.
+    pub(crate) fn pause(&self, class: WorkClass, began: MonoTime) -> Duration {
+        let now = self.inner.env.mono();
+        self.pacer().pause(class, now, now.since(began))
+    }
+
+    /// See [`Pacer::pace`].
+    #[deprecated(note = "use `Replica::pacer`")]
+    pub async fn yield_to_requests(&self, began: MonoTime) {
+        self.pace(WorkClass::Cleanup, began).await;
+    }
+
+    /// See [`Pacer::is_busy`].
+    #[deprecated(note = "use `Replica::pacer`")]
+    pub fn has_requests(&self) -> bool {
+        self.pacer().is_busy(self.inner.env.mono())
+    }
+
+    /// See [`Pacer::timed_requests`].
+    #[deprecated(note = "use `Replica::pacer`")]
+    pub fn timed_requests(&self) -> u32 {
+        self.pacer().timed_requests(self.inner.env.mono())
+    }
+
+    /// See [`Pacer::pause`].
+    #[deprecated(note = "use `Replica::pacer`")]
+    pub fn rest_after(&self, took: Duration) -> Duration {
+        self.pacer().pause(WorkClass::Repair, self.inner.env.mono(), took)
+    }
+
+    /// See [`Pacer::pause`].
+    #[deprecated(note = "use `Replica::pacer`")]
+    pub fn rest_in_turn_after(&self, began: MonoTime) -> Duration {
+        self.pause(WorkClass::Handoff, began)
+    }
+
+    /// Whether a scan at `pace` pauses for other requests now.
+    #[deprecated(note = "use `Replica::pacer`")]
+    pub fn throttles(&self, pace: Pace) -> bool {
+        pace == Pace::Resting && self.pacer().is_busy(self.inner.env.mono())
+    }
+}
