@@ -169,8 +169,9 @@ fn execute(command: Command, console: &mut Console) -> Result<(), Error> {
 fn runtime_for(command: &Command) -> std::io::Result<Runtime> {
     let workers = match command {
         Command::Node(args) => args.workers(),
-        // Compression runs on the main thread, and must not hold up the connections.
+        // Decompression and formatting run on the main thread, and must not hold up the connections.
         Command::Backup(args) if args.compresses() => 1,
+        Command::Export(_) => 1,
         Command::Load(_) | Command::Dev(_) | Command::Demo(_) => WORKERS,
         _ => return Builder::new_current_thread().enable_all().build(),
     };

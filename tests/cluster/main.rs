@@ -78,6 +78,8 @@ mod lost_machines;
 mod divergence;
 mod faults;
 
+mod sorted_values;
+
 mod storage;
 mod released_data;
 

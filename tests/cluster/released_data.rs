@@ -30,12 +30,27 @@ async fn a_data_directory_of_e788ebc1_opens() {
         assert!(matches!(start, Start::Serving), "{start:?}");
         let http =
             Gateway { address: address(&node, "http").await, password: Some(password.clone()) };
+        if sum == "44\n" {
+            converted(&folder).await;
+        }
         check_keyspaces(&http).await;
         check_databases(&address(&node, "redis").await).await;
         let added = http.send("POST /v1/keyspaces/serial/add/count", "").await.is(200);
         assert_eq!(added.body, sum.as_bytes());
         assert!(node.terminate().await.success());
     }
+}
+
+/// Waits until the values have left the log: only the active segment remains.
+async fn converted(folder: &Folder) {
+    until("the values are converted", async || {
+        let entries = fs::read_dir(folder.path("eu-0/storage")).unwrap();
+        let names =
+            Vec::from_iter(entries.map(|of| of.unwrap().file_name().into_string().unwrap()));
+        let count = |extension| names.iter().filter(|name| name.ends_with(extension)).count();
+        (count(".wal") == 1 && count(".vlog") > 0).then_some(()).ok_or_else(|| format!("{names:?}"))
+    })
+    .await;
 }
 
 async fn address(node: &Process, scheme: &str) -> String {

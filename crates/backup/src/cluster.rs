@@ -25,7 +25,7 @@ use smallvec::SmallVec;
 
 use crate::error::{Error, ErrorKind};
 use crate::host::{Event, Host};
-use crate::pace::Pacer;
+use crate::rate::RateLimiter;
 
 /// The pause before the first retry; it doubles each time.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -104,7 +104,7 @@ pub(crate) struct Record {
 pub(crate) struct Reader<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) keyspace: &'a Keyspace,
-    pub(crate) pacer: &'a Pacer,
+    pub(crate) limiter: &'a RateLimiter,
 }
 
 /// A scan of one segment.
@@ -305,7 +305,7 @@ impl<'a> Reader<'a> {
 
     /// How many records like `sample` the next request may ask for.
     pub(crate) fn page_keys(self, sample: &[Record]) -> usize {
-        let keys = (self.pacer.page_bytes(self.cluster.host.mono()) * sample.len() as u64)
+        let keys = (self.limiter.page_bytes(self.cluster.host.mono()) * sample.len() as u64)
             .checked_div(cost_of(sample));
         keys.and_then(|keys| usize::try_from(keys).ok()).map_or(FIRST_PAGE_KEYS, |keys| keys.max(1))
     }
@@ -346,7 +346,7 @@ impl<'a> Reader<'a> {
 
     /// One request; the records, and the cursor of the next page.
     async fn read(self, selection: RecordSelection) -> Result<(Vec<Record>, Option<Bytes>), Error> {
-        let Self { cluster, keyspace, pacer } = self;
+        let Self { cluster, keyspace, limiter } = self;
         let request = RecordsRequest {
             keyspace: keyspace.name.clone(),
             id: keyspace.id,
@@ -397,9 +397,9 @@ impl<'a> Reader<'a> {
             });
         }
         if reply.is_busy {
-            pacer.limit(cluster.host.mono());
+            limiter.limit(cluster.host.mono());
         }
-        pacer.spend(&*cluster.host, cost_of(&records), began).await;
+        limiter.spend(&*cluster.host, cost_of(&records), began).await;
         Ok((records, reply.cursor))
     }
 }

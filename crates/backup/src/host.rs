@@ -4,7 +4,10 @@ use std::pin::pin;
 use std::time::Duration;
 
 use atoll_protocol::time::{MonoTime, WallTime};
+use bytes::Bytes;
 use futures_util::future::{BoxFuture, select};
+
+use crate::error::Error;
 
 /// The process that runs a backup command.
 pub trait Host: Send + Sync {
@@ -18,7 +21,15 @@ pub trait Host: Send + Sync {
     fn random(&self) -> u64;
     /// Reports to the operator.
     fn report(&self, event: Event<'_>);
+
+    /// Compresses an object, on another thread if the process has one.
+    fn compress(&self, job: Compression) -> BoxFuture<'_, Result<Bytes, Error>> {
+        Box::pin(async { job() })
+    }
 }
+
+/// The work of [`Host::compress`].
+pub type Compression = Box<dyn FnOnce() -> Result<Bytes, Error> + Send>;
 
 /// What a running command reports.
 #[derive(Clone, Copy, Debug)]

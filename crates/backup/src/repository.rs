@@ -21,7 +21,7 @@ const SUFFIX: &str = ".atoll";
 pub struct Repository {
     store: Arc<dyn Store>,
     pub(crate) host: Arc<dyn Host>,
-    key: Option<Key>,
+    key: Option<Arc<Key>>,
     timeout: Duration,
 }
 
@@ -84,7 +84,7 @@ impl Repository {
         key: Option<Key>,
         timeout: Duration,
     ) -> Self {
-        Self { store, host, key, timeout }
+        Self { store, host, key: key.map(Arc::new), timeout }
     }
 
     /// The IDs of the complete backups, oldest first.
@@ -193,7 +193,7 @@ impl Repository {
     /// The content of an object; `None` if there is none.
     pub(crate) async fn read(&self, name: &str) -> Result<Option<Bytes>, Error> {
         let object = self.call("read", name, self.store.get(name)).await?;
-        object.map(|object| envelope::open(self.key.as_ref(), name, &object)).transpose()
+        object.map(|object| envelope::open(self.key.as_deref(), name, &object)).transpose()
     }
 
     pub(crate) async fn read_data(&self, object: &ObjectRef) -> Result<Bytes, Error> {
@@ -212,7 +212,11 @@ impl Repository {
     }
 
     async fn write_version(&self, version: u8, name: &str, content: &[u8]) -> Result<u64, Error> {
-        let object = envelope::seal(version, self.key.as_ref(), name, content)?;
+        let key = self.key.clone();
+        let own_name = name.to_owned();
+        let content = content.to_vec();
+        let seal = move || envelope::seal(version, key.as_deref(), &own_name, &content);
+        let object = self.host.compress(Box::new(seal)).await?;
         let bytes = object.len() as u64;
         self.call("write", name, self.store.put(name, object)).await.map(|()| bytes)
     }

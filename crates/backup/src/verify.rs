@@ -14,7 +14,7 @@ use crate::diff::Diff;
 use crate::error::{Error, ErrorKind};
 use crate::format::{Manifest, ObjectRef, Part};
 use crate::host::Event;
-use crate::pace::Pacer;
+use crate::rate::RateLimiter;
 use crate::repository::{Folder, Repository, not_found};
 use crate::runs::decode;
 
@@ -123,8 +123,8 @@ pub fn compare<'a>(
     manifest: &'a Manifest,
 ) -> BoxFuture<'a, Result<BTreeMap<Name, usize>, Error>> {
     Box::pin(async move {
-        let (pacer, mut counts) =
-            (&Pacer::new(CreateOptions::default().bytes_per_second), BTreeMap::new());
+        let (limiter, mut counts) =
+            (&RateLimiter::new(CreateOptions::default().bytes_per_second), BTreeMap::new());
         for backup in &manifest.keyspaces {
             let Keyspace { name, id, .. } = &backup.definition;
             match cluster.catalog(Some(name.clone())).await {
@@ -139,7 +139,7 @@ pub fn compare<'a>(
             for segment in &backup.segments {
                 let mut diff = Diff::new(
                     repository,
-                    Reader { cluster, keyspace: &backup.definition, pacer },
+                    Reader { cluster, keyspace: &backup.definition, limiter },
                     segment,
                 );
                 while let Some(differences) = diff.next().await? {

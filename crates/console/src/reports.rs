@@ -113,5 +113,6 @@ async fn tombstones(call: Call) -> Reply<Vec<NodeResult<tombstones::Tombstones>>
 }
 
 async fn storage(call: Call) -> Reply<NodeList<storage::Storage>> {
-    Ok(storage::document(&call.client.storage().await?))
+    let reports = call.client.storage().await?;
+    Ok(storage::document_with_values(&reports, &call.client.activity().await?))
 }

@@ -86,6 +86,13 @@ impl Terminal {
 }
 
 impl Host for Terminal {
+    fn compress(
+        &self,
+        job: atoll_backup::Compression,
+    ) -> BoxFuture<'_, Result<bytes::Bytes, atoll_backup::Error>> {
+        Box::pin(self.env.blocking(job))
+    }
+
     fn wall(&self) -> WallTime {
         self.env.wall()
     }

@@ -8,10 +8,12 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use atoll_client::{Cursor, Item, Scan, Value};
+use atoll_protocol::ids::KeyspaceId;
 use atoll_rows::{AtomicFile, ExpiringValue, ExportFormat, Exporter};
 use clap::{Args, ValueEnum};
 
 use super::scan::WhichArgs;
+use super::slices::Slices;
 use crate::cli::common::ConnectArgs;
 use crate::cli::context::connect_for;
 use crate::cli::exit::Error;
@@ -57,6 +59,8 @@ struct Export {
     exporter: Exporter,
     /// The position after the last complete page.
     cursor: Option<Cursor>,
+    /// The keyspace, if the pages after the first may be read concurrently.
+    concurrent: Option<KeyspaceId>,
 }
 
 /// `atoll export`.
@@ -66,6 +70,8 @@ pub(in crate::cli) async fn export(args: ExportArgs, console: &mut Console) -> R
     let name = which.keyspace.keyspace.clone();
     let prefix = which.prefix.clone().filter(|_| after.is_none());
     let client = connect_for(&how, &name).await?;
+    let view = if which.fast && after.is_none() { client.cluster().await.ok() } else { None };
+    let concurrent = view.and_then(|view| Some(view.keyspaces.by_name(&name)?.id));
     let scan = which.into_scan(&client.keyspace(name.as_str())).with_types();
     let is_database = client
         .databases()
@@ -75,7 +81,7 @@ pub(in crate::cli) async fn export(args: ExportArgs, console: &mut Console) -> R
         .any(|report| report.keyspace.name == name);
     // Redis clients see the newest sibling, so a load must write it last.
     let exporter = if is_database { exporter.keeping_order() } else { exporter };
-    let mut export = Export { scan, exporter, cursor: after };
+    let mut export = Export { scan, exporter, cursor: after, concurrent };
     let result = match file.as_deref().filter(|path| path.as_os_str() != "-") {
         Some(path) => export.write_file(path).await,
         None => export.print(console).await,
@@ -142,17 +148,26 @@ impl Export {
         if self.cursor.is_none() {
             out.write_all(self.exporter.header()).map_err(&failed)?;
         }
+        let mut slices: Option<Slices> = None;
         loop {
             if let Some(cursor) = &self.cursor {
                 self.scan = self.scan.clone().after(cursor.clone());
             }
-            let page = retry::page(&self.scan).await.map_err(Error::read)?;
-            for item in page.items() {
+            let page = match &mut slices {
+                Some(slices) => slices.page().await,
+                None => retry::page(&self.scan).await.map(|page| {
+                    let cursor = page.cursor().cloned();
+                    (page.into_items(), cursor)
+                }),
+            };
+            let (items, cursor) = page.map_err(Error::read)?;
+            for item in &items {
                 self.exporter.write(out, item.key(), values(item)?).map_err(&failed)?;
             }
-            self.cursor = page.cursor().cloned();
-            if self.cursor.is_none() {
-                return Ok(());
+            self.cursor = cursor;
+            let Some(cursor) = &self.cursor else { return Ok(()) };
+            if let Some(keyspace) = self.concurrent.take() {
+                slices = Slices::after_first_page(&self.scan, keyspace, cursor);
             }
         }
     }

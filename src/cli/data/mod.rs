@@ -35,6 +35,7 @@ use super::output::{Console, Format};
 
 mod add;
 mod export;
+mod slices;
 mod many;
 mod print;
 mod scan;

@@ -78,7 +78,7 @@ pub(in crate::cli) struct WhichArgs {
     level: Option<Level>,
     /// Do not give priority to gets and puts; increases their latency during the scan
     #[arg(long)]
-    fast: bool,
+    pub(super) fast: bool,
 }
 
 impl WhichArgs {

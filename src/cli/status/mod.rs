@@ -59,10 +59,14 @@ pub(super) async fn status(args: StatusArgs, console: &mut Console) -> Result<()
     let client = connect_for_reports(&args.connect).await?;
     if args.subject == Subject::Storage {
         let reports = client.storage().await.map_err(Error::read)?;
+        // The first release has no such report.
+        let activity = client.activity().await.unwrap_or_default();
         client.close().await;
         return match args.output.output {
-            ReportFormat::Table => console.data(storage::lines(&reports).join("\n")),
-            ReportFormat::Json => console.json(&documents::storage::document(&reports)),
+            ReportFormat::Table => console.data(storage::lines(&reports, &activity).join("\n")),
+            ReportFormat::Json => {
+                console.json(&documents::storage::document_with_values(&reports, &activity))
+            }
         };
     }
     if args.workers == Subject::Workers || args.counters == Subject::Counters {

@@ -7,16 +7,17 @@
 
 use std::time::Duration;
 
-use atoll_client::{StorageReport, StorageStatus};
+use atoll_admin::documents::storage::value_sizes_of;
+use atoll_client::{ActivityReport, StorageReport, StorageStatus};
 use atoll_protocol::wire::{CacheUsageStatus, FilesStatus, SyncKind, SyncSpans, WorkStatus};
 
 use super::super::output::{Align, Columns, NOTHING, round_trip, size};
 
 /// The tables.
-pub(super) fn lines(reports: &[StorageReport]) -> Vec<String> {
+pub(super) fn lines(reports: &[StorageReport], activity: &[ActivityReport]) -> Vec<String> {
     let mut lines = Vec::new();
     for (title, table) in [
-        ("what it holds", holdings(reports)),
+        ("what it holds", holdings(reports, activity)),
         ("what it did since it started", work(reports)),
         ("what it waited for: misses of the cache, syncs of the log", waits(reports)),
     ] {
@@ -29,7 +30,7 @@ pub(super) fn lines(reports: &[StorageReport]) -> Vec<String> {
     lines
 }
 
-fn holdings(reports: &[StorageReport]) -> Columns {
+fn holdings(reports: &[StorageReport], activity: &[ActivityReport]) -> Columns {
     let mut table = Columns::new(&[
         ("NODE", Align::Left),
         ("DC", Align::Left),
@@ -42,12 +43,15 @@ fn holdings(reports: &[StorageReport]) -> Columns {
         ("LOG", Align::Right),
         ("CACHE", Align::Right),
         ("SPACE AMP", Align::Right),
+        ("COMPRESSION", Align::Right),
+        ("UNSORTED", Align::Right),
         ("NOTE", Align::Left),
     ]);
     for report in reports {
         let names = [report.node.to_string(), report.dc.to_string()];
         let facts = match &report.told {
             Ok(status) => {
+                let values = value_sizes_of(&report.node, activity);
                 let garbage = status.value_files.bytes.saturating_sub(status.value_live_bytes);
                 [
                     levels(&status.levels),
@@ -59,11 +63,14 @@ fn holdings(reports: &[StorageReport]) -> Columns {
                     size(status.wal_bytes),
                     size(status.cache_bytes),
                     thousandths(status.space_amplification_per_mille),
+                    values
+                        .map_or(NOTHING.to_owned(), |of| format!("{:.2}", of.compression_ratio())),
+                    values.map_or(NOTHING.to_owned(), |of| size(of.unsorted_bytes)),
                     note(status),
                 ]
             }
             Err(reason) => {
-                let mut facts = [(); 10].map(|()| NOTHING.to_owned());
+                let mut facts = [(); 12].map(|()| NOTHING.to_owned());
                 if let Some(last) = facts.last_mut() {
                     last.clone_from(reason);
                 }

@@ -237,16 +237,16 @@ fn storage_reports() -> Vec<StorageReport> {
 
 #[test]
 fn storage_is_three_tables_with_a_line_per_node() {
-    let lines = storage::lines(&storage_reports());
+    let lines = storage::lines(&storage_reports(), &[]);
     let words = |line: usize| lines[line].split_whitespace().collect::<Vec<_>>().join(" ");
     assert_eq!(words(0), "what it holds");
     assert_eq!(
         words(1),
-        "NODE DC LEVELS TABLES VALUES GARBAGE MEMTABLES SEALED LOG CACHE SPACE AMP NOTE"
+        "NODE DC LEVELS TABLES VALUES GARBAGE MEMTABLES SEALED LOG CACHE SPACE AMP COMPRESSION UNSORTED NOTE"
     );
-    let holds = "eu-1 eu 3/12 2.0 KiB 4.0 KiB 1.0 KiB 2.0 KiB 1 0 B 512 B 1.20 2 damaged value(s), 1 file(s) to remove";
+    let holds = "eu-1 eu 3/12 2.0 KiB 4.0 KiB 1.0 KiB 2.0 KiB 1 0 B 512 B 1.20 - - 2 damaged value(s), 1 file(s) to remove";
     assert_eq!(words(2), holds);
-    assert_eq!(words(3), "eu-2 eu - - - - - - - - - timed out");
+    assert_eq!(words(3), "eu-2 eu - - - - - - - - - - - timed out");
     assert_eq!(
         words(6),
         "NODE ENTRIES WRITTEN GROUPS FLUSHES COMPACTIONS RELOCATIONS WRITE AMP STALLS"

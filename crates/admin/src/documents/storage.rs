@@ -1,6 +1,7 @@
 //! The document of `atoll status --storage`.
 
-use atoll_client::{StorageReport, StorageStatus};
+use atoll_client::{ActivityReport, Name, StorageReport, StorageStatus};
+use atoll_node::telemetry::value_sizes::{self, ValueSizes};
 use atoll_protocol::wire::{FilesStatus, ScrubStatus, SyncKind, SyncSpans, SyncStatus, WorkStatus};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -13,6 +14,10 @@ pub struct Storage {
     levels: Vec<Files>,
     value_files: Files,
     value_live_bytes: u64,
+    /// Bytes of values that are not sorted and compressed yet. Null for older releases.
+    unsorted_bytes: Option<u64>,
+    /// The stored size of sorted values divided by their uncompressed size. Null for older releases.
+    compression_ratio: Option<f64>,
     memtable_bytes: u64,
     memtables_sealed: u64,
     wal_bytes: u64,
@@ -83,11 +88,25 @@ struct SyncLatency {
     max_us: u64,
 }
 
-/// The document of `status --storage`.
+/// [`document_with_values`] without the unsorted bytes and the compression ratio.
 pub fn document(reports: &[StorageReport]) -> NodeList<Storage> {
-    let answers =
-        reports.iter().map(|report| (&report.node, &report.dc, report.told.as_ref().map(up)));
-    NodeList::of(answers)
+    document_with_values(reports, &[])
+}
+
+/// The document of `status --storage`.
+pub fn document_with_values(
+    reports: &[StorageReport],
+    activity: &[ActivityReport],
+) -> NodeList<Storage> {
+    NodeList::of(reports.iter().map(|StorageReport { node, dc, told }| {
+        (node, dc, told.as_ref().map(|status| up(status, value_sizes_of(node, activity))))
+    }))
+}
+
+/// The value sizes that `node` has reported.
+pub fn value_sizes_of(node: &Name, activity: &[ActivityReport]) -> Option<ValueSizes> {
+    let report = activity.iter().find(|report| report.node == *node)?;
+    value_sizes::from_activity(report.told.as_ref().ok()?)
 }
 
 fn scrub(scrub: ScrubStatus) -> Scrub {
@@ -95,13 +114,15 @@ fn scrub(scrub: ScrubStatus) -> Scrub {
     Scrub { cycles, files, bytes, found, mended, gathered, damaged, unmendable }
 }
 
-fn up(status: &StorageStatus) -> Storage {
+fn up(status: &StorageStatus, values: Option<ValueSizes>) -> Storage {
     let files = |files: &FilesStatus| Files { files: files.files, bytes: files.bytes };
     let work = |work: WorkStatus| Work { units: work.units, bytes: work.bytes };
     Storage {
         levels: status.levels.iter().map(files).collect(),
         value_files: files(&status.value_files),
         value_live_bytes: status.value_live_bytes,
+        unsorted_bytes: values.map(|values| values.unsorted_bytes),
+        compression_ratio: values.map(ValueSizes::compression_ratio),
         memtable_bytes: status.memtable_bytes,
         memtables_sealed: status.memtables_sealed,
         wal_bytes: status.wal_bytes,

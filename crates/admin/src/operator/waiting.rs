@@ -112,6 +112,7 @@ pub async fn wait_until_settled(
     client: &Client,
     report: &mut impl FnMut(Progress),
 ) -> Result<Topology, ClientError> {
+    let mut polls: u64 = 0;
     loop {
         let topology = client.topology().await?;
         if topology.moves().len() + topology.factor_changes().count() == 0 {
@@ -120,7 +121,11 @@ pub async fn wait_until_settled(
             }
             return Ok(topology);
         }
-        report(Progress::MoveBacklog(MoveBacklog::of(client, &topology).await));
-        tokio::time::sleep(POLL_INTERVAL).await;
+        // The backlog costs a request to every node.
+        if polls.is_multiple_of(10) {
+            report(Progress::MoveBacklog(MoveBacklog::of(client, &topology).await));
+        }
+        polls += 1;
+        tokio::time::sleep(POLL_INTERVAL / 10).await;
     }
 }

@@ -7,6 +7,7 @@ use atoll_node::runtime::disk::DiskSpace;
 use atoll_node::telemetry::counters::{
     Counter, Counters, HAS_REQUESTS, REQUESTS_LOAD, TIMED_REQUESTS,
 };
+use atoll_node::telemetry::value_sizes::{self, ValueSizes};
 use atoll_protocol::ids::Name;
 
 /// Less than that tells nothing of how fast a node copies.
@@ -41,6 +42,8 @@ impl Resting {
 pub(super) struct Measured {
     /// Bytes of records, without those that a compaction will remove.
     pub(super) data: u64,
+    /// How much of them is compressed.
+    pub(super) values: ValueSizes,
     /// Where they are; `None` if the node does not say.
     pub(super) room: Option<DiskSpace>,
     /// How fast it copied.
@@ -110,6 +113,7 @@ pub(super) async fn measure(client: &Client) -> Result<BTreeMap<Name, Measured>,
         if let (Some(node), Ok(activity)) = (nodes.get_mut(&report.node), report.told) {
             node.room = DiskSpace::from_activity(&activity);
             node.rates = rates(&activity);
+            node.values = value_sizes::from_activity(&activity).unwrap_or_default();
             node.has_requests = activity.counter(HAS_REQUESTS) == Some(1);
             node.timed_requests = activity.counter(TIMED_REQUESTS);
             node.load = activity.counter(REQUESTS_LOAD);

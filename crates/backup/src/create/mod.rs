@@ -25,7 +25,7 @@ use crate::error::{Error, ErrorKind};
 use crate::format::{Manifest, SegmentBackup};
 use crate::host::{Event, race, timeout};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::pace::Pacer;
+use crate::rate::RateLimiter;
 use crate::repository::{Folder, Repository};
 use lock::Lock;
 
@@ -70,7 +70,7 @@ struct Job<'a> {
     cluster: &'a Cluster,
     repository: &'a Repository,
     options: &'a CreateOptions,
-    pacer: Pacer,
+    limiter: RateLimiter,
     state: Mutex<State>,
 }
 
@@ -124,7 +124,7 @@ pub fn create<'a>(
             cluster,
             repository,
             options,
-            pacer: Pacer::new(options.bytes_per_second),
+            limiter: RateLimiter::new(options.bytes_per_second),
             state: Mutex::new(state),
         };
         let ended = Box::pin(async { Err(race(stopped, lock.renew_forever()).await) });
@@ -245,7 +245,7 @@ impl Job<'_> {
     }
 
     fn reader<'a>(&'a self, keyspace: &'a Keyspace) -> Reader<'a> {
-        Reader { cluster: self.cluster, keyspace, pacer: &self.pacer }
+        Reader { cluster: self.cluster, keyspace, limiter: &self.limiter }
     }
 
     fn warn(&self, warning: String) {

@@ -24,7 +24,7 @@ use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::format::{KeyspaceBackup, Manifest};
 use crate::host::Event;
-use crate::pace::Pacer;
+use crate::rate::RateLimiter;
 use crate::repository::{Repository, not_found};
 use target::Target;
 
@@ -81,7 +81,7 @@ struct Job<'a> {
     marker: RestoreMarker,
     /// The cluster's time at the start. A wrong clock on this machine must not expire values.
     now: WallTime,
-    pacer: Pacer,
+    limiter: RateLimiter,
     /// Whether nodes take many puts in one message.
     has_batches: bool,
 }
@@ -105,7 +105,7 @@ pub fn restore<'a>(
             .flat_map(|run| &run.values)
             .try_for_each(|object| inventory.check(object))?;
         let catalog = cluster.catalog(None).await?;
-        let pacer = Pacer::new(options.bytes_per_second.unwrap_or(u64::MAX));
+        let limiter = RateLimiter::new(options.bytes_per_second.unwrap_or(u64::MAX));
         let job = Job {
             has_batches: cluster.supports(Feature::Bulk).await?,
             cluster,
@@ -113,7 +113,7 @@ pub fn restore<'a>(
             options,
             marker: marker_of(manifest, options),
             now: catalog.now,
-            pacer,
+            limiter,
         };
         for backup in &selected {
             job.check_unused(backup, &catalog).await?;

@@ -201,7 +201,7 @@ impl Job<'_> {
     }
 
     pub(super) fn reader<'a>(&'a self, keyspace: &'a Keyspace) -> Reader<'a> {
-        Reader { cluster: self.cluster, keyspace, pacer: &self.pacer }
+        Reader { cluster: self.cluster, keyspace, limiter: &self.limiter }
     }
 
     fn final_name(&self, backup: &KeyspaceBackup) -> Name {

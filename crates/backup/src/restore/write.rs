@@ -110,8 +110,8 @@ impl Job<'_> {
     async fn write_batch(&self, target: &Target<'_>, batch: Vec<Entry>) -> Result<(), Error> {
         let (host, bytes) = (&*self.repository.host, batch.iter().map(|entry| entry.size).sum());
         if self.options.bytes_per_second.is_some() {
-            self.pacer.limit(host.mono());
-            self.pacer.spend(host, bytes, host.mono()).await;
+            self.limiter.limit(host.mono());
+            self.limiter.spend(host, bytes, host.mono()).await;
         }
         let (together, mut single) = batch
             .into_iter()

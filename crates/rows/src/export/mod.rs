@@ -31,12 +31,14 @@ pub struct Exporter {
     sorts_siblings: bool,
     rows: u64,
     formulas: u64,
+    /// Collects the many short writes of a JSON row.
+    line: Vec<u8>,
 }
 
 impl Exporter {
     /// An exporter that has written nothing.
     pub fn new(format: ExportFormat) -> Self {
-        Self { format, sorts_siblings: true, rows: 0, formulas: 0 }
+        Self { format, sorts_siblings: true, rows: 0, formulas: 0, line: Vec::new() }
     }
 
     /// Writes siblings in the given order instead of sorting them.
@@ -66,8 +68,10 @@ impl Exporter {
         let Some(mut row) = ExportedRow::of(key, &values) else { return Ok(()) };
         self.rows += 1;
         if self.format == ExportFormat::Jsonl {
-            serde_json::to_writer(&mut *out, &row)?;
-            return out.write_all(b"\n");
+            self.line.clear();
+            serde_json::to_writer(&mut self.line, &row)?;
+            self.line.push(b'\n');
+            return out.write_all(&self.line);
         }
         if self.format == ExportFormat::EscapedCsv {
             row.escape(is_formula);

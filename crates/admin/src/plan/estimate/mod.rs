@@ -16,6 +16,12 @@ use super::rows::{Row, Survives, rows, survives};
 /// From the last copy to the end: the new owners are counted beside the old ones for some seconds.
 const SWITCH: Duration = Duration::from_secs(4);
 
+/// The rate at which a source reads unsorted values of 1 KiB from a volume of 3,000 IOPS.
+const UNSORTED_BYTES_PER_SECOND: u64 = 5_000_000;
+
+/// Unsorted bytes of a node that are recent enough to be in its page cache.
+const UNSORTED_CACHED_BYTES: u64 = 1 << 30;
+
 /// The estimated effect of a topology change.
 #[derive(Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Plan {
@@ -98,6 +104,8 @@ struct Known<'a> {
     before: Loads,
     /// What a replica of a partition takes on average, by datacenter.
     averages: BTreeMap<DcIndex, u64>,
+    /// The same before compression, which is how transfer rates are measured.
+    uncompressed: BTreeMap<DcIndex, u64>,
     /// How busy nodes are with that replica, in millionths.
     loads: BTreeMap<DcIndex, Option<u64>>,
     /// How fast nodes copied, in the median.
@@ -108,13 +116,17 @@ impl<'a> Known<'a> {
     fn new(next: &'a Topology, measured: &'a BTreeMap<Name, Measured>, before: Loads) -> Self {
         let rates = Rates::medians(measured.values());
         let (averages, loads) = (BTreeMap::new(), BTreeMap::new());
-        let mut known = Self { next, measured, before, averages, loads, rates };
+        let mut known =
+            Self { next, measured, before, averages, uncompressed: BTreeMap::new(), loads, rates };
         let data = |node: Measured| Some(node.data);
         let average = |dc| known.average(dc, data).unwrap_or(0);
         let averages = next.dc_indices().map(|dc| (dc, average(dc))).collect();
         let load = |node: Measured| node.load.map(|load| load * 1_000);
         let loads = next.dc_indices().map(|dc| (dc, known.average(dc, load))).collect();
         (known.averages, known.loads) = (averages, loads);
+        let raw = |node: Measured| Some(node.data + node.values.saved_bytes());
+        known.uncompressed =
+            next.dc_indices().map(|dc| (dc, known.average(dc, raw).unwrap_or(0))).collect();
         known
     }
 
@@ -158,7 +170,7 @@ impl<'a> Known<'a> {
             false => Resting::Neither,
         };
         let seconds = |resting, partitions| {
-            self.bytes(node, partitions) / self.of(node).rate(resting, self.rates).max(1)
+            self.copied_bytes(node, partitions) / self.of(node).rate(resting, self.rates).max(1)
         };
         Duration::from_secs(seconds(at_first, calm) + seconds(Resting::Itself, gained - calm))
     }
@@ -175,6 +187,19 @@ impl<'a> Known<'a> {
         let room = (u64::from(SAMPLES_MIN) * 1_000).saturating_sub(timed(own)?);
         let each = self.average(self.next.node(node)?.dc, timed).unwrap_or(0);
         Some(room.checked_div(each).and_then(|count| count.try_into().ok()).unwrap_or(usize::MAX))
+    }
+
+    /// The time that `source` needs to read the unsorted values of so many of its partitions.
+    fn unsorted_time(&self, source: NodeIndex, partitions: usize) -> Duration {
+        let cold = self.of(source).values.unsorted_bytes.saturating_sub(UNSORTED_CACHED_BYTES);
+        let held = self.before.get(&source).map_or(1, |held| *held as u64).max(1);
+        Duration::from_secs(cold / held * partitions as u64 / UNSORTED_BYTES_PER_SECOND)
+    }
+
+    /// The uncompressed size of so many partition replicas at `node`.
+    fn copied_bytes(&self, node: NodeIndex, partitions: usize) -> u64 {
+        let average = self.next.node(node).and_then(|node| self.uncompressed.get(&node.dc));
+        average.copied().unwrap_or(0) * partitions as u64
     }
 
     /// What so many replicas of partitions take at `node`.
@@ -204,7 +229,7 @@ impl Plan {
             }
         }
         let known = Known::new(next, measured, before);
-        let bytes = |node, partitions| known.bytes(node, partitions);
+        let bytes = |node, partitions| known.copied_bytes(node, partitions);
         let name = |node| next.node(node).map(|node| node.name.clone());
         let of = |loads: &Loads, node| loads.get(&node).copied().unwrap_or(0);
         let node = |index| {
@@ -217,8 +242,8 @@ impl Plan {
                 partitions: of(&known.before, index),
                 partitions_after,
                 bytes: data,
-                bytes_most: data + bytes(index, of(&gained, index)),
-                bytes_after: bytes(index, partitions_after),
+                bytes_most: data + known.bytes(index, of(&gained, index)),
+                bytes_after: known.bytes(index, partitions_after),
                 disk_free: room.map(|room| room.free),
                 busy_percent: load.map(|load| load / 10),
                 busy_percent_most: known.busy_most(index, of(&gained, index)),
@@ -235,6 +260,7 @@ impl Plan {
             let sources = links.keys().filter(|(_, to)| to == node).map(|(from, _)| *from);
             known.copy_time((*node, *partitions), sources) + SWITCH
         });
+        let unsorted = links.iter().map(|((from, _), count)| known.unsorted_time(*from, *count));
         let least = nodes.iter().map(|of| of.partitions_after.saturating_sub(of.partitions));
         Self {
             moves: gained.values().sum(),
@@ -242,7 +268,7 @@ impl Plan {
             replicas: known.before.values().sum(),
             bytes: gained.iter().map(|(node, partitions)| bytes(*node, *partitions)).sum(),
             bytes_between_dcs: far.map(|((_, to), partitions)| bytes(*to, *partitions)).sum(),
-            seconds: took.max().unwrap_or_default().as_secs(),
+            seconds: took.max().into_iter().chain(unsorted.max()).sum::<Duration>().as_secs(),
             speed_is_known: known.rates != Rates::default(),
             links: links.iter().filter_map(link).collect(),
             survives: survival(topology, next, &rows),

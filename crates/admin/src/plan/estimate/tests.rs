@@ -141,3 +141,15 @@ fn a_change_that_would_fill_a_disk_is_refused() {
     let unknown = Measured { room: None, ..free(0) };
     assert!(plan_with(&four, &leave, unknown).refuse_full_disks().is_ok());
 }
+
+#[test]
+fn copies_are_uncompressed_and_unsorted_values_are_read_slowly() {
+    let edits = [add("eu/a/eu-4=10.0.0.4:7400")];
+    let mut node = Measured { data: 16 << 30, ..Measured::default() };
+    node.values.sorted_bytes = 8 << 30;
+    node.values.sorted_raw_bytes = 32 << 30;
+    let sorted = plan_with(&single(), &edits, node);
+    assert_eq!((sorted.bytes, sorted.nodes[3].bytes_after), (20 << 30, 8 << 30));
+    node.values.unsorted_bytes = UNSORTED_CACHED_BYTES + 5_120_000_000;
+    assert_eq!(plan_with(&single(), &edits, node).seconds, sorted.seconds + 512);
+}

@@ -20,7 +20,7 @@ const PAGE_BYTES_MAX: u64 = 1 << 20;
 const HOLD: Duration = Duration::from_secs(1);
 
 /// The rate limit that all transfers of one command share.
-pub(crate) struct Pacer {
+pub(crate) struct RateLimiter {
     bytes_per_second: u64,
     state: Mutex<State>,
 }
@@ -32,7 +32,7 @@ struct State {
     page_bytes: u64,
 }
 
-impl Pacer {
+impl RateLimiter {
     pub(crate) fn new(bytes_per_second: u64) -> Self {
         let state = State {
             limited_until: MonoTime::ZERO,
@@ -85,13 +85,17 @@ mod tests {
     fn the_rate_is_reached_over_short_and_long_round_trips() {
         const RATE: u64 = 4 << 20;
         for round_trip in [1, 100].map(Duration::from_millis) {
-            let (pacer, mut now, mut bytes) = (Pacer::new(RATE), MonoTime::ZERO, 0);
-            assert_eq!(pacer.wait(RATE, now, now), Duration::ZERO, "an idle cluster has no limit");
+            let (limiter, mut now, mut bytes) = (RateLimiter::new(RATE), MonoTime::ZERO, 0);
+            assert_eq!(
+                limiter.wait(RATE, now, now),
+                Duration::ZERO,
+                "an idle cluster has no limit"
+            );
             while now.since(MonoTime::ZERO).as_secs() < 100 {
-                pacer.limit(now);
-                let page = pacer.page_bytes(now);
+                limiter.limit(now);
+                let page = limiter.page_bytes(now);
                 bytes += page;
-                now = now.after(round_trip + pacer.wait(page, now, now.after(round_trip)));
+                now = now.after(round_trip + limiter.wait(page, now, now.after(round_trip)));
             }
             assert!((90..=100).contains(&(bytes / RATE)), "{round_trip:?}: {bytes}");
         }
