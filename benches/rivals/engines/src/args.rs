@@ -61,7 +61,7 @@ pub(crate) enum Command {
 pub(crate) struct CompareArgs {
     /// Engines, in the order in which they take turns
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [
-        EngineName::Atoll, EngineName::Rocksdb, EngineName::RocksdbBlob, EngineName::Fjall,
+        EngineName::Atoll, EngineName::Rocksdb, EngineName::RocksdbBlob, EngineName::RocksdbZstd, EngineName::Fjall,
         EngineName::FjallKv, EngineName::BareAppend, EngineName::BareOverwrite,
     ])]
     pub(crate) engines: Vec<EngineName>,
@@ -150,6 +150,9 @@ pub(crate) struct Knobs {
     /// Data to fill in GiB, instead of a number of records
     #[arg(long, conflicts_with = "records")]
     pub(crate) gib: Option<f64>,
+    /// Write JSON user profiles instead of half-random bytes
+    #[arg(long)]
+    pub(crate) json_values: bool,
     /// Cache of every engine in MiB
     #[arg(long, default_value_t = 256)]
     pub(crate) cache_mib: u64,
@@ -207,6 +210,7 @@ impl Knobs {
         let mut words = vec![format!("--phases={}", list.join(","))];
         words.extend(self.records.map(|records| format!("--records={records}")));
         words.extend(self.gib.map(|gib| format!("--gib={gib}")));
+        words.extend(self.json_values.then(|| "--json-values".to_owned()));
         words.push(format!("--cache-mib={}", self.cache_mib));
         words.push(format!("--threads={}", self.threads));
         words.push(format!("--seconds={}", self.seconds));

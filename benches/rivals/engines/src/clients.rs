@@ -20,6 +20,8 @@ pub(crate) struct Population {
     pub(crate) records: u64,
     /// Bytes of every value.
     pub(crate) value_bytes: usize,
+    /// Whether values are JSON.
+    pub(crate) is_json: bool,
 }
 
 /// How a client chooses a key.
@@ -41,8 +43,9 @@ pub(crate) struct Filler<'a> {
 
 impl<'a> Filler<'a> {
     /// A writer into `target`.
-    pub(crate) fn new(target: &'a dyn Writes, value_bytes: usize, seed: u64) -> Filler<'a> {
-        Filler { target, values: ValueWriter::new(value_bytes, seed) }
+    pub(crate) fn new(target: &'a dyn Writes, population: Population, seed: u64) -> Filler<'a> {
+        let values = ValueWriter::new(population.value_bytes, seed).with_json(population.is_json);
+        Filler { target, values }
     }
 }
 
@@ -124,7 +127,8 @@ pub(crate) struct Mixer<'a> {
 impl<'a> Mixer<'a> {
     /// A client that updates what `reader` chooses.
     pub(crate) fn new(reader: Reader<'a>, seed: u64) -> Mixer<'a> {
-        let values = ValueWriter::new(reader.population.value_bytes, seed);
+        let values = ValueWriter::new(reader.population.value_bytes, seed)
+            .with_json(reader.population.is_json);
         Mixer { reader, values }
     }
 }

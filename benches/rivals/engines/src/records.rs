@@ -9,13 +9,13 @@
 //! ```
 //!
 //! 1. A key is the XXH3-128 of its index, so writing indexes in order writes keys in random order.
-//! 2. Of every 64 bytes of a value 32 are random and 32 come from a dictionary of 64 words.
+//! 2. Of every 64 bytes of a value 32 are random and 32 come from a dictionary of 64 words. With `--json-values` it is a user profile.
 //! 3. A reader checks length, index and proof (a hash of index and revision) on every hit: a few nanoseconds, and
 //!    neither a torn, a swapped nor a misplaced value passes.
 //!
 //! Invariant: keys of [`absent_key`] are never written.
 
-use atoll_prng::{Prng, mix};
+use atoll_prng::{JsonProfiles, Prng, mix};
 use xxhash_rust::xxh3::xxh3_128;
 
 /// Bytes of every key.
@@ -46,6 +46,7 @@ pub(crate) struct ValueWriter {
     dictionary: [[u8; 8]; WORDS],
     buffer: Vec<u8>,
     random: Prng,
+    json: Option<JsonProfiles>,
 }
 
 impl ValueWriter {
@@ -58,19 +59,30 @@ impl ValueWriter {
             dictionary,
             buffer: vec![0; value_bytes],
             random: Prng::stream(seed, "engines"),
+            json: None,
         }
+    }
+
+    /// Fills values with JSON if `is_json`.
+    pub(crate) fn with_json(self, is_json: bool) -> ValueWriter {
+        ValueWriter { json: is_json.then(JsonProfiles::default), ..self }
     }
 
     /// The value of record `index` at `revision`.
     pub(crate) fn write(&mut self, index: u64, revision: u64) -> &[u8] {
-        for chunk in self.buffer.chunks_mut(CHUNK) {
-            let (noise, text) = chunk.split_at_mut(chunk.len().min(CHUNK / 2));
-            fill_words(noise, || self.random.bits().to_le_bytes());
-            let mut choice = self.random.bits();
-            fill_words(text, || {
-                choice >>= 6;
-                self.dictionary[usize::try_from(choice % WORDS as u64).unwrap_or(0)]
-            });
+        if let Some(json) = &self.json {
+            let bytes = self.buffer.len();
+            json.write(&mut self.buffer, bytes, &mut self.random);
+        } else {
+            for chunk in self.buffer.chunks_mut(CHUNK) {
+                let (noise, text) = chunk.split_at_mut(chunk.len().min(CHUNK / 2));
+                fill_words(noise, || self.random.bits().to_le_bytes());
+                let mut choice = self.random.bits();
+                fill_words(text, || {
+                    choice >>= 6;
+                    self.dictionary[usize::try_from(choice % WORDS as u64).unwrap_or(0)]
+                });
+            }
         }
         let end = self.buffer.len() - 8;
         self.buffer[0..8].copy_from_slice(&index.to_le_bytes());

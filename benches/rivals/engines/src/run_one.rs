@@ -43,8 +43,11 @@ pub(crate) fn run(args: &RunArgs) -> Outcome<RunReport> {
     std::fs::create_dir_all(&args.knobs.dir)?;
     let directory = tempfile::tempdir_in(&args.knobs.dir)?;
     let knobs = &args.knobs;
-    let population =
-        Population { records: knobs.records(args.scenario, args.value), value_bytes: args.value };
+    let population = Population {
+        records: knobs.records(args.scenario, args.value),
+        value_bytes: args.value,
+        is_json: knobs.json_values,
+    };
     let bench = Bench { args, knobs, population, directory: directory.path() };
     let phases = match args.scenario {
         Scenario::Bulk => bench.bulk()?,
@@ -269,8 +272,7 @@ impl Bench<'_> {
     }
 
     fn fillers<'a>(&self, target: &'a dyn Writes, phase: Phase) -> Vec<Filler<'a>> {
-        let value_bytes = self.population.value_bytes;
-        let filler = |thread| Filler::new(target, value_bytes, self.seed(phase, thread));
+        let filler = |thread| Filler::new(target, self.population, self.seed(phase, thread));
         (0..self.threads(phase)).map(filler).collect()
     }
 

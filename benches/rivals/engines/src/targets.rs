@@ -12,9 +12,13 @@ use crate::summary::{Figure, Rounds, Spread};
 
 use Against::{Absolute, BestEngine, BestEngineIn, BestOf};
 use Bound::{AtLeast, AtMost};
-use EngineName::{Atoll, BareAppend, BareOverwrite, Fjall, FjallKv, Rocksdb, RocksdbBlob};
+use EngineName::{
+    Atoll, BareAppend, BareOverwrite, Fjall, FjallKv, Rocksdb, RocksdbBlob, RocksdbMixed,
+    RocksdbZstd,
+};
 
 const RIVALS: &[EngineName] = &[Rocksdb, RocksdbBlob, Fjall, FjallKv];
+const ZSTD: &[EngineName] = &[RocksdbZstd, RocksdbMixed];
 const ROCKS: &[EngineName] = &[Rocksdb, RocksdbBlob];
 
 /// Every value size.
@@ -90,6 +94,12 @@ const RULES: &[Rule] = &[
     rule(Phase::Cold16, Metric::Rate, BestEngine, &[]),
     rule(Phase::Scan, Metric::Rate, BestEngine, &[(1_024, AtLeast(0.7))]),
     rule(Phase::Digests, Metric::Rate, BestEngineIn(Phase::Scan), &[(1_024, AtLeast(5.0))]),
+    rule(Phase::Fill, Metric::Rate, BestOf(ZSTD), &[(1_024, AtLeast(1.3))]),
+    rule(Phase::Fill, Metric::SpaceAmplification, BestOf(ZSTD), &[(1_024, AtMost(1.2))]),
+    rule(Phase::Fill, Metric::WriteAmplification, BestOf(ZSTD), &[(1_024, AtMost(1.0))]),
+    rule(Phase::Uniform, Metric::Rate, BestOf(ZSTD), &[(1_024, AtLeast(1.0))]),
+    rule(Phase::Cold, Metric::Rate, BestOf(ZSTD), &[(1_024, AtLeast(1.0))]),
+    rule(Phase::Scan, Metric::Rate, BestOf(ZSTD), &[(1_024, AtLeast(1.0))]),
     rule(Phase::CachedUniform, Metric::Rate, BestEngine, &[]),
     rule(Phase::CachedZipf, Metric::Rate, BestEngine, &[]),
     rule(Phase::Durable1, Metric::Rate, BestOf(&[BareAppend]), &[(ANY, AtLeast(0.85))]),

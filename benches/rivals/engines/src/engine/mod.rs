@@ -64,7 +64,7 @@ pub(crate) trait Engine: Writes {
     /// Makes everything written so far durable.
     fn sync(&self) -> Outcome<()>;
 
-    /// Waits until no background work is left. What is in the memtable stays there.
+    /// Waits until no background work is left.
     fn settle(&self) -> Outcome<()>;
 
     /// The engine's own words about its state, for the raw results.
@@ -106,6 +106,10 @@ pub(crate) enum EngineName {
     Rocksdb,
     /// RocksDB with blob files
     RocksdbBlob,
+    /// RocksDB, values in its tables, with Zstandard on all levels
+    RocksdbZstd,
+    /// The same with LZ4 above the last level
+    RocksdbMixed,
     /// fjall, values in its tables
     Fjall,
     /// fjall with key-value separation
@@ -130,8 +134,15 @@ impl EngineName {
             EngineName::Rocksdb => Box::new(rocks::Rocks::open(setup, Blobs::Inline)?),
             #[cfg(feature = "rocksdb")]
             EngineName::RocksdbBlob => Box::new(rocks::Rocks::open(setup, Blobs::Separate)?),
+            #[cfg(feature = "rocksdb")]
+            EngineName::RocksdbZstd => Box::new(rocks::Rocks::open(setup, Blobs::InlineZstd)?),
+            #[cfg(feature = "rocksdb")]
+            EngineName::RocksdbMixed => Box::new(rocks::Rocks::open(setup, Blobs::InlineMixed)?),
             #[cfg(not(feature = "rocksdb"))]
-            EngineName::Rocksdb | EngineName::RocksdbBlob => {
+            EngineName::Rocksdb
+            | EngineName::RocksdbZstd
+            | EngineName::RocksdbMixed
+            | EngineName::RocksdbBlob => {
                 return Err(format!("{self} needs the feature `rocksdb`").into());
             }
             EngineName::Fjall => Box::new(fjall::Fjall::open(setup, None)?),
@@ -152,6 +163,8 @@ impl EngineName {
             EngineName::Atoll
             | EngineName::Rocksdb
             | EngineName::RocksdbBlob
+            | EngineName::RocksdbZstd
+            | EngineName::RocksdbMixed
             | EngineName::Fjall
             | EngineName::FjallKv => self.open(setup)?,
         })
@@ -164,6 +177,8 @@ impl std::fmt::Display for EngineName {
             EngineName::Atoll => "atoll",
             EngineName::Rocksdb => "rocksdb",
             EngineName::RocksdbBlob => "rocksdb-blob",
+            EngineName::RocksdbZstd => "rocksdb-zstd",
+            EngineName::RocksdbMixed => "rocksdb-mixed",
             EngineName::Fjall => "fjall",
             EngineName::FjallKv => "fjall-kv",
             EngineName::BareAppend => "bare-append",

@@ -20,6 +20,10 @@ use super::{Durability, Engine, MEMTABLE_BYTES, SEPARATION_BYTES, Setup, WORKERS
 pub(super) enum Blobs {
     /// In the tables.
     Inline,
+    /// In the tables, with Zstandard level 1.
+    InlineZstd,
+    /// In the tables, with Zstandard in the last level and LZ4 above.
+    InlineMixed,
     /// In blob files, when they are long enough.
     Separate,
 }
@@ -58,6 +62,14 @@ fn options(setup: Setup<'_>, blobs: Blobs) -> Outcome<Options> {
     options.set_level_compaction_dynamic_level_bytes(true);
     options.set_bytes_per_sync(1_024 * 1_024);
     options.set_max_background_jobs(i32::try_from(WORKERS)?);
+    if blobs == Blobs::InlineZstd {
+        options.set_compression_type(DBCompressionType::Zstd);
+        options.set_compression_options(-14, 1, 0, 0);
+    }
+    if blobs == Blobs::InlineMixed {
+        options.set_bottommost_compression_type(DBCompressionType::Zstd);
+        options.set_bottommost_compression_options(-14, 1, 0, 0, true);
+    }
     if blobs == Blobs::Separate {
         options.set_enable_blob_files(true);
         options.set_min_blob_size(u64::from(SEPARATION_BYTES));
@@ -99,6 +111,8 @@ impl Engine for Rocks {
     }
 
     fn settle(&self) -> Outcome<()> {
+        // An idle Atoll flushes its memtable too.
+        self.db.flush()?;
         Ok(self.db.wait_for_compact(&WaitForCompactOptions::default())?)
     }
 
