@@ -209,7 +209,9 @@ fn a_damaged_value_fails_its_key_only_and_keeps_its_file() {
     disk.flip(&name, at + 20);
     match engine.get(key(3).as_bytes()) {
         Err(Error::Corrupt { file, offset, .. }) => {
-            assert_eq!((file, offset), (name.clone(), at as u64));
+            // In a sorted file, the stored value starts with a tag byte.
+            let start = at - usize::from(name.ends_with(".vlog"));
+            assert_eq!((file, offset), (name.clone(), start as u64));
         }
         other => panic!("{other:?}"),
     }

@@ -67,7 +67,7 @@ impl Situation {
     }
 
     /// Whether the free space is less than twice the limit of ordinary writes.
-    fn is_short(self) -> bool {
+    pub(super) fn is_short(self) -> bool {
         self.free_bytes / 2 < self.free_bytes_min
     }
 }

@@ -249,12 +249,9 @@ impl Compactor {
                     .filter_map(|id| version.values().get(id))
                     .map(|live| live.live_bytes)
                     .sum();
-                if stage.step(
-                    store,
-                    &version,
-                    leaving,
-                    (3 * situation.rewrite_room()).saturating_sub(output),
-                ) {
+                let room = (3 * situation.rewrite_room()).saturating_sub(output);
+                // While space is short, each choice releases the stage, so it would never finish.
+                if !situation.is_short() && stage.step(store, &version, leaving, room) {
                     return Ok(Some(Work::Relocation));
                 }
                 let values = StagedReading { stage, reading: store.reading(&version) };
