@@ -140,12 +140,12 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0x7_ffff));
+        assert_eq!(Features::OWN, Features(0xf_ffff));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");
         // A later version knows more.
-        assert_eq!(Features(0xf_ffff).common(Features::OWN), Features::OWN);
-        assert_eq!(Features(0x8_0000).common(Features::OWN), Features::NONE);
+        assert_eq!(Features(0x1f_ffff).common(Features::OWN), Features::OWN);
+        assert_eq!(Features(0x10_0000).common(Features::OWN), Features::NONE);
     }
 }

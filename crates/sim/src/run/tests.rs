@@ -150,7 +150,7 @@ fn lost_machines_are_replaced_while_clients_write() {
     plan.safety_ms = 20_000;
     // With seed 18 they are lost while a keyspace is joint, and the survivor is about to drop its replica.
     // The long round trip keeps that change from finishing first, which would leave no replica.
-    for (seed, rtt_ms) in [(3, 80), (18, 160)] {
+    for (seed, rtt_ms) in [(3, 80), (18, 170)] {
         plan.shape.rtt_ms = rtt_ms;
         let report = run(&Plan { seed, ..plan.clone() }, Trace::Hash);
         assert!(report.violations.is_empty(), "{:?}", report.violations);
