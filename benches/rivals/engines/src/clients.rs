@@ -44,7 +44,8 @@ pub(crate) struct Filler<'a> {
 impl<'a> Filler<'a> {
     /// A writer into `target`.
     pub(crate) fn new(target: &'a dyn Writes, population: Population, seed: u64) -> Filler<'a> {
-        let values = ValueWriter::new(population.value_bytes, seed).with_json(population.is_json);
+        let values = ValueWriter::new(population.value_bytes, seed)
+            .with_json(population.is_json.then(Default::default));
         Filler { target, values }
     }
 }
@@ -128,7 +129,7 @@ impl<'a> Mixer<'a> {
     /// A client that updates what `reader` chooses.
     pub(crate) fn new(reader: Reader<'a>, seed: u64) -> Mixer<'a> {
         let values = ValueWriter::new(reader.population.value_bytes, seed)
-            .with_json(reader.population.is_json);
+            .with_json(reader.population.is_json.then(Default::default));
         Mixer { reader, values }
     }
 }

@@ -63,9 +63,9 @@ impl ValueWriter {
         }
     }
 
-    /// Fills values with JSON if `is_json`.
-    pub(crate) fn with_json(self, is_json: bool) -> ValueWriter {
-        ValueWriter { json: is_json.then(JsonProfiles::default), ..self }
+    /// Fills values with JSON, if there is a generator.
+    pub(crate) fn with_json(self, json: Option<JsonProfiles>) -> ValueWriter {
+        ValueWriter { json, ..self }
     }
 
     /// The value of record `index` at `revision`.
