@@ -1,4 +1,4 @@
-//! Sorted and compressed values in a cluster: conversion, repair of damage, and exports.
+//! Sorted and compressed values in a cluster: conversion, repair of damage, and refills.
 
 use std::fs;
 
@@ -82,6 +82,29 @@ async fn a_damaged_dictionary_and_value_are_repaired_from_other_replicas() {
     assert!(export(&cluster, "ONE").await == exported);
     assert!(cluster.stop(2).await.success());
     run(&cluster.cli(), "storage verify eu-2").await.expect_code(0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refill_arrives_in_bulk_and_compressed() {
+    let (mut cluster, exported) = loaded().await;
+    for node in [0, 1] {
+        convert(&mut cluster, node).await;
+    }
+    cluster.kill(2);
+    fs::remove_dir_all(cluster.path("eu-2")).unwrap();
+    cluster.restart(2).await;
+    let client = cluster.client().await;
+    until("all records are ingested", async || {
+        let reports = client.activity().await.map_err(|error| error.to_string())?;
+        let ingested = reports[2].told.clone()?.counter("repair_records_ingested");
+        (ingested == Some(KEYS)).then_some(()).ok_or_else(|| format!("{ingested:?}"))
+    })
+    .await;
+    let reports = client.activity().await.unwrap();
+    assert!(reports[2].told.as_ref().unwrap().counter("repair_bytes_saved") > Some(0));
+    storage_until(&cluster, 2, "the values are compressed", is_compressed).await;
+    cluster.connected().await;
+    assert!(export(&cluster, "ALL").await == exported);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -52,9 +52,11 @@ mod records;
 mod traffic;
 mod error;
 mod pace;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
@@ -122,7 +124,7 @@ impl Repair {
         let nodes = view.topology.nodes().len();
         let trees = Trees::new(view.topology.partitions().count());
         let local = Arc::new(LocalReplica {
-            started_empty: (replica.sequence() == 0).then(|| env.mono()),
+            started_empty: OnceLock::new(),
             is_refilled: false.into(),
             env: env.clone(),
             cluster: cluster.clone(),
@@ -250,6 +252,11 @@ impl Repair {
         .concat();
         self.initiator.local.received.lock().extend(partitions);
         caught_up
+    }
+
+    /// Records that the data directory is new. Anti-entropy then waits until the node knows whether it must refill.
+    pub(crate) fn note_empty_start(&self) {
+        self.initiator.local.started_empty.get_or_init(|| self.initiator.env.mono());
     }
 
     /// Copies in bulk what this node mostly lacks, from the owners whose `transfer` allows it.

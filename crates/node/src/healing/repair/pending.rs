@@ -23,6 +23,8 @@ pub(super) struct PendingComparisons {
 struct PeerComparisons {
     trees: Mutex<BTreeSet<MerkleTreeId>>,
     gaps: Mutex<BTreeMap<MerkleTreeId, Gap>>,
+    /// The regroupings of the view that `gaps` last followed.
+    regroupings: AtomicU64,
     added: Notify,
     /// Until when hints for the peer are being delivered, in nanoseconds of `MonoTime`.
     deferred_until: AtomicU64,
@@ -59,6 +61,11 @@ impl PendingComparisons {
 
     pub(super) fn gaps(&self, peer: NodeIndex) -> Vec<(MerkleTreeId, WallTime)> {
         self.peers[peer].gaps.lock().iter().map(|(tree, gap)| (*tree, gap.since)).collect()
+    }
+
+    /// Returns whether `count` differs from that of the last call.
+    pub(super) fn note_regroupings(&self, peer: NodeIndex, count: u64) -> bool {
+        self.peers[peer].regroupings.swap(count, Ordering::Relaxed) != count
     }
 
     pub(super) fn oldest_gap(&self, peer: NodeIndex) -> Option<WallTime> {

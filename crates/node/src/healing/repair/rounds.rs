@@ -232,9 +232,7 @@ impl Initiator {
                     |partition: &Partition| MerkleTreeId { sets: group, partition: *partition };
                 self.divergences.clear(peer, equal.iter().map(tree_of));
                 equal.extend(self.repair_all(peer, group, compared.differing, due).await);
-                equal
-                    .iter()
-                    .for_each(|partition| self.schedule.pending.complete(peer, tree_of(partition)));
+                self.schedule.close_gaps(peer, equal.iter().map(tree_of));
                 if compared.frontiers_differ && !equal.is_empty() {
                     let levelled = self.compare_for_frontiers(peer, group, equal).await;
                     if let Err(trouble) = levelled {

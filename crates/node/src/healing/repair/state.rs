@@ -9,8 +9,8 @@
 //! Invariant: a part uses only parts below it, and none holds a lock of its own while it calls another one.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
@@ -36,7 +36,7 @@ use crate::telemetry::counters::Counters;
 /// What this node holds.
 pub(super) struct LocalReplica {
     /// When the process started, if it had no data then.
-    pub(super) started_empty: Option<MonoTime>,
+    pub(super) started_empty: OnceLock<MonoTime>,
     /// Whether the bulk phase of a refill has ended.
     pub(super) is_refilled: AtomicBool,
     pub(super) env: Env,
@@ -91,6 +91,26 @@ impl Schedule {
     /// Whether comparisons with `peer` wait for its hints.
     pub(super) fn is_deferred(&self, peer: NodeIndex) -> bool {
         self.env.mono() < self.pending.deferred_until(peer) || self.peers.awaits_backlog(peer)
+    }
+
+    /// Closes the gaps of `trees`, whose comparison with `peer` has succeeded.
+    pub(super) fn close_gaps(&self, peer: NodeIndex, trees: impl Iterator<Item = MerkleTreeId>) {
+        self.follow_regrouping(peer);
+        trees.for_each(|tree| self.pending.complete(peer, tree));
+    }
+
+    /// A comparison omits the keys of a keyspace that has left its placement group. So after a regrouping, each gap applies to all
+    /// groups of its partition, and needs a new comparison.
+    fn follow_regrouping(&self, peer: NodeIndex) {
+        let view = self.cluster.view();
+        if !self.pending.note_regroupings(peer, view.regroupings()) {
+            return;
+        }
+        for (tree, since) in self.pending.gaps(peer) {
+            for (sets, _) in view.representatives() {
+                self.pending.add_gap(peer, MerkleTreeId { sets, ..tree }, since);
+            }
+        }
     }
 
     /// Moves the gaps of trees that this node no longer shares with `peer` to the current owners in its datacenter.

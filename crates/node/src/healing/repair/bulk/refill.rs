@@ -21,16 +21,17 @@ use crate::healing::repair::{OwnedTree, Transfer};
 const ATTEMPTS: usize = 3;
 
 /// How long after its start a node without data holds off anti-entropy while it finds out whether it must refill.
-const UNDECIDED_MAX: Duration = Duration::from_secs(2);
+const UNDECIDED_MAX: Duration = Duration::from_secs(10);
 
 impl LocalReplica {
     /// Whether anti-entropy waits for the bulk phase.
     pub(in crate::healing::repair) fn awaits_refill(&self) -> bool {
         match self.replica.standing() {
             ServingState::Serving => false,
-            ServingState::Undecided | ServingState::Unconfirmed => {
-                self.started_empty.is_some_and(|at| self.env.mono().since(at) < UNDECIDED_MAX)
-            }
+            ServingState::Undecided | ServingState::Unconfirmed => self
+                .started_empty
+                .get()
+                .is_some_and(|at| self.env.mono().since(*at) < UNDECIDED_MAX),
             ServingState::Filling => !self.is_refilled.load(Ordering::Relaxed),
         }
     }
