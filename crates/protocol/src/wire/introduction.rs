@@ -53,6 +53,12 @@ pub enum Feature {
     Health = 18,
     /// Bulk pieces whose values stay compressed.
     PackedPieces = 19,
+    /// All Redis commands on one key, and records whose expiry changes independently of their value.
+    RedisExpiry = 20,
+    /// The pipeline mode of a Redis database.
+    Pipelines = 21,
+    /// Publish and subscribe.
+    PubSub = 22,
 }
 
 /// A set of [features](Feature).
@@ -114,7 +120,10 @@ impl Features {
         .with(Feature::Extensions)
         .with(Feature::Wan)
         .with(Feature::Health)
-        .with(Feature::PackedPieces);
+        .with(Feature::PackedPieces)
+        .with(Feature::RedisExpiry)
+        .with(Feature::Pipelines)
+        .with(Feature::PubSub);
 
     /// These, and `feature`.
     #[must_use]
@@ -140,12 +149,12 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0xf_ffff));
+        assert_eq!(Features::OWN, Features(0x7f_ffff));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");
         // A later version knows more.
-        assert_eq!(Features(0x1f_ffff).common(Features::OWN), Features::OWN);
-        assert_eq!(Features(0x10_0000).common(Features::OWN), Features::NONE);
+        assert_eq!(Features(0xff_ffff).common(Features::OWN), Features::OWN);
+        assert_eq!(Features(0x80_0000).common(Features::OWN), Features::NONE);
     }
 }
