@@ -56,6 +56,10 @@ impl LuaEngine {
         if source.len() > SOURCE_BYTES_MAX {
             return Err(Reply::error("a script has at most 128 KiB; pass data as arguments"));
         }
+        // The line break stays, so that line numbers are those of the source.
+        let header =
+            Script::header(source)?.and_then(|_| source.iter().position(|byte| *byte == b'\n'));
+        let source = source.split_at(header.unwrap_or(0)).1;
         let load = || {
             let lua =
                 Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, LuaOptions::new())?;
@@ -82,7 +86,11 @@ impl ScriptEngine for LuaEngine {
         script: &Script,
         call: &mut dyn FnMut(&[Bytes]) -> Reply,
     ) -> Result<Reply, Reply> {
-        let (lua, function) = self.load(&script.source)?;
+        let (lua, function) = match self.load(&script.source) {
+            // A syntax error is the script's own, as in Redis.
+            Err(error) if script.source.len() <= SOURCE_BYTES_MAX => return Ok(error),
+            loaded => loaded?,
+        };
         execute(&lua, function, script, call).map_err(|error| {
             let reason = match Fuel::left(&lua) {
                 0 => format!("it exceeds the limit of {STEPS_MAX} instructions, {TIME_MAX:?} or {} MiB of memory", MEMORY_BYTES_MAX >> 20),

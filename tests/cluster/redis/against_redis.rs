@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use atoll_protocol::redis::COMMANDS;
+use atoll_protocol::redis::{COMMANDS, Command, KeyPositions, Requirement};
 
 use super::connection::{Connection, Reply, encode};
 use super::grammar::{Grammar, assert_none, cases, rounds};
@@ -16,6 +16,7 @@ struct Pair {
     /// The names of the commands in the open transaction.
     queued: Vec<String>,
     succeeded: BTreeSet<String>,
+    compared: usize,
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -30,8 +31,16 @@ async fn random_commands_have_the_replies_of_redis() {
     for (rule, database, version) in [("serial", 0, 2), ("serial", 0, 3), ("available", 1, 3)] {
         let mut own = Pair::new(gateways.database(database).await, &real, version).await;
         let mut other = Pair::new(gateways.database(database).await, &real, version).await;
-        for _ in 0..rounds() {
-            let (commands, is_pipelined) = (grammar.commands(rule), grammar.random.per_mille(500));
+        let table =
+            COMMANDS.iter().filter(|it| rule == "serial" || it.requirement != Requirement::Serial);
+        // Every second sequence has the next command of the table.
+        for (round, command) in (0..4 * rounds()).zip(table.flat_map(|it| [it; 2]).cycle()) {
+            let commands = if round % 2 == 0 {
+                grammar.commands(rule)
+            } else {
+                any_call(&mut grammar, command, rule)
+            };
+            let is_pipelined = grammar.random.per_mille(500);
             let mut found = Vec::new();
             let is_own = |command: &str| !command.starts_with("other: ");
             for batch in commands.chunk_by(|a, b| is_pipelined && is_own(a) && is_own(b)) {
@@ -48,6 +57,7 @@ async fn random_commands_have_the_replies_of_redis() {
                 own.compare(&["FLUSHDB".to_owned()]).await;
             }
         }
+        eprintln!("{} commands compared ({rule}, RESP{version})", own.compared + other.compared);
         untested.retain(|name| !own.succeeded.contains(*name));
     }
     assert_none(&differences);
@@ -72,13 +82,53 @@ async fn scripts_have_the_replies_of_redis() {
     assert_none(&differences);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn hyperloglogs_have_the_format_of_redis() {
+    let (cluster, gateways) = single(OPEN).await;
+    let Some(real) = RealRedis::start(&cluster).await else { return };
+    let mut pair = Pair::new(gateways.database(0).await, &real, 2).await;
+    let dump = "EVAL `return (redis.call('get', KEYS[1]):gsub('.', function(c) return ('%02x'):format(c:byte()) end))` 1 k";
+    let load = "EVAL `return redis.call('set', KEYS[1], (ARGV[1]:gsub('..', function(h) return string.char(tonumber(h, 16)) end)))` 1 k";
+    // From sparse to dense. After each step, the servers swap their values.
+    for count in [1, 30, 1_000, 5_000, 50_000] {
+        let elements =
+            String::from_iter((0..count).map(|element| format!(" {count}-user-{element}")));
+        assert_none(
+            &pair.compare(&[format!("PFADD k{elements}"), "GETRANGE k 0 4".to_owned()]).await,
+        );
+        let values = [pair.sides[1].call(dump).await, pair.sides[0].call(dump).await];
+        for (side, value) in pair.sides.iter_mut().zip(values) {
+            side.check(&format!("{load} {} => +OK\nPFADD k{elements} => :0", &value.head[1..]))
+                .await;
+        }
+        assert_none(&pair.compare(&["PFCOUNT k".to_owned()]).await);
+    }
+}
+
+/// A call of `command` on any type, with as many arbitrary arguments as it needs.
+fn any_call(grammar: &mut Grammar, command: &Command, rule: &str) -> Vec<String> {
+    let keys = match command.name {
+        _ if command.key_index() == 2 => "1 @",
+        "lmove" | "rpoplpush" => "@ @",
+        _ => "@",
+    };
+    let takes_more = rule == "serial"
+        && !command.is_limited_to_one_key()
+        && command.keys() == KeyPositions::First;
+    let needed = usize::from(command.arity.unsigned_abs()) - 1 - keys.split(' ').count();
+    let arguments =
+        " <argument>".repeat(needed + usize::from(takes_more && grammar.random.per_mille(300)));
+    let value = if rule == "serial" { "<single>" } else { "<single-merged>" };
+    grammar.sequence(&format!("{value} ; {} {keys}{arguments} ; TYPE @ ; DEL @", command.name))
+}
+
 impl Pair {
     async fn new(atoll: Connection, real: &RealRedis, version: u8) -> Self {
         let mut sides = [atoll, Connection::to(&real.address).await];
         for side in &mut sides {
             side.check(&format!("HELLO {version} => …$proto :{version}…\nFLUSHDB => +OK")).await;
         }
-        Self { sides, queued: Vec::new(), succeeded: BTreeSet::new() }
+        Self { sides, queued: Vec::new(), succeeded: BTreeSet::new(), compared: 0 }
     }
 
     /// Sends one pipeline, and describes the differences.
@@ -86,6 +136,7 @@ impl Pair {
         for side in &mut self.sides {
             side.send(String::from_iter(commands.iter().map(|command| encode(command)))).await;
         }
+        self.compared += commands.len();
         let mut differences = Vec::new();
         for command in commands {
             let name = command.split(' ').next().unwrap().to_lowercase();
@@ -121,7 +172,7 @@ impl Pair {
             "hscan" => items_agree(&["cursor", "hgetall"]),
             "sscan" => items_agree(&["cursor", "smembers"]),
             "hgetall" => unordered(2),
-            "hkeys" | "hvals" | "smembers" | "keys" => unordered(1),
+            "hkeys" | "hvals" | "smembers" | "sinter" | "sunion" | "sdiff" | "keys" => unordered(1),
             "ttl" | "expiretime" => within(3_600),
             "pttl" | "pexpiretime" => within(3_600_000),
             "eval" | "evalsha" | "eval_ro" => {

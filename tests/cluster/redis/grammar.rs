@@ -1,7 +1,8 @@
 //! Seeded random commands, from the files in `cases/`.
 //!
 //! A line `name = a | b` adds alternatives to a rule, and `<name>` draws one of them. `_` is the empty alternative, ` ; ` separates
-//! commands, and `@` is one key for the whole sequence. `ATOLL_TEST_SEED` and `ATOLL_TEST_ROUNDS` override the defaults.
+//! commands, `¶` is a line break, and `@` is one key for the whole sequence.
+//! `ATOLL_TEST_SEED` and `ATOLL_TEST_ROUNDS` override the defaults.
 
 use std::collections::BTreeMap;
 
@@ -51,7 +52,13 @@ impl Grammar {
     }
 
     pub(super) fn commands(&mut self, rule: &str) -> Vec<String> {
-        self.expand(rule)
+        self.sequence(&format!("<{rule}>"))
+    }
+
+    /// The commands that `template` expands to.
+    pub(super) fn sequence(&mut self, template: &str) -> Vec<String> {
+        self.fill(template)
+            .replace('¶', "\n")
             .replace('@', &self.expand("key"))
             .split(" ; ")
             .map(str::to_owned)
@@ -60,7 +67,11 @@ impl Grammar {
 
     fn expand(&mut self, rule: &str) -> String {
         let chosen = self.random.pick(&self.rules[rule]).unwrap().clone();
-        let parts = chosen.split(['<', '>']).enumerate();
+        self.fill(&chosen)
+    }
+
+    fn fill(&mut self, template: &str) -> String {
+        let parts = template.split(['<', '>']).enumerate();
         parts
             .map(|(index, part)| if index % 2 == 1 { self.expand(part) } else { part.to_owned() })
             .collect()

@@ -26,6 +26,9 @@ pub(super) const WORKLOADS: &[Workload] = &[
     row(Redis(0), Members, "ZADD sorted {n} v{n}", "ZRANGE sorted 0 -1"),
     row(Redis(1), Members, "HSET fields {n} v{n}", "HVALS fields"),
     row(Redis(1), Members, "SADD set v{n}", "SMEMBERS set"),
+    // A change of expiry is stored in the newest common format.
+    row(Redis(1), Members, "SADD renewed v{n}; EXPIRE renewed 86400", "SMEMBERS renewed"),
+    row(Redis(1), Register, "SET expiring {n}; EXPIRE expiring 86400", "GET expiring"),
 ];
 
 #[derive(Clone, Copy, Debug)]

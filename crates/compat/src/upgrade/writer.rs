@@ -92,7 +92,13 @@ impl<'a> Writer<'a> {
         match self.workload.client {
             Client::Cli(build) => self.cluster.atoll(build, request).await,
             Client::Redis(database) => {
-                clients::redis(&self.cluster.address(node), database, request).await
+                let mut replies = Vec::new();
+                for command in request.split("; ") {
+                    replies.push(
+                        clients::redis(&self.cluster.address(node), database, command).await?,
+                    );
+                }
+                Ok(replies.swap_remove(0))
             }
         }
     }

@@ -4,7 +4,40 @@ use atoll_protocol::redis::{COMMANDS, Requirement};
 
 use super::table::BUILTINS;
 
-/// The supported Redis commands as a Markdown table.
+/// The other commands of Redis 7.0, by group.
+const MISSING: &[(&str, &str)] = &[
+    ("string", "lcs"),
+    ("key", "copy dump migrate move object randomkey renamenx restore sort sort_ro wait"),
+    ("set", "sdiffstore sinterstore smove sunionstore"),
+    ("list", "blmove blmpop blpop brpop brpoplpush"),
+    (
+        "sorted set",
+        "bzmpop bzpopmax bzpopmin zdiff zdiffstore zinter zintercard zinterstore zrangestore \
+         zunion zunionstore",
+    ),
+    ("bitmap", "bitop"),
+    ("HyperLogLog", "pfdebug pfselftest"),
+    (
+        "geo",
+        "geoadd geodist geohash geopos georadius georadius_ro georadiusbymember \
+         georadiusbymember_ro geosearch geosearchstore",
+    ),
+    (
+        "stream",
+        "xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending xrange xread xreadgroup \
+         xrevrange xsetid xtrim",
+    ),
+    ("pub/sub", "spublish ssubscribe sunsubscribe"),
+    ("script", "fcall fcall_ro"),
+    (
+        "server",
+        "acl bgrewriteaof bgsave debug failover lastsave latency lolwut module monitor psync \
+         replconf replicaof restore-asking save shutdown slaveof slowlog swapdb sync",
+    ),
+    ("cluster", "asking cluster readonly readwrite"),
+];
+
+/// The supported and the missing Redis commands, in Markdown.
 pub fn command_table() -> String {
     let keyed = COMMANDS.iter().map(|command| (command.group, command.name, command.requirement));
     let builtins = BUILTINS.iter().map(|builtin| {
@@ -25,7 +58,7 @@ pub fn command_table() -> String {
         let row = Vec::from_iter(commands.extract_if(.., |(of, ..)| *of == group));
         let cell = |wanted: &[Requirement]| {
             let names = row.iter().filter(|(.., requirement)| wanted.contains(requirement));
-            String::from_iter(names.map(|(_, name, _)| format!("`{}` ", name.to_uppercase())))
+            code(names.map(|(_, name, _)| *name))
         };
         let cells = [
             &[Requirement::Any, Requirement::Fields][..],
@@ -35,11 +68,32 @@ pub fn command_table() -> String {
         .map(cell);
         table += &format!("| {group} | {}|\n", cells.join("| "));
     }
+    let limited = COMMANDS.iter().filter(|command| command.is_limited_to_one_key());
+    table += &format!(
+        "\n{}work only if all their keys are the same key.\n",
+        code(limited.map(|command| command.name))
+    );
+    table += "\n| group | not supported |\n|---|---|\n";
+    for (group, names) in MISSING {
+        table += &format!("| {group} | {}|\n", code(names.split(' ')));
+    }
     table
+}
+
+fn code<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    names.map(|name| format!("`{}` ", name.to_uppercase())).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn no_supported_command_is_listed_as_missing() {
+        let table = super::command_table();
+        for name in super::MISSING.iter().flat_map(|(_, names)| names.split(' ')) {
+            assert_eq!(table.matches(&super::code([name].into_iter())).count(), 1, "{name}");
+        }
+    }
+
     #[test]
     fn the_manual_has_the_current_table() {
         let manual =

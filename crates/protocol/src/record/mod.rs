@@ -25,6 +25,7 @@
 mod encoding;
 mod entries;
 mod entry;
+mod lineage;
 mod paxos;
 mod pieces;
 mod put;
@@ -49,9 +50,11 @@ use entries::Entries;
 use entry::Entry;
 
 pub use encoding::RecordError;
+pub(crate) use lineage::{
+    ExpiredFields, ExpiryHistory, FieldOrigins, INDEX_BYTES, Lineage, ORIGIN_BYTES, Origin,
+};
 pub use paxos::{ROUNDS_MAX, RoundId, Term};
 pub use pieces::{PIECE_BYTES_MAX, PIECE_BYTES_MIN};
-pub(crate) use typed::Lineage;
 pub use typed::{TAG_BYTES, TypedBody, ValueType};
 pub use version::RecordVersion;
 
@@ -275,7 +278,7 @@ impl Record {
     pub fn distinct_values(&self, now: WallTime) -> SmallVec<[(Dot, &Cell); 1]> {
         let mut distinct: SmallVec<[(Dot, &Cell); 1]> = SmallVec::new();
         let order = |cell: &Cell| (cell.expires_at.is_none(), cell.expires_at, cell.timestamp);
-        for (dot, cell) in self.values(now) {
+        for (dot, cell) in self.values(now).filter(|(_, cell)| !self.is_outdated_copy(cell)) {
             match distinct
                 .iter_mut()
                 .find(|(_, known)| known.body.typed_value() == cell.body.typed_value())

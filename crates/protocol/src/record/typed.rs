@@ -5,8 +5,8 @@
 //!      0    1 type      0 string, 1 hash, 2 set, 3 list, 4 sorted set, 255 deleted
 //!      1    4 flags     of a string; otherwise 0
 //!      5    4 length of the data
-//!      9    … data      a string's own bytes, or the elements of a collection (`redis/value.rs`)
-//!      …    … lineage   in the control-plane codec; may be empty
+//!      9    … data      a string's own bytes, or the elements of a collection (`redis/collection.rs`)
+//!      …    … lineage   see `lineage.rs`; may be empty
 //! ```
 
 use std::sync::Arc;
@@ -14,9 +14,7 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes};
 use serde::{Deserialize, Serialize};
 
-use super::{CellBody, Record};
-use crate::codec;
-use crate::version::{Context, Dot, Timestamp};
+use super::{CellBody, Lineage, Record};
 
 /// Bytes of a type and its flags.
 pub const TAG_BYTES: usize = 1 + 4;
@@ -46,19 +44,6 @@ pub struct TypedBody {
     value_type: Option<ValueType>,
     data: Bytes,
     lineage: Bytes,
-}
-
-/// What the merge of siblings needs to know about one of them.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Lineage {
-    /// The context that the cell was made from, sorted.
-    pub(crate) seen: Vec<Dot>,
-    /// The earlier writes that its fields come from.
-    pub(crate) writes: Vec<(Timestamp, Dot)>,
-    /// An index into `writes` for each field. A missing index, or one past the end, means this cell.
-    pub(crate) origins: Vec<u32>,
-    /// Older concurrent values of fields, each with its index.
-    pub(crate) hidden: Vec<(Bytes, Bytes, u32)>,
 }
 
 impl Default for ValueType {
@@ -152,10 +137,15 @@ impl CellBody {
         self.typed_value().is_none()
     }
 
+    /// Whether it repeats the value of an earlier write, to give it another expiry.
+    pub fn is_expiry_change(&self) -> bool {
+        self.lineage().history.copy_of.is_some()
+    }
+
     /// Without a stored lineage, a cell has seen nothing and has written all of its fields.
     pub(crate) fn lineage(&self) -> Lineage {
         match self {
-            Self::Typed(typed) => codec::decode_payload(&typed.lineage).unwrap_or_default(),
+            Self::Typed(typed) => Lineage::decode(typed.lineage.clone()).unwrap_or_default(),
             Self::Value(_) | Self::Tombstone => Lineage::default(),
         }
     }
@@ -165,27 +155,13 @@ impl CellBody {
         if matches!(&self, Self::Typed(typed) if !typed.lineage.is_empty()) {
             return self;
         }
-        debug_assert!(lineage.seen.is_sorted(), "contexts are sorted");
         let (value_type, data) = self.typed_value().unzip();
-        let lineage = codec::encode_payload(lineage).unwrap_or_default();
+        let lineage = lineage.encode();
         Self::Typed(Arc::new(TypedBody {
             value_type,
             data: data.cloned().unwrap_or_default(),
             lineage,
         }))
-    }
-}
-
-impl Lineage {
-    /// That of a cell which is made from `context`, and inherits no field.
-    pub(crate) fn after(context: &Context) -> Self {
-        let seen = context.entries().map(|(incarnation, counter)| Dot { incarnation, counter });
-        Self { seen: seen.collect(), ..Self::default() }
-    }
-
-    pub(crate) fn has_seen(&self, dot: Dot) -> bool {
-        let next = self.seen.get(self.seen.partition_point(|seen| *seen < dot));
-        next.is_some_and(|seen| seen.incarnation == dot.incarnation)
     }
 }
 

@@ -5,19 +5,14 @@ use bytes::Bytes;
 use super::keys::split;
 use super::reply::Outcome;
 use super::scan::scan_whole;
-use super::value::{Hash, LENGTH_BYTES};
 use super::{Key, Reply, number};
+use crate::record::ValueType::Hash;
 
 pub(super) fn hset(key: &mut Key, args: &[Bytes], command: &str) -> Outcome {
     let (pairs, []) = args.as_chunks::<2>() else { return Err(Reply::wrong_arity(command)) };
     assert!(!pairs.is_empty(), "the arity was checked");
-    let (hash, new) = (key.read::<Hash>()?, Hash::from_iter(pairs.iter().cloned().map(Into::into)));
-    let size = |(field, value): (&Bytes, &Bytes)| 2 * LENGTH_BYTES + field.len() + value.len();
-    let replaced = || new.keys().filter_map(|field| hash.get_key_value(field));
-    let added = new.len() - replaced().count();
-    let growth = new.iter().map(size).sum::<usize>().saturating_sub(replaced().map(size).sum());
-    key.edit(growth, |hash: &mut Hash| hash.extend(new))?;
-    key.note_fields(args.iter().step_by(2));
+    let added = key.upsert(Hash, pairs.iter().cloned().map(Into::into).collect())?;
+    key.note_fields(Hash, args.iter().step_by(2));
     Ok(Reply::count(added))
 }
 
@@ -26,48 +21,36 @@ pub(super) fn hsetnx(key: &mut Key, args: &[Bytes]) -> Outcome {
 }
 
 pub(super) fn hget(key: &mut Key, args: &[Bytes]) -> Outcome {
-    field(key, args).map(Reply::optional)
+    Ok(field(key, args)?.map_or(Reply::Null, Reply::Bulk))
 }
 
-pub(super) fn hexists(key: &mut Key, args: &[Bytes]) -> Outcome {
-    Ok(Reply::Integer(field(key, args)?.is_some().into()))
+pub(super) fn hstrlen(key: &mut Key, args: &[Bytes]) -> Outcome {
+    Ok(Reply::count(field(key, args)?.map_or(0, |value| value.len())))
 }
 
 pub(super) fn hmget(key: &mut Key, fields: &[Bytes]) -> Outcome {
-    let hash = key.read::<Hash>()?;
-    Ok(Reply::Array(fields.iter().map(|field| Reply::optional(hash.get(field))).collect()))
+    let hash = key.read(Hash)?;
+    Ok(Reply::Array(
+        fields.iter().map(|field| hash.get(field).map_or(Reply::Null, Reply::Bulk)).collect(),
+    ))
 }
 
 pub(super) fn hgetall(key: &mut Key, _: &[Bytes]) -> Outcome {
-    Ok(Reply::Map(Reply::bulks(key.read::<Hash>()?.iter().flat_map(<[_; 2]>::from))))
+    Ok(Reply::Map(Reply::bulks(key.read(Hash)?.entries().flatten())))
 }
 
 pub(super) fn hkeys(key: &mut Key, _: &[Bytes]) -> Outcome {
-    Ok(Reply::Array(Reply::bulks(key.read::<Hash>()?.keys())))
+    Ok(Reply::Array(Reply::bulks(key.read(Hash)?.entries().map(|[field, _]| field))))
 }
 
 pub(super) fn hvals(key: &mut Key, _: &[Bytes]) -> Outcome {
-    Ok(Reply::Array(Reply::bulks(key.read::<Hash>()?.values())))
-}
-
-pub(super) fn hlen(key: &mut Key, _: &[Bytes]) -> Outcome {
-    Ok(Reply::count(key.read::<Hash>()?.len()))
-}
-
-pub(super) fn hdel(key: &mut Key, fields: &[Bytes]) -> Outcome {
-    let hash = key.read::<Hash>()?;
-    if !fields.iter().any(|field| hash.contains_key(field)) {
-        return Ok(Reply::Integer(0));
-    }
-    key.edit(0, |hash: &mut Hash| {
-        Reply::count(fields.iter().filter_map(|field| hash.remove(field)).count())
-    })
+    Ok(Reply::Array(Reply::bulks(key.read(Hash)?.entries().map(|[_, value]| value))))
 }
 
 pub(super) fn hincrby(key: &mut Key, args: &[Bytes]) -> Outcome {
     let ([name, amount], _) = split(args)?;
     let amount = number::integer(amount)?;
-    let old = field(key, args)?.map_or(Ok(0), |old| number::integer(old));
+    let old = field(key, args)?.map_or(Ok(0), |old| number::integer(&old));
     let sum = number::add_integers(
         old.map_err(|_| Reply::error("hash value is not an integer"))?,
         amount,
@@ -75,12 +58,23 @@ pub(super) fn hincrby(key: &mut Key, args: &[Bytes]) -> Outcome {
     hset(key, &[name.clone(), sum.to_string().into()], "hincrby").map(|_| Reply::Integer(sum))
 }
 
+pub(super) fn hincrbyfloat(key: &mut Key, args: &[Bytes]) -> Outcome {
+    let ([name, amount], _) = split(args)?;
+    if number::float(amount)?.is_infinite() {
+        return Err(Reply::error("value is NaN or Infinity"));
+    }
+    let old = field(key, args)?.unwrap_or(Bytes::from_static(b"0"));
+    number::float(&old).map_err(|_| Reply::error("hash value is not a float"))?;
+    let sum = Bytes::from(number::add_floats(&old, amount)?);
+    hset(key, &[name.clone(), sum.clone()], "hincrbyfloat").map(|_| Reply::Bulk(sum))
+}
+
 pub(super) fn hscan(key: &mut Key, args: &[Bytes]) -> Outcome {
-    scan_whole(key, args, key.read::<Hash>().map(|hash| hash.iter().map(<[_; 2]>::from)))
+    scan_whole(key, args, key.read(Hash).map(|hash| hash.entries()))
 }
 
 /// The value of the field that the first argument names.
-fn field<'a>(key: &'a Key, args: &[Bytes]) -> Outcome<Option<&'a Bytes>> {
+fn field(key: &Key, args: &[Bytes]) -> Outcome<Option<Bytes>> {
     let ([name], _) = split(args)?;
-    Ok(key.read::<Hash>()?.get(name))
+    Ok(key.read(Hash)?.get(name))
 }

@@ -4,20 +4,23 @@
 //! - A key without a value has no expiry, and a value has not expired.
 //! - Each write raises the version.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
 
+use super::collection::{Collection, entry_size};
 use super::reply::Outcome;
-use super::value::{Collection, Value};
-use super::{Item, ItemStatus, Kind, Reply, Rules};
-use crate::record::{Cell, CellBody};
+use super::value::Value;
+use super::{Item, ItemStatus, Kind, Reply, Rules, default_ttl};
+use crate::record::{Cell, CellBody, ValueType};
 use crate::time::WallTime;
 use crate::version::Timestamp;
 
-/// How the error at the size limit begins.
-pub(super) const TOO_LARGE: &str = "ERR the value would be too large";
+/// What a missing key reads as.
+static EMPTY: Collection = Collection::new(ValueType::Set);
 
 /// One key at one moment.
 #[derive(Clone, Debug)]
@@ -26,13 +29,15 @@ pub struct Key {
     pub(super) now: WallTime,
     /// The size of the replies so far.
     pub(super) replied: usize,
+    /// The error of a step that met one of Atoll's own limits. It aborts the enclosing script or transaction.
+    pub(super) refusal: Option<Reply>,
     stored: CellBody,
     value: Option<Value>,
     expires_at: Option<WallTime>,
     version: Timestamp,
     written: Written,
-    /// At least the size of the value.
-    size_bound: usize,
+    /// How many random numbers have been drawn.
+    draws: u64,
     needs_default_ttl: bool,
 }
 
@@ -41,7 +46,7 @@ pub struct Key {
 pub(super) enum Written {
     Nothing,
     /// These fields, where they are tracked. Others may have been removed.
-    Fields(BTreeSet<Bytes>),
+    Fields(ValueType, BTreeSet<Bytes>),
     Whole,
 }
 
@@ -69,7 +74,8 @@ impl Key {
             value,
             version: cell.timestamp,
             written: Written::Nothing,
-            size_bound: cell.body.value().map_or(0, Bytes::len),
+            draws: 0,
+            refusal: None,
             needs_default_ttl: false,
         }
     }
@@ -114,6 +120,19 @@ impl Key {
         self.expires_at.map(millis)
     }
 
+    /// The same for conditions, to which a default TTL is invisible.
+    pub(super) fn explicit_expiry(&self) -> Option<i64> {
+        self.expires_at.filter(|at| !default_ttl::is_default(*at)).map(millis)
+    }
+
+    /// A pseudo-random number, seeded by the time and the version, so that operations stay deterministic.
+    pub(super) fn random_below(&mut self, bound: usize) -> usize {
+        assert!(bound > 0, "there is a choice");
+        self.draws += 1;
+        let seed = [self.now.as_micros(), self.version.0, self.draws].map(u64::to_le_bytes);
+        usize::try_from(xxh3_64(seed.as_flattened()) % bound as u64).unwrap_or_default()
+    }
+
     pub(super) fn string(&self) -> Outcome<Option<&Bytes>> {
         match &self.value {
             None => Ok(None),
@@ -123,40 +142,85 @@ impl Key {
     }
 
     /// The collection; an empty one if there is no value.
-    pub(super) fn read<C: Collection>(&self) -> Outcome<&C> {
-        self.value.as_ref().map_or(Some(C::EMPTY), C::of).ok_or_else(Reply::wrong_type)
+    pub(super) fn read(&self, value_type: ValueType) -> Outcome<&Collection> {
+        match &self.value {
+            None => Ok(&EMPTY),
+            Some(Value::Collection(entries)) if entries.value_type() == value_type => Ok(entries),
+            Some(_) => Err(Reply::wrong_type()),
+        }
     }
 
     /// Writes the collection, which grows by at most `growth` bytes.
-    pub(super) fn edit<C: Collection, T>(
+    pub(super) fn edit<T>(
         &mut self,
+        value_type: ValueType,
         growth: usize,
-        edit: impl FnOnce(&mut C) -> T,
+        edit: impl FnOnce(&mut Collection) -> T,
     ) -> Outcome<T> {
-        if growth > 0 && self.size_bound + growth > self.rules.bytes_max {
-            self.size_bound = self.value.as_ref().map_or(0, Value::size);
-            self.check_size(self.size_bound + growth)?;
+        let size = self.read(value_type)?.size() + growth;
+        if growth > 0 {
+            self.check_size(size)?;
         }
         self.needs_default_ttl |= self.value.is_none();
-        let value = self.value.get_or_insert_with(C::empty_value);
-        let result = edit(C::of_mut(value).ok_or_else(Reply::wrong_type)?);
-        self.size_bound += growth;
-        debug_assert!(value.size() <= self.size_bound, "the growth was declared");
-        if value.is_empty() {
-            self.delete();
+        let mut entries = match self.value.take() {
+            Some(Value::Collection(entries)) => entries,
+            _ => Box::new(Collection::new(value_type)),
+        };
+        let result = edit(&mut entries);
+        debug_assert!(entries.size() <= size, "the growth was declared");
+        if entries.is_empty() {
+            self.expires_at = None;
+        } else {
+            self.value = Some(Value::Collection(entries));
         }
-        self.note_fields([]);
+        self.note_fields(value_type, []);
         self.raise_version();
         Ok(result)
     }
 
-    /// Notes that `fields` were written, so that they survive a concurrent removal.
-    pub(super) fn note_fields<'a>(&mut self, fields: impl IntoIterator<Item = &'a Bytes>) {
-        if self.written == Written::Nothing {
-            self.written = Written::Fields(BTreeSet::new());
+    /// Adds or replaces entries, and returns how many were added.
+    pub(super) fn upsert(
+        &mut self,
+        value_type: ValueType,
+        new: BTreeMap<Bytes, Bytes>,
+    ) -> Outcome<usize> {
+        if new.is_empty() {
+            return Ok(0);
         }
-        if let (Written::Fields(written), Kind::Available) = (&mut self.written, self.rules.kind) {
-            written.extend(fields.into_iter().cloned());
+        let old = self.read(value_type)?;
+        let size: usize =
+            new.iter().map(|(name, value)| entry_size(value_type, [name, value])).sum();
+        let replaced = new
+            .keys()
+            .filter_map(|name| Some(entry_size(value_type, [name, &old.get(name)?])))
+            .sum();
+        self.edit(value_type, size.saturating_sub(replaced), |entries| entries.upsert(new))
+    }
+
+    /// Removes entries, and returns how many there were.
+    pub(super) fn remove(
+        &mut self,
+        value_type: ValueType,
+        positions: Vec<usize>,
+    ) -> Outcome<usize> {
+        if positions.is_empty() {
+            return Ok(0);
+        }
+        self.edit(value_type, 0, |entries| entries.remove(positions))
+    }
+
+    /// Notes that `fields` were written, so that they survive a concurrent removal.
+    pub(super) fn note_fields<'a>(
+        &mut self,
+        value_type: ValueType,
+        fields: impl IntoIterator<Item = &'a Bytes>,
+    ) {
+        let tracked =
+            (self.rules.kind == Kind::Available).then_some(fields).into_iter().flatten().cloned();
+        match &mut self.written {
+            Written::Nothing => self.written = Written::Fields(value_type, tracked.collect()),
+            Written::Fields(of, written) if *of == value_type => written.extend(tracked),
+            Written::Fields(..) | Written::Whole => self.written = Written::Whole,
         }
     }
 
@@ -173,7 +237,8 @@ impl Key {
         assert!(!value.is_empty(), "an empty collection is deleted");
         self.check_size(value.size())?;
         self.needs_default_ttl |= self.value.is_none();
-        (self.size_bound, self.value, self.written) = (value.size(), Some(value), Written::Whole);
+        self.value = Some(value);
+        self.written = Written::Whole;
         self.raise_version();
         Ok(())
     }
@@ -188,7 +253,8 @@ impl Key {
     pub(super) fn delete(&mut self) -> bool {
         let existed = self.value.take().is_some();
         debug_assert!(existed || self.expires_at.is_none(), "only a value expires");
-        (self.expires_at, self.size_bound, self.written) = (None, 0, Written::Whole);
+        self.expires_at = None;
+        self.written = Written::Whole;
         if existed {
             self.raise_version();
         }
@@ -206,6 +272,12 @@ impl Key {
         }
     }
 
+    /// Sets an expiry that was read from another key. A default one stays a default one.
+    pub(super) fn restore_expiry(&mut self, expires_at: Option<WallTime>) {
+        self.touch(expires_at.map(millis));
+        self.expires_at = self.expires_at.and(expires_at);
+    }
+
     /// Sets the expiry as a write.
     pub(super) fn expire(&mut self, expiry: Option<i64>) {
         self.touch(expiry);
@@ -215,8 +287,9 @@ impl Key {
     /// Ends an operation. The default TTL comes last, so that a script or transaction can see that there is none and set its own.
     pub(super) fn apply_default_ttl(&mut self) {
         if std::mem::take(&mut self.needs_default_ttl) && self.exists() {
-            self.expires_at =
-                self.expires_at.or(self.rules.default_ttl.map(|ttl| self.now.after(ttl)));
+            let default =
+                self.rules.default_ttl.map(|ttl| default_ttl::as_default(self.now.after(ttl)));
+            self.expires_at = self.expires_at.or(default);
         }
     }
 
@@ -234,13 +307,18 @@ impl Key {
         self.version = Timestamp(self.now.as_micros().max(self.version.0.saturating_add(1)));
     }
 
-    fn check_size(&self, size: usize) -> Outcome<()> {
+    pub(super) fn check_size(&mut self, size: usize) -> Outcome<()> {
         match self.rules.bytes_max {
-            limit if size > limit => Err(Reply::Error(format!(
-                "{TOO_LARGE}: {size} bytes, and the limit beside this key is {limit} (record_bytes_max, at most 1 MiB); split it over several keys"
+            limit if size > limit => Err(self.refuse(format_args!(
+                "the value would be too large: {size} bytes, and the limit beside this key is {limit} (record_bytes_max, at most 1 MiB); split it over several keys"
             ))),
             _ => Ok(()),
         }
+    }
+
+    /// The error for a step that Redis would have run.
+    pub(super) fn refuse(&mut self, message: impl Display) -> Reply {
+        self.refusal.insert(Reply::error(message)).clone()
     }
 }
 

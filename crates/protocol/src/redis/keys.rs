@@ -78,7 +78,7 @@ pub(super) fn expire(key: &mut Key, args: &[Bytes], unit: Unit, command: &str) -
         return Err(Reply::error("GT and LT options at the same time are not compatible"));
     }
     let at = unit.expiry(key, number::integer(amount)?, command)?;
-    let is_refused = match key.expiry() {
+    let is_refused = match key.explicit_expiry() {
         Some(current) => nx || (gt && at <= current) || (lt && at >= current),
         None => xx || gt || !key.exists(),
     };

@@ -4,87 +4,202 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
+use super::collection::{Collection, entry_size};
+use super::entries::{End, Positions, at_least, multi_pop_args, pop_count, signed_count};
 use super::keys::split;
 use super::reply::Outcome;
-use super::value::{LENGTH_BYTES, List};
 use super::{Key, Reply, number};
+use crate::record::ValueType::List;
 
-/// Two inclusive positions; negative ones count from the end.
-#[derive(Clone, Copy)]
-pub(super) struct Positions(i64, i64);
+const ENDS: [&str; 2] = ["left", "right"];
 
-impl Positions {
-    pub(super) fn parse(args: &[Bytes]) -> Outcome<Self> {
-        let ([start, stop], _) = split(args)?;
-        Ok(Self(number::integer(start)?, number::integer(stop)?))
-    }
-
-    /// The indices that exist among `length` elements.
-    pub(super) fn within(self, length: usize) -> Range<usize> {
-        let index = |position: i64, offset| {
-            let base = if position < 0 { length as i128 } else { 0 };
-            usize::try_from(base + i128::from(position) + offset).unwrap_or(0).min(length)
-        };
-        let start = index(self.0, 0);
-        start..index(self.1, 1).max(start)
+pub(super) fn push(key: &mut Key, items: &[Bytes], end: End) -> Outcome {
+    assert!(!items.is_empty(), "the arity was checked");
+    let length = key.read(List)?.len();
+    match end {
+        End::First => splice(key, 0..0, items.iter().rev().cloned().collect()),
+        End::Last => splice(key, length..length, items.to_vec()),
     }
 }
 
-pub(super) fn push(key: &mut Key, items: &[Bytes], push: fn(&mut List, Bytes)) -> Outcome {
-    assert!(!items.is_empty(), "the arity was checked");
-    key.edit(items.iter().map(|item| LENGTH_BYTES + item.len()).sum(), |list: &mut List| {
-        items.iter().for_each(|item| push(list, item.clone()));
-        Reply::count(list.len())
+pub(super) fn push_existing(key: &mut Key, items: &[Bytes], end: End) -> Outcome {
+    if key.exists() { push(key, items, end) } else { Ok(Reply::Integer(0)) }
+}
+
+pub(super) fn pop(key: &mut Key, args: &[Bytes], end: End, command: &str) -> Outcome {
+    match args {
+        [] => Ok(take(key, end, 1)?.pop().unwrap_or(Reply::Null)),
+        [count] => {
+            let count = pop_count(count)?;
+            if key.exists() {
+                take(key, end, count).map(Reply::Array)
+            } else {
+                Ok(Reply::NullArray)
+            }
+        }
+        _ => Err(Reply::wrong_arity(command)),
+    }
+}
+
+pub(super) fn lmpop(key: &mut Key, args: &[Bytes]) -> Outcome {
+    let (name, end, count) = multi_pop_args(args, ENDS)?;
+    if !key.exists() {
+        return Ok(Reply::NullArray);
+    }
+    Ok(Reply::Array(vec![Reply::Bulk(name.clone()), Reply::Array(take(key, end, count)?)]))
+}
+
+pub(super) fn lmove(key: &mut Key, args: &[Bytes]) -> Outcome {
+    let ([_, from, to], _) = split(args)?;
+    rotate(key, End::parse(from, ENDS)?, End::parse(to, ENDS)?)
+}
+
+/// Moves one element within the list.
+pub(super) fn rotate(key: &mut Key, from: End, to: End) -> Outcome {
+    let Some(last) = key.read(List)?.len().checked_sub(1) else { return Ok(Reply::Null) };
+    let position = |end| if end == End::First { 0 } else { last };
+    key.edit(List, 0, |list| {
+        let entry = list.entry(position(from));
+        list.remove(vec![position(from)]);
+        list.splice(position(to)..position(to), [entry]);
+        Reply::Bulk(list.name(position(to)))
     })
 }
 
-pub(super) fn pop(
-    key: &mut Key,
-    args: &[Bytes],
-    pop: fn(&mut List) -> Option<Bytes>,
-    command: &str,
-) -> Outcome {
-    let count = match args {
-        [] if !key.exists() => return Ok(Reply::Null),
-        [] => return key.edit(0, |list| Reply::optional(pop(list).as_ref())),
-        [count] => number::integer(count).ok().filter(|count| *count >= 0),
-        _ => return Err(Reply::wrong_arity(command)),
-    };
-    let count = count.ok_or_else(|| Reply::error("value is out of range, must be positive"))?;
-    match (key.read::<List>()?.len(), count) {
-        (0, _) => Ok(Reply::NullArray),
-        (_, 0) => Ok(Reply::Array(Vec::new())),
-        _ => key.edit(0, |list| {
-            Reply::Array((0..count).map_while(|_| pop(list)).map(Reply::Bulk).collect())
-        }),
+pub(super) fn lindex(key: &mut Key, args: &[Bytes]) -> Outcome {
+    let ([index], _) = split(args)?;
+    let list = key.read(List)?;
+    let position = if list.is_empty() { None } else { position_of(list, index)? };
+    Ok(position.map_or(Reply::Null, |position| Reply::Bulk(list.name(position))))
+}
+
+pub(super) fn lset(key: &mut Key, args: &[Bytes]) -> Outcome {
+    let ([index, item], _) = split(args)?;
+    if !key.exists() {
+        return Err(Reply::error("no such key"));
+    }
+    let position =
+        position_of(key.read(List)?, index)?.ok_or_else(|| Reply::error("index out of range"))?;
+    splice(key, position..position + 1, vec![item.clone()]).map(|_| Reply::OK)
+}
+
+pub(super) fn linsert(key: &mut Key, args: &[Bytes]) -> Outcome {
+    let ([side, pivot, item], _) = split(args)?;
+    let offset = usize::from(End::parse(side, ["before", "after"])? == End::Last);
+    let found = matches(key.read(List)?, pivot, End::First, usize::MAX).next();
+    match found.map(|position| position + offset) {
+        Some(position) => splice(key, position..position, vec![item.clone()]),
+        None => Ok(Reply::Integer(-i64::from(key.exists()))),
     }
 }
 
-pub(super) fn lindex(key: &mut Key, args: &[Bytes]) -> Outcome {
-    let (list, ([position], _)) = (key.read::<List>()?, split(args)?);
-    let position = if list.is_empty() { 0 } else { number::integer(position)? };
-    let range = Positions(position, position).within(list.len());
-    assert!(range.len() <= 1, "a position has one element");
-    Ok(Reply::optional(list.range(range).next()))
-}
-
-pub(super) fn llen(key: &mut Key, _: &[Bytes]) -> Outcome {
-    Ok(Reply::count(key.read::<List>()?.len()))
-}
-
 pub(super) fn lrange(key: &mut Key, args: &[Bytes]) -> Outcome {
-    let (positions, list) = (Positions::parse(args)?, key.read::<List>()?);
-    Ok(Reply::Array(Reply::bulks(list.range(positions.within(list.len())))))
+    let positions = Positions::parse(args)?;
+    let list = key.read(List)?;
+    Ok(Reply::Array(Reply::bulks(positions.within(list.len()).map(|position| list.name(position)))))
 }
 
 pub(super) fn ltrim(key: &mut Key, args: &[Bytes]) -> Outcome {
-    let kept = Positions::parse(args)?.within(key.read::<List>()?.len());
+    let kept = Positions::parse(args)?.within(key.read(List)?.len());
     if key.exists() {
-        key.edit(0, |list: &mut List| {
-            list.truncate(kept.end);
-            list.drain(..kept.start);
+        key.edit(List, 0, |list| {
+            list.splice(kept.end..list.len(), []);
+            list.splice(0..kept.start, []);
             assert_eq!(list.len(), kept.len(), "the range is within the list");
         })?;
     }
     Ok(Reply::OK)
+}
+
+pub(super) fn lrem(key: &mut Key, args: &[Bytes]) -> Outcome {
+    let ([count, item], _) = split(args)?;
+    let (from, count) = directed(number::integer(count)?);
+    let positions = matches(key.read(List)?, item, from, usize::MAX).take(or_all(count)).collect();
+    key.remove(List, positions).map(Reply::count)
+}
+
+pub(super) fn lpos(key: &mut Key, args: &[Bytes]) -> Outcome {
+    let ([item], options) = split(args)?;
+    let mut rank = 1;
+    let mut count = None;
+    let mut scanned = 0;
+    for option in options.chunks(2) {
+        let [name, value] = option else { return Err(Reply::syntax_error()) };
+        match &*name.to_ascii_lowercase() {
+            b"rank" if value == "0" => {
+                return Err(Reply::error(
+                    "RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list",
+                ));
+            }
+            b"rank" => rank = signed_count(value)?,
+            b"count" => count = Some(at_least(value, 0, "COUNT can't be negative")?),
+            b"maxlen" => scanned = at_least(value, 0, "MAXLEN can't be negative")?,
+            _ => return Err(Reply::syntax_error()),
+        }
+    }
+    let (from, rank) = directed(rank);
+    let mut found =
+        matches(key.read(List)?, item, from, or_all(scanned)).skip(rank - 1).map(Reply::count);
+    Ok(match count {
+        Some(count) => Reply::Array(found.take(or_all(count)).collect()),
+        None => found.next().unwrap_or(Reply::Null),
+    })
+}
+
+/// Replaces the elements at `positions`, and returns the new length.
+fn splice(key: &mut Key, positions: Range<usize>, items: Vec<Bytes>) -> Outcome {
+    let list = key.read(List)?;
+    let size = |item: &Bytes| entry_size(List, [item, &[]]);
+    let replaced = positions.clone().map(|position| size(&list.name(position))).sum();
+    key.edit(List, items.iter().map(size).sum::<usize>().saturating_sub(replaced), |list| {
+        list.splice(positions, items.into_iter().map(|item| [item, Bytes::new()]));
+        Reply::count(list.len())
+    })
+}
+
+fn take(key: &mut Key, end: End, count: usize) -> Outcome<Vec<Reply>> {
+    let list = key.read(List)?;
+    let positions = Vec::from_iter(starting_at(end, 0..list.len()).take(count));
+    let items = Reply::bulks(positions.iter().map(|position| list.name(*position)));
+    key.remove(List, positions).map(|_| items)
+}
+
+/// The positions of `item` among the `scanned` elements at one end.
+fn matches(
+    list: &Collection,
+    item: &[u8],
+    from: End,
+    scanned: usize,
+) -> impl Iterator<Item = usize> {
+    starting_at(from, list.iter().enumerate())
+        .take(scanned)
+        .filter(move |(_, [name, _])| *name == item)
+        .map(|(position, _)| position)
+}
+
+fn starting_at<T>(
+    end: End,
+    mut items: impl DoubleEndedIterator<Item = T>,
+) -> impl Iterator<Item = T> {
+    std::iter::from_fn(move || if end == End::First { items.next() } else { items.next_back() })
+}
+
+fn position_of(list: &Collection, index: &[u8]) -> Outcome<Option<usize>> {
+    let index = number::integer(index)?;
+    let mut range = Positions(index, index).within(list.len());
+    assert!(range.len() <= 1, "an index has one element");
+    Ok(range.next())
+}
+
+/// A negative count starts at the end.
+fn directed(count: i64) -> (End, usize) {
+    (
+        if count < 0 { End::Last } else { End::First },
+        usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX),
+    )
+}
+
+/// Zero means no limit.
+fn or_all(count: usize) -> usize {
+    if count == 0 { usize::MAX } else { count }
 }

@@ -1,42 +1,25 @@
 //! One value from the siblings of a key, and the write that follows it.
 //!
-//! - The newest sibling decides the type. Of strings, it is the value.
-//! - Hashes and sets are observed-remove maps. A field names the write that set it, and counts unless a sibling has seen that write
-//!   and lacks the field. Of concurrent values the newest is shown, and the others are kept.
-//! - A collection expires with the last of its siblings. A sibling that had expired before the others began adds no fields.
+//! - The newest write decides the type. For strings it also decides the value. Hashes and sets are merged (`fields.rs`).
+//! - A cell that changed only the expiry ranks as the write whose value it copies, so it never wins over another value.
+//! - Of concurrent expiries of one value, the latest applies.
 //!
 //! Invariant: the result depends only on the set of cells, so it converges as records do.
-//!
-//! Source: Bieniusa et al., "An Optimized Conflict-free Replicated Set", 2012.
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use smallvec::SmallVec;
 
 use super::Key;
+use super::fields::MergedFields;
 use super::key::Written;
-use super::value::Value;
 use crate::keyspace::Conflict;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::record::{Cell, CellBody, Lineage, Record, ValueType};
+use crate::record::{Cell, CellBody, ExpiryHistory, Lineage, Origin, Record, ValueType};
 use crate::time::WallTime;
-use crate::version::{Dot, Timestamp};
-
-/// The write that set a field.
-type Origin = (Timestamp, Dot);
-
-/// Values by field and origin, so that the newest of a field is last.
-type Fields = BTreeMap<(Bytes, Origin), Bytes>;
-
-/// One decoded cell.
-struct Sibling {
-    fields: Fields,
-    lineage: Lineage,
-    /// Its expiry.
-    end: Timestamp,
-}
+use crate::version::Dot;
 
 /// A record as a Redis client sees it.
 #[derive(Debug)]
@@ -44,6 +27,10 @@ pub struct Merged<'a> {
     record: &'a Record,
     /// The value, or a tombstone.
     pub cell: Cell,
+    /// The newest write of the value.
+    origin: Option<Origin>,
+    /// Present if `cell` is a merge of siblings.
+    fields: Option<Box<MergedFields>>,
 }
 
 /// What must be stored after operations have run on a [`Merged`].
@@ -51,59 +38,105 @@ pub struct Merged<'a> {
 pub enum Update {
     /// Nothing.
     None,
-    /// A later expiry. This is no write, so it never undoes a concurrent deletion.
+    /// A later expiry of the existing cells.
     Touch(WallTime),
     /// A put with the context of the record, and this expiry.
     Put(CellBody, Option<WallTime>),
 }
 
+/// The newest format of a cell's lineage that all nodes can read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LineageVersion {
+    /// A shorter TTL counts as a write of the value, and expired fields count as removed.
+    V1,
+    /// Expiry is distinct from writes and removals.
+    V2,
+}
+
 impl<'a> Merged<'a> {
     /// The value of `record` at `now`.
     pub fn new(record: &'a Record, now: WallTime) -> Self {
-        let mut values: SmallVec<[_; 2]> = record.values(WallTime::default()).collect();
-        values.sort_unstable_by_key(|&(dot, cell)| Reverse((cell.timestamp, dot, cell)));
+        let values =
+            record.values(WallTime::default()).filter(|(_, cell)| !record.is_outdated_copy(cell));
+        let mut values: SmallVec<[_; 2]> =
+            values.map(|(dot, cell)| (origin_of(dot, cell), cell)).collect();
+        values.sort_unstable_by_key(|&(origin, cell)| {
+            Reverse((origin, cell.expires_at.unwrap_or(WallTime::MAX), cell))
+        });
         let mut tried = SmallVec::<[ValueType; 2]>::new();
-        let newest = values.into_iter().find_map(|(_, cell)| match type_of(cell)? {
+        let newest = values.into_iter().find_map(|(origin, cell)| match type_of(cell)? {
             value_type if tried.contains(&value_type) => None,
             value_type @ (ValueType::Hash | ValueType::Set)
                 if record.sibling_count() > 1 && !seeded_bug(Mutant::NewestHashWins) =>
             {
                 tried.push(value_type);
-                merge(record, value_type)
+                let fields = Box::new(MergedFields::new(record, value_type));
+                let body = CellBody::of_type(value_type, fields.data.clone());
+                let cell =
+                    Cell { timestamp: record.timestamp_max(), expires_at: fields.expires_at, body };
+                (!fields.data.is_empty()).then_some(Self {
+                    record,
+                    cell,
+                    origin: Some(origin),
+                    fields: Some(fields),
+                })
             }
-            _ => Some(cell.clone()),
+            _ => Some(Self {
+                record,
+                cell: Cell { timestamp: origin.0, ..cell.clone() },
+                origin: Some(origin),
+                fields: None,
+            }),
         });
-        let absent = || Cell {
-            timestamp: record.timestamp_max(),
-            expires_at: None,
-            body: CellBody::Tombstone,
-        };
-        Self { record, cell: newest.filter(|cell| cell.is_visible(now)).unwrap_or_else(absent) }
+        newest.filter(|merged| merged.cell.is_visible(now)).unwrap_or_else(|| {
+            let cell = Cell {
+                timestamp: record.timestamp_max(),
+                expires_at: None,
+                body: CellBody::Tombstone,
+            };
+            Self { record, cell, origin: None, fields: None }
+        })
     }
 
     /// Whether a concurrent value is not shown.
     pub fn hides_a_value(&self, now: WallTime) -> bool {
         let is_shown = |cell: &Cell| match type_of(cell) {
             Some(ValueType::Hash | ValueType::Set) => type_of(cell) == type_of(&self.cell),
-            _ => cell.body.typed_value() == self.cell.body.typed_value(),
+            _ => {
+                cell.body.typed_value() == self.cell.body.typed_value()
+                    || self.record.is_outdated_copy(cell)
+            }
         };
         self.record.sibling_count() > 1 && !self.record.values(now).all(|(_, cell)| is_shown(cell))
     }
 
-    /// What stores `key`, which was made from [`cell`](Self::cell).
+    /// [`update_as`](Self::update_as) in the format that every release reads.
     pub fn update(&self, key: &Key) -> Update {
+        self.update_as(key, LineageVersion::V1)
+    }
+
+    /// What stores `key`, which was made from [`cell`](Self::cell).
+    pub fn update_as(&self, key: &Key, version: LineageVersion) -> Update {
         assert!(!self.record.is_serial(), "a serial key is written by its proposer");
         let Cell { expires_at, body, .. } = key.to_cell();
         assert_eq!(body.is_deletion(), !key.exists(), "the cell stores the key");
-        let [before, after] =
-            [self.cell.expires_at, expires_at].map(|at| at.unwrap_or(WallTime::MAX));
+        let is_lww = self.record.conflict() == Conflict::Lww;
+        let before = self.cell.expires_at.unwrap_or(WallTime::MAX);
+        let after = expires_at.unwrap_or(WallTime::MAX);
+        // A touch is lost to any write that replaces the cell, so a copy is better where siblings can tell it from a write.
+        let touches = is_lww || version == LineageVersion::V1;
+        // Even a value that has expired here is deleted: another region may have renewed it.
+        let is_deleted =
+            |cell: &Cell| cell.body.is_deletion() && cell.body.lineage().history.expired.is_empty();
         match key.written() {
             Written::Nothing if after == before => return Update::None,
-            Written::Nothing if after > before && !seeded_bug(Mutant::LongerTtlRewrites) => {
+            Written::Nothing
+                if after > before && touches && !seeded_bug(Mutant::LongerTtlRewrites) =>
+            {
                 return Update::Touch(after);
             }
-            // Even a value that has expired here is deleted: another region may have extended it.
-            _ if !key.exists() && self.record.cells().all(|(_, cell)| cell.body.is_deletion()) => {
+            _ if !key.exists() && self.record.cells().all(|(_, cell)| is_deleted(cell)) => {
                 return Update::None;
             }
             _ => {}
@@ -111,44 +144,41 @@ impl<'a> Merged<'a> {
         let body = body.typed_value().map_or(CellBody::Tombstone, |(value_type, data)| {
             CellBody::of_type(value_type, data.clone())
         });
-        match self.record.conflict() {
-            Conflict::Lww => Update::Put(body, expires_at),
-            Conflict::Siblings => Update::Put(body.or_lineage(&self.lineage(key)), expires_at),
+        let mut lineage = if is_lww { Lineage::default() } else { self.lineage(key) };
+        lineage.history.copy_of = self.origin.filter(|_| {
+            *key.written() == Written::Nothing && !seeded_bug(Mutant::ExpiryCountsAsWrite)
+        });
+        if version == LineageVersion::V1 {
+            lineage.history = ExpiryHistory::default();
+        }
+        match lineage.history.copy_of {
+            None if is_lww => Update::Put(body, expires_at),
+            _ => Update::Put(body.or_lineage(&lineage), expires_at),
         }
     }
 
     fn lineage(&self, key: &Key) -> Lineage {
         let mut lineage = Lineage::after(&self.record.context(0));
-        let inherits = |value: &&Value| {
-            matches!(value, Value::Hash(_) | Value::Set(_))
-                && *key.written() != Written::Whole
-                && self.cell.is_visible(WallTime::default())
-        };
-        let Some(value) = key.value().filter(inherits) else { return lineage };
-        let mut inherited = BTreeMap::<Bytes, SmallVec<[_; 1]>>::new();
-        for ((field, origin), value) in surviving(self.record, value.value_type()) {
-            if !matches!(key.written(), Written::Fields(written) if written.contains(&field)) {
-                inherited.entry(field).or_default().push((origin, value));
+        let (value_type, written) = match (key.written(), type_of(&self.cell)) {
+            (Written::Fields(value_type @ (ValueType::Hash | ValueType::Set), written), _) => {
+                (*value_type, written)
             }
-        }
-        let mut indices = BTreeMap::new();
-        let mut index_of = |origin| {
-            *indices.entry(origin).or_insert_with(|| {
-                lineage.writes.push(origin);
-                u32::try_from(lineage.writes.len() - 1).unwrap_or(u32::MAX)
-            })
+            (Written::Nothing, Some(value_type @ (ValueType::Hash | ValueType::Set))) => {
+                (value_type, &BTreeSet::new())
+            }
+            _ => return lineage,
         };
-        for (field, _) in value.clone().into_fields() {
-            let mut versions = inherited.remove(&field).unwrap_or_default();
-            debug_assert!(versions.is_sorted(), "the newest is last");
-            lineage.origins.push(versions.pop().map_or(u32::MAX, |(origin, _)| index_of(origin)));
-            lineage.hidden.extend(
-                versions
-                    .into_iter()
-                    .map(|(origin, value)| (field.clone(), value, index_of(origin))),
-            );
+        let fields = self
+            .fields
+            .as_deref()
+            .map_or_else(|| Cow::Owned(MergedFields::new(self.record, value_type)), Cow::Borrowed);
+        if let Some(edited) = key.read(value_type).ok().filter(|edited| edited.stored_count() > 0) {
+            lineage.fields = fields.origins_after(edited, written);
         }
-        debug_assert_eq!(lineage.writes.len(), indices.len(), "each write is listed once");
+        lineage.history.expired = fields.expired_after(value_type, written, key.now);
+        if !lineage.history.expired.is_empty() && seeded_bug(Mutant::ExpiryCountsAsRemoval) {
+            lineage.history.expired.clear();
+        }
         lineage
     }
 }
@@ -156,11 +186,11 @@ impl<'a> Merged<'a> {
 /// The values of `record` at `now` without their lineage, for clients that know types: the merged collection, or all strings.
 /// Written as siblings in the order of their timestamps, they show the same value.
 pub fn portable(record: &Record, now: WallTime) -> SmallVec<[(Dot, Cell); 1]> {
-    let values = record.distinct_values(now).into_iter().map(|(dot, cell)| (dot, cell.clone()));
+    let values = record.distinct_values(now).into_iter();
     if !record.is_typed() {
-        return values.collect();
+        return values.map(|(dot, cell)| (dot, cell.clone())).collect();
     }
-    let Merged { cell: shown, .. } = Merged::new(record, now);
+    let Merged { cell: shown, origin, .. } = Merged::new(record, now);
     debug_assert!(
         shown.body.is_deletion() || record.values(now).next().is_some(),
         "a shown value has a live sibling"
@@ -168,25 +198,17 @@ pub fn portable(record: &Record, now: WallTime) -> SmallVec<[(Dot, Cell); 1]> {
     match type_of(&shown) {
         None => SmallVec::new(),
         Some(ValueType::String(_)) => {
-            // A hidden string must not outlive the one that hides it.
-            let capped = |cell: Cell| Cell {
-                expires_at: cell.expires_at.into_iter().chain(shown.expires_at).min(),
-                ..cell
-            };
-            let own = record
-                .cells()
-                .filter(|(_, cell)| **cell == shown)
-                .map(|(dot, cell)| (dot, cell.clone()))
-                .last();
             let is_hidden = |cell: &Cell| {
                 matches!(type_of(cell), Some(ValueType::String(_)))
                     && cell.body.typed_value() != shown.body.typed_value()
             };
-            values
-                .filter(|(_, cell)| is_hidden(cell))
-                .map(|(dot, cell)| (dot, capped(cell)))
-                .chain(own)
-                .collect()
+            let hidden = values.filter(|(_, cell)| is_hidden(cell)).map(|(dot, cell)| {
+                let (timestamp, dot) = origin_of(dot, cell);
+                // A hidden string must not outlive the one that hides it.
+                let expires_at = cell.expires_at.into_iter().chain(shown.expires_at).min();
+                (dot, Cell { timestamp, expires_at, body: cell.body.clone() })
+            });
+            hidden.chain(origin.map(|(_, dot)| (dot, shown.clone()))).collect()
         }
         Some(_) => values.take(1).map(|(dot, _)| (dot, shown.clone())).collect(),
     }
@@ -196,76 +218,6 @@ fn type_of(cell: &Cell) -> Option<ValueType> {
     cell.body.typed_value().map(|(value_type, _)| value_type)
 }
 
-/// The siblings of this type as one cell; `None` if no field survives.
-fn merge(record: &Record, value_type: ValueType) -> Option<Cell> {
-    let fields =
-        surviving(record, value_type).into_iter().map(|((field, _), value)| (field, value));
-    let value = match value_type {
-        ValueType::Hash => Value::Hash(fields.collect()),
-        _ => Value::Set(fields.map(|(member, _)| member).collect()),
-    };
-    assert_eq!(value.value_type(), value_type, "only hashes and sets are merged");
-    let siblings = record.cells().filter(|(_, cell)| type_of(cell) == Some(value_type));
-    let expires_at =
-        siblings.map(|(_, cell)| cell.expires_at).max_by_key(|at| at.unwrap_or(WallTime::MAX))?;
-    (!value.is_empty()).then(|| Cell {
-        timestamp: record.timestamp_max(),
-        expires_at,
-        body: CellBody::of_type(value_type, value.encode()),
-    })
-}
-
-fn surviving(record: &Record, value_type: ValueType) -> Fields {
-    let mut siblings = Vec::from_iter(record.cells().map(|(dot, cell)| {
-        let lineage = cell.body.lineage();
-        let end = Timestamp(cell.expires_at.unwrap_or(WallTime::MAX).as_micros());
-        Sibling { fields: fields_of(dot, cell, &lineage, value_type), lineage, end }
-    }));
-    siblings.sort_by_key(|sibling| Reverse(sibling.end));
-    let is_removed = |entry @ (_, (_, dot)): &(Bytes, Origin)| {
-        siblings.iter().any(|Sibling { fields, lineage, .. }| {
-            lineage.has_seen(*dot) && !fields.contains_key(entry)
-        }) && !seeded_bug(Mutant::HashesUnited)
-    };
-    let all = overlapping(&siblings).flat_map(|sibling| &sibling.fields);
-    all.filter(|(entry, _)| !is_removed(entry))
-        .map(|(entry, value)| (entry.clone(), value.clone()))
-        .collect()
-}
-
-/// The prefix of `siblings`, sorted by descending expiry, whose lifetimes overlap. A lifetime starts at the oldest field.
-///
-/// A replica that has purged an expired cell writes without having seen it, while others may still hold it. That write is later than
-/// the purge frontier, so there is a gap.
-fn overlapping(siblings: &[Sibling]) -> impl Iterator<Item = &Sibling> {
-    let mut earliest: Option<Timestamp> = None;
-    siblings.iter().filter(|sibling| !sibling.fields.is_empty()).take_while(move |sibling| {
-        let overlaps = earliest.is_none_or(|earliest| earliest < sibling.end);
-        let begin = sibling.fields.keys().map(|&(_, (timestamp, _))| timestamp).min();
-        // A beginning after the end comes from a wrong clock, and proves no gap.
-        let begin = begin.filter(|begin| *begin < sibling.end).unwrap_or_default();
-        earliest = Some(earliest.map_or(begin, |earliest| earliest.min(begin)));
-        overlaps || seeded_bug(Mutant::ExpiredHashRevived)
-    })
-}
-
-/// The fields of `cell`; none if it has another type.
-fn fields_of(dot: Dot, cell: &Cell, lineage: &Lineage, value_type: ValueType) -> Fields {
-    let data = cell.body.value().filter(|_| type_of(cell) == Some(value_type));
-    let Some(value) = data.and_then(|data| Value::decode(value_type, data)) else {
-        return Fields::new();
-    };
-    debug_assert!(!lineage.has_seen(dot), "a cell is made before its dot");
-    let indices = lineage.origins.iter().copied().chain(std::iter::repeat(u32::MAX));
-    let shown = value
-        .into_fields()
-        .into_iter()
-        .zip(indices)
-        .map(|((field, value), index)| (field, value, index));
-    let origin =
-        |index: u32| lineage.writes.get(index as usize).copied().unwrap_or((cell.timestamp, dot));
-    shown
-        .chain(lineage.hidden.iter().cloned())
-        .map(|(field, value, index)| ((field, origin(index)), value))
-        .collect()
+fn origin_of(dot: Dot, cell: &Cell) -> Origin {
+    cell.body.lineage().history.copy_of.unwrap_or((cell.timestamp, dot))
 }

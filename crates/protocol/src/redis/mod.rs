@@ -10,31 +10,41 @@
 //! - An operation keeps the promise of Redis 7.0, or is refused before it changes anything.
 
 mod merge;
+mod inherit;
+mod fields;
 mod operation;
 mod script;
+mod command;
 mod table;
 pub mod cache;
 mod sorted_sets;
+mod ranges;
 mod lists;
 mod sets;
 mod hashes;
+mod hyperloglog;
+mod bitmaps;
 mod strings;
+mod entries;
 mod keys;
 mod scan;
 mod key;
+pub(crate) mod default_ttl;
 mod rules;
 mod value;
+mod collection;
 pub mod number;
 mod reply;
 #[cfg(test)]
 mod tests;
 
+pub use command::{Command, KeyPositions, accepts_count};
 pub use key::{Key, Stamp};
-pub use merge::{Merged, Update, portable};
+pub use merge::{LineageVersion, Merged, Update, portable};
 pub use operation::{Operation, Step};
 pub use reply::{Item, ItemStatus, Reply, encode_replies};
 pub use rules::{Kind, Requirement, Rules};
 pub use scan::{ScanOptions, glob_matches};
 pub use script::{NoScripts, Script, ScriptEngine};
-pub use table::{COMMANDS, Command, KeyPositions, accepts_count};
+pub use table::COMMANDS;
 pub use value::{elements_of, encode_collection, is_valid};

@@ -1,5 +1,7 @@
 //! Numbers as Redis parses and prints them.
 
+use bytes::Bytes;
+
 use super::Reply;
 
 /// Decimal places that `INCRBYFLOAT` keeps.
@@ -41,6 +43,22 @@ pub(super) fn float(text: &[u8]) -> Result<f64, Reply> {
         number.is_finite() || (number.is_infinite() && !text.iter().any(u8::is_ascii_digit))
     };
     parse(text).filter(is_valid).ok_or_else(|| Reply::error("value is not a valid float"))
+}
+
+/// A score as it is stored and returned.
+pub(super) fn score_text(score: f64) -> Bytes {
+    assert!(!score.is_nan(), "scores are ordered");
+    // Adding zero removes the sign of a negative zero.
+    general(score + 0.0, 17).into()
+}
+
+/// Parses a score that was validated when it was stored.
+pub(super) fn stored_score(text: &[u8]) -> f64 {
+    // Most scores are counts or timestamps, and 15 digits are exact.
+    if text.len() <= 15 && text.iter().all(u8::is_ascii_digit) {
+        return text.iter().fold(0, |sum, digit| sum * 10 + i64::from(digit - b'0')) as f64;
+    }
+    parse::<f64>(text).unwrap_or_default() + 0.0
 }
 
 pub(super) fn add_integers(left: i64, right: i64) -> Result<i64, Reply> {

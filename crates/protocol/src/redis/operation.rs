@@ -4,7 +4,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::cache::{CacheAction, CacheCommand};
-use super::key::millis;
+use crate::mutants::{Mutant, seeded_bug};
+
 use super::reply::Outcome;
 use super::value::Value;
 use super::{Command, ItemStatus, Key, Reply, Requirement, Rules, Script, ScriptEngine, Stamp};
@@ -94,6 +95,30 @@ impl Operation {
         })
     }
 
+    /// Whether it only deletes, so that it leaves a missing key unchanged.
+    pub fn is_deletion(&self) -> bool {
+        matches!(self, Self::Single(step) if step.right() == Right::Write) && self.needs_no_space()
+    }
+
+    /// Checks that a node without `Feature::RedisExpiry` can run it.
+    ///
+    /// # Errors
+    /// An error reply with the cause and the fix.
+    pub fn check_for_old_nodes(&self) -> Result<(), Reply> {
+        match self
+            .steps()
+            .iter()
+            .filter_map(Step::command)
+            .find(|command| !command.is_of_first_release())
+        {
+            Some(command) => Err(Reply::error(format_args!(
+                "'{}' is refused until all nodes are upgraded; `atoll status` shows their versions",
+                command.name
+            ))),
+            None => Ok(()),
+        }
+    }
+
     /// An upper bound for its encoded size.
     pub fn size(&self) -> usize {
         size_of::<Self>() + self.steps().iter().map(Step::size).sum::<usize>()
@@ -175,9 +200,9 @@ impl Step {
             }),
             Self::Restore(tagged, expires_at) => {
                 let value = ValueType::untag(tagged)
-                    .and_then(|(value_type, data)| Value::decode(value_type, &data));
+                    .and_then(|(value_type, data)| Value::import(value_type, data));
                 key.replace(value.ok_or_else(malformed)?)?;
-                key.touch(expires_at.map(millis));
+                key.restore_expiry(*expires_at);
                 Ok(Reply::OK)
             }
         }
@@ -210,22 +235,44 @@ impl Key {
                 return Ok(Reply::NullArray);
             }
         }
-        let mut run = |step: &Step| {
-            let reply = step.run(self, engine).unwrap_or_else(|error| error);
-            let size = reply.size();
-            if size > SMALL_REPLY_BYTES && self.replied + size > REPLY_BYTES_MAX {
-                return Reply::too_large();
-            }
-            self.replied += size;
-            reply
-        };
         let reply = match operation {
-            Operation::Single(step) => run(step),
-            Operation::Transaction(_, steps) => Reply::Array(steps.iter().map(run).collect()),
+            Operation::Single(step) => self.run_step(step, engine),
+            Operation::Transaction(_, steps) => self.run_transaction(steps, engine)?,
         };
         self.apply_default_ttl();
         debug_assert!(!self.value().is_some_and(Value::is_empty), "an empty collection is deleted");
         Ok(reply)
+    }
+
+    /// Errors that Redis has too leave the other steps in effect. One of Atoll's own limits undoes them.
+    fn run_transaction(&mut self, steps: &[Step], engine: &dyn ScriptEngine) -> Outcome {
+        let mut draft = self.clone();
+        let mut replies = Vec::with_capacity(steps.len());
+        for step in steps {
+            replies.push(draft.run_step(step, engine));
+            if let Some(Reply::Error(cause)) = draft.refusal.take()
+                && !seeded_bug(Mutant::TransactionHalfApplied)
+            {
+                let cause = cause.trim_start_matches("ERR ");
+                return Err(Reply::Error(format!(
+                    "EXECABORT Transaction discarded because of: {cause}"
+                )));
+            }
+        }
+        *self = draft;
+        Ok(Reply::Array(replies))
+    }
+
+    fn run_step(&mut self, step: &Step, engine: &dyn ScriptEngine) -> Reply {
+        self.refusal = None;
+        let reply = step.run(self, engine).unwrap_or_else(|error| error);
+        let size = reply.size();
+        if size > SMALL_REPLY_BYTES && self.replied + size > REPLY_BYTES_MAX {
+            self.refuse("its replies exceed the memory limit; request less data at once");
+            return Reply::too_large();
+        }
+        self.replied += size;
+        reply
     }
 }
 

@@ -149,8 +149,8 @@ impl Reply {
         value.cloned().map_or(Self::Null, Self::Bulk)
     }
 
-    pub(super) fn bulks<'a>(values: impl IntoIterator<Item = &'a Bytes>) -> Vec<Self> {
-        values.into_iter().cloned().map(Self::Bulk).collect()
+    pub(super) fn bulks(values: impl IntoIterator<Item = Bytes>) -> Vec<Self> {
+        values.into_iter().map(Self::Bulk).collect()
     }
 }
 

@@ -74,10 +74,10 @@ pub fn glob_matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
 }
 
 /// The only page of a collection: all `entries` whose first element matches.
-pub(super) fn scan_whole<'a, const N: usize>(
+pub(super) fn scan_whole<const N: usize>(
     key: &Key,
     args: &[Bytes],
-    entries: Outcome<impl Iterator<Item = [&'a Bytes; N]>>,
+    entries: Outcome<impl Iterator<Item = [Bytes; N]>>,
 ) -> Outcome {
     cursor(args)?;
     let entries = entries?;

@@ -5,9 +5,8 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::key::TOO_LARGE;
 use super::reply::Outcome;
-use super::{Command, Key, KeyPositions, Reply, accepts_count};
+use super::{Command, Key, Reply, accepts_count};
 use crate::topology::Right;
 
 /// One call of a script.
@@ -61,16 +60,63 @@ impl NoScripts {
 }
 
 impl Script {
-    pub(super) fn run(&self, key: &mut Key, engine: &dyn ScriptEngine) -> Outcome {
-        let (mut draft, mut refusal) = (key.clone(), None);
-        let reply = engine.run(self, &mut |words| match self.call(&mut draft, words) {
-            Ok(reply) => reply,
-            Err(refused) => refusal.get_or_insert(refused).clone(),
-        })?;
-        // Redis would have run the rest, so half of the script must not stay.
-        if let Some(refusal) = refusal {
-            return Err(refusal);
+    /// Parses the `#!lua` line of `source`, if it has one, and returns the right that its flags declare.
+    ///
+    /// # Errors
+    /// Those of Redis.
+    pub fn header(source: &[u8]) -> Result<Option<Right>, Reply> {
+        if !source.starts_with(b"#!") {
+            return Ok(None);
         }
+        let end = source
+            .iter()
+            .position(|byte| *byte == b'\n')
+            .ok_or_else(|| Reply::error("Invalid script shebang"))?;
+        let line = String::from_utf8_lossy(source.split_at(end).0);
+        let mut words = line.split_ascii_whitespace();
+        if let Some(engine) = words.next().filter(|engine| *engine != "#!lua") {
+            return Err(Reply::error(format_args!(
+                "Unexpected engine in script shebang: {engine:.128}"
+            )));
+        }
+        let mut right = Right::Write;
+        for option in words {
+            let flags = option.strip_prefix("flags=").ok_or_else(|| {
+                Reply::error(format_args!("Unknown lua shebang option: {option:.128}"))
+            })?;
+            for flag in flags.split_terminator(',') {
+                match flag {
+                    "no-writes" => right = Right::Read,
+                    "allow-oom" | "allow-stale" | "no-cluster" | "allow-cross-slot-keys" => {}
+                    _ => {
+                        return Err(Reply::error(format_args!(
+                            "Unexpected flag in script shebang: {flag:.128}"
+                        )));
+                    }
+                }
+            }
+        }
+        Ok(Some(right))
+    }
+
+    pub(super) fn run(&self, key: &mut Key, engine: &dyn ScriptEngine) -> Outcome {
+        let right = match Self::header(&self.source)? {
+            Some(declared) if declared > self.right => {
+                return Err(Reply::error(
+                    "Can not execute a script with write flag using *_ro command.",
+                ));
+            }
+            declared => declared.unwrap_or(self.right),
+        };
+        let mut draft = key.clone();
+        let mut refusal = None;
+        let result = engine.run(self, &mut |words| {
+            self.call(&mut draft, words, right)
+                .unwrap_or_else(|refused| refusal.get_or_insert(refused).clone())
+        });
+        // Redis would have run the rest, so half of the script must not stay.
+        let result = result.and_then(|reply| refusal.map_or(Ok(reply), Err));
+        let reply = result.inspect_err(|refusal| key.refusal = Some(refusal.clone()))?;
         assert!(
             self.key.is_some() || draft.stamp() == key.stamp(),
             "only a declared key is written"
@@ -80,7 +126,7 @@ impl Script {
     }
 
     /// Runs one command of the script. The error is a refusal by Atoll.
-    fn call(&self, key: &mut Key, words: &[Bytes]) -> Outcome {
+    fn call(&self, key: &mut Key, words: &[Bytes], right: Right) -> Outcome {
         let Some((name, args)) = words.split_first() else {
             return Ok(Reply::error(
                 "Please specify at least one argument for this redis lib call",
@@ -100,19 +146,15 @@ impl Script {
         if !accepts_count(command.arity, words.len()) {
             return Ok(Reply::error("Wrong number of args calling Redis command from script"));
         }
-        if command.right > self.right {
+        if command.right > right {
             return Ok(Reply::error("Write commands are not allowed from read-only scripts."));
         }
-        if args.first() != self.key.as_ref()
-            || matches!(command.keys(), KeyPositions::Every(step) if args.len() > step)
-        {
+        if command.key(words) != self.key.as_ref() || !command.has_one_key(words) {
             return Err(Reply::error(
                 "the script uses an undeclared key, and had no effect; keys are on different nodes, so a script can use only one, KEYS[1]",
             ));
         }
-        match Command::run(key, words) {
-            Err(Reply::Error(text)) if text.starts_with(TOO_LARGE) => Err(Reply::Error(text)),
-            Ok(reply) | Err(reply) => Ok(reply),
-        }
+        let reply = Command::run(key, words).unwrap_or_else(|error| error);
+        key.refusal.take().map_or(Ok(reply), Err)
     }
 }

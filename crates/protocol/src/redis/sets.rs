@@ -2,48 +2,78 @@
 
 use bytes::Bytes;
 
+use super::entries::{at_least, distinct_positions, pop_count};
 use super::keys::split;
 use super::reply::Outcome;
 use super::scan::scan_whole;
-use super::value::{LENGTH_BYTES, Set};
 use super::{Key, Reply};
+use crate::record::ValueType::Set;
 
 pub(super) fn sadd(key: &mut Key, members: &[Bytes]) -> Outcome {
-    let set = key.read::<Set>()?;
-    let new = Set::from_iter(members.iter().filter(|member| !set.contains(*member)).cloned());
-    let (added, growth) = (new.len(), new.iter().map(|member| LENGTH_BYTES + member.len()).sum());
-    if added > 0 {
-        key.edit(growth, |set: &mut Set| set.extend(new))?;
-    }
+    let set = key.read(Set)?;
+    let new = members.iter().filter(|member| set.position(member).is_none());
+    let added = key.upsert(Set, new.map(|member| (member.clone(), Bytes::new())).collect())?;
     assert!(key.exists(), "the set has a member");
     // Also those that it has: another region may be removing them.
-    key.note_fields(members);
+    key.note_fields(Set, members);
     Ok(Reply::count(added))
 }
 
-pub(super) fn srem(key: &mut Key, members: &[Bytes]) -> Outcome {
-    let set = key.read::<Set>()?;
-    if !members.iter().any(|member| set.contains(member)) {
-        return Ok(Reply::Integer(0));
-    }
-    key.edit(0, |set: &mut Set| {
-        Reply::count(members.iter().filter_map(|member| set.take(member)).count())
-    })
-}
-
 pub(super) fn smembers(key: &mut Key, _: &[Bytes]) -> Outcome {
-    Ok(Reply::Set(Reply::bulks(key.read::<Set>()?)))
+    Ok(Reply::Set(Reply::bulks(key.read(Set)?.entries().map(|[member, _]| member))))
 }
 
-pub(super) fn sismember(key: &mut Key, args: &[Bytes]) -> Outcome {
-    let ([member], _) = split(args)?;
-    Ok(Reply::Integer(key.read::<Set>()?.contains(member).into()))
+pub(super) fn smismember(key: &mut Key, members: &[Bytes]) -> Outcome {
+    let set = key.read(Set)?;
+    Ok(Reply::Array(
+        members
+            .iter()
+            .map(|member| Reply::Integer(set.position(member).is_some().into()))
+            .collect(),
+    ))
 }
 
-pub(super) fn scard(key: &mut Key, _: &[Bytes]) -> Outcome {
-    Ok(Reply::count(key.read::<Set>()?.len()))
+pub(super) fn spop(key: &mut Key, args: &[Bytes]) -> Outcome {
+    let count = match args {
+        [] => 1,
+        [count] => pop_count(count)?,
+        _ => return Err(Reply::syntax_error()),
+    };
+    let positions = distinct_positions(key, Set, count)?;
+    let set = key.read(Set)?;
+    let mut members = Reply::bulks(positions.iter().map(|position| set.name(*position)));
+    let removed = key.remove(Set, positions)?;
+    assert_eq!(removed, members.len(), "no member is returned twice");
+    Ok(if args.is_empty() { members.pop().unwrap_or(Reply::Null) } else { Reply::Set(members) })
+}
+
+/// `others` can only repeat the key.
+pub(super) fn sdiff(key: &mut Key, others: &[Bytes]) -> Outcome {
+    if others.is_empty() {
+        smembers(key, others)
+    } else {
+        key.read(Set).map(|_| Reply::Set(Vec::new()))
+    }
+}
+
+pub(super) fn sintercard(key: &mut Key, args: &[Bytes]) -> Outcome {
+    let ([keys], rest) = split(args)?;
+    let options = rest.get(at_least(keys, 1, "numkeys should be greater than 0")?..);
+    let options = options
+        .ok_or_else(|| Reply::error("Number of keys can't be greater than number of args"))?;
+    let mut limit = 0;
+    for option in options.chunks(2) {
+        limit = match option {
+            [name, limit] if name.eq_ignore_ascii_case(b"limit") => {
+                at_least(limit, 0, "LIMIT can't be negative")?
+            }
+            _ => return Err(Reply::syntax_error()),
+        };
+    }
+    let count = key.read(Set)?.len();
+    Ok(Reply::count(if limit == 0 { count } else { count.min(limit) }))
 }
 
 pub(super) fn sscan(key: &mut Key, args: &[Bytes]) -> Outcome {
-    scan_whole(key, args, key.read::<Set>().map(|set| set.iter().map(|member| [member])))
+    scan_whole(key, args, key.read(Set).map(|set| set.entries().map(|[member, _]| [member])))
 }

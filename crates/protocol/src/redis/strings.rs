@@ -1,11 +1,17 @@
 //! Commands for strings and counters.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
+use super::entries::Positions;
 use super::keys::{Unit, invalid_expiry, persist, split};
 use super::reply::Outcome;
 use super::value::Value;
 use super::{Key, Reply, Requirement, number};
+
+/// Redis's limit for a string. Atoll's own is lower.
+const REDIS_BYTES_MAX: usize = 512 << 20;
 
 /// The options of `SET` and `GETEX`.
 #[derive(Default)]
@@ -161,4 +167,50 @@ pub(super) fn incrbyfloat(key: &mut Key, args: &[Bytes]) -> Outcome {
     let ([amount], _) = split(args)?;
     key.replace_bytes(number::add_floats(key.string()?.map_or(b"0", |old| old), amount)?)?;
     get(key, &[])
+}
+
+/// `args` alternate values with repetitions of the key.
+pub(super) fn msetnx(key: &mut Key, args: &[Bytes]) -> Outcome {
+    match args.last_chunk::<1>().filter(|_| args.len() % 2 == 1) {
+        Some(value) => setnx(key, value),
+        None => Err(Reply::wrong_arity("msetnx")),
+    }
+}
+
+pub(super) fn getrange(key: &mut Key, args: &[Bytes]) -> Outcome {
+    let positions = Positions::parse(args)?;
+    let bytes = key.string()?.cloned().unwrap_or_default();
+    Ok(Reply::Bulk(match positions {
+        Positions(start, end) if end < start && start < 0 => Bytes::new(),
+        _ => bytes.slice(clamp(positions, bytes.len())),
+    }))
+}
+
+pub(super) fn setrange(key: &mut Key, args: &[Bytes]) -> Outcome {
+    let ([offset, value], _) = split(args)?;
+    let offset = usize::try_from(number::integer(offset)?)
+        .map_err(|_| Reply::error("offset is out of range"))?;
+    if !value.is_empty() {
+        let end = offset.saturating_add(value.len());
+        let mut bytes = padded(key, end)?;
+        bytes.get_mut(offset..end).expect("the string was padded").copy_from_slice(value);
+        key.replace_bytes(bytes)?;
+    }
+    strlen(key, &[])
+}
+
+/// A copy of the string, padded with zeros to at least `length` bytes.
+pub(super) fn padded(key: &mut Key, length: usize) -> Outcome<Vec<u8>> {
+    let mut bytes = key.string()?.map(|bytes| bytes.to_vec()).unwrap_or_default();
+    if length > REDIS_BYTES_MAX {
+        return Err(Reply::error("string exceeds maximum allowed size (proto-max-bulk-len)"));
+    }
+    key.check_size(length)?;
+    bytes.resize(length.max(bytes.len()), 0);
+    Ok(bytes)
+}
+
+/// A range of a string. Unlike in a list, an end before the beginning means the first position.
+pub(super) fn clamp(Positions(start, end): Positions, length: usize) -> Range<usize> {
+    Positions(start, end.max(-i64::try_from(length).unwrap_or(i64::MAX))).within(length)
 }

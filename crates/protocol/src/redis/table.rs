@@ -1,50 +1,30 @@
 //! The table of Redis commands that work on keys.
 
-use bytes::Bytes;
-
 use super::Requirement::{self, Any, Existence, Fields, Serial};
+use super::command::KeyArguments::{self, Counted, Every, Leading, Split};
+use super::command::{Command, Function};
+use super::entries::End::{First, Last};
 use super::keys::Unit::{AtMillis, AtSeconds, Millis, Seconds};
-use super::reply::Outcome;
-use super::value::List;
-use super::{Key, Kind, Reply, Rules, hashes, keys, lists, sets, sorted_sets, strings};
+use super::ranges::By::{Lex, Rank, Score};
+use super::ranges::zrange;
+use super::{
+    Reply, bitmaps, entries, hashes, hyperloglog, keys, lists, ranges, sets, sorted_sets, strings,
+};
+use crate::record::ValueType::{Hash, List, Set, SortedSet};
 use crate::topology::Right;
 
-/// Gets the arguments after the key.
-type Function = fn(&mut Key, &[Bytes]) -> Outcome;
+/// How many of [`COMMANDS`] a node without `Feature::RedisExpiry` has.
+const FIRST_RELEASE: usize = 66;
 
-/// One command.
-pub struct Command {
-    /// The type that it works on.
-    pub group: &'static str,
-    /// Its name in lower case.
-    pub name: &'static str,
-    /// The number of words, including the name; if negative, the minimum.
-    pub arity: i8,
-    /// The grant that it needs.
-    pub right: Right,
-    /// What it needs without options.
-    pub requirement: Requirement,
-    function: Function,
-}
-
-/// Which arguments of a command are keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeyPositions {
-    /// The first one.
-    First,
-    /// Every Nth one, starting at the first. A gateway sends one command per key.
-    Every(usize),
-}
-
-/// All of them, the most frequent first.
+/// All of them. New ones are appended.
 pub static COMMANDS: &[Command] = &[
     read("string", "get", 2, Any, strings::get),
     write("string", "set", -3, Any, strings::set),
     write("string", "setex", 4, Any, |key, args| strings::setex(key, args, Seconds, "setex")),
     write("string", "psetex", 4, Any, |key, args| strings::setex(key, args, Millis, "psetex")),
     write("string", "getex", -2, Any, strings::getex),
-    read("string", "mget", -2, Any, strings::mget),
-    write("string", "mset", -3, Any, strings::set),
+    read("string", "mget", -2, Any, strings::mget).on(Split(1)),
+    write("string", "mset", -3, Any, strings::set).on(Split(2)),
     read("string", "strlen", 2, Any, strings::strlen),
     write("string", "setnx", 3, Existence, strings::setnx),
     write("string", "getset", 3, Serial, strings::getset),
@@ -55,9 +35,9 @@ pub static COMMANDS: &[Command] = &[
     write("string", "incrby", 3, Serial, |key, args| strings::add(key, args, 1)),
     write("string", "decrby", 3, Serial, |key, args| strings::add(key, args, -1)),
     write("string", "incrbyfloat", 3, Serial, strings::incrbyfloat),
-    write("key", "del", -2, Any, keys::del),
-    write("key", "unlink", -2, Any, keys::del),
-    read("key", "exists", -2, Any, keys::exists),
+    write("key", "del", -2, Any, keys::del).on(Split(1)),
+    write("key", "unlink", -2, Any, keys::del).on(Split(1)),
+    read("key", "exists", -2, Any, keys::exists).on(Split(1)),
     read("key", "type", 2, Any, keys::type_of),
     write("key", "persist", 2, Any, keys::persist),
     write("key", "expire", -3, Any, |key, args| keys::expire(key, args, Seconds, "expire")),
@@ -75,96 +55,108 @@ pub static COMMANDS: &[Command] = &[
     read("hash", "hget", 3, Fields, hashes::hget),
     read("hash", "hmget", -3, Fields, hashes::hmget),
     read("hash", "hgetall", 2, Fields, hashes::hgetall),
-    write("hash", "hdel", -3, Fields, hashes::hdel),
-    read("hash", "hexists", 3, Fields, hashes::hexists),
-    read("hash", "hlen", 2, Fields, hashes::hlen),
+    write("hash", "hdel", -3, Fields, |key, args| entries::remove(key, Hash, args)),
+    read("hash", "hexists", 3, Fields, |key, args| entries::contains(key, Hash, args)),
+    read("hash", "hlen", 2, Fields, |key, _| entries::count(key, Hash)),
     read("hash", "hkeys", 2, Fields, hashes::hkeys),
     read("hash", "hvals", 2, Fields, hashes::hvals),
     read("hash", "hscan", -3, Fields, hashes::hscan),
     write("hash", "hsetnx", 4, Existence, hashes::hsetnx),
     write("hash", "hincrby", 4, Serial, hashes::hincrby),
     write("set", "sadd", -3, Fields, sets::sadd),
-    write("set", "srem", -3, Fields, sets::srem),
+    write("set", "srem", -3, Fields, |key, args| entries::remove(key, Set, args)),
     read("set", "smembers", 2, Fields, sets::smembers),
-    read("set", "sismember", 3, Fields, sets::sismember),
-    read("set", "scard", 2, Fields, sets::scard),
+    read("set", "sismember", 3, Fields, |key, args| entries::contains(key, Set, args)),
+    read("set", "scard", 2, Fields, |key, _| entries::count(key, Set)),
     read("set", "sscan", -3, Fields, sets::sscan),
-    write("list", "lpush", -3, Serial, |key, args| lists::push(key, args, List::push_front)),
-    write("list", "rpush", -3, Serial, |key, args| lists::push(key, args, List::push_back)),
-    write("list", "lpop", -2, Serial, |key, args| lists::pop(key, args, List::pop_front, "lpop")),
-    write("list", "rpop", -2, Serial, |key, args| lists::pop(key, args, List::pop_back, "rpop")),
+    write("list", "lpush", -3, Serial, |key, args| lists::push(key, args, First)),
+    write("list", "rpush", -3, Serial, |key, args| lists::push(key, args, Last)),
+    write("list", "lpop", -2, Serial, |key, args| lists::pop(key, args, First, "lpop")),
+    write("list", "rpop", -2, Serial, |key, args| lists::pop(key, args, Last, "rpop")),
     read("list", "lindex", 3, Serial, lists::lindex),
-    read("list", "llen", 2, Serial, lists::llen),
+    read("list", "llen", 2, Serial, |key, _| entries::count(key, List)),
     read("list", "lrange", 4, Serial, lists::lrange),
     write("list", "ltrim", 4, Serial, lists::ltrim),
     write("sorted set", "zadd", -4, Serial, sorted_sets::zadd),
-    write("sorted set", "zrem", -3, Serial, sorted_sets::zrem),
+    write("sorted set", "zrem", -3, Serial, |key, args| entries::remove(key, SortedSet, args)),
     read("sorted set", "zscore", 3, Serial, sorted_sets::zscore),
-    read("sorted set", "zcard", 2, Serial, sorted_sets::zcard),
-    read("sorted set", "zcount", 4, Serial, sorted_sets::zcount),
-    write("sorted set", "zremrangebyscore", 4, Serial, sorted_sets::zremrangebyscore),
+    read("sorted set", "zcard", 2, Serial, |key, _| entries::count(key, SortedSet)),
+    read("sorted set", "zcount", 4, Serial, |key, args| ranges::count(key, args, Score)),
+    write("sorted set", "zremrangebyscore", 4, Serial, |key, args| {
+        ranges::remove(key, args, Score)
+    }),
     read("sorted set", "zscan", -3, Serial, sorted_sets::zscan),
-    read("sorted set", "zrange", -4, Serial, |key, args| sorted_sets::zrange(key, args, None)),
+    read("sorted set", "zrange", -4, Serial, |key, args| zrange(key, args, None)),
     read("sorted set", "zrangebyscore", -4, Serial, |key, args| {
-        sorted_sets::zrange(key, args, Some(sorted_sets::By::Score))
+        zrange(key, args, Some((Score, First)))
+    }),
+    // From here on: nodes with `Feature::RedisExpiry`.
+    read("string", "getrange", 4, Any, strings::getrange),
+    read("string", "substr", 4, Any, strings::getrange),
+    write("string", "setrange", 4, Serial, strings::setrange),
+    write("string", "msetnx", -3, Existence, strings::msetnx).on(Every(2)),
+    read("key", "touch", -2, Any, keys::exists).on(Split(1)),
+    read("bitmap", "getbit", 3, Any, bitmaps::getbit),
+    read("bitmap", "bitcount", -2, Any, bitmaps::bitcount),
+    read("bitmap", "bitpos", -3, Any, bitmaps::bitpos),
+    read("bitmap", "bitfield_ro", -2, Any, |key, args| bitmaps::bitfield(key, args, Right::Read)),
+    write("bitmap", "bitfield", -2, Serial, |key, args| bitmaps::bitfield(key, args, Right::Write)),
+    write("bitmap", "setbit", 4, Serial, bitmaps::setbit),
+    read("HyperLogLog", "pfcount", -2, Any, hyperloglog::pfcount).on(Every(1)),
+    write("HyperLogLog", "pfadd", -2, Serial, hyperloglog::pfadd),
+    write("HyperLogLog", "pfmerge", -2, Serial, hyperloglog::pfmerge).on(Every(1)),
+    read("hash", "hstrlen", 3, Fields, hashes::hstrlen),
+    read("hash", "hrandfield", -2, Fields, |key, args| entries::random(key, Hash, args)),
+    write("hash", "hincrbyfloat", 4, Serial, hashes::hincrbyfloat),
+    read("set", "smismember", -3, Fields, sets::smismember),
+    read("set", "srandmember", -2, Fields, |key, args| entries::random(key, Set, args)),
+    read("set", "sinter", -2, Fields, sets::smembers).on(Every(1)),
+    read("set", "sunion", -2, Fields, sets::smembers).on(Every(1)),
+    read("set", "sdiff", -2, Fields, sets::sdiff).on(Every(1)),
+    read("set", "sintercard", -3, Fields, sets::sintercard).on(Counted),
+    write("set", "spop", -2, Serial, sets::spop),
+    write("list", "lpushx", -3, Serial, |key, args| lists::push_existing(key, args, First)),
+    write("list", "rpushx", -3, Serial, |key, args| lists::push_existing(key, args, Last)),
+    write("list", "linsert", 5, Serial, lists::linsert),
+    write("list", "lset", 4, Serial, lists::lset),
+    write("list", "lrem", 4, Serial, lists::lrem),
+    read("list", "lpos", -3, Serial, lists::lpos),
+    write("list", "lmpop", -4, Serial, lists::lmpop).on(Counted),
+    write("list", "lmove", 5, Serial, lists::lmove).on(Leading(2)),
+    write("list", "rpoplpush", 3, Serial, |key, _| lists::rotate(key, Last, First)).on(Leading(2)),
+    write("sorted set", "zincrby", 4, Serial, sorted_sets::zincrby),
+    read("sorted set", "zmscore", -3, Serial, sorted_sets::zmscore),
+    read("sorted set", "zrank", 3, Serial, |key, args| sorted_sets::zrank(key, args, First)),
+    read("sorted set", "zrevrank", 3, Serial, |key, args| sorted_sets::zrank(key, args, Last)),
+    read("sorted set", "zrevrange", -4, Serial, |key, args| zrange(key, args, Some((Rank, Last)))),
+    read("sorted set", "zrevrangebyscore", -4, Serial, |key, args| {
+        zrange(key, args, Some((Score, Last)))
+    }),
+    read("sorted set", "zrangebylex", -4, Serial, |key, args| {
+        zrange(key, args, Some((Lex, First)))
+    }),
+    read("sorted set", "zrevrangebylex", -4, Serial, |key, args| {
+        zrange(key, args, Some((Lex, Last)))
+    }),
+    read("sorted set", "zlexcount", 4, Serial, |key, args| ranges::count(key, args, Lex)),
+    write("sorted set", "zremrangebylex", 4, Serial, |key, args| ranges::remove(key, args, Lex)),
+    write("sorted set", "zremrangebyrank", 4, Serial, |key, args| ranges::remove(key, args, Rank)),
+    write("sorted set", "zpopmin", -2, Serial, |key, args| sorted_sets::zpop(key, args, First)),
+    write("sorted set", "zpopmax", -2, Serial, |key, args| sorted_sets::zpop(key, args, Last)),
+    write("sorted set", "zmpop", -4, Serial, sorted_sets::zmpop).on(Counted),
+    read("sorted set", "zrandmember", -2, Serial, |key, args| {
+        entries::random(key, SortedSet, args)
     }),
 ];
 
-/// Whether a command with this [arity](Command::arity) may have `words` words.
-pub fn accepts_count(arity: i8, words: usize) -> bool {
-    assert_ne!(arity, 0, "the name counts");
-    let needed = usize::from(arity.unsigned_abs());
-    words == needed || (arity < 0 && words > needed)
-}
-
 impl Command {
-    /// The command with this name, in any case.
-    pub fn named(name: &[u8]) -> Option<&'static Self> {
-        COMMANDS.iter().find(|command| name.eq_ignore_ascii_case(command.name.as_bytes()))
+    /// Whether every node with Redis databases can run it.
+    pub(super) fn is_of_first_release(&self) -> bool {
+        COMMANDS.iter().take(FIRST_RELEASE).any(|command| command.name == self.name)
     }
 
-    /// Which arguments are keys.
-    pub fn keys(&self) -> KeyPositions {
-        match self.name {
-            "del" | "unlink" | "exists" | "mget" => KeyPositions::Every(1),
-            "mset" => KeyPositions::Every(2),
-            _ => KeyPositions::First,
-        }
-    }
-
-    /// The command in `words`, if it names one key and the database can run it.
-    pub(super) fn checked(words: &[Bytes], rules: &Rules) -> Outcome<&'static Self> {
-        let command = words
-            .first()
-            .and_then(|name| Self::named(name))
-            .ok_or_else(|| Reply::error("unknown command"))?;
-        if !accepts_count(command.arity, words.len())
-            || matches!(command.keys(), KeyPositions::Every(step) if words.len() != 1 + step)
-        {
-            return Err(Reply::wrong_arity(command.name));
-        }
-        if rules.kind != Kind::Serial {
-            let of_options = match (command.name, words.get(3..).unwrap_or_default()) {
-                ("set", options) => strings::requirement_of_set(options),
-                ("expire" | "pexpire" | "expireat" | "pexpireat", [_, ..]) => Serial,
-                ("hsetnx", _) => Fields,
-                _ => Any,
-            };
-            rules.require(of_options, command.name)?;
-            rules.require(command.requirement, command.name)?;
-        }
-        Ok(command)
-    }
-
-    pub(super) fn run(key: &mut Key, words: &[Bytes]) -> Outcome {
-        let (command, before) = (Self::checked(words, &key.rules)?, key.stamp());
-        let outcome = (command.function)(key, words.get(2..).unwrap_or_default());
-        debug_assert!(
-            command.right == Right::Write || key.stamp() == before,
-            "a read writes nothing"
-        );
-        debug_assert!(outcome.is_ok() || key.stamp() == before, "a failed command writes nothing");
-        outcome
+    const fn on(self, key_arguments: KeyArguments) -> Self {
+        Self { key_arguments, ..self }
     }
 }
 
@@ -176,7 +168,15 @@ const fn read(
     function: Function,
 ) -> Command {
     assert!(arity.abs() >= 2, "each has a key");
-    Command { group, name, arity, right: Right::Read, requirement, function }
+    Command {
+        group,
+        name,
+        arity,
+        right: Right::Read,
+        requirement,
+        function,
+        key_arguments: Leading(1),
+    }
 }
 
 const fn write(

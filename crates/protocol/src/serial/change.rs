@@ -12,7 +12,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::record::{Cell, CellBody, ValueType};
-use crate::redis::Rules;
+use crate::redis::{Rules, default_ttl};
 use crate::time::WallTime;
 use crate::version::Timestamp;
 
@@ -117,25 +117,23 @@ impl Change {
             expires_at: expires_at.map(|at| at.max(WallTime::from_micros(1))),
             body: CellBody::Value(value),
         };
+        let expiry = |ttl| default_ttl::as_explicit(now.after(ttl));
         match self.action {
             Action::Read => {}
             Action::Redis(_) => unreachable!("a batch runs these on a decoded key"),
             Action::PutTyped(value_type, until, ttl) => {
-                let plain = written(Bytes::new(), until.or(ttl.map(|ttl| now.after(ttl))));
+                let plain = written(Bytes::new(), until.or(ttl.map(expiry)));
                 *cell = Cell { body: CellBody::of_type(value_type, value.clone()), ..plain };
             }
-            Action::Put(ttl) => *cell = written(value.clone(), ttl.map(|ttl| now.after(ttl))),
+            Action::Put(ttl) => *cell = written(value.clone(), ttl.map(expiry)),
             Action::PutUntil(at) => *cell = written(value.clone(), Some(at)),
             Action::Delete => *cell = tombstone(timestamp),
-            Action::Touch(ttl) => {
-                cell.expires_at = cell.expires_at.map(|at| at.max(now.after(ttl)))
-            }
+            Action::Touch(ttl) => cell.expires_at = cell.expires_at.map(|at| at.max(expiry(ttl))),
             Action::Add(Addition { amount, min, max, ttl }) => {
                 let Some(before) = integer(&cell.body) else { return Outcome::NotAnInteger };
                 let sum = before.checked_add(amount).filter(|sum| (min..=max).contains(sum));
                 let Some(sum) = sum else { return Outcome::OutOfBounds(before) };
-                let expires_at =
-                    if current.is_some() { cell.expires_at } else { ttl.map(|ttl| now.after(ttl)) };
+                let expires_at = if current.is_some() { cell.expires_at } else { ttl.map(expiry) };
                 *cell = written(sum.to_string().into(), expires_at);
                 debug_assert_eq!(integer(&cell.body), Some(sum), "a sum reads back");
                 return Outcome::Sum(Version(timestamp.0), sum);

@@ -1,4 +1,4 @@
-//! Whether a hash or set of an available Redis database is an observed-remove map (I35).
+//! Whether a hash, set or string of an available Redis database is an observed-remove map (I35).
 //!
 //! Each field is added once, and each operation returns the fields that it found. So the history says exactly what an acknowledged
 //! removal has seen. One with an unknown outcome may have seen anything. Refused operations are not in the history.
@@ -21,10 +21,14 @@ pub enum Effect {
     Remove(u64),
     /// Deletes the key.
     Delete,
-    /// Sets a TTL in milliseconds. From then on any field may vanish.
+    /// Sets a TTL in milliseconds. Any field may then vanish, unless it is renewed.
     Expire(u64),
     /// Removes the TTL.
     Persist,
+    /// Sets a TTL that outlasts the run.
+    Renew,
+    /// Replaces a string, which counts as one field. A concurrent string may hide it.
+    Set(u64),
 }
 
 /// The replicas that an operation uses.
@@ -72,8 +76,11 @@ impl Operation {
     }
 
     fn may_remove(&self, field: u64) -> bool {
-        [Effect::Delete, Effect::Remove(field)].contains(&self.effect)
-            && self.found.as_ref().is_none_or(|found| found.contains(&field))
+        let removes = match self.effect {
+            Effect::Set(value) => value != field,
+            effect => [Effect::Delete, Effect::Remove(field)].contains(&effect),
+        };
+        removes && self.found.as_ref().is_none_or(|found| found.contains(&field))
     }
 }
 
@@ -83,8 +90,18 @@ pub fn judge(history: &[Operation], disks: Disks) -> Option<String> {
         let found = reader.found.as_ref()?;
         let begun = || history.iter().filter(|it| it.begin <= reader.end);
         let visible = || history.iter().filter(|it| it.is_visible_to(reader, disks));
+        let is_renewed = |field, expiry: &Operation| {
+            let has_field =
+                |it: &Operation| it.found.as_ref().is_some_and(|found| found.contains(&field));
+            expiry.found.is_some()
+                && visible()
+                    .any(|it| it.effect == Effect::Renew && it.begin > expiry.end && has_field(it))
+        };
         let may_be_gone = |field| {
-            begun().any(|it| it.may_remove(field) || matches!(it.effect, Effect::Expire(_)))
+            begun().any(|it| {
+                it.may_remove(field)
+                    || (matches!(it.effect, Effect::Expire(_)) && !is_renewed(field, it))
+            })
         };
         let lost = visible().filter_map(|it| match it.effect {
             Effect::Add(field) if !found.contains(&field) && !may_be_gone(field) => {
@@ -93,7 +110,7 @@ pub fn judge(history: &[Operation], disks: Disks) -> Option<String> {
             _ => None,
         });
         let surplus = found.iter().filter_map(|&field| {
-            if !begun().any(|it| it.effect == Effect::Add(field)) {
+            if !begun().any(|it| [Effect::Add(field), Effect::Set(field)].contains(&it.effect)) {
                 return Some((field, "was refused or never written"));
             }
             visible().any(|it| it.may_remove(field)).then_some((field, "has returned"))
@@ -107,6 +124,25 @@ pub fn judge(history: &[Operation], disks: Disks) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn expiry_neither_removes_a_renewed_field_nor_restores_a_value() {
+        let is_permitted = |first, second, third, last: &[u64]| {
+            let steps = [(first, &[][..]), (second, &[1]), (third, &[1]), (Effect::Read, last)];
+            let history = steps.into_iter().zip(0..).map(|((effect, found), at)| Operation {
+                begin: u64::from(at),
+                end: u64::from(at),
+                reach: if effect == Effect::Read { Reach::All } else { Reach::Local(DcIndex(at)) },
+                effect,
+                found: Some(found.iter().copied().collect()),
+            });
+            judge(&Vec::from_iter(history), Disks::Intact).is_none()
+        };
+        assert!(is_permitted(Effect::Add(1), Effect::Renew, Effect::Expire(9), &[]));
+        assert!(!is_permitted(Effect::Add(1), Effect::Expire(9), Effect::Renew, &[]));
+        assert!(is_permitted(Effect::Set(1), Effect::Set(2), Effect::Renew, &[2]));
+        assert!(!is_permitted(Effect::Set(1), Effect::Set(2), Effect::Renew, &[1]));
+    }
 
     #[test]
     fn only_a_removal_that_may_have_seen_a_field_explains_its_absence() {

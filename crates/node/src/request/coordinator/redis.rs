@@ -1,13 +1,14 @@
 //! Requests of Redis databases. Reads are gets; writes are changes, which wait in the queue of their key (`serial`).
 
 use atoll_protocol::codec;
+use atoll_protocol::put::Liveness;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
 use atoll_protocol::redis::{Key, Merged, NoScripts, Operation, Reply, Rules, ScanOptions};
-use atoll_protocol::serial::{Action, Change, is_settled};
+use atoll_protocol::serial::{Action, Change, is_settled, write_level};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Token;
-use atoll_protocol::wire::{Failure, Invalid};
+use atoll_protocol::wire::{Failure, Feature, Invalid};
 use bytes::Bytes;
 
 use super::{Answer, Coordinator, Found, Get, Scan, SerialChange, Target};
@@ -109,8 +110,74 @@ impl Coordinator {
     /// Runs operations at the first live replica of their key.
     pub fn redis_write(&self, call: RedisCall, answer: Answer<Vec<Reply>>) {
         if call.target.key.is_empty() {
-            return self.run_without_key(call, answer);
+            self.run_without_key(call, answer);
+        } else if !self.inner.cluster.all_know(Feature::RedisExpiry) {
+            self.write_during_upgrade(call, answer);
+        } else if call.target.keyspace.id.is_serial()
+            && call.operations.iter().all(Operation::is_deletion)
+        {
+            self.delete_if_stored(call, answer);
+        } else {
+            self.propose_operations(call, answer);
         }
+    }
+
+    /// Refuses the operations that an older proposer would not know, and runs the others.
+    fn write_during_upgrade(&self, mut call: RedisCall, answer: Answer<Vec<Reply>>) {
+        let checks = Vec::from_iter(call.operations.iter().map(Operation::check_for_old_nodes));
+        call.operations.retain(|operation| operation.check_for_old_nodes().is_ok());
+        let with_refusals = move |replies: Vec<Reply>| {
+            let mut replies = replies.into_iter();
+            checks.into_iter().filter_map(|check| check.err().or_else(|| replies.next())).collect()
+        };
+        if call.operations.is_empty() {
+            return answer(Ok(with_refusals(Vec::new())));
+        }
+        self.propose_operations(call, Box::new(|replies| answer(replies.map(with_refusals))));
+    }
+
+    /// Answers deletions of a serial key with a read if a majority has no record of it. Then no write has been prepared, so none
+    /// can take effect later without a new round. One nearby replica is asked first, so that an existing key costs no round trip
+    /// between regions.
+    fn delete_if_stored(&self, call: RedisCall, answer: Answer<Vec<Reply>>) {
+        let local = self.inner.cluster.own_dc();
+        let RedisCall { ref target, deadline, arrival, .. } = call;
+        let is_near = |(node, dc)| {
+            dc == local
+                && (node == self.inner.cluster.own()
+                    || self.inner.peers.liveness(node) == Liveness::Alive)
+        };
+        if !target.replicas.complete().any(is_near) {
+            return self.propose_operations(call, answer);
+        }
+        let nearby = Get {
+            target: target.clone(),
+            level: Level::One,
+            local,
+            at_least: None,
+            ttl: None,
+            deadline,
+            arrival,
+        };
+        let majority = Get { level: write_level(call.level), ..nearby.clone() };
+        let this = self.clone();
+        self.get(nearby, move |found| {
+            if !found.is_ok_and(|found| found.record.is_empty()) {
+                return this.propose_operations(call, answer);
+            }
+            this.clone().get(majority, move |found| match found {
+                Ok(found) if found.record.is_empty() => {
+                    let mut key =
+                        this.key_of(&found.record, call.rules, this.inner.env.wall(), None);
+                    answer(Ok(key.run(&call.operations, call.rules, &NoScripts)));
+                }
+                Ok(_) => this.propose_operations(call, answer),
+                Err(failure) => answer(Err(failure)),
+            });
+        });
+    }
+
+    fn propose_operations(&self, call: RedisCall, answer: Answer<Vec<Reply>>) {
         let RedisCall { target, rules, operations, level, deadline, arrival } = call;
         let value = match codec::encode_payload(&operations) {
             Ok(value) => value,

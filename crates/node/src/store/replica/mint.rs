@@ -121,7 +121,8 @@ pub(super) fn mint(
     };
     *counter += 1;
     let cell = Cell {
-        timestamp: Timestamp::next(time.now, seen_timestamp),
+        timestamp: timestamp_of_copy(record, request, time)
+            .unwrap_or_else(|| Timestamp::next(time.now, seen_timestamp)),
         expires_at: request.expiry.map(|expiry| expiry.moment(time.now)),
         body: request.body.clone(),
     };
@@ -131,6 +132,16 @@ pub(super) fn mint(
         return Err(MintError::Context { detail });
     }
     Ok(history)
+}
+
+/// In an `lww` keyspace, a change of expiry directly follows the write that it has read, so that any newer value wins over it.
+fn timestamp_of_copy(record: &Record, request: &MintRequest, time: MintTime) -> Option<Timestamp> {
+    if record.conflict() != Conflict::Lww || !request.body.is_expiry_change() {
+        return None;
+    }
+    let read = request.context.timestamp();
+    let is_outdated = record.timestamp_max() > read;
+    Some(if is_outdated { read } else { Timestamp(read.max(time.later_than).0.saturating_add(1)) })
 }
 
 /// Contexts carry a checksum, not a signature: one that a client made up must not push counters to their end.

@@ -1,4 +1,4 @@
-//! The laws of the merge, over random histories. No value expires during a history; `siblings.rs` tests that.
+//! The laws of the merge, over random histories. No value expires during a history; `expiry.rs` tests that.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,9 +27,11 @@ struct Model {
     /// Event, type and field. The value is the number of the event.
     added: BTreeSet<(usize, ValueType, u8)>,
     removed: BTreeSet<usize>,
-    /// Event, type, the value of a string, and each expiry that the write was given.
+    /// Event, type, the event that wrote the value, and the expiry.
     writes: BTreeSet<(usize, ValueType, usize, u64)>,
     replaced: BTreeSet<usize>,
+    /// Values that an event has replaced, and not only given another expiry.
+    outdated: BTreeSet<usize>,
 }
 
 /// Type, values by field, and expiry. A string is field 0.
@@ -41,10 +43,22 @@ impl Model {
         self.removed.extend(other.removed);
         self.writes.extend(other.writes);
         self.replaced.extend(other.replaced);
+        self.outdated.extend(other.outdated);
+    }
+
+    /// The writes that count, the newest value first.
+    fn latest(&self) -> Vec<(usize, ValueType, usize, u64)> {
+        let mut latest = Vec::from_iter(self.writes.iter().copied());
+        latest.retain(|(id, kind, value, _)| {
+            !self.replaced.contains(id) && (kind.is_collection() || !self.outdated.contains(value))
+        });
+        latest.sort_by_key(|&(.., value, expiry)| std::cmp::Reverse((value, expiry)));
+        latest
     }
 
     fn view(&self) -> Option<View> {
-        let latest = || self.writes.iter().rev().filter(|(id, ..)| !self.replaced.contains(id));
+        let writes = self.latest();
+        let latest = || writes.iter();
         latest().find_map(|&(_, kind, value, expiry)| {
             if kind == ValueType::PLAIN {
                 return Some((kind, [(0, value)].into(), expiry));
@@ -74,6 +88,7 @@ impl Model {
     /// Replaces all known writes, and removes the known fields that `keeps` rejects.
     fn overwrite(&mut self, keeps: impl Fn(ValueType, u8) -> bool) {
         self.replaced.extend(self.writes.iter().map(|(id, ..)| id));
+        self.outdated.extend(self.writes.iter().map(|(_, _, value, _)| value));
         self.removed.extend(
             self.added.iter().filter(|&&(_, kind, field)| !keeps(kind, field)).map(|(id, ..)| id),
         );
@@ -98,17 +113,12 @@ impl Model {
                 self.writes.insert((id, ValueType::PLAIN, id, NEVER));
             }
             (Event::Delete | Event::NativeDelete, _) => self.overwrite(|_, _| false),
-            (Event::Expire(new), Some((kind, fields, old))) if new < old => {
+            (Event::Expire(new), Some((kind, _, old))) if new != old => {
+                let (_, _, value, _) =
+                    self.latest().into_iter().find(|(_, of, ..)| *of == kind).unwrap();
                 self.overwrite(|of, _| of == kind);
-                self.writes.insert((id, kind, *fields.get(&0).unwrap_or(&id), new));
-            }
-            (Event::Expire(new), Some((.., old))) if new > old => {
-                self.writes.extend(
-                    self.writes
-                        .clone()
-                        .into_iter()
-                        .map(|(id, kind, value, _)| (id, kind, value, new)),
-                );
+                self.outdated.remove(&value);
+                self.writes.insert((id, kind, value, new));
             }
             _ => {}
         }
@@ -117,12 +127,12 @@ impl Model {
 
 /// Events with their replicas. Each history prefers one type, so that few commands fail with `WRONGTYPE`.
 fn histories() -> impl Strategy<Value = Vec<(usize, Event)>> {
-    let preferring = |usual, rare| {
+    let preferring = |usual, rare, sets| {
         let field = || (prop_oneof![9 => Just(usual), 1 => Just(rare)], 0..4_u8);
         let event = prop_oneof![
             10 => field().prop_map(|(kind, field)| Event::Add(kind, field)),
             4 => field().prop_map(|(kind, field)| Event::Remove(kind, field)),
-            1 => Just(Event::Set),
+            sets => Just(Event::Set),
             2 => Just(Event::Delete),
             2 => Just(Event::NativeDelete),
             3 => prop::sample::select(vec![1_000, 2_000, NEVER]).prop_map(Event::Expire),
@@ -133,8 +143,9 @@ fn histories() -> impl Strategy<Value = Vec<(usize, Event)>> {
         prop::collection::vec((0..3_usize, event), 1..60)
     };
     prop_oneof![
-        preferring(ValueType::Hash, ValueType::Set),
-        preferring(ValueType::Set, ValueType::Hash)
+        preferring(ValueType::Hash, ValueType::Set, 1),
+        preferring(ValueType::Hash, ValueType::Set, 8),
+        preferring(ValueType::Set, ValueType::Hash, 1)
     ]
 }
 

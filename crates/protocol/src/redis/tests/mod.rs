@@ -1,5 +1,7 @@
 //! What a comparison with a real Redis cannot show. The fixture is one key at three replicas, with each message delivered by hand.
 
+mod collection;
+mod expiry;
 mod laws;
 mod records;
 mod rules;
@@ -24,6 +26,7 @@ struct Replicas {
     frontier: PurgeFrontier,
     /// The time in milliseconds, and the last counter.
     clock: u64,
+    version: LineageVersion,
 }
 
 fn words(line: &str) -> Vec<Bytes> {
@@ -55,6 +58,7 @@ impl Replicas {
             stored: [Conflict::Siblings; 3].map(Record::empty),
             frontier: PurgeFrontier::default(),
             clock: 0,
+            version: LineageVersion::V2,
         }
     }
 
@@ -75,7 +79,7 @@ impl Replicas {
         let merged = Merged::new(&self.stored[replica], at(self.clock));
         let mut key = Key::new(&merged.cell, AVAILABLE, at(self.clock));
         key.run(&Vec::from_iter(lines.split(';').map(command)), AVAILABLE, &NoScripts);
-        (merged.update(&key), self.stored[replica].context(0))
+        (merged.update_as(&key, self.version), self.stored[replica].context(0))
     }
 
     fn store(&mut self, replica: usize, update: Update, context: &Context) {

@@ -47,3 +47,17 @@ fn types_keep_their_tags() {
         assert_eq!(ValueType::untag(&tagged), Some((value_type, "v".into())));
     }
 }
+
+// format: lineage v2
+#[test]
+fn golden_bytes_of_an_expiry_history() {
+    let mut replicas = Replicas::after("sadd k a; pexpireat k 50");
+    replicas.run(1, "persist k");
+    replicas.clock = 60;
+    replicas.run(0, "sadd k b");
+    replicas.run(0, "pexpireat k 90");
+    let hex: String =
+        replicas.stored[0].encode().iter().map(|byte| format!("{byte:02x}")).collect();
+    assert_eq!(hex, String::from_iter(include_str!("lineage-2.hex").split_whitespace()));
+    replicas.assert_converges_to("set a b");
+}

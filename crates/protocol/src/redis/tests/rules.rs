@@ -69,6 +69,10 @@ fn a_database_refuses_what_it_cannot_promise() {
         ("----", command("expire k 9 gt")),
         ("----", command("hincrby k f 1")),
         ("----", command("lpush k v")),
+        ("----", command("spop k")),
+        ("----", command("setbit k 1 1")),
+        ("++--", command("srandmember k")),
+        ("++++", command("bitcount k")),
         ("----", command("zadd k 1 m")),
         ("----", transaction("set k 1; incr k")),
         ("----", script("set k v", Right::Write)),
@@ -102,6 +106,10 @@ fn a_value_grows_exactly_to_the_limit() {
         ("hset k f v", "hset k f vv", "hset k f w"),
         ("sadd k a b", "sadd k c", "sadd k a"),
         ("rpush k a b", "lpush k c", "ltrim k 0 1"),
+        ("rpush k a b", "lset k 0 aa", "rpoplpush k k"),
+        ("rpush k a b", "linsert k after a c", "lset k 0 c"),
+        ("setrange k 9 x", "setrange k 9 xy", "setrange k 0 y"),
+        ("setbit k 79 1", "setbit k 80 1", "bitfield k set u8 #9 1"),
         ("zadd k 1 m", "zadd k 10 m", "zadd k 2 m"),
     ] {
         let rules = Rules { bytes_max: 10, ..SERIAL };
@@ -121,9 +129,20 @@ fn the_default_ttl_is_for_new_values_without_an_expiry() {
         (vec![command("set k v px 90")], Some(90)),
         (vec![command("set k v px 90"), command("set k w")], Some(70)),
         (vec![transaction("incr k; pexpire k 90 nx")], Some(90)),
+        (vec![command("incr k"), command("incr k"), command("pexpire k 90 nx")], Some(90)),
+        (vec![command("incr k"), command("pexpire k 90 lt"), command("pexpire k 99 nx")], Some(90)),
+        (vec![command("incr k"), command("pexpire k 90 xx"), command("pexpire k 90 gt")], Some(70)),
         (vec![command("incr k"), command("persist k"), command("incr k")], None),
     ] {
-        assert_eq!(run(rules, &operations).1.expires_at, expiry.map(at), "{operations:?}");
+        assert_eq!(
+            run(rules, &operations).1.expires_at,
+            expiry.map(|millis| if millis == 70 {
+                default_ttl::as_default(at(70))
+            } else {
+                at(millis)
+            }),
+            "{operations:?}"
+        );
     }
 }
 
@@ -141,4 +160,47 @@ fn a_script_is_undone_only_if_atoll_stops_it() {
         assert!(error.contains(reason), "{source}: {error}");
         assert_eq!(describe(&cell), value, "{source}");
     }
+}
+
+#[test]
+fn a_transaction_is_undone_only_at_a_limit_of_atoll() {
+    let rules = Rules { bytes_max: 10, ..SERIAL };
+    let with_script = [command("del k"), script("spin", Right::Write)]
+        .map(|operation| operation.steps().to_vec());
+    for (operation, is_aborted, value) in [
+        (transaction("del k; sadd k x y z"), true, "set a"),
+        (transaction("sadd k b; srandmember k -9999999"), true, "set a"),
+        (Operation::Transaction(None, with_script.concat()), true, "set a"),
+        (transaction("sadd k b; incr k"), false, "set a b"),
+    ] {
+        // The refusal of an earlier command does not count.
+        let (error, cell) = run(rules, &[command("sadd k a"), command("sadd k x y z"), operation]);
+        assert_eq!(
+            (error.starts_with("EXECABORT"), &*describe(&cell)),
+            (is_aborted, value),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn a_second_key_is_refused() {
+    for line in [
+        "lmove k j left left",
+        "sinter k k j",
+        "lmpop 2 k j left",
+        "sintercard 2 k j",
+        "msetnx k 1 j 2",
+        "pfmerge k j",
+    ] {
+        assert!(run(SERIAL, &[command(line)]).0.contains("only one key"), "{line}");
+        assert_eq!(run(SERIAL, &[command(&line.replace('j', "k"))]).0, "");
+        assert!(run(SERIAL, &[script(line, Right::Write)]).0.contains("undeclared"), "{line}");
+    }
+}
+
+#[test]
+fn old_nodes_get_only_their_commands() {
+    assert!(transaction("get k; zrangebyscore k 0 1").check_for_old_nodes().is_ok());
+    assert!(transaction("get k; getrange k 0 1").check_for_old_nodes().is_err());
 }

@@ -1,4 +1,5 @@
-//! Clients of an available Redis database. Even keys are hashes and odd keys sets; every third key gets TTLs.
+//! Clients of an available Redis database. Even keys are hashes and odd keys sets, but every fourth key is a string. Strings and
+//! every third key get TTLs.
 //!
 //! As in `workload.rs`, clients act on a common beat, and return to keys that may have been purged or moved meanwhile.
 
@@ -31,6 +32,8 @@ pub(in crate::run) struct Collections {
     keys: usize,
     beats_per_key: usize,
     deletes_per_mille: u32,
+    /// Whether all nodes distinguish expiry from writes and removals.
+    is_upgraded: bool,
     next_field: AtomicU64,
     histories: Mutex<BTreeMap<usize, Vec<Operation>>>,
 }
@@ -49,6 +52,7 @@ impl Collections {
             keys: 1 + prng.index(12),
             beats_per_key: 1 + prng.index(3),
             deletes_per_mille: if prng.per_mille(400) { 50 } else { 400 },
+            is_upgraded: world.plan().old_nodes.is_empty(),
             next_field: AtomicU64::new(0),
             histories: Mutex::default(),
         }
@@ -125,6 +129,10 @@ impl Collections {
         }
     }
 
+    fn is_string(&self, key: usize) -> bool {
+        self.is_upgraded && key % 4 == 3
+    }
+
     fn draw(&self, prng: &mut Prng, key: usize) -> Effect {
         let histories = self.histories.lock();
         let seen = histories
@@ -133,6 +141,12 @@ impl Collections {
         match prng.below(10) {
             _ if prng.per_mille(self.deletes_per_mille) => Effect::Delete,
             0 => Effect::Read,
+            1..=3 if self.is_string(key) => Effect::Renew,
+            4 if self.is_string(key) => Effect::Expire(prng.between(1, 2_000)),
+            _ if self.is_string(key) => {
+                Effect::Set(self.next_field.fetch_add(1, Ordering::Relaxed))
+            }
+            6 if key % 3 == 2 && self.is_upgraded => Effect::Renew,
             1 | 2 => prng
                 .pick(&Vec::from_iter(seen.unwrap_or_default()))
                 .map_or(Effect::Read, |field| Effect::Remove(*field)),
@@ -150,7 +164,9 @@ impl Collections {
         reach: Reach,
         effect: Effect,
     ) -> bool {
-        let [list, add, remove] = if key.is_multiple_of(2) {
+        let [list, add, remove] = if self.is_string(key) {
+            ["get", "set", "del"]
+        } else if key.is_multiple_of(2) {
             ["hkeys", "hset", "hdel"]
         } else {
             ["smembers", "sadd", "srem"]
@@ -162,6 +178,12 @@ impl Collections {
             Effect::Delete => format!("del {key}"),
             Effect::Expire(millis) => format!("pexpire {key} {millis}"),
             Effect::Persist => format!("persist {key}"),
+            // Ten years, and never the expiry that the key already has.
+            Effect::Renew => format!(
+                "expire {key} {}",
+                315_360_000 + 1_000 * self.next_field.fetch_add(1, Ordering::Relaxed)
+            ),
+            Effect::Set(value) => format!("{add} {key} {value}"),
         };
         let level = match reach {
             Reach::Local(_) => None,
@@ -176,6 +198,10 @@ impl Collections {
         let found = match client.transact(keyspace(), &key.to_string(), level, steps).await {
             Ok([Reply::Array(fields) | Reply::Set(fields), Reply::Integer(_)]) => {
                 Some(fields.iter().map(field).collect())
+            }
+            Ok([Reply::Null, Reply::Integer(_) | Reply::Status(_)]) => Some([].into()),
+            Ok([value @ Reply::Bulk(_), Reply::Integer(_) | Reply::Status(_)]) => {
+                Some([field(&value)].into())
             }
             Ok(other) => panic!("`{line}` is answered with {other:?}"),
             Err(Failed::NotApplied) => return false,

@@ -5,11 +5,11 @@
 use std::time::Duration;
 
 use atoll_protocol::codec;
-use atoll_protocol::redis::{Key, Merged, NoScripts, Operation, Reply, Update};
+use atoll_protocol::redis::{Key, LineageVersion, Merged, NoScripts, Operation, Reply, Update};
 use atoll_protocol::serial::{Action, Outcome, Version};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::{Acknowledged, Failure, QuorumKind, SerialReply};
+use atoll_protocol::wire::{Acknowledged, Failure, Feature, QuorumKind, SerialReply};
 use tokio::sync::oneshot;
 
 use super::{Decided, Pending, SerialChange};
@@ -65,7 +65,11 @@ impl Coordinator {
                 &NoScripts,
             ));
         }
-        let update = key.map_or(Update::None, |key| merged.update(&key));
+        let version = match self.inner.cluster.all_know(Feature::RedisExpiry) {
+            true => LineageVersion::V2,
+            false => LineageVersion::V1,
+        };
+        let update = key.map_or(Update::None, |key| merged.update_as(&key, version));
         self.store(update, record.context(target.stored.binding()), &get).await.map(|()| replies)
     }
 

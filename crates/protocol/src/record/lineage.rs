@@ -1,0 +1,177 @@
+//! The lineage of a typed cell: what the merge of siblings needs to know about it. `docs/formats.md` has the layout.
+//!
+//! Version 2 appends [`ExpiryHistory`] to version 1, unless that is empty. The arrays with an item per field stay encoded, so that
+//! decoding takes constant time.
+
+use bytes::{Buf, BufMut, Bytes};
+use serde::{Deserialize, Serialize};
+
+use super::{Cell, Record, ValueType};
+use crate::codec;
+use crate::ids::Incarnation;
+use crate::mutants::{Mutant, seeded_bug};
+use crate::time::WallTime;
+use crate::version::{Context, Dot, Timestamp};
+
+/// An encoded [`Origin`]: timestamp, incarnation and counter.
+pub(crate) const ORIGIN_BYTES: usize = 3 * 8;
+
+/// An encoded index into [`FieldOrigins::writes`].
+pub(crate) const INDEX_BYTES: usize = 4;
+
+/// The write that set a value or a field.
+pub(crate) type Origin = (Timestamp, Dot);
+
+#[derive(Debug, Default)]
+pub(crate) struct Lineage {
+    /// The context that the cell was made from, sorted.
+    pub(crate) seen: Vec<Dot>,
+    pub(crate) fields: FieldOrigins,
+    pub(crate) history: ExpiryHistory,
+}
+
+/// The origin of each field of a hash or set.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct FieldOrigins {
+    /// Encoded origins.
+    pub(crate) writes: Bytes,
+    /// An index into `writes` for each field. A missing index, or one past the end, means the cell itself.
+    pub(crate) indices: Bytes,
+    /// Older concurrent values of fields, each with its index.
+    pub(crate) hidden: Vec<(Bytes, Bytes, u32)>,
+}
+
+/// What distinguishes expiry from writes and removals.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct ExpiryHistory {
+    /// Present if the cell changed only the expiry: the write whose value it copies.
+    pub(crate) copy_of: Option<Origin>,
+    /// Fields that had expired when the cell was written, latest first. Another region may have renewed them.
+    pub(crate) expired: Vec<ExpiredFields>,
+}
+
+/// Fields that expired together.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ExpiredFields {
+    pub(crate) value_type: ValueType,
+    pub(crate) expired_at: WallTime,
+    pub(crate) data: Bytes,
+    pub(crate) origins: FieldOrigins,
+}
+
+impl Lineage {
+    /// That of a cell which is made from `context`, and inherits nothing.
+    pub(crate) fn after(context: &Context) -> Self {
+        let seen = context.entries().map(|(incarnation, counter)| Dot { incarnation, counter });
+        Self { seen: seen.collect(), ..Self::default() }
+    }
+
+    pub(crate) fn has_seen(&self, dot: Dot) -> bool {
+        let next = self.seen.get(self.seen.partition_point(|seen| *seen < dot));
+        next.is_some_and(|seen| seen.incarnation == dot.incarnation)
+    }
+
+    pub(super) fn encode(&self) -> Bytes {
+        debug_assert!(self.seen.is_sorted(), "contexts are sorted");
+        let FieldOrigins { writes, indices, hidden } = &self.fields;
+        let mut out = Vec::with_capacity(32 + 16 * self.seen.len() + writes.len() + indices.len());
+        out.put_u64_le(self.seen.len() as u64);
+        for dot in &self.seen {
+            out.put_u64_le(dot.incarnation.0);
+            out.put_u64_le(dot.counter);
+        }
+        put_array(&mut out, writes, ORIGIN_BYTES);
+        put_array(&mut out, indices, INDEX_BYTES);
+        out.put_u64_le(hidden.len() as u64);
+        for (field, value, index) in hidden {
+            put_array(&mut out, field, 1);
+            put_array(&mut out, value, 1);
+            out.put_u32_le(*index);
+        }
+        if self.history.copy_of.is_some() || !self.history.expired.is_empty() {
+            out.put(codec::encode_payload(&self.history).unwrap_or_default());
+        }
+        out.into()
+    }
+
+    pub(super) fn decode(mut bytes: Bytes) -> Option<Self> {
+        let seen = take_array(&mut bytes, 16)?.chunks_exact(16).map(decode_dot).collect();
+        let writes = take_array(&mut bytes, ORIGIN_BYTES)?;
+        let indices = take_array(&mut bytes, INDEX_BYTES)?;
+        let mut hidden = Vec::new();
+        for _ in 0..bytes.try_get_u64_le().ok()? {
+            let field = take_array(&mut bytes, 1)?;
+            let value = take_array(&mut bytes, 1)?;
+            hidden.push((field, value, bytes.try_get_u32_le().ok()?));
+        }
+        let history = match bytes.is_empty() {
+            true => ExpiryHistory::default(),
+            false => codec::decode_payload(&bytes).ok()?,
+        };
+        Some(Self { seen, fields: FieldOrigins { writes, indices, hidden }, history })
+    }
+}
+
+impl FieldOrigins {
+    /// The index of the field at `position`.
+    pub(crate) fn index(&self, position: usize) -> u32 {
+        self.indices
+            .as_chunks()
+            .0
+            .get(position)
+            .map_or(u32::MAX, |bytes| u32::from_le_bytes(*bytes))
+    }
+
+    /// The write with this index; `None` for the cell itself.
+    pub(crate) fn write(&self, index: u32) -> Option<Origin> {
+        let mut bytes = self.writes.as_chunks::<ORIGIN_BYTES>().0.get(index as usize)?.as_slice();
+        Some((Timestamp(bytes.get_u64_le()), decode_dot(bytes)))
+    }
+
+    /// Appends `origin` to encoded `writes`, and returns its index.
+    pub(crate) fn push_write(writes: &mut Vec<u8>, (timestamp, dot): Origin) -> u32 {
+        let index = u32::try_from(writes.len() / ORIGIN_BYTES).unwrap_or(u32::MAX);
+        writes.put_slice(
+            [timestamp.0, dot.incarnation.0, dot.counter].map(u64::to_le_bytes).as_flattened(),
+        );
+        index
+    }
+}
+
+impl Record {
+    /// Whether `cell` only changed the expiry of a string that a sibling has replaced or deleted.
+    pub(crate) fn is_outdated_copy(&self, cell: &Cell) -> bool {
+        if self.sibling_count() < 2
+            || !matches!(cell.body.typed_value(), Some((ValueType::String(_), _)))
+        {
+            return false;
+        }
+        let Some(origin @ (timestamp, dot)) = cell.body.lineage().history.copy_of else {
+            return false;
+        };
+        let replaces = |sibling: &Cell| {
+            let lineage = sibling.body.lineage();
+            // A native deletion of a native value has no lineage.
+            let is_later_deletion =
+                sibling.body == super::CellBody::Tombstone && sibling.timestamp > timestamp;
+            is_later_deletion || (lineage.has_seen(dot) && lineage.history.copy_of != Some(origin))
+        };
+        self.cells().any(|(_, sibling)| replaces(sibling))
+            && !seeded_bug(Mutant::ExpiryOutlivesDeletion)
+    }
+}
+
+fn decode_dot(mut bytes: &[u8]) -> Dot {
+    Dot { incarnation: Incarnation(bytes.get_u64_le()), counter: bytes.get_u64_le() }
+}
+
+fn put_array(out: &mut Vec<u8>, items: &[u8], item_bytes: usize) {
+    assert!(items.len().is_multiple_of(item_bytes), "an array has whole items");
+    out.put_u64_le((items.len() / item_bytes) as u64);
+    out.put_slice(items);
+}
+
+fn take_array(bytes: &mut Bytes, item_bytes: usize) -> Option<Bytes> {
+    let length = usize::try_from(bytes.try_get_u64_le().ok()?).ok()?.checked_mul(item_bytes)?;
+    (length <= bytes.len()).then(|| bytes.split_to(length))
+}

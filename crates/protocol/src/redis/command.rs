@@ -1,0 +1,142 @@
+//! One Redis command that works on a key: its description, its checks and its execution.
+
+use bytes::Bytes;
+
+use super::reply::Outcome;
+use super::{COMMANDS, Key, Kind, Reply, Requirement, Rules, number, strings};
+use crate::topology::Right;
+
+/// Gets the arguments after the first key, or all arguments if they begin with the number of keys.
+pub(super) type Function = fn(&mut Key, &[Bytes]) -> Outcome;
+
+/// One command.
+pub struct Command {
+    /// The type that it works on.
+    pub group: &'static str,
+    /// Its name in lower case.
+    pub name: &'static str,
+    /// The number of words, including the name; if negative, the minimum.
+    pub arity: i8,
+    /// The grant that it needs.
+    pub right: Right,
+    /// What it needs without options.
+    pub requirement: Requirement,
+    pub(super) function: Function,
+    pub(super) key_arguments: KeyArguments,
+}
+
+/// How a gateway finds the keys of a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyPositions {
+    /// It has [one key](Command::key).
+    First,
+    /// Every Nth argument, starting at the first. A gateway sends one command per key.
+    Every(usize),
+}
+
+/// Which arguments are keys. Unless the command is split, they must all be the same key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum KeyArguments {
+    /// The first N.
+    Leading(usize),
+    /// Every Nth.
+    Every(usize),
+    /// As many as the first argument says.
+    Counted,
+    /// Every Nth, and a gateway sends one command for each.
+    Split(usize),
+}
+
+/// Whether a command with this [arity](Command::arity) may have `words` words.
+pub fn accepts_count(arity: i8, words: usize) -> bool {
+    assert_ne!(arity, 0, "the name counts");
+    let needed = usize::from(arity.unsigned_abs());
+    words == needed || (arity < 0 && words > needed)
+}
+
+impl Command {
+    /// The command with this name, in any case.
+    pub fn named(name: &[u8]) -> Option<&'static Self> {
+        COMMANDS.iter().find(|command| name.eq_ignore_ascii_case(command.name.as_bytes()))
+    }
+
+    /// Which arguments are keys.
+    pub fn keys(&self) -> KeyPositions {
+        match self.key_arguments {
+            KeyArguments::Split(step) => KeyPositions::Every(step),
+            _ => KeyPositions::First,
+        }
+    }
+
+    /// The index of its first key among its words.
+    pub fn key_index(&self) -> usize {
+        1 + usize::from(self.key_arguments == KeyArguments::Counted)
+    }
+
+    /// Its first key in `words`, which begin with its name.
+    pub fn key<'a>(&self, words: &'a [Bytes]) -> Option<&'a Bytes> {
+        words.get(self.key_index())
+    }
+
+    /// Whether Redis runs it on several keys, and Atoll only on one.
+    pub fn is_limited_to_one_key(&self) -> bool {
+        !matches!(self.key_arguments, KeyArguments::Leading(1) | KeyArguments::Split(_))
+    }
+
+    pub(super) fn has_one_key(&self, words: &[Bytes]) -> bool {
+        let (step, count) = match self.key_arguments {
+            KeyArguments::Split(step) => return words.len() == 1 + step,
+            KeyArguments::Leading(count) => (1, count),
+            KeyArguments::Every(step) => (step, usize::MAX),
+            // The command itself reports an invalid number.
+            KeyArguments::Counted => {
+                let count = words.get(1).and_then(|count| number::parse(count));
+                let others = usize::from(self.arity.unsigned_abs()) - 1;
+                (1, count.filter(|count| *count <= words.len().saturating_sub(others)).unwrap_or(0))
+            }
+        };
+        let groups = words.get(self.key_index()..).unwrap_or_default().chunks_exact(step);
+        groups.take(count).skip(1).all(|group| group.first() == self.key(words))
+    }
+
+    /// The command in `words`, if it names one key and the database can run it.
+    pub(super) fn checked(words: &[Bytes], rules: &Rules) -> Outcome<&'static Self> {
+        let command = words
+            .first()
+            .and_then(|name| Self::named(name))
+            .ok_or_else(|| Reply::error("unknown command"))?;
+        if !accepts_count(command.arity, words.len()) {
+            return Err(Reply::wrong_arity(command.name));
+        }
+        if !command.has_one_key(words) {
+            return Err(Reply::error(format_args!(
+                "'{}' can use only one key, because keys are on different nodes; send a command for each key",
+                command.name
+            )));
+        }
+        if rules.kind != Kind::Serial {
+            let of_options = match (command.name, words.get(3..).unwrap_or_default()) {
+                ("set", options) => strings::requirement_of_set(options),
+                ("expire" | "pexpire" | "expireat" | "pexpireat", [_, ..]) => Requirement::Serial,
+                ("hsetnx", _) => Requirement::Fields,
+                _ => Requirement::Any,
+            };
+            rules.require(of_options, command.name)?;
+            rules.require(command.requirement, command.name)?;
+        }
+        Ok(command)
+    }
+
+    pub(super) fn run(key: &mut Key, words: &[Bytes]) -> Outcome {
+        let command = Self::checked(words, &key.rules)?;
+        let before = key.stamp();
+        let skipped = if command.key_arguments == KeyArguments::Counted { 1 } else { 2 };
+        let outcome = (command.function)(key, words.get(skipped..).unwrap_or_default());
+        debug_assert!(
+            command.right == Right::Write || key.stamp() == before,
+            "a read writes nothing"
+        );
+        debug_assert!(outcome.is_ok() || key.stamp() == before, "a failed command writes nothing");
+        outcome
+    }
+}

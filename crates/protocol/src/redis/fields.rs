@@ -1,0 +1,227 @@
+//! The merge of hashes and sets, which are observed-remove maps.
+//!
+//! - Each field names the write that set it. It survives unless a sibling has seen that write and lacks the field.
+//! - Of concurrent values of a field, the newest is shown and the others are kept.
+//! - Expiry is not a removal. A write after it carries the expired fields along, and they are shown again if another sibling proves
+//!   that the key was still alive when they expired.
+//!
+//! Source: Bieniusa et al., "An Optimized Conflict-free Replicated Set", 2012.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use bytes::{BufMut, Bytes};
+
+use super::collection::{Collection, put_entry};
+use crate::mutants::{Mutant, seeded_bug};
+use crate::record::{Cell, ExpiredFields, FieldOrigins, Lineage, Origin, Record, ValueType};
+use crate::time::WallTime;
+use crate::version::Dot;
+
+/// The siblings of one type, merged.
+#[derive(Clone, Debug, Default)]
+pub(super) struct MergedFields {
+    /// The encoded collection. Empty if no field survives.
+    pub(super) data: Bytes,
+    pub(super) origins: FieldOrigins,
+    /// The write that `origins` calls the cell itself.
+    pub(super) own: Option<Origin>,
+    /// The latest expiry of any sibling.
+    pub(super) expires_at: Option<WallTime>,
+    /// Fields that expired before these were written, latest first.
+    pub(super) expired: Vec<ExpiredFields>,
+}
+
+/// Fields of one sibling that have the same expiry.
+struct Layer {
+    sibling: usize,
+    entries: Collection,
+    origins: FieldOrigins,
+    own: Origin,
+    end: WallTime,
+    is_carried: bool,
+}
+
+/// One value of one field.
+#[derive(Clone, Copy)]
+struct Version<'a> {
+    entry: [&'a [u8]; 2],
+    origin: Origin,
+    layer: &'a Layer,
+}
+
+impl MergedFields {
+    pub(super) fn new(record: &Record, value_type: ValueType) -> Self {
+        assert!(matches!(value_type, ValueType::Hash | ValueType::Set), "only these are merged");
+        let mut cells = Vec::new();
+        let mut siblings = Vec::new();
+        for (dot, cell) in record.cells() {
+            let mut lineage = cell.body.lineage();
+            cells.push(Self::of_cell(dot, cell, &mut lineage, value_type));
+            siblings.push(lineage);
+        }
+        if cells.len() <= 1 {
+            return cells.pop().unwrap_or_default();
+        }
+        let expiries =
+            cells.iter().filter(|cell| !cell.data.is_empty()).map(|cell| cell.expires_at);
+        let expires_at = expiries.max_by_key(|at| at.unwrap_or(WallTime::MAX)).flatten();
+        let layers = cells
+            .into_iter()
+            .enumerate()
+            .flat_map(|(sibling, cell)| cell.into_layers(sibling, value_type));
+        let mut layers = Vec::from_iter(layers);
+        layers.sort_by_key(|layer| Reverse(layer.end));
+        let alive_until = alive_until(&layers);
+
+        let mut shown = Vec::new();
+        let mut expired = BTreeMap::<WallTime, Vec<_>>::new();
+        for version in surviving(&layers, &siblings) {
+            match alive_until.get(usize::from(version.layer.is_carried)).copied().flatten() {
+                Some(least) if version.layer.end >= least => shown.push(version),
+                _ => expired.entry(version.layer.end).or_default().push(version),
+            }
+        }
+        let expired = expired.into_iter().rev().map(|(expired_at, versions)| {
+            let (data, origins) = encode(value_type, &versions);
+            ExpiredFields { value_type, expired_at, data, origins }
+        });
+        let (data, origins) = encode(value_type, &shown);
+        Self { data, origins, own: None, expires_at, expired: expired.collect() }
+    }
+
+    fn of_cell(dot: Dot, cell: &Cell, lineage: &mut Lineage, value_type: ValueType) -> Self {
+        debug_assert!(!lineage.has_seen(dot), "a cell is made before its dot");
+        let mut expired = std::mem::take(&mut lineage.history.expired);
+        expired.retain(|fields| fields.value_type == value_type);
+        let empty = Self { own: Some((cell.timestamp, dot)), expired, ..Self::default() };
+        match cell.body.typed_value() {
+            Some((stored_type, data)) if stored_type == value_type => Self {
+                data: data.clone(),
+                origins: std::mem::take(&mut lineage.fields),
+                expires_at: cell.expires_at,
+                ..empty
+            },
+            _ => empty,
+        }
+    }
+
+    fn into_layers(self, sibling: usize, value_type: ValueType) -> impl Iterator<Item = Layer> {
+        let Self { data, origins, own, expires_at, expired } = self;
+        let current = ExpiredFields {
+            value_type,
+            expired_at: expires_at.unwrap_or(WallTime::MAX),
+            data,
+            origins,
+        };
+        [current].into_iter().chain(expired).enumerate().filter_map(move |(index, fields)| {
+            let entries = Collection::decode(value_type, &fields.data)
+                .filter(|entries| !entries.is_empty())?;
+            Some(Layer {
+                sibling,
+                entries,
+                origins: fields.origins,
+                own: own?,
+                end: fields.expired_at,
+                is_carried: index > 0,
+            })
+        })
+    }
+}
+
+impl Layer {
+    fn versions(&self) -> impl Iterator<Item = Version<'_>> {
+        let shown = self
+            .entries
+            .iter()
+            .enumerate()
+            .map(|(position, entry)| (entry, self.origins.index(position)));
+        let hidden =
+            self.origins.hidden.iter().map(|(field, value, index)| ([&**field, &**value], *index));
+        shown.chain(hidden).map(|(entry, index)| Version {
+            entry,
+            origin: self.origins.write(index).unwrap_or(self.own),
+            layer: self,
+        })
+    }
+
+    /// When its oldest field was written.
+    fn begin(&self) -> WallTime {
+        WallTime::from_micros(
+            self.versions().map(|version| version.origin.0).min().unwrap_or_default().0,
+        )
+    }
+}
+
+/// The least expiry of a layer that is part of the key's latest lifetime: for current layers, and for carried ones.
+///
+/// `layers` are sorted by descending expiry. A lifetime begins at a gap between them. A replica that has purged an expired cell
+/// writes without having seen it, but that write is later than the purge frontier, so it also leaves a gap.
+fn alive_until(layers: &[Layer]) -> [Option<WallTime>; 2] {
+    let mut current = None;
+    let mut carried = None;
+    let mut earliest = WallTime::MAX;
+    // A beginning after the end comes from a wrong clock, and proves no gap.
+    let mut is_clock_wrong = false;
+    for layer in layers {
+        let overlaps = earliest < layer.end;
+        if layer.is_carried && overlaps {
+            carried = Some(layer.end);
+        } else if !layer.is_carried
+            && (overlaps
+                || current.is_none()
+                || is_clock_wrong
+                || seeded_bug(Mutant::ExpiredHashRevived))
+        {
+            current = Some(layer.end);
+        } else {
+            continue;
+        }
+        let begin = layer.begin();
+        is_clock_wrong |= begin >= layer.end;
+        earliest = earliest.min(begin);
+    }
+    debug_assert!(current.is_some() || carried.is_none(), "expired fields alone are never shown");
+    [current, carried]
+}
+
+/// The versions that no sibling has removed, sorted by field and origin. Each is from the layer in which it lives longest.
+fn surviving<'a>(layers: &'a [Layer], siblings: &[Lineage]) -> Vec<Version<'a>> {
+    let identity = |version: &Version<'a>| (version.entry[0], version.origin);
+    let mut all = Vec::from_iter(layers.iter().flat_map(Layer::versions));
+    // A stable sort merges sorted runs in linear time.
+    all.sort_by_key(identity);
+    let survivor = |copies: &[Version<'a>]| {
+        let version = *copies.iter().max_by_key(|copy| (copy.layer.end, !copy.layer.is_carried))?;
+        let is_removed = siblings.iter().enumerate().any(|(sibling, lineage)| {
+            copies.iter().all(|copy| copy.layer.sibling != sibling)
+                && lineage.has_seen(version.origin.1)
+        });
+        (!is_removed || seeded_bug(Mutant::HashesUnited)).then_some(version)
+    };
+    all.chunk_by(|left, right| identity(left) == identity(right)).filter_map(survivor).collect()
+}
+
+fn encode(value_type: ValueType, versions: &[Version<'_>]) -> (Bytes, FieldOrigins) {
+    let mut data = Vec::new();
+    let mut writes = Vec::new();
+    let mut indices = Vec::new();
+    let mut hidden = Vec::new();
+    let mut known = BTreeMap::new();
+    let mut index_of = |origin| {
+        *known.entry(origin).or_insert_with(|| FieldOrigins::push_write(&mut writes, origin))
+    };
+    for (newest, older) in versions
+        .chunk_by(|left, right| left.entry[0] == right.entry[0])
+        .filter_map(<[_]>::split_last)
+    {
+        put_entry(&mut data, value_type, newest.entry);
+        indices.put_u32_le(index_of(newest.origin));
+        for version in older {
+            debug_assert!(version.origin < newest.origin, "the newest is last");
+            let [field, value] = version.entry.map(Bytes::copy_from_slice);
+            hidden.push((field, value, index_of(version.origin)));
+        }
+    }
+    (data.into(), FieldOrigins { writes: writes.into(), indices: indices.into(), hidden })
+}

@@ -1,0 +1,155 @@
+//! What the next cell of a hash or set inherits from the merged siblings: the origins of unchanged fields, and expired fields.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::collection::{Collection, Run};
+use super::fields::MergedFields;
+use crate::limits::RECORD_BYTES_MAX_CEILING;
+use crate::record::{ExpiredFields, FieldOrigins, INDEX_BYTES, ORIGIN_BYTES, Origin, ValueType};
+use crate::time::WallTime;
+
+/// How long expired fields are carried: the longest partition after which a renewal still restores them.
+const CARRY_TIME_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+
+/// The size of the fields that are carried from the latest expiry, with their origins. The cell must fit a piece of a record.
+const LATEST_BYTES_MAX: usize = 2 * RECORD_BYTES_MAX_CEILING;
+
+/// The same for all earlier expiries together. It bounds the cost of a key that expires and is created again all the time.
+const EARLIER_BYTES_MAX: usize = 64 << 10;
+
+/// The index that means the new cell.
+const NEW_CELL: u32 = u32::MAX;
+
+impl MergedFields {
+    /// The origins of `edited`, which was decoded from these fields. The new cell is the origin of those in `written`.
+    pub(super) fn origins_after(
+        &self,
+        edited: &Collection,
+        written: &BTreeSet<Bytes>,
+    ) -> FieldOrigins {
+        inherit(&self.origins, self.own, edited, written)
+    }
+
+    /// The expired fields that a write of `written` at `now` carries along.
+    pub(super) fn expired_after(
+        &self,
+        value_type: ValueType,
+        written: &BTreeSet<Bytes>,
+        now: WallTime,
+    ) -> Vec<ExpiredFields> {
+        let latest = self.expires_at.filter(|at| *at <= now).map(|expired_at| ExpiredFields {
+            value_type,
+            expired_at,
+            data: self.data.clone(),
+            origins: self.origins.clone(),
+        });
+        let mut carried = Vec::new();
+        let mut room = LATEST_BYTES_MAX;
+        for fields in latest
+            .iter()
+            .chain(&self.expired)
+            .filter(|fields| now < fields.expired_at.after(CARRY_TIME_MAX))
+        {
+            let Some(mut entries) = Collection::decode(value_type, &fields.data) else { continue };
+            entries.remove(written.iter().filter_map(|name| entries.position(name)).collect());
+            let origins = inherit(&fields.origins, self.own, &entries, &BTreeSet::new());
+            let hidden: usize =
+                origins.hidden.iter().map(|(field, value, _)| field.len() + value.len()).sum();
+            let size = size_of::<ExpiredFields>()
+                + entries.size()
+                + origins.writes.len()
+                + origins.indices.len()
+                + hidden;
+            if !entries.is_empty() && size <= room {
+                room = if carried.is_empty() { EARLIER_BYTES_MAX } else { room - size };
+                carried.push(ExpiredFields { data: entries.encode(), origins, ..*fields });
+            }
+        }
+        carried
+    }
+}
+
+/// Copies the indices of unchanged fields run by run. `own` is the cell that `old` belongs to.
+fn inherit(
+    old: &FieldOrigins,
+    own: Option<Origin>,
+    edited: &Collection,
+    written: &BTreeSet<Bytes>,
+) -> FieldOrigins {
+    let mut writes = Vec::with_capacity(old.writes.len() + ORIGIN_BYTES);
+    writes.extend_from_slice(&old.writes);
+    let own_index = own.map_or(NEW_CELL, |own| FieldOrigins::push_write(&mut writes, own));
+    let stored = old.indices.as_chunks::<INDEX_BYTES>().0;
+    let mut indices = Vec::with_capacity(edited.len());
+    let mut kept = 0;
+    for run in edited.runs() {
+        let Run::Stored(positions) = run else {
+            indices.push(NEW_CELL.to_le_bytes());
+            continue;
+        };
+        let end = indices.len() + positions.len();
+        let listed =
+            stored.get(positions.start..positions.end.min(stored.len())).unwrap_or_default();
+        indices.extend(
+            listed.iter().map(|index| u32::from_le_bytes(*index).min(own_index).to_le_bytes()),
+        );
+        indices.resize(end, own_index.to_le_bytes());
+        kept += positions.len();
+    }
+    assert_eq!(indices.len(), edited.len(), "each field has an origin");
+    let mut has_removed = kept == 0 || kept < edited.stored_count();
+    for position in written.iter().filter_map(|name| edited.position(name)) {
+        let index = indices.get_mut(position).expect("the lengths are equal");
+        has_removed |= std::mem::replace(index, NEW_CELL.to_le_bytes()) != NEW_CELL.to_le_bytes();
+    }
+    let mut hidden = old.hidden.clone();
+    hidden.retain(|(field, ..)| !written.contains(field) && edited.position(field).is_some());
+    // Additions leave all writes in use, except for a cell that wrote no field.
+    if has_removed {
+        writes = drop_unused(&writes, &mut indices, &mut hidden);
+    } else if !indices
+        .iter()
+        .fold(false, |any, index| any | (u32::from_le_bytes(*index) == own_index))
+    {
+        writes.truncate(old.writes.len());
+    }
+    FieldOrigins { writes: writes.into(), indices: indices.into_flattened().into(), hidden }
+}
+
+/// Returns the writes that are in use, and renumbers the indices.
+fn drop_unused(
+    writes: &[u8],
+    indices: &mut [[u8; INDEX_BYTES]],
+    hidden: &mut [(Bytes, Bytes, u32)],
+) -> Vec<u8> {
+    let writes = writes.as_chunks::<ORIGIN_BYTES>().0;
+    let mut numbers = vec![NEW_CELL; writes.len()];
+    let used = indices
+        .iter()
+        .map(|index| u32::from_le_bytes(*index))
+        .chain(hidden.iter().map(|(.., index)| *index));
+    used.for_each(|index| {
+        if let Some(number) = numbers.get_mut(index as usize) {
+            *number = 0;
+        }
+    });
+    let mut kept = Vec::with_capacity(writes.len());
+    for ((number, write), next) in
+        numbers.iter_mut().zip(writes).filter(|(number, _)| **number == 0).zip(0..)
+    {
+        *number = next;
+        kept.push(*write);
+    }
+    if kept.len() < writes.len() {
+        let renumbered = |index: u32| numbers.get(index as usize).copied().unwrap_or(NEW_CELL);
+        indices
+            .iter_mut()
+            .for_each(|index| *index = renumbered(u32::from_le_bytes(*index)).to_le_bytes());
+        hidden.iter_mut().for_each(|(.., index)| *index = renumbered(*index));
+    }
+    debug_assert!(kept.len() <= indices.len() + hidden.len(), "each write has a field");
+    kept.into_flattened()
+}

@@ -1,0 +1,182 @@
+//! Ranges of a sorted set. Members are stored in name order, so a range is selected in linear time, and only its members are sorted.
+
+use std::ops::{Bound, Range, RangeBounds};
+
+use bytes::Bytes;
+
+use super::collection::Collection;
+use super::entries::{End, Positions};
+use super::keys::split;
+use super::reply::Outcome;
+use super::{Key, Reply, number};
+use crate::record::ValueType::SortedSet;
+
+/// All ranks.
+pub(super) const ALL: Range<usize> = 0..usize::MAX;
+
+/// What the bounds of a range are.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum By {
+    Rank,
+    Score,
+    Lex,
+}
+
+/// A member, or an end of all members.
+#[derive(PartialEq, PartialOrd)]
+enum Lex<'a> {
+    Least,
+    Member(&'a [u8]),
+    Greatest,
+}
+
+enum Bounds<'a> {
+    Rank(Positions),
+    Score((Bound<f64>, Bound<f64>)),
+    Lex((Bound<Lex<'a>>, Bound<Lex<'a>>)),
+}
+
+impl<'a> Bounds<'a> {
+    fn parse(by: By, args: &'a [Bytes]) -> Outcome<Self> {
+        let ([min, max], _) = split(args)?;
+        let score = |text: &[u8]| match text {
+            [b'(', rest @ ..] => number::float(rest).ok().map(Bound::Excluded),
+            _ => number::float(text).ok().map(Bound::Included),
+        };
+        let lex = |text: &'a [u8]| match text {
+            b"-" => Some(Bound::Excluded(Lex::Least)),
+            b"+" => Some(Bound::Excluded(Lex::Greatest)),
+            [b'(', rest @ ..] => Some(Bound::Excluded(Lex::Member(rest))),
+            [b'[', rest @ ..] => Some(Bound::Included(Lex::Member(rest))),
+            _ => None,
+        };
+        match by {
+            By::Rank => Positions::parse(args).map(Self::Rank),
+            By::Score => score(min)
+                .zip(score(max))
+                .map(Self::Score)
+                .ok_or_else(|| Reply::error("min or max is not a float")),
+            By::Lex => lex(min)
+                .zip(lex(max))
+                .map(Self::Lex)
+                .ok_or_else(|| Reply::error("min or max not valid string range item")),
+        }
+    }
+
+    /// The scores and positions of the members within bounds by score or name.
+    fn admitted(&self, set: &Collection) -> impl Iterator<Item = (f64, usize)> {
+        set.iter().enumerate().filter_map(move |(position, [member, score])| {
+            let score = number::stored_score(score);
+            let is_admitted = match self {
+                Self::Rank(_) => true,
+                Self::Score(range) => range.contains(&score),
+                Self::Lex(range) => range.contains(&Lex::Member(member)),
+            };
+            is_admitted.then_some((score, position))
+        })
+    }
+
+    /// The positions of its members in score order. `limit` does not apply to ranks.
+    fn select(&self, set: &Collection, from: End, limit: Range<usize>) -> Vec<usize> {
+        let ranks =
+            if let Self::Rank(positions) = self { positions.within(set.len()) } else { limit };
+        select_ranks(self.admitted(set).collect(), from, ranks)
+    }
+}
+
+/// The score and position of each member. These pairs compare as ranks do.
+pub(super) fn scores(set: &Collection) -> impl Iterator<Item = (f64, usize)> {
+    set.iter().enumerate().map(|(position, [_, score])| (number::stored_score(score), position))
+}
+
+/// The positions of those `members` that have these ranks, counted from one end.
+pub(super) fn select_ranks(
+    mut members: Vec<(f64, usize)>,
+    from: End,
+    ranks: Range<usize>,
+) -> Vec<usize> {
+    assert!(ranks.start <= ranks.end, "a range is not reversed");
+    let compare = |left: &(f64, usize), right: &(f64, usize)| {
+        let ascending = left.0.total_cmp(&right.0).then(left.1.cmp(&right.1));
+        if from == End::First { ascending } else { ascending.reverse() }
+    };
+    if ranks.end < members.len() {
+        members.select_nth_unstable_by(ranks.end, compare);
+        members.truncate(ranks.end);
+    }
+    if ranks.start < members.len() {
+        members.select_nth_unstable_by(ranks.start, compare);
+    }
+    let page = members.get_mut(ranks.start..).unwrap_or_default();
+    page.sort_unstable_by(compare);
+    page.iter().map(|(_, position)| *position).collect()
+}
+
+/// A member and its score.
+pub(super) fn with_score(set: &Collection, position: usize) -> [Reply; 2] {
+    let [member, score] = set.entry(position);
+    [Reply::Bulk(member), Reply::Double(score)]
+}
+
+pub(super) fn count(key: &Key, args: &[Bytes], by: By) -> Outcome {
+    assert!(by != By::Rank, "no command counts ranks");
+    Ok(Reply::count(Bounds::parse(by, args)?.admitted(key.read(SortedSet)?).count()))
+}
+
+pub(super) fn remove(key: &mut Key, args: &[Bytes], by: By) -> Outcome {
+    let positions = Bounds::parse(by, args)?.select(key.read(SortedSet)?, End::First, ALL);
+    key.remove(SortedSet, positions).map(Reply::count)
+}
+
+/// `ZRANGE`, or with `fixed` an older command that takes no option for the kind of bounds or the direction.
+pub(super) fn zrange(key: &Key, args: &[Bytes], fixed: Option<(By, End)>) -> Outcome {
+    let (ends, mut options) = split::<2>(args)?;
+    let (mut by, mut from) = fixed.unzip();
+    let mut has_scores = false;
+    let mut offset = 0;
+    let mut count = -1;
+    while let Some(name) = options.split_off_first() {
+        match (&*name.to_ascii_lowercase(), options) {
+            (b"withscores", _) => has_scores = true,
+            (b"limit", [first, second, rest @ ..]) => {
+                offset = number::integer(first)?;
+                count = number::integer(second)?;
+                options = rest;
+            }
+            (b"rev", _) if from.is_none() => from = Some(End::Last),
+            (b"byscore", _) if by.is_none() => by = Some(By::Score),
+            (b"bylex", _) if by.is_none() => by = Some(By::Lex),
+            _ => return Err(Reply::syntax_error()),
+        }
+    }
+    let by = by.unwrap_or(By::Rank);
+    let from = from.unwrap_or(End::First);
+    if by == By::Rank && count != -1 {
+        return Err(Reply::error(
+            "syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",
+        ));
+    }
+    if by == By::Lex && has_scores {
+        return Err(Reply::error(
+            "syntax error, WITHSCORES not supported in combination with BYLEX",
+        ));
+    }
+    let mut ends = ends.clone();
+    if from == End::Last && by != By::Rank {
+        ends.reverse();
+    }
+    let bounds = Bounds::parse(by, &ends)?;
+    let set = key.read(SortedSet)?;
+    let start = usize::try_from(offset).unwrap_or(usize::MAX);
+    let page = bounds
+        .select(
+            set,
+            from,
+            start..start.saturating_add(usize::try_from(count).unwrap_or(usize::MAX)),
+        )
+        .into_iter();
+    Ok(match has_scores {
+        true => Reply::Pairs(page.flat_map(|position| with_score(set, position)).collect()),
+        false => Reply::Array(Reply::bulks(page.map(|position| set.name(position)))),
+    })
+}
