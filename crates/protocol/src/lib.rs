@@ -12,6 +12,7 @@ pub mod dispatch;
 pub mod health;
 pub mod get;
 pub mod put;
+pub mod pubsub;
 pub mod wan;
 pub mod wire;
 pub mod serial;

@@ -460,6 +460,26 @@ atoll_seeded_bug::mutants! {
     ExpiredHashRevived = "expired-hash-revived", "Atoll 2026-12", "P2", Tests("atoll_protocol", "redis::"),
         "an expired session returns";
 
+    /// A change of expiry ranks as a new write of the value (`protocol::redis`).
+    /// Circumstance: a concurrent `SET` or `DEL`.
+    ExpiryCountsAsWrite = "expiry-counts-as-write", "Atoll 2026-12", "P2", Cluster,
+        "a replaced value returns";
+
+    /// A string with a new expiry is shown although a sibling has deleted it (`protocol::record`).
+    /// Circumstance: a concurrent `DEL`.
+    ExpiryOutlivesDeletion = "expiry-outlives-deletion", "redis Atoll design", "P2", Tests("atoll_protocol", "redis::"),
+        "a deleted session returns";
+
+    /// A write after a local expiry removes the expired fields (`protocol::redis`).
+    /// Circumstance: another region has renewed the key.
+    ExpiryCountsAsRemoval = "expiry-counts-as-removal", "Atoll 2026-12", "P1", Tests("atoll_protocol", "redis::"),
+        "a renewed hash loses fields";
+
+    /// A transaction continues after a step has met the size limit (`protocol::redis`).
+    /// Circumstance: a collection is replaced by a larger one.
+    TransactionHalfApplied = "transaction-half-applied", "Atoll 2026-12", "P1", Tests("atoll_protocol", "redis::"),
+        "a set is deleted and not written again";
+
     /// A longer TTL writes the value again (`protocol::redis`).
     /// Circumstance: a concurrent deletion.
     LongerTtlRewrites = "longer-ttl-rewrites", "redis Atoll design", "P2", Tests("atoll_protocol", "redis::"),
@@ -474,4 +494,14 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a node fetches or reloads the topology after a setting has changed.
     SettingsNotStored = "settings-not-stored", "upgrades Atoll design", "P1", Cluster,
         "an acknowledged keyspace setting is lost";
+
+    /// A batch of messages does not wait for its predecessor (`protocol::pubsub`).
+    /// Circumstance: two batches overtake each other.
+    PubSubGapIgnored = "pubsub-gap-ignored", "pubsub Atoll design", "P11", Cluster,
+        "a published message is lost although nothing has failed";
+
+    /// A batch of messages is delivered whatever its sequence number (`protocol::pubsub`).
+    /// Circumstance: a duplicated or late frame.
+    PubSubStaleBatchDelivered = "pubsub-stale-batch-delivered", "pubsub Atoll design", "P11", Cluster,
+        "a subscriber gets a message twice or out of order";
 }

@@ -87,7 +87,7 @@ pub use problem::{Problem, Problems};
 pub use raw::TopologyInvalid;
 pub use scaling::Provided;
 pub use section_edit::SectionEdit;
-pub use settings::KeyspaceSettings;
+pub use settings::{KeyspaceSettings, Pipelines};
 pub use tables::Placement;
 
 /// The released name of [`DcPartition`].

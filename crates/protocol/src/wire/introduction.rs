@@ -80,8 +80,14 @@ impl Feature {
     /// The features that every node needs before the extended ones among `settings` are stored.
     pub fn required_by(settings: &KeyspaceSettings) -> impl Iterator<Item = Self> + use<> {
         // Exhaustive, so that a new setting does not compile without its feature.
-        let KeyspaceSettings { ttl: _, record_bytes_max: _, comment, unknown: _ } = settings;
-        [comment.is_some().then_some(Self::Extensions)].into_iter().flatten()
+        let KeyspaceSettings { ttl: _, record_bytes_max: _, comment, pipelines, unknown: _ } =
+            settings;
+        [
+            comment.is_some().then_some(Self::Extensions),
+            pipelines.is_some().then_some(Self::Pipelines),
+        ]
+        .into_iter()
+        .flatten()
     }
 
     /// The feature that every node needs before `edit` is proposed.

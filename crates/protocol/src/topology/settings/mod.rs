@@ -36,9 +36,34 @@ pub struct KeyspaceSettings {
     /// A description for operators: one line of at most 256 bytes. Empty by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
+    /// How a Redis database on this keyspace runs the pipelined commands of a connection. Concurrent by default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pipelines: Option<Pipelines>,
     /// Settings of later releases. Tools display and back them up; a node refuses them.
     #[serde(flatten)]
     pub(crate) unknown: BTreeMap<String, Value>,
+}
+
+/// How a Redis database runs the commands that a connection sends without waiting for replies.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Pipelines {
+    /// They take effect in order, as in Redis.
+    Ordered,
+    /// Only those for the same key take effect in order.
+    #[default]
+    Concurrent,
+}
+
+impl Pipelines {
+    /// Its name on the command line.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Ordered => "ordered",
+            Self::Concurrent => "concurrent",
+        }
+    }
 }
 
 impl KeyspaceSettings {
@@ -48,6 +73,7 @@ impl KeyspaceSettings {
             ttl: None,
             record_bytes_max: None,
             comment: Some(String::new()),
+            pipelines: Some(Pipelines::default()),
             unknown: BTreeMap::new(),
         }
     }

@@ -83,6 +83,15 @@ fn invalid_and_unknown_settings_are_refused() {
 }
 
 #[test]
+fn only_the_ordered_pipeline_mode_is_stored() {
+    let ordered = set(&open(RELEASED[0]), r#"{"pipelines":"ordered"}"#).unwrap();
+    let reopened = Topology::from_document(&ordered.to_document().unwrap()).unwrap();
+    assert_eq!(reopened.extended_settings(CARTS).unwrap().pipelines, Some(Pipelines::Ordered));
+    let concurrent = set(&ordered, r#"{"pipelines":"concurrent"}"#).unwrap();
+    assert_eq!(concurrent.extended_settings(CARTS), None);
+}
+
+#[test]
 fn tools_keep_the_settings_of_a_later_release() {
     let settings: KeyspaceSettings = serde_json::from_str(r#"{"ttl":null,"quota":5}"#).unwrap();
     assert_eq!(serde_json::to_string(&settings.extended()).unwrap(), r#"{"quota":5}"#);

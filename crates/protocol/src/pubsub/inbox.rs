@@ -1,0 +1,58 @@
+//! Decides when a received batch is delivered, and discards duplicates.
+//!
+//! Invariant: the sequence numbers of the accepted batches of a stream strictly increase.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::{Batch, Origin, Recipient};
+use crate::ids::{KeyspaceId, NodeIndex};
+use crate::mutants::{Mutant, seeded_bug};
+
+/// The processes of one node whose positions are remembered. A relayed batch can outlive its process, but only by seconds.
+const BOOTS_MAX: usize = 8;
+
+/// This node's position in every stream.
+#[derive(Debug, Default)]
+pub struct Inbox {
+    streams: BTreeMap<(NodeIndex, KeyspaceId), VecDeque<Position>>,
+}
+
+#[derive(Debug)]
+struct Position {
+    boot: u64,
+    /// No batch up to this number is accepted any more.
+    passed: u64,
+}
+
+impl Inbox {
+    /// Whether the predecessor of `batch` at `recipient` has been accepted or given up. Other batches may become due by this call.
+    pub fn is_due(&mut self, batch: &Batch, recipient: Recipient) -> bool {
+        let passed = self.passed(batch.origin);
+        *passed = batch.settled.max(*passed);
+        recipient.after <= *passed || seeded_bug(Mutant::PubSubGapIgnored)
+    }
+
+    /// Whether to deliver `batch` now. If it is not [due](Self::is_due), its missing predecessors are given up.
+    pub fn accept(&mut self, batch: &Batch) -> bool {
+        let passed = self.passed(batch.origin);
+        let is_new = batch.sequence > *passed;
+        *passed = batch.sequence.max(*passed);
+        is_new || seeded_bug(Mutant::PubSubStaleBatchDelivered)
+    }
+
+    /// Forgets the streams of removed nodes.
+    pub fn retain(&mut self, is_member: impl Fn(NodeIndex) -> bool) {
+        self.streams.retain(|(node, _), _| is_member(*node));
+    }
+
+    fn passed(&mut self, Origin { node, boot, keyspace }: Origin) -> &mut u64 {
+        let positions = self.streams.entry((node, keyspace)).or_default();
+        if positions.iter().all(|position| position.boot != boot) {
+            positions.truncate(BOOTS_MAX - 1);
+            positions.push_front(Position { boot, passed: 0 });
+        }
+        debug_assert!(positions.len() <= BOOTS_MAX, "the oldest process is forgotten");
+        let position = positions.iter_mut().find(|position| position.boot == boot);
+        &mut position.expect("it was just added").passed
+    }
+}
