@@ -523,4 +523,14 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a scan soon after a restart.
     KeyIndexUsedEarly = "key-index-used-early", "key index", "P3", Tests("atoll_node", "store::replica::"),
         "a scan misses keys";
+
+    /// A new connection does not start an interest update (`request/service/pubsub`).
+    /// Circumstance: a publisher's node restarts.
+    PubSubInterestNotResent = "pubsub-interest-not-resent", "pubsub Atoll design", "P7", Cluster,
+        "subscribers get no messages from a restarted node";
+
+    /// A batch of messages is sent directly to each remote recipient (`request/service/pubsub`).
+    /// Circumstance: subscribers at two nodes of another datacenter.
+    PubSubNotRelayed = "pubsub-not-relayed", "pubsub Atoll design", "P9", Cluster,
+        "a message crosses to a datacenter several times";
 }

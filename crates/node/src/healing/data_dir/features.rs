@@ -60,6 +60,7 @@ impl Directory {
                 | Feature::Passwords
                 | Feature::Redis
                 | Feature::Extensions
+                | Feature::Pipelines
                 | Feature::Wan => !member.never_came(),
                 _ => member.added.is_none(),
             };

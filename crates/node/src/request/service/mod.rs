@@ -26,6 +26,7 @@ mod reply;
 mod values;
 mod keyspace_sync;
 mod reports;
+mod pubsub;
 mod console_links;
 mod grants;
 mod admit;
@@ -53,13 +54,16 @@ use client::ClientService;
 use console_links::ConsoleLinks;
 use keyspace_sync::KeyspaceSync;
 use peer::PeerService;
+use pubsub::PubSub;
 use put::PutRouter;
 use reply::ReplyContext;
 use reports::Reports;
 
+pub use atoll_protocol::pubsub::Topic;
 pub use availability::{Availability, ClusterAvailability, NodeOverview, Overview};
-pub use client::{OpenDatabase, RedisService};
+pub use client::{NodeStatistics, OpenDatabase, RedisService, Subscriber};
 pub use parts::{ProcessFacts, ServiceParts};
+pub use pubsub::{Closed, Message};
 pub use reports::{SummaryAnswer, metric_definitions};
 
 /// The service of one node: it dispatches frames, and reports health and metrics. Cheap to clone.
@@ -69,6 +73,7 @@ pub struct Service {
     reports: Arc<Reports>,
     clients: Arc<ClientService>,
     peers: Arc<PeerService>,
+    pubsub: Arc<PubSub>,
     pub(crate) console_links: Arc<ConsoleLinks>,
 }
 
@@ -91,14 +96,32 @@ impl Service {
             reports: reports.clone(),
             keyspaces: keyspaces.clone(),
         });
-        let clients = Arc::new(ClientService::new(parts.clone(), admin, puts.clone(), replies));
-        let peers = Arc::new(PeerService::new(parts.clone(), reports.clone(), keyspaces, puts));
-        Self { parts, reports, clients, peers, console_links }
+        let pubsub = Arc::new(PubSub::new(parts.deps.clone(), parts.facts.boot));
+        let clients = Arc::new(ClientService::new(
+            parts.clone(),
+            admin,
+            puts.clone(),
+            replies,
+            pubsub.clone(),
+        ));
+        let peers = Arc::new(PeerService::new(
+            parts.clone(),
+            reports.clone(),
+            keyspaces,
+            puts,
+            pubsub.clone(),
+        ));
+        Self { parts, reports, clients, peers, pubsub, console_links }
     }
 
     /// The entry for the Redis and memcached gateways.
     pub fn redis(&self) -> RedisService {
         RedisService(self.clients.clone())
+    }
+
+    /// Whether stopping now would lose published messages.
+    pub(crate) fn has_messages_in_transit(&self) -> bool {
+        self.pubsub.is_busy()
     }
 
     pub(crate) async fn summaries(&self, deadline: MonoTime) -> Vec<(Name, SummaryAnswer)> {

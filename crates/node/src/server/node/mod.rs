@@ -354,7 +354,9 @@ impl Node {
         let deadline = env.mono().after(limit);
         let is_busy = || {
             let begun = self.links.client_requests().saturating_sub(self.service.waiting());
-            self.coordinator.operations().running() > 0 || begun > 0
+            self.coordinator.operations().running() > 0
+                || begun > 0
+                || self.service.has_messages_in_transit()
         };
         while is_busy() && env.mono() < deadline {
             env.sleep(DRAIN_POLL).await;

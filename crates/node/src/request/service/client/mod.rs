@@ -1,6 +1,9 @@
 //! The entry for every client request: limits, authorization and draining, and then gets, puts and scans.
 
 mod batch;
+mod channels;
+mod flush;
+mod statistics;
 mod redis;
 mod records;
 mod scan;
@@ -25,6 +28,7 @@ use super::ServiceParts;
 use super::admin::AdminService;
 use super::check::{check_key, check_session};
 use super::params::RequestParams;
+use super::pubsub::PubSub;
 use super::put::{Origin, PutRouter};
 use super::reply::{ReplyContext, ReplyTo};
 use super::values::ValueForm;
@@ -37,7 +41,9 @@ use decode::{ClientRequest, Operation, decode};
 
 use stopping::Stopping;
 
+pub use channels::Subscriber;
 pub use redis::{OpenDatabase, RedisService};
+pub use statistics::NodeStatistics;
 
 /// Serves clients.
 pub(super) struct ClientService {
@@ -45,6 +51,7 @@ pub(super) struct ClientService {
     admin: Arc<AdminService>,
     puts: Arc<PutRouter>,
     replies: Arc<ReplyContext>,
+    pubsub: Arc<PubSub>,
     stopping: Stopping,
 }
 
@@ -54,8 +61,9 @@ impl ClientService {
         admin: Arc<AdminService>,
         puts: Arc<PutRouter>,
         replies: Arc<ReplyContext>,
+        pubsub: Arc<PubSub>,
     ) -> Self {
-        Self { parts, admin, puts, replies, stopping: Stopping::default() }
+        Self { parts, admin, puts, replies, pubsub, stopping: Stopping::default() }
     }
 
     /// Begins gets and puts where their frame arrives; everything else gets a task of its own.

@@ -11,7 +11,7 @@ use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::redis::{Kind, Operation, Reply, Rules, ScanOptions, Step, encode_replies};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::{Database, Right};
+use atoll_protocol::topology::{Database, Pipelines, Right};
 use atoll_protocol::wire::{
     self, Failure, Invalid, Pace, PeerRequest, RedisRequest, ScanRequest, Wanted,
 };
@@ -77,6 +77,13 @@ impl RedisService {
             .collect()
     }
 
+    /// The current pipeline mode of a database.
+    pub fn pipelines(&self, open: &OpenDatabase) -> Pipelines {
+        let view = self.0.parts.deps.cluster.view();
+        let settings = view.topology.extended_settings(open.keyspace.id);
+        settings.and_then(|settings| settings.pipelines).unwrap_or_default()
+    }
+
     /// Runs `operations`, and returns a reply for each.
     ///
     /// # Errors
@@ -91,11 +98,23 @@ impl RedisService {
         let kind = kind_of(request.right, request.level.unwrap_or(Level::Quorum));
         let requirements = Requirements::data(&request.keyspace, request.right, Some(kind));
         let params = self.admit(client, &requirements, deadline).await?;
+        self.start(request, operations, params).await
+    }
+
+    /// Starts an admitted request immediately. The future only waits for its replies.
+    pub(super) fn start(
+        &self,
+        request: RedisRequest,
+        operations: Vec<Operation>,
+        params: RequestParams,
+    ) -> impl Future<Output = Result<Vec<Reply>, Failure>> + use<> {
         let (sender, replies) = oneshot::channel();
         self.0.redis(request, operations, params, move |result| drop(sender.send(result)));
-        replies.await.unwrap_or_else(|_| {
-            Err(Failure::Internal { detail: "the node stopped during the request".to_owned() })
-        })
+        async move {
+            replies.await.unwrap_or_else(|_| {
+                Err(Failure::Internal { detail: "the node stopped during the request".to_owned() })
+            })
+        }
     }
 
     /// Runs a read synchronously, if this node's memory is enough for its level. Otherwise, and in place of any failure, it returns
@@ -200,7 +219,7 @@ impl RedisService {
             .await;
     }
 
-    async fn admit(
+    pub(super) async fn admit(
         &self,
         client: &Identity,
         request: &Requirements,
@@ -287,14 +306,7 @@ impl ClientService {
             check_key(&key)?;
         }
         let target = Target::locate(&self.parts.deps.cluster, &name, key)?;
-        let database = target
-            .view
-            .topology
-            .database(number)
-            .filter(|database| database.keyspace == target.keyspace.id);
-        let database = database.ok_or_else(|| Invalid::Keyspace {
-            detail: format!("keyspace `{name}` is not database {number}; see `atoll redis list`"),
-        })?;
+        let database = database_of(&target.view, &target.keyspace, number)?;
         Ok(RedisCall {
             rules: Rules::new(&target.keyspace, database.modes.if_absent, &target.key),
             level: level.unwrap_or_else(|| {
@@ -332,4 +344,18 @@ impl ClientService {
             level => level,
         }
     }
+}
+
+/// The database `number`, if that is still the number of `keyspace`.
+pub(super) fn database_of(
+    view: &View,
+    keyspace: &Keyspace,
+    number: u16,
+) -> Result<Database, Invalid> {
+    let name = &keyspace.name;
+    let database =
+        view.topology.database(number).filter(|database| database.keyspace == keyspace.id);
+    database.ok_or_else(|| Invalid::Keyspace {
+        detail: format!("keyspace `{name}` is not database {number}; see `atoll redis list`"),
+    })
 }

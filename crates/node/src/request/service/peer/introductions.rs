@@ -45,6 +45,10 @@ impl PeerService {
                 {
                     path.enable(from.id);
                 }
+                // A closed link may be that of the peer's previous process.
+                if !from.link.is_closed() {
+                    self.pubsub.on_introduced(from.peer, boot, theirs.features);
+                }
                 let verdict = self.parts.directory.judge(from, theirs).await;
                 if let Verdict::Outdated { .. } = verdict {
                     self.parts.coordinator.operations().on_directory_replaced(from.peer);

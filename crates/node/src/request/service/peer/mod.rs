@@ -32,6 +32,7 @@ use super::ServiceParts;
 use super::admin::serve_peer_call;
 use super::keyspace_sync::KeyspaceSync;
 use super::params::RequestParams;
+use super::pubsub::PubSub;
 use super::put::{Forwarded, Origin, PutRouter};
 use super::reports::Reports;
 use crate::cluster::net::PeerLink;
@@ -56,6 +57,7 @@ pub(super) struct PeerService {
     reports: Arc<Reports>,
     keyspaces: Arc<KeyspaceSync>,
     puts: Arc<PutRouter>,
+    pubsub: Arc<PubSub>,
     cancelled: Cancelled,
     recent: RecentRecords,
 }
@@ -66,12 +68,14 @@ impl PeerService {
         reports: Arc<Reports>,
         keyspaces: Arc<KeyspaceSync>,
         puts: Arc<PutRouter>,
+        pubsub: Arc<PubSub>,
     ) -> Self {
         Self {
             parts,
             reports,
             keyspaces,
             puts,
+            pubsub,
             cancelled: Cancelled::default(),
             recent: RecentRecords::default(),
         }
@@ -281,6 +285,11 @@ impl PeerService {
                 answer_handover(&self.parts.deps, from.peer, params.deadline).await.into(),
                 Bytes::new(),
             ),
+            (PeerRequest::Call(call), _) if PubSub::serves(&call) => {
+                let reply =
+                    Box::pin(self.pubsub.answer(from.peer, &call, payload, params.deadline));
+                (reply.await.into(), Bytes::new())
+            }
             (request, _) => {
                 let (reply, payload) =
                     self.answer_peer(from, request, payload, params, frame.epoch).await;

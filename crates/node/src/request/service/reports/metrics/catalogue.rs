@@ -40,6 +40,14 @@ metrics! {
     CATCH_UP = gauge "atoll.replication.catch_up" "s", "Estimated time until the backlog for another datacenter is sent; absent while it is not shrinking.";
     DETOUR = gauge "atoll.replication.detour" "{link}", "1 while writes reach a datacenter through a third one.";
 
+    PUBSUB_SUBSCRIPTIONS = gauge "atoll.pubsub.subscriptions" "{subscription}", "Channel and pattern subscriptions of this node's clients.";
+    PUBSUB_PUBLISHED = counter "atoll.pubsub.published" "{message}", "Messages that clients published at this node.";
+    PUBSUB_DELIVERED = counter "atoll.pubsub.delivered" "{message}", "Messages queued for this node's subscribers, counted once per subscription.";
+    PUBSUB_SENT = counter "atoll.pubsub.sent" "{message}", "Messages published at this node and sent to other nodes, counted once per datacenter.";
+    PUBSUB_UNCONFIRMED = counter "atoll.pubsub.unconfirmed" "{message}", "Sent messages that some node with subscribers did not confirm. They may be lost.";
+    PUBSUB_QUEUED = gauge "atoll.pubsub.queued" "By", "Bytes of messages that wait for subscribers or for other nodes.";
+    PUBSUB_SLOW = counter "atoll.pubsub.slow_subscribers" "{connection}", "Subscribers that were disconnected because too many messages were queued.";
+
     NODES = gauge "atoll.cluster.nodes" "{node}", "Nodes by datacenter and state, as this node sees them.";
     PARTITIONS = gauge "atoll.cluster.partitions" "{partition}", "Partitions by datacenter and the replicas that are up there: all, a majority, or less.";
     ROUND_TRIP = gauge "atoll.network.round_trip" "s", "Round trip to the nearest node of a datacenter.";

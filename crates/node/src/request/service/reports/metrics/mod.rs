@@ -10,6 +10,7 @@
 
 #![expect(clippy::cast_precision_loss, reason = "metrics are floats everywhere")]
 
+mod pubsub;
 mod replication;
 mod catalogue;
 
@@ -67,6 +68,7 @@ impl Service {
         families.extend(self.of_cluster(&view));
         families.extend(self.of_peers(&view));
         families.extend(self.of_replication(&view));
+        families.extend(self.of_pubsub(&view));
         families.extend(of_storage(&storage));
         let values = self.parts.deps.replica.value_sizes();
         families.push(UNSORTED_BYTES.is(values.unsorted_bytes as f64));

@@ -1,0 +1,91 @@
+//! Deletes the keys of a Redis database in batches, for `FLUSHDB`.
+//!
+//! A batch is admitted once, and its deletes start together, so they share packets and group commits. Each is still a write of
+//! its own key, which keeps it ordered with that key's other commands.
+
+use std::time::Duration;
+
+use atoll_protocol::identity::Identity;
+use atoll_protocol::redis::cache::CacheAction;
+use atoll_protocol::redis::{Operation, Step};
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::Right;
+use atoll_protocol::wire::{Failure, RedisRequest};
+use bytes::Bytes;
+
+use super::admission::Requirements;
+use super::redis::{OpenDatabase, RedisService};
+use crate::request::service::params::RequestParams;
+
+/// The deletes in flight. They take at most a quarter of the outbox to a peer.
+const BATCH_KEYS: usize = 1_024;
+
+/// The time for one batch. Its deletes wait for each other, so a busy node needs much longer than for one request.
+const BATCH_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The pause before refused deletes are repeated.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+impl RedisService {
+    /// Deletes `keys`. Deletes that an overloaded or stopping node refuses are repeated until `deadline`, which every successful
+    /// delete renews. One with an unknown outcome is not, because it could still remove a value that is written after the flush.
+    ///
+    /// # Errors
+    /// The failure of one key. Others may have been deleted.
+    pub async fn delete_keys(
+        &self,
+        client: &Identity,
+        open: &OpenDatabase,
+        mut keys: Vec<Bytes>,
+        mut deadline: MonoTime,
+    ) -> Result<(), Failure> {
+        let env = &self.0.parts.deps.env;
+        let timeout = deadline.since(env.mono());
+        let requirements = Requirements::data(&open.keyspace.name, Right::Write, None);
+        while !keys.is_empty() {
+            let params = self.admit(client, &requirements, env.mono().after(BATCH_TIMEOUT)).await?;
+            let batch = keys.split_off(keys.len().saturating_sub(BATCH_KEYS));
+            let deletes = Vec::from_iter(
+                batch.iter().map(|key| self.start_delete(open, key.clone(), params)),
+            );
+            let mut refusal = None;
+            for (key, delete) in batch.into_iter().zip(deletes) {
+                match delete.await {
+                    Ok(()) => deadline = env.mono().after(timeout),
+                    Err(failure @ (Failure::Overloaded { .. } | Failure::NotServing { .. })) => {
+                        keys.push(key);
+                        refusal = Some(failure);
+                    }
+                    Err(failure) => return Err(failure),
+                }
+            }
+            match refusal {
+                Some(failure) if env.mono() >= deadline => return Err(failure),
+                Some(_) => env.sleep(RETRY_PAUSE).await,
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn start_delete(
+        &self,
+        open: &OpenDatabase,
+        key: Bytes,
+        params: RequestParams,
+    ) -> impl Future<Output = Result<(), Failure>> + use<> {
+        let request = RedisRequest {
+            keyspace: open.keyspace.name.clone(),
+            database: open.database.number,
+            key,
+            right: Right::Write,
+            level: None,
+        };
+        // A single delete first reads whether its key exists. A transaction does not, and the scan has just found the key.
+        let delete =
+            Operation::Transaction(None, vec![Step::Cache(Box::new(CacheAction::Delete.into()))]);
+        let started =
+            self.0.check_cap(params.arrival.at).map(|()| self.start(request, vec![delete], params));
+        async move { started?.await.map(drop) }
+    }
+}

@@ -1,0 +1,228 @@
+//! Publish and subscribe: drives the state machines of `protocol::pubsub`.
+//!
+//! Invariants
+//! - Until some client subscribes, nothing is sent, and no task or timer exists.
+//! - A peer is called only after it has announced `Feature::PubSub`.
+//! - A subscriber gets no message once this node's topology has revoked its grant.
+
+mod subscriber;
+mod transfer;
+mod announce;
+mod registry;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Once};
+
+use atoll_protocol::codec;
+use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, NodeIndex};
+use atoll_protocol::pubsub::{
+    Announcer, Batch, Counts, Inbox, Interest, InterestUpdate, Outbox, Topic, topics_in,
+};
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::wan::Traffic;
+use atoll_protocol::wire::{Call, Failure, Method, PeerReply, PeerRequest, from_json, to_json};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, Semaphore};
+
+use super::grants::right_to;
+use crate::cluster::net::CallError;
+use crate::deps::Deps;
+use registry::Registry;
+
+pub(super) use registry::Owner;
+pub use registry::{Closed, Message};
+pub(super) use subscriber::Registration;
+
+/// The bytes of received batches that wait for a predecessor or are being relayed: the full windows of 16 publishing nodes.
+const RECEIVING_BYTES_MAX: usize = 64 << 20;
+
+/// The destination of an outbox.
+type Route = (DcIndex, KeyspaceId);
+
+/// The subscribers of one node, and its exchange with the others.
+pub(super) struct PubSub {
+    deps: Deps,
+    boot: u64,
+    state: Mutex<State>,
+    /// Notified when an interest update has ended.
+    announced: Notify,
+    /// Notified when the inbox may have advanced.
+    advanced: Notify,
+    receiving: Semaphore,
+    topology_watch: Once,
+}
+
+#[derive(Default)]
+struct State {
+    /// The topology that the subscribers and peers were last checked against.
+    epoch: Epoch,
+    registry: Registry,
+    /// The peers that support the feature.
+    peers: BTreeMap<NodeIndex, Peer>,
+    /// The peers that a task sends interest updates to.
+    announcing: BTreeSet<NodeIndex>,
+    outboxes: BTreeMap<Route, Outbox>,
+    /// The outboxes that a task takes batches from.
+    flushing: BTreeSet<Route>,
+    /// The number of the latest batch of any outbox.
+    sequence: u64,
+    inbox: Inbox,
+    totals: Totals,
+}
+
+#[derive(Default)]
+struct Peer {
+    interest: Interest,
+    announcer: Announcer,
+}
+
+/// Counts of the messages that were published at this node.
+#[derive(Clone, Default)]
+pub(super) struct Totals {
+    pub(super) published: u64,
+    pub(super) sent: BTreeMap<DcIndex, u64>,
+    pub(super) unconfirmed: BTreeMap<DcIndex, u64>,
+}
+
+/// The values of the metrics.
+pub(super) struct Statistics {
+    pub(super) totals: Totals,
+    pub(super) subscriptions: usize,
+    pub(super) queued_bytes: usize,
+    pub(super) delivered: u64,
+    pub(super) slow_subscribers: u64,
+}
+
+impl PubSub {
+    pub(super) fn new(deps: Deps, boot: u64) -> Self {
+        Self {
+            deps,
+            boot,
+            state: Mutex::default(),
+            announced: Notify::new(),
+            advanced: Notify::new(),
+            receiving: Semaphore::new(RECEIVING_BYTES_MAX),
+            topology_watch: Once::new(),
+        }
+    }
+
+    /// Whether `call` is for [`Self::answer`].
+    pub(super) fn serves(call: &Call) -> bool {
+        [Batch::NAME, InterestUpdate::NAME].contains(&call.method.as_str())
+    }
+
+    /// Executes a peer's call.
+    pub(super) async fn answer(
+        self: &Arc<Self>,
+        from: NodeIndex,
+        call: &Call,
+        payload: Bytes,
+        deadline: MonoTime,
+    ) -> PeerReply {
+        let result = async {
+            Ok::<_, codec::CodecError>(if call.method == Batch::NAME {
+                self.on_batch(&from_json(&call.params)?, &payload, deadline).await
+            } else {
+                self.on_interest(from, from_json(&call.params)?, codec::decode_payload(&payload)?)
+            })
+        };
+        match result.await {
+            Ok(is_done) => PeerReply::Call(to_json(&is_done)),
+            Err(error) => PeerReply::Failed(Failure::unsupported(error.to_string())),
+        }
+    }
+
+    /// The subscribers of each topic of `keyspace`, at this node and at its live peers.
+    pub(super) fn subscriptions(self: &Arc<Self>, keyspace: KeyspaceId) -> BTreeMap<Topic, u64> {
+        self.update(|state| {
+            let local = topics_in(state.registry.topics(), keyspace);
+            let mut sums =
+                BTreeMap::from_iter(local.map(|(topic, all)| (topic.clone(), all.len() as u64)));
+            for (_, counts) in self.live_interest(state) {
+                for (topic, count) in topics_in(counts, keyspace) {
+                    *sums.entry(topic.clone()).or_default() += count;
+                }
+            }
+            sums
+        })
+    }
+
+    /// Whether messages are in transit from or through this node.
+    pub(super) fn is_busy(&self) -> bool {
+        !self.state.lock().outboxes.is_empty()
+            || self.receiving.available_permits() < RECEIVING_BYTES_MAX
+    }
+
+    pub(super) fn statistics(&self) -> Statistics {
+        let state = self.state.lock();
+        Statistics {
+            totals: state.totals.clone(),
+            subscriptions: state.registry.topics().values().map(BTreeSet::len).sum(),
+            queued_bytes: state.registry.queued_bytes() + state.outbox_bytes(),
+            delivered: state.registry.delivered,
+            slow_subscribers: state.registry.slow_subscribers,
+        }
+    }
+
+    /// Runs `change` under the current topology, and announces the subscriptions that have begun or ended.
+    fn update<T>(self: &Arc<Self>, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state.lock();
+        let view = self.deps.cluster.view();
+        let topology = &view.topology;
+        if std::mem::replace(&mut state.epoch, topology.epoch()) != topology.epoch() {
+            state.peers.retain(|node, _| topology.has(*node));
+            state.inbox.retain(|node| topology.has(node));
+            state.registry.close_if(|owner| self.reason_to_close(owner));
+        }
+        let result = change(&mut state);
+        self.announce_changes(&mut state);
+        result
+    }
+
+    fn reason_to_close(&self, owner: &Owner) -> Option<Closed> {
+        let view = self.deps.cluster.view();
+        let database = view.topology.database(owner.database);
+        if self.deps.cluster.is_removed() {
+            Some(Closed::NodeRemoved)
+        } else if database.is_none_or(|database| database.keyspace != owner.keyspace) {
+            Some(Closed::DatabaseRemoved)
+        } else {
+            right_to(&view.topology, owner.keyspace, &owner.client)
+                .is_none()
+                .then_some(Closed::GrantRevoked)
+        }
+    }
+
+    fn live_interest<'a>(
+        &'a self,
+        state: &'a State,
+    ) -> impl Iterator<Item = (NodeIndex, &'a Counts)> {
+        let all = state.peers.iter().map(|(node, peer)| (*node, peer.interest.counts()));
+        all.filter(|(node, counts)| !counts.is_empty() && self.deps.lives(*node))
+    }
+
+    async fn call(
+        &self,
+        to: NodeIndex,
+        params: &impl Method<Reply = bool>,
+        payload: Bytes,
+        traffic: Traffic,
+        deadline: MonoTime,
+    ) -> Result<bool, CallError> {
+        let peers = &self.deps.peers;
+        if !self.state.lock().peers.contains_key(&to) {
+            return Err(CallError::NotSent);
+        }
+        let request = PeerRequest::Call(Call::new(params));
+        let answered =
+            peers.call_as(to, peers.epoch(), (&request).into(), payload, traffic, deadline).await?;
+        Ok(matches!(answered.reply, PeerReply::Call(json) if from_json(&json).unwrap_or(false)))
+    }
+}
+
+impl State {
+    fn outbox_bytes(&self) -> usize {
+        self.outboxes.values().map(Outbox::bytes).sum()
+    }
+}
