@@ -8,7 +8,7 @@ use atoll_client::admin::{
     Change, Database, DatabaseEdit, DatabaseModes, DatabaseReport, Grouping, KeyspaceReport,
     KeyspaceRequest,
 };
-use atoll_client::{Client, Conflict, Error, Invalid, Name};
+use atoll_client::{Client, Conflict, Error, Invalid, KeyspaceDefinition, Name};
 use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
 use atoll_protocol::redis::Kind;
 
@@ -28,12 +28,11 @@ pub(crate) async fn find(client: &Client, name: &Name) -> Result<Option<Keyspace
         .find(|report| report.definition.name == *name && report.dropped_until.is_none()))
 }
 
-pub(crate) async fn define(
+/// Creates the keyspace, unless one of that name exists.
+pub(crate) async fn ensure_keyspace(
     client: &Client,
-    number: u16,
     new: NewKeyspace,
-    modes: DatabaseModes,
-) -> Result<DatabaseReport, Error> {
+) -> Result<KeyspaceDefinition, Error> {
     let NewKeyspace { name, kind, factors, ttl } = new;
     let mut found = find(client, &name).await?;
     if found.is_none() {
@@ -51,7 +50,16 @@ pub(crate) async fn define(
         };
         found = find(client, &name).await?;
     }
-    let keyspace = found.ok_or(Error::Invalid(Invalid::UnknownKeyspace { name }))?.definition;
+    Ok(found.ok_or(Error::Invalid(Invalid::UnknownKeyspace { name }))?.definition)
+}
+
+/// Gives `keyspace` its number and modes.
+pub(crate) async fn define(
+    client: &Client,
+    number: u16,
+    keyspace: KeyspaceDefinition,
+    modes: DatabaseModes,
+) -> Result<DatabaseReport, Error> {
     let database = Database { number, keyspace: keyspace.id, modes };
     client.change(Change::Database(DatabaseEdit::Set(database))).await?;
     Ok(DatabaseReport { database, keyspace })

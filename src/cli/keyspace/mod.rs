@@ -21,7 +21,7 @@ use super::output::{Console, ReportFormat};
 mod change;
 mod drop;
 mod output;
-mod settings;
+pub(super) mod settings;
 mod usage;
 #[cfg(test)]
 mod tests;

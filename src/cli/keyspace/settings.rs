@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use atoll_client::admin::KeyspaceSettings;
+use atoll_protocol::topology::Pipelines;
 use atoll_protocol::units::{parse_positive_span, parse_size};
 use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 #[derive(Debug, Args)]
 pub(super) struct SettingsArgs {
@@ -17,6 +19,9 @@ pub(super) struct SettingsArgs {
     /// Description for operators, up to 256 bytes; '' removes it
     #[arg(long, value_name = "TEXT")]
     comment: Option<String>,
+    /// Whether a Redis database on this keyspace runs pipelined commands for different keys in order; see `atoll redis create`
+    #[arg(long, value_name = "MODE", value_parser = pipelines_parser())]
+    pipelines: Option<Pipelines>,
 }
 
 impl From<SettingsArgs> for KeyspaceSettings {
@@ -25,8 +30,15 @@ impl From<SettingsArgs> for KeyspaceSettings {
         settings.ttl = args.ttl.map(|Ttl(ttl)| ttl);
         settings.record_bytes_max = args.record_bytes_max;
         settings.comment = args.comment;
+        settings.pipelines = args.pipelines;
         settings
     }
+}
+
+pub(in crate::cli) fn pipelines_parser() -> impl TypedValueParser<Value = Pipelines> {
+    let modes = [Pipelines::Ordered, Pipelines::Concurrent];
+    PossibleValuesParser::new(modes.map(Pipelines::name))
+        .map(move |name| modes.into_iter().find(|mode| mode.name() == name).unwrap_or_default())
 }
 
 /// A TTL, or no expiry.

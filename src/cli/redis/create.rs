@@ -7,12 +7,15 @@ use atoll_client::admin::{AcrossKeys, DatabaseModes, DatabaseReport, IfAbsent, T
 use atoll_client::{Client, KeyspaceDefinition, Level, Name};
 use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
 use atoll_protocol::redis::Kind;
+use atoll_protocol::topology::Pipelines;
 use atoll_protocol::units::parse_positive_span;
 use clap::Args;
 
+use super::pipelines::{self, Outcome, PipelineModes};
 use super::{table, to_json};
 use crate::cli::common::ReachArgs;
 use crate::cli::exit::Error;
+use crate::cli::keyspace::settings::pipelines_parser;
 use crate::cli::output::{Console, ReportFormat};
 use crate::databases::{self, NewKeyspace};
 
@@ -37,6 +40,9 @@ pub(super) struct CreateArgs {
     /// With local, an available database checks SET NX in one region, so two callers can both win [default: refuse, or unchanged]
     #[arg(long, value_name = "MODE", value_parser = ["refuse", "local"])]
     if_absent: Option<String>,
+    /// With concurrent, a connection's commands for different keys share round trips between regions, but can overtake each other [default: ordered for a new serial database, concurrent for a new available one, or unchanged]
+    #[arg(long, value_name = "MODE", value_parser = pipelines_parser())]
+    pipelines: Option<Pipelines>,
     /// Consistency level of reads; LOCAL_ONE is fast, but may return old values [default: that of writes, or unchanged]
     #[arg(long, value_name = "LEVEL")]
     read_level: Option<Level>,
@@ -67,21 +73,56 @@ pub(super) async fn create(
     let new = NewKeyspace {
         name,
         kind: if args.available { Kind::Available } else { Kind::Serial },
-        factors: args.rf,
+        factors: args.rf.clone(),
         ttl: args.ttl,
     };
-    let report = databases::define(client, number, new, modes).await.map_err(Error::change)?;
+    let keyspace = databases::ensure_keyspace(client, new).await.map_err(Error::change)?;
+    // Before the number, so that no client sees a new database in another mode.
+    let mode = args.apply_pipelines(client, &keyspace, existing, console).await?;
+    let report = databases::define(client, number, keyspace, modes).await.map_err(Error::change)?;
     if current.is_none() {
         notes(&report.keyspace, &client.topology().await.map_err(Error::read)?)
             .for_each(|note| console.talk(note));
     }
+    console.talk(pipelines::explain(&report.keyspace, mode));
     match args.reach.output.output {
-        ReportFormat::Json => console.json(&to_json(&report)),
-        ReportFormat::Table => console.data(table(&[report])),
+        ReportFormat::Json => console.json(&to_json(&report, mode)),
+        ReportFormat::Table => console.data(table(&[(&report, mode)])),
     }
 }
 
 impl CreateArgs {
+    /// Sets the requested or default pipeline mode, and returns the one in effect.
+    async fn apply_pipelines(
+        &self,
+        client: &Client,
+        keyspace: &KeyspaceDefinition,
+        existing: &[DatabaseReport],
+        console: &mut Console,
+    ) -> Result<Pipelines, Error> {
+        let wanted = match existing.iter().find(|report| report.keyspace.id == keyspace.id) {
+            None => self
+                .pipelines
+                .or((Kind::of(keyspace) == Kind::Serial).then_some(Pipelines::Ordered)),
+            // The node will refuse a second number, so the existing database must not change.
+            Some(report) => self.pipelines.filter(|_| report.database.number == self.number),
+        };
+        let Some(wanted) = wanted else {
+            return Ok(PipelineModes::read(client).await?.of(keyspace));
+        };
+        let Outcome::Unsupported(reason) = pipelines::set(client, keyspace, wanted).await? else {
+            return Ok(wanted);
+        };
+        let Self { number, keyspace: name, .. } = self;
+        let problem = format!("database {number} cannot have ordered pipelines yet ({reason})");
+        match self.pipelines {
+Some(Pipelines::Ordered) => return Err(Error::usage(problem, "upgrade all nodes and repeat the command, or use --pipelines concurrent")),
+Some(_) => {}
+None => console.talk(format!("{problem}; once all nodes are upgraded, run: atoll redis create {number} {name} --pipelines ordered")),
+}
+        Ok(Pipelines::Concurrent)
+    }
+
     fn modes(&self, current: DatabaseModes) -> DatabaseModes {
         let across_keys = [AcrossKeys::Refuse, AcrossKeys::Each]
             .into_iter()

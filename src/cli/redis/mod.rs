@@ -2,11 +2,15 @@
 
 mod create;
 mod import;
+mod pipelines;
 mod source;
+
+use std::collections::BTreeSet;
 
 use atoll_client::admin::{Change, DatabaseEdit, DatabaseReport};
 use atoll_client::{Client, Role};
 use atoll_protocol::redis::Kind;
+use atoll_protocol::topology::Pipelines;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
@@ -14,6 +18,7 @@ use super::common::ReachArgs;
 use super::context::{connect, connect_as_admin_if_possible};
 use super::exit::Error;
 use super::output::{Align, Columns, Console, ReportFormat};
+use pipelines::PipelineModes;
 
 /// Manage the databases of Redis and memcached clients
 #[derive(Debug, Args)]
@@ -59,13 +64,32 @@ pub(super) async fn redis(args: RedisArgs, console: &mut Console) -> Result<(), 
         Create(args) => create::create(&client, &databases, args, console).await,
         Import(args) => import::import(&client, &databases, args, console).await,
         Remove { number, reach } => remove(&client, number, reach.output.output, console).await,
-        List(reach) => match reach.output.output {
-            ReportFormat::Json => console.json(&Vec::from_iter(databases.iter().map(to_json))),
-            ReportFormat::Table => console.data(table(&databases)),
-        },
+        List(reach) => list(&client, &databases, reach.output.output, console).await,
     };
     client.close().await;
     result
+}
+
+async fn list(
+    client: &Client,
+    databases: &[DatabaseReport],
+    format: ReportFormat,
+    console: &mut Console,
+) -> Result<(), Error> {
+    let modes = PipelineModes::read(client).await?;
+    let rows = Vec::from_iter(databases.iter().map(|report| (report, modes.of(&report.keyspace))));
+    match format {
+        ReportFormat::Json => {
+            console.json(&Vec::from_iter(rows.iter().map(|(report, mode)| to_json(report, *mode))))
+        }
+        ReportFormat::Table => {
+            console.data(table(&rows))?;
+            let notes =
+                rows.iter().map(|(report, mode)| pipelines::explain(&report.keyspace, *mode));
+            BTreeSet::from_iter(notes).into_iter().for_each(|note| console.talk(note));
+            Ok(())
+        }
+    }
 }
 
 async fn remove(
@@ -90,7 +114,10 @@ async fn remove(
     }
 }
 
-fn cells(DatabaseReport { database, keyspace }: &DatabaseReport) -> [String; 6] {
+fn cells(
+    DatabaseReport { database, keyspace }: &DatabaseReport,
+    pipelines: Pipelines,
+) -> [String; 7] {
     let (kind, modes) = (Kind::of(keyspace), database.modes);
     let level = modes.read_level.unwrap_or(kind.level()).to_string();
     [
@@ -100,19 +127,22 @@ fn cells(DatabaseReport { database, keyspace }: &DatabaseReport) -> [String; 6] 
         modes.across_keys.name(),
         modes.if_absent.name(),
         &level,
+        pipelines.name(),
     ]
     .map(str::to_owned)
 }
 
-fn to_json(report: &DatabaseReport) -> serde_json::Value {
-    let [_, keyspace, kind, across_keys, if_absent, read_level] = cells(report);
+fn to_json(report: &DatabaseReport, pipelines: Pipelines) -> serde_json::Value {
+    let [_, keyspace, kind, across_keys, if_absent, read_level, pipelines] =
+        cells(report, pipelines);
     json!({
         "number": report.database.number, "keyspace": keyspace, "kind": kind,
         "across_keys": across_keys, "if_absent": if_absent, "read_level": read_level,
+        "pipelines": pipelines,
     })
 }
 
-fn table(reports: &[DatabaseReport]) -> String {
+fn table(rows: &[(&DatabaseReport, Pipelines)]) -> String {
     let mut table = Columns::new(&[
         ("NUMBER", Align::Right),
         ("KEYSPACE", Align::Left),
@@ -120,7 +150,8 @@ fn table(reports: &[DatabaseReport]) -> String {
         ("ACROSS KEYS", Align::Left),
         ("IF ABSENT", Align::Left),
         ("READ LEVEL", Align::Left),
+        ("PIPELINES", Align::Left),
     ]);
-    reports.iter().for_each(|report| table.row(cells(report)));
+    rows.iter().for_each(|(report, pipelines)| table.row(cells(report, *pipelines)));
     table.render(0)
 }

@@ -49,9 +49,10 @@ impl Job<'_> {
             },
         };
         Ok(Some(format!(
-            "keyspace `{name}` did not get Redis database number {number} ({reason}); to serve it: atoll redis create NUMBER {name} --across-keys {} --if-absent {}",
+            "keyspace `{name}` did not get Redis database number {number} ({reason}); to serve it: atoll redis create NUMBER {name} --across-keys {} --if-absent {} --pipelines {}",
             database.modes.across_keys.name(),
-            database.modes.if_absent.name()
+            database.modes.if_absent.name(),
+            target.backup.settings.pipelines.unwrap_or_default().name()
         )))
     }
 
