@@ -11,6 +11,7 @@
 //! | `keyspaces` | I9/P1 definitions stay, and what they held is reachable; P11 a refused one is not there |
 //! | `available` | I32 a request succeeds if enough replicas for its level serve |
 //! | `applications` | I39 one sick node fails no request; I40 one wrong clock expires nothing |
+//! | `pubsub` | I41 to I43 published messages arrive once and in order, and cross once |
 //! | `converged` | I3/P7 owners end with identical bytes |
 //!
 //! 1. [`check`] looks at each key by itself (`view`), with its own arithmetic of levels (`levels`), and passes on what
@@ -40,6 +41,7 @@ pub mod keyspaces;
 pub mod backups;
 pub mod fields;
 pub mod serial;
+pub(crate) mod pubsub;
 pub(crate) mod releases;
 mod session;
 mod superseded;

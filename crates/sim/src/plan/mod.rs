@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 pub use check::{PlanError, Problem};
 pub use draw::{
     ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, HINTS_ALONE, LOSSY_READS, LOST_DC,
-    LOST_MACHINES, LOST_NODE, MIXED, MOVES, PURGES, REDIS, REGROUPING, SCANS, SERIAL, SICK,
+    LOST_MACHINES, LOST_NODE, MIXED, MOVES, PUBSUB, PURGES, REDIS, REGROUPING, SCANS, SERIAL, SICK,
     THREE_REGIONS, TOUCHES, WAN,
 };
 pub use file::{FailureFile, FileError};
@@ -231,6 +231,8 @@ pub struct DataFeatures {
     pub serial_clients: u32,
     /// The number of Redis clients. They are a subset of the serial clients, or use an available database if there are none.
     pub redis_clients: u32,
+    /// The messages that each node publishes in one burst; 0 without publish and subscribe.
+    pub publish_burst: u32,
 }
 
 /// Weights of the kinds of operation.

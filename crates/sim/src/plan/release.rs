@@ -21,6 +21,9 @@ pub enum Release {
     /// `6669a9dd`: extensions, calls and topology sections.
     #[serde(rename = "6669a9dd")]
     Fourth,
+    /// `ade2e992`: flow control between datacenters, and health in gossip.
+    #[serde(rename = "ade2e992")]
+    Fifth,
     /// This build.
     #[serde(rename = "current")]
     Current,
@@ -47,6 +50,7 @@ impl Release {
             Self::Second => Features(0x3ff),
             Self::Third => Features(0xffff),
             Self::Fourth => Features(0x1_ffff),
+            Self::Fifth => Features(0x7_ffff),
             Self::Current => Features::OWN,
         }
     }
@@ -66,6 +70,7 @@ impl Display for Release {
             Self::Second => "4bece52",
             Self::Third => "e788ebc1",
             Self::Fourth => "6669a9dd",
+            Self::Fifth => "ade2e992",
             Self::Current => "the current release",
         })
     }

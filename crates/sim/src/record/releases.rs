@@ -9,7 +9,7 @@ use atoll_protocol::wire::Kind;
 
 use super::Recorder;
 use crate::check::releases::{
-    DECODABLE, SDK_REQUEST_IDS, describe, is_probe, needs_wan, required_by,
+    DECODABLE, SDK_REQUEST_IDS, describe, is_probe, needs_pubsub, needs_wan, required_by,
 };
 use crate::plan::Release;
 
@@ -21,9 +21,13 @@ impl Recorder {
             frame.epoch = Epoch(1);
         }
         let is_erased = frame.meta.is_empty();
-        let is_extension = release == Release::Fourth && !needs_wan(frame);
-        if release == Release::Current || is_erased || is_extension || required_by(frame) <= release
-        {
+        let is_known = match release {
+            Release::Current => true,
+            Release::Fifth => !needs_pubsub(frame),
+            Release::Fourth => !needs_wan(frame) && !needs_pubsub(frame),
+            _ => false,
+        };
+        if is_known || is_erased || required_by(frame) <= release {
             return;
         }
         if is_probe(frame) {

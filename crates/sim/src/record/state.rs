@@ -18,6 +18,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::seals::Seals;
 use super::values::name_of;
+use crate::check::pubsub::MessageLog;
 use crate::disk::SimDisk;
 use crate::history::{DotConflict, History, KeyId, OpKind, Outcome, Sighting};
 
@@ -36,6 +37,7 @@ pub struct State {
     pub nodes_acked: BTreeMap<Name, Epoch>,
     /// Keyspaces whose creation was acknowledged, as the node that did so knew them then.
     pub keyspaces_acked: Vec<Arc<Keyspace>>,
+    pub(crate) pubsub: MessageLog,
     /// The engine of each node that runs.
     pub(super) engines: BTreeMap<NodeIndex, (Arc<Engine>, SimDisk)>,
     /// What running nodes go by: not always their machines' clocks.

@@ -256,7 +256,9 @@ impl Link for TapLink {
     fn send(&self, mut frame: Frame) -> Result<(), SendFailure> {
         self.recorder.send_as(self.release, &mut frame);
         self.on_sent(&frame);
-        self.inner.send(frame)
+        self.inner.send(frame.clone())?;
+        self.recorder.note_crossing(self.node, self.identity(), &frame);
+        Ok(())
     }
 
     fn send_on(&self, channel: Channel, frame: Frame) -> Result<(), SendFailure> {
@@ -269,10 +271,12 @@ impl Link for TapLink {
 
     fn on_bundled(&self, frame: &Frame) {
         self.on_sent(frame);
+        self.recorder.note_crossing(self.node, self.identity(), frame);
     }
 
     fn on_unbundled(&self, frame: &mut Frame) {
         self.recorder.note_unbundled(self.node, frame);
+        self.recorder.receive_as(self.node, self.release, frame);
         self.on_received(frame);
         self.damage_piece(frame);
     }

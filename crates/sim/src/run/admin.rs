@@ -44,6 +44,7 @@ impl Admin {
             + workload.data.keyspace_changes
             + workload.data.backups
             + workload.data.redis_clients
+            + workload.data.publish_burst
             == 0
             && world.plan().knobs.old_nodes.is_empty();
         Some((Self { env, dial, prng, link: None, requests: 0, sees_all }, owner))

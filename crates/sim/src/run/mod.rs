@@ -12,6 +12,7 @@
 mod phases;
 mod new_features;
 mod wan;
+mod pubsub;
 mod serial;
 mod keyspaces;
 mod epochs;

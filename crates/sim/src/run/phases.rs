@@ -29,6 +29,7 @@ use super::factors::{change_factors, check_dropped, check_factors};
 use super::keyspaces::{Deeds, check_keyspaces, create_keyspaces};
 use super::losses::{Losses, check_losses, lose_machines};
 use super::new_features::try_new_features;
+use super::pubsub::{check_pubsub, start_pubsub};
 use super::rest::{
     check_belief, check_belief_stands, check_hints, check_repair, check_rest, check_written,
     heal_without_reads,
@@ -181,6 +182,7 @@ fn add_key(world: &World, keyspace: &Keyspace, placement: &Placement, key: Bytes
 /// Clients and faults; what administrators did meanwhile.
 fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     let workload = world.plan().workload.clone();
+    start_pubsub(world);
     let serial = start_serial(world);
     let deadline = Duration::from_millis(workload.deadline_ms);
     let control = Control::new(workload.operations);
@@ -279,6 +281,7 @@ fn liveness(
     check_repair(world);
     check_keyspaces(world, deeds);
     check_serial(world, serial);
+    check_pubsub(world);
 }
 
 /// Reads every key at `ALL` until that succeeds; false if time runs out.

@@ -82,6 +82,7 @@ pub(super) fn check_rest(world: &World, resting: &[BTreeMap<&'static str, usize>
             // Anti-entropy goes on: each peer may be asking something just now.
             let slack = match name {
                 "peer-request" => resting.len(),
+                "subscriber" | "pubsub-grants" => 1,
                 _ if name.contains("link") || name.starts_with("quic.") => 200,
                 _ => 0,
             };

@@ -68,6 +68,7 @@ fn quiet(seed: u64) -> Plan {
                 backups: 0,
                 serial_clients: 0,
                 redis_clients: 0,
+                publish_burst: 0,
             },
         },
         faults: Vec::new(),

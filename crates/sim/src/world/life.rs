@@ -227,6 +227,7 @@ impl World {
         } else {
             self.recorder.check_kept(member.own.0);
         }
+        self.start_channel_clients(number);
     }
 
     fn on_failed_start(&mut self, number: usize, error: &StartError) {

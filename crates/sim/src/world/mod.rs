@@ -21,6 +21,7 @@ mod hints;
 mod lag;
 mod life;
 mod losses;
+mod pubsub;
 mod start;
 mod scripts;
 mod strikes;
@@ -59,11 +60,13 @@ use crate::plan::{Plan, Release, Tier};
 use crate::record::Recorder;
 
 pub use newcomer::Newcomer;
+pub(crate) use pubsub::{PUBSUB_DATABASE, SHARED_CHANNEL};
 pub use start::REPAIR_CYCLE;
 
 use machines::Machines;
 use member::{ClonedNode, Member, Stop};
 use observations::Observations;
+use pubsub::Channels;
 use shape::client_identity;
 use tiers::Carrier;
 
@@ -120,6 +123,7 @@ pub struct World {
     injected: BTreeMap<String, u64>,
     is_healing: bool,
     observations: Observations,
+    channels: Channels,
     clones: Vec<ClonedNode>,
     /// The last epoch in which partitions became joint.
     struck: Epoch,
@@ -167,6 +171,7 @@ impl World {
             injected: BTreeMap::new(),
             is_healing: false,
             observations: Observations::default(),
+            channels: Channels::default(),
             clones: Vec::new(),
             struck: Epoch(0),
             strike_at_transfers: 1,

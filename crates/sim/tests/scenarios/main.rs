@@ -1,7 +1,7 @@
 //! Scenarios: whole clusters on one bad day each, written by hand, run for a handful of seeds.
 //!
 //! - `regressions`: what the simulator found once. Each test names the promise and the fix without which it fails.
-//! - `processes`, `network`, `clocks`, `detection`, `incidents`, `upgrades`, `wan`: the promises themselves, one trouble at a time; to be read like documentation.
+//! - `processes`, `network`, `clocks`, `detection`, `incidents`, `pubsub`, `upgrades`, `wan`: the promises themselves, one trouble at a time; to be read like documentation.
 //! - `builder`: how a scenario is written; `trouble`: names for the faults.
 //!
 //! A scenario is a plan (`atoll_sim::plan`), not a seed: what the seed adds is the schedule, latencies, and what a crash
@@ -12,6 +12,7 @@ mod detection;
 mod incidents;
 mod network;
 mod processes;
+mod pubsub;
 mod regressions;
 mod upgrades;
 mod wan;

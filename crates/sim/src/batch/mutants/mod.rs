@@ -11,7 +11,7 @@ use std::time::Duration;
 use crate::enumerate;
 use crate::plan::{
     ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, LOSSY_READS, LOST_NODE, MIXED,
-    MOVES, PURGES, REDIS, REGROUPING, SCANS, SERIAL, THREE_REGIONS, TOUCHES, Tier,
+    MOVES, PUBSUB, PURGES, REDIS, REGROUPING, SCANS, SERIAL, THREE_REGIONS, TOUCHES, Tier,
 };
 
 use super::candidates::{Candidate, reached};
@@ -44,10 +44,15 @@ const NEEDS: &[(&str, &[&str])] = &[
     ("hedge-budget-ignored", &[LOSSY_READS]),
     ("hashes-united", &[REDIS]),
     ("newest-hash-wins", &[REDIS]),
+    ("pubsub-gap-ignored", &[PUBSUB]),
+    ("pubsub-stale-batch-delivered", &[PUBSUB]),
+    ("pubsub-interest-not-resent", &[PUBSUB]),
+    ("pubsub-not-relayed", &[PUBSUB, THREE_REGIONS]),
     ("removed-key-kept", &[BACKUPS, PURGES]),
     ("manifest-first", &[BACKUPS]),
     ("prune-ignores-marker", &[BACKUPS]),
     ("restore-takes-default-ttl", &[BACKUPS]),
+    ("expiry-counts-as-write", &[REDIS]),
     ("absent-is-equal", &[COLD_KEYS, "wipe"]),
     ("changed-scope-counts", &[REGROUPING]),
     ("founder-serves-at-once", &[EMPTIED_FOUNDER]),

@@ -66,6 +66,22 @@ pub(crate) fn needs_wan(frame: &Frame) -> bool {
     }
 }
 
+/// Whether `frame` is a call that [`Release::Fifth`] lacks.
+pub(crate) fn needs_pubsub(frame: &Frame) -> bool {
+    method_of(frame).is_some_and(|method| method.starts_with("pubsub."))
+}
+
+/// The method of a call between nodes.
+pub(crate) fn method_of(frame: &Frame) -> Option<String> {
+    if Kind::from_byte(frame.kind) != Some(Kind::PeerRequest) {
+        return None;
+    }
+    match wire::from_frame(frame) {
+        Ok(PeerRequest::Call(call)) => Some(call.method),
+        _ => None,
+    }
+}
+
 /// Whether `frame` is a request that the protocol sends without negotiation, because the sender handles its rejection.
 pub(crate) fn is_probe(frame: &Frame) -> bool {
     Kind::from_byte(frame.kind) == Some(Kind::PeerRequest)

@@ -4,7 +4,8 @@ use atoll_prng::Prng;
 
 use super::workload::small;
 use super::{
-    ALTERATIONS, BACKUPS, ELASTIC, HINTS_ALONE, LOST_MACHINES, MOVES, PURGES, REDIS, SERIAL, Share,
+    ALTERATIONS, BACKUPS, ELASTIC, HINTS_ALONE, LOST_MACHINES, MOVES, PUBSUB, PURGES, REDIS,
+    SERIAL, Share,
 };
 use crate::plan::{FaultKind, Healers, Incident, Plan};
 
@@ -29,7 +30,7 @@ const INCIDENTS: [(&str, Incident, u32); 4] = [
 ];
 
 /// The faults and workloads that an incident removes from a plan.
-const DISPLACED: [&str; 14] = [
+const DISPLACED: [&str; 15] = [
     "wipe",
     "lose_part",
     "restore",
@@ -41,6 +42,7 @@ const DISPLACED: [&str; 14] = [
     HINTS_ALONE,
     LOST_MACHINES,
     MOVES,
+    PUBSUB,
     PURGES,
     REDIS,
     SERIAL,

@@ -16,7 +16,8 @@ const UPGRADED_PER_MILLE: u32 = 600;
 impl Plan {
     pub(super) fn draw_mixed(&mut self) {
         let mut prng = Prng::stream(self.seed, "plan/mixed");
-        let mut releases = vec![Release::First, Release::Second, Release::Third, Release::Fourth];
+        let mut releases =
+            vec![Release::First, Release::Second, Release::Third, Release::Fourth, Release::Fifth];
         releases.retain(|release| *release >= self.oldest_release());
         // Otherwise nearly every large cluster would be limited to the features of the oldest release.
         releases.drain(..prng.index(releases.len()));
@@ -40,7 +41,7 @@ impl Plan {
     fn oldest_release(&self) -> Release {
         let workload = &self.workload;
         let data = workload.data;
-        if data.serial_clients + data.redis_clients + data.backups > 0
+        if data.serial_clients + data.redis_clients + data.publish_burst + data.backups > 0
             || workload.incident.is_some()
         {
             return Release::Third;

@@ -37,7 +37,7 @@ pub use data::{ALTERATIONS, BACKUPS, COLD_KEYS, SCANS, TOUCHES};
 pub use incidents::{EMPTIED_FOUNDER, LOST_DC, LOST_NODE, REGROUPING};
 pub use lossy_reads::LOSSY_READS;
 pub use mixed::MIXED;
-pub use serial::{REDIS, SERIAL};
+pub use serial::{PUBSUB, REDIS, SERIAL};
 pub use sick::SICK;
 pub use wan::WAN;
 
@@ -144,6 +144,7 @@ impl Plan {
                 BACKUPS,
                 SERIAL,
                 REDIS,
+                PUBSUB,
                 MIXED,
                 WAN,
                 SICK,
@@ -199,6 +200,9 @@ impl Plan {
         }
         if share(REDIS) == Share::All {
             plan.draw_redis();
+        }
+        if share(PUBSUB) == Share::All {
+            plan.draw_pubsub();
         }
         plan.draw_wan(share(WAN));
         if share(LOSSY_READS) == Share::All {

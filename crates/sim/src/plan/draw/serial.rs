@@ -10,6 +10,9 @@ pub const SERIAL: &str = "serial";
 /// Hashes and sets in an available database; with [`SERIAL`], commands and scripts on the serial keys.
 pub const REDIS: &str = "redis";
 
+/// A publisher and subscribers at every node.
+pub const PUBSUB: &str = "pubsub";
+
 /// Operations that are left of the ordinary workload.
 const ORDINARY_OPERATIONS: u32 = 8;
 
@@ -27,6 +30,14 @@ impl Plan {
             0 => self.replace_workload(),
             clients => clients - 1,
         };
+    }
+
+    pub(super) fn draw_pubsub(&mut self) {
+        if self.workload.data.serial_clients + self.workload.data.redis_clients == 0 {
+            self.replace_workload();
+        }
+        let burst = Prng::stream(self.seed, "plan/pubsub").between(2, 8);
+        self.workload.data.publish_burst = u32::try_from(burst).unwrap_or(2);
     }
 
     /// Keeps the faults that a majority survives, and little of the ordinary workload. Returns the number of new clients.

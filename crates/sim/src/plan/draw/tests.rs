@@ -47,7 +47,10 @@ fn mixed_plans_only_add_old_nodes_and_their_restarts() {
         }
         assert_eq!(mixed, plain);
     }
-    assert_eq!(releases, [Release::First, Release::Second, Release::Third, Release::Fourth].into());
+    assert_eq!(
+        releases,
+        [Release::First, Release::Second, Release::Third, Release::Fourth, Release::Fifth].into()
+    );
 }
 
 #[test]

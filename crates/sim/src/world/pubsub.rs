@@ -1,0 +1,228 @@
+//! Publishers and subscribers. Like the connections of a gateway, they run in a node's process and end with it.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_node::request::service::{RedisService, Subscriber, Topic};
+use atoll_node::runtime::env::Env;
+use atoll_prng::Prng;
+use atoll_protocol::identity::Identity;
+use atoll_protocol::ids::{Name, NodeIndex};
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::Feature;
+use parking_lot::Mutex;
+
+use super::World;
+use super::shape::client_identity;
+use crate::check::pubsub::{Published, Subscription, message_id};
+use crate::exec::Owner;
+use crate::record::Recorder;
+
+/// The database of the channels. The Redis workload has number 0.
+pub(crate) const PUBSUB_DATABASE: u16 = 1;
+
+/// The channel that has a subscriber at every node. Each datacenter also has a channel of its name, with subscribers only there.
+pub(crate) const SHARED_CHANNEL: &str = "shared";
+
+/// The channel whose subscribers come and go.
+const TRANSIENT_CHANNEL: &str = "transient";
+
+/// The usual time between two bursts of a publisher, and between two attempts to subscribe.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// The state of the workload.
+#[derive(Default)]
+pub(super) struct Channels {
+    /// When publishing under faults ends; `None` before it begins.
+    until: Option<MonoTime>,
+    /// The subscribers that have not ended, by their index in the log.
+    open: Arc<Mutex<BTreeMap<usize, OpenSubscriber>>>,
+}
+
+struct OpenSubscriber {
+    owner: Owner,
+    is_acknowledged: bool,
+}
+
+/// A client of one process.
+#[derive(Clone)]
+struct Client {
+    owner: Owner,
+    node: NodeIndex,
+    dc: Name,
+    env: Env,
+    service: RedisService,
+    identity: Identity,
+    recorder: Recorder,
+}
+
+impl World {
+    /// Starts clients in all present and future processes. They publish for `span`.
+    pub(crate) fn open_channels(&mut self, span: Duration) {
+        self.channels.until = Some(self.exec.now().after(span));
+        (0..self.nodes.len()).for_each(|number| self.start_channel_clients(number));
+    }
+
+    pub(super) fn start_channel_clients(&self, number: usize) {
+        let Some(until) = self.channels.until else { return };
+        let Some(client) = self.channel_client(number) else { return };
+        let channels = vec![SHARED_CHANNEL.to_owned(), client.dc.to_string()];
+        self.start_subscriber(client.clone(), channels, Duration::MAX);
+        let left = until.since(self.exec.now());
+        self.start_subscriber(
+            client.clone(),
+            vec![TRANSIENT_CHANNEL.to_owned()],
+            client.env.jitter(left / 2),
+        );
+        let mut channels = Vec::from_iter(self.topology.dcs().iter().map(|dc| dc.name.to_string()));
+        channels.extend([SHARED_CHANNEL, TRANSIENT_CHANNEL, "unused"].map(str::to_owned));
+        let count = self.plan.workload.data.publish_burst;
+        let end = client.env.mono().after(left);
+        let owner = client.owner;
+        let publish = async move {
+            while client.env.mono() < end {
+                client.publish_burst(count, &channels, &[]).await;
+                client.env.sleep(client.env.jitter(PAUSE)).await;
+            }
+        };
+        self.exec.spawn(owner, "publisher", Box::pin(publish));
+    }
+
+    /// Subscribes to `channel` at every node, for `span`.
+    pub(crate) fn subscribe_everywhere(&self, channel: &str, span: Duration) {
+        for client in self.channel_clients() {
+            self.start_subscriber(client, vec![channel.to_owned()], span);
+        }
+    }
+
+    /// The subscribers of `channel` at the members of the cluster, once all are acknowledged.
+    pub(crate) fn acknowledged_subscribers(&self, channel: &str) -> Option<Vec<usize>> {
+        let owners = Vec::from_iter(self.channel_clients().map(|client| client.owner));
+        let state = self.recorder.state();
+        let has_channel = |index: usize| {
+            state
+                .pubsub
+                .subscribers
+                .get(index)
+                .is_some_and(|of| of.channels.iter().any(|name| name == channel))
+        };
+        let open = self.channels.open.lock();
+        let live =
+            open.iter().filter(|(index, of)| owners.contains(&of.owner) && has_channel(**index));
+        live.map(|(index, of)| of.is_acknowledged.then_some(*index)).collect()
+    }
+
+    /// Publishes a burst at every node, which the subscribers `owed_to` must get.
+    pub(crate) fn publish_everywhere(&self, channel: &str, owed_to: &[usize]) {
+        for client in self.channel_clients() {
+            let count = self.plan.workload.data.publish_burst;
+            let channels = [channel.to_owned()];
+            let owed_to = owed_to.to_vec();
+            let owner = client.owner;
+            let publish = async move { client.publish_burst(count, &channels, &owed_to).await };
+            self.exec.spawn(owner, "publisher", Box::pin(publish));
+        }
+    }
+
+    fn start_subscriber(&self, client: Client, channels: Vec<String>, span: Duration) {
+        let owner = client.owner;
+        let topics = Vec::from_iter(channels.iter().map(|name| match client.node.0 % 2 {
+            0 => Topic::Channel(name.clone().into()),
+            _ => Topic::Pattern(format!("*{name}").into()),
+        }));
+        let subscription = Subscription {
+            node: client.node,
+            dc: client.dc.clone(),
+            channels,
+            received: Vec::new(),
+        };
+        let index = self.recorder.state().pubsub.subscribers.len();
+        self.recorder.state().pubsub.subscribers.push(subscription);
+        let open = self.channels.open.clone();
+        open.lock().insert(index, OpenSubscriber { owner, is_acknowledged: false });
+        let run = async move {
+            let listen = async {
+                let subscriber = client.subscribe(&topics).await;
+                open.lock().insert(index, OpenSubscriber { owner, is_acknowledged: true });
+                client.receive(&subscriber, index).await;
+            };
+            match span {
+                Duration::MAX => listen.await,
+                span => _ = client.env.until(client.env.mono().after(span), listen).await,
+            }
+            open.lock().remove(&index);
+        };
+        self.exec.spawn(owner, "subscriber", Box::pin(run));
+    }
+
+    fn channel_clients(&self) -> impl Iterator<Item = Client> {
+        (0..self.nodes.len()).filter_map(|number| self.channel_client(number))
+    }
+
+    fn channel_client(&self, number: usize) -> Option<Client> {
+        let member = self
+            .nodes
+            .get(number)
+            .filter(|member| member.release.features().has(Feature::PubSub))?;
+        let (owner, node) = member.life.as_ref().filter(|(_, node)| !node.is_removed())?;
+        let host = node.gateway_host();
+        Some(Client {
+            owner: *owner,
+            node: member.own.0,
+            dc: self.topology.dc(member.own.1)?.name.clone(),
+            env: host.env().clone(),
+            service: host.redis(),
+            identity: client_identity(&self.topology)?,
+            recorder: self.recorder.clone(),
+        })
+    }
+}
+
+impl Client {
+    async fn subscribe(&self, topics: &[Topic]) -> Subscriber {
+        let subscriber = self.service.subscriber();
+        loop {
+            if let Some(database) = self.service.open(&self.identity, PUBSUB_DATABASE)
+                && subscriber.subscribe_all(&self.identity, &database, topics).await.is_ok()
+            {
+                return subscriber;
+            }
+            self.env.sleep(PAUSE).await;
+        }
+    }
+
+    async fn receive(&self, subscriber: &Subscriber, index: usize) {
+        while let Ok(message) = poll_fn(|context| subscriber.poll_next(context)).await {
+            if let Some(subscription) = self.recorder.state().pubsub.subscribers.get_mut(index) {
+                subscription.received.push(message_id(&message.payload));
+            }
+        }
+    }
+
+    /// The messages are close enough in time to overtake each other, and far enough apart for several batches.
+    async fn publish_burst(&self, count: u32, channels: &[String], owed_to: &[usize]) {
+        let mut prng = Prng::stream(self.env.random_u64(), "publisher");
+        for _ in 0..count {
+            let Some(database) = self.service.open(&self.identity, PUBSUB_DATABASE) else { return };
+            let Some(channel) = prng.pick(channels).cloned() else { return };
+            let id = self.recorder.state().pubsub.messages.len();
+            let width = if prng.per_mille(50) { prng.index(4_000) } else { 0 };
+            let payload = format!("{id:<width$}").into();
+            if self
+                .service
+                .publish(&self.identity, &database, channel.clone().into(), payload)
+                .is_ok()
+            {
+                let publisher = (self.node, self.owner.life);
+                self.recorder.state().pubsub.messages.push(Published {
+                    publisher,
+                    channel,
+                    owed_to: owed_to.to_vec(),
+                });
+            }
+            self.env.sleep(Duration::from_micros(1 << prng.below(13))).await;
+        }
+    }
+}
