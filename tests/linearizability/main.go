@@ -18,11 +18,12 @@ import (
 )
 
 var (
-	atoll    = flag.String("atoll", "atoll", "absolute path of the program")
-	seconds  = flag.Int("seconds", 120, "minimum duration of the faults")
-	seed     = flag.Int64("seed", 1, "seed of requests and faults")
-	viaRedis = flag.Bool("redis", false, "send GET, SET, SET NX, DEL and INCR with go-redis instead of HTTP requests")
-	mutant   = flag.String("mutant", "", "seeded bug whose history must be rejected; needs a debug build")
+	atoll     = flag.String("atoll", "atoll", "absolute path of the program")
+	seconds   = flag.Int("seconds", 120, "minimum duration of the faults")
+	seed      = flag.Int64("seed", 1, "seed of requests and faults")
+	viaRedis  = flag.Bool("redis", false, "send GET, SET, SET NX, DEL and INCR with go-redis instead of HTTP requests")
+	pipelines = flag.Bool("pipelines", false, "check pipelines over two keys in both pipeline modes, without faults")
+	mutant    = flag.String("mutant", "", "seeded bug whose history must be rejected; needs a debug build")
 )
 
 func main() {
@@ -40,6 +41,9 @@ func main() {
 }
 
 func run(ctx context.Context, dir string) error {
+	if *pipelines {
+		return checkPipelines(ctx, dir)
+	}
 	w, err := record(ctx, &cluster{atoll: *atoll, dir: dir})
 	if err != nil {
 		return err

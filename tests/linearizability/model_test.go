@@ -39,3 +39,21 @@ func TestModel(t *testing.T) {
 		}
 	}
 }
+
+// Each of two connections writes its own key, and then reads the other's.
+func TestPairModelEnforcesProgramOrder(t *testing.T) {
+	for reads, legal := range map[[2]string]bool{{"x", "x"}: true, {"", "x"}: true, {"", ""}: false} {
+		var history []porcupine.Operation
+		for own, read := range reads {
+			history = append(history,
+				porcupine.Operation{Input: pipelined{request{verb: put, value: "x"}, own, own, 0}, Output: response{applied, ""}, Return: 1},
+				porcupine.Operation{Input: pipelined{request{verb: get}, 1 - own, own, 1}, Output: response{applied, read}, Return: 1})
+		}
+		if porcupine.CheckOperations(pairModel, history) != legal {
+			t.Errorf("reads %q: want legal = %v", reads, legal)
+		}
+		if !porcupine.CheckOperations(pairModel, onlyKey(history, 0)) {
+			t.Errorf("reads %q: one key alone is legal", reads)
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"syscall"
 	"time"
 
@@ -39,12 +40,37 @@ func (g redisGateways) close() {
 	}
 }
 
+// setPipelines changes the mode of the serial database, and waits until every gateway reports it.
+func (g redisGateways) setPipelines(ctx context.Context, c *cluster, mode string) error {
+	number := g[0].Options().DB
+	if err := c.run(ctx, fmt.Sprintf("redis create %d redis --pipelines %s", number, mode)); err != nil {
+		return err
+	}
+	return retry(ctx, func() error {
+		for _, client := range g {
+			_, rest, _ := strings.Cut(client.Info(ctx, "atoll").Val(), fmt.Sprintf("atoll_db%d:", number))
+			if line, _, _ := strings.Cut(rest, "\n"); !strings.Contains(line, "pipelines="+mode) {
+				return fmt.Errorf("%v does not report %s pipelines: %q", client, mode, line)
+			}
+		}
+		return nil
+	})
+}
+
 func (g redisGateways) send(client int, key string, r request) response {
+	return redisResponse(r, g[client%len(g)].Do(context.Background(), redisWords(key, r)...))
+}
+
+func redisWords(key string, r request) []any {
 	words := map[verb][]any{get: {"GET", key}, put: {"SET", key, r.value}, remove: {"DEL", key}, add: {"INCR", key}}[r.verb]
 	if r.conditional {
 		words = append(words, "NX")
 	}
-	reply, err := g[client%len(g)].Do(context.Background(), words...).Result()
+	return words
+}
+
+func redisResponse(r request, command *redis.Cmd) response {
+	reply, err := command.Result()
 	switch {
 	case err == nil && (r.verb == get || r.verb == add):
 		return response{applied, fmt.Sprint(reply)}

@@ -1,6 +1,7 @@
 //! What each kind of database refuses, and what it shares with native clients.
 
 use super::{Connection, OPEN, atoll, run, single};
+use crate::harness::{Cli, Cluster};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn refusals_name_the_way_out_and_weaker_modes_are_off_by_default() {
@@ -10,7 +11,7 @@ async fn refusals_name_the_way_out_and_weaker_modes_are_off_by_default() {
         .check(
             "SELECT 1 => -ERR…atoll redis create…
              BOGUS => -ERR unknown command…
-             SUBSCRIBE news => -ERR…subscribe…
+             SSUBSCRIBE news => -ERR…subscribe…
              MSET a 1 b 2 => -…--across-keys each…
              RENAME a b => -…--across-keys each…
              MULTI => +OK
@@ -80,4 +81,53 @@ async fn lua_can_be_turned_off() {
         redis.check(&format!("{command} => -ERR…gateway.lua…")).await;
     }
     redis.check("INCR k => :1").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_new_serial_database_defaults_to_ordered_pipelines() {
+    let cluster = Cluster::single().await;
+    let cli = cluster.cli();
+    atoll(&cli, "keyspace create native --conflict serial").await;
+    for (arguments, mode) in [
+        ("0 app", "ordered"),
+        ("0 app --across-keys each", "ordered"),
+        ("0 app --pipelines concurrent", "concurrent"),
+        ("0 app", "concurrent"),
+        ("1 near --available", "concurrent"),
+        ("1 near --pipelines ordered", "ordered"),
+        ("2 fast --pipelines concurrent", "concurrent"),
+        ("3 native", "ordered"),
+    ] {
+        let created = atoll(&cli, &format!("redis create {arguments} -o json")).await;
+        let created = created.expect_words(&[&format!("{mode} pipelines"), "round trips"]);
+        assert_eq!(created.json()["pipelines"], mode, "{arguments}");
+    }
+    // A refused command changes no mode.
+    for arguments in ["9 app", "9 app --pipelines ordered", "0 app --pipelines sorted"] {
+        run(&cli, &format!("redis create {arguments}")).await.expect_code(2);
+    }
+    assert_eq!(pipeline_modes(&cli).await, ["concurrent", "ordered", "concurrent", "ordered"]);
+    let listed = atoll(&cli, "redis list")
+        .await
+        .expect_words(&["ordered pipelines", "concurrent pipelines"]);
+    assert!(listed.text().contains("PIPELINES"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_an_older_release_restores_concurrent_pipelines() {
+    let cluster = Cluster::single().await;
+    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/backup-2/repository");
+    let cli = cluster.cli().with_env("ATOLL_BACKUP_REPOSITORY", fixture);
+    atoll(&cli, "backup restore --no-encryption").await;
+    assert_eq!(pipeline_modes(&cli).await, ["concurrent", "concurrent"]);
+    let listed = atoll(&cli, "redis list -o json").await.json();
+    let name = listed[0]["keyspace"].as_str().unwrap();
+    let renamed =
+        atoll(&cli, &format!("backup restore --no-encryption --keyspace {name} --as copy")).await;
+    renamed.expect_words(&["--pipelines concurrent"]);
+}
+
+async fn pipeline_modes(cli: &Cli) -> Vec<serde_json::Value> {
+    let listed = atoll(cli, "redis list -o json").await.json();
+    listed.as_array().unwrap().iter().map(|database| database["pipelines"].clone()).collect()
 }

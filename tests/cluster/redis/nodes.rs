@@ -1,7 +1,8 @@
 //! One database through the gateways of several nodes.
 
+use super::connection::encode;
 use super::{Connection, Gateways, OPEN, atoll};
-use crate::harness::{Cluster, Seats};
+use crate::harness::{Cluster, Seats, admin_port, http, until};
 
 /// Creates database 0 with `options`, and connects to the first two nodes.
 async fn connect(cluster: &mut Cluster, options: &str) -> [Connection; 2] {
@@ -82,6 +83,8 @@ async fn scripts_and_cursors_work_at_every_node() {
     found.sort();
     assert_eq!(found, keys);
     assert!(pages > 1, "no cursor was passed on");
+    nodes[0].check("FLUSHDB => +OK").await;
+    nodes[1].check("DBSIZE => :0").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -97,4 +100,46 @@ async fn another_datacenter_does_not_acknowledge_a_local_write() {
         eu.check(&format!("GET key{key} => $v")).await;
     }
     panic!("every write was acknowledged");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_cross_once_in_order_and_subscriptions_outlive_the_publishing_node() {
+    const MESSAGES: usize = 500;
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 2), ("us", 1)], &[]).await;
+    let mut subscribers = connect(&mut cluster, "--available").await;
+    for subscriber in &mut subscribers {
+        subscriber.check("SUBSCRIBE news => *[$subscribe $news :1]").await;
+    }
+    // This restarts the node, which has to learn the subscriptions again.
+    let mut publisher = Gateways::enable(&mut cluster, 2, OPEN).await.database(0).await;
+    publisher.becomes("PUBSUB NUMSUB news", "*[$news :2]").await;
+    publisher.check("PUBLISH unheard 1 => :0").await;
+    let commands = (0..MESSAGES).map(|number| encode(&format!("PUBLISH news {number}")));
+    publisher.send(String::from_iter(commands)).await;
+    for number in 0..MESSAGES {
+        assert_eq!(publisher.reply().await.head, ":2");
+        for subscriber in &mut subscribers {
+            assert_eq!(
+                subscriber.reply().await.to_string(),
+                format!("*[$message $news ${number}]")
+            );
+        }
+    }
+    let admin = admin_port(&cluster.cli(), 2).await;
+    until("each message is counted once", async || {
+        let (_, metrics) = http(&admin, "GET /metrics").await;
+        let lines = metrics.lines().filter(|line| line.starts_with("atoll_pubsub_sent_total"));
+        let sent: usize =
+            lines.filter_map(|line| line.rsplit(' ').next()?.parse::<usize>().ok()).sum();
+        if sent == MESSAGES { Ok(()) } else { Err(format!("{sent} were sent")) }
+    })
+    .await;
+
+    // The first node was the relay.
+    assert!(cluster.stop(0).await.success());
+    publisher.becomes("PUBSUB NUMSUB news", "*[$news :1]").await;
+    publisher.check("PUBLISH news last => :1").await;
+    assert_eq!(subscribers[1].reply().await.to_string(), "*[$message $news $last]");
+    drop(subscribers);
+    publisher.becomes("PUBSUB NUMSUB news", "*[$news :0]").await;
 }
