@@ -14,8 +14,8 @@ pub use atoll_protocol::scale::{
 pub use atoll_protocol::token::Grouping;
 pub use atoll_protocol::topology::{
     AcrossKeys, Database, DatabaseEdit, DatabaseModes, Edit as TopologyEdit, IfAbsent,
-    KeyspaceEdit, KeyspaceSettings, PasswordEdit, PasswordHash, PasswordId, PasswordReport, Right,
-    Topology,
+    KeyspaceEdit, KeyspaceSettings, PasswordEdit, PasswordHash, PasswordId, PasswordReport,
+    Pipelines, Right, Topology,
 };
 pub use atoll_protocol::wire::methods::{AlterKeyspace, Build, CreateKeyspace};
 pub use atoll_protocol::wire::{

@@ -57,6 +57,7 @@ mod profile;
 mod password;
 mod session;
 mod versions;
+mod collection;
 mod context;
 mod error;
 mod runtime;
@@ -79,6 +80,7 @@ pub use atoll_protocol::wire::{ErrorCode, Failure, Invalid};
 pub use atoll_quic::CredentialPaths;
 
 pub use client::{Client, ClientBuilder, Session};
+pub use collection::Collection;
 pub use context::{Context, ContextParseError};
 pub use dispatch::Counters;
 pub use error::{Error, ErrorKind, Operation, Outcome, Tried};

@@ -16,6 +16,7 @@ use atoll_protocol::wire::{Acknowledged, CellMeta};
 use bytes::Bytes;
 use smallvec::SmallVec;
 
+use crate::collection::Collection;
 use crate::context::Context;
 
 /// The result of a read: a key's values and their causal [`Context`].
@@ -225,6 +226,11 @@ impl Value {
     /// read used [`with_types`](crate::Get::with_types).
     pub fn value_type(&self) -> ValueType {
         self.value_type
+    }
+
+    /// Decodes a Redis collection. Returns `None` for a string, and for malformed data.
+    pub fn collection(&self) -> Option<Collection> {
+        Collection::decode(self.value_type, &self.bytes)
     }
 
     /// Returns the value's bytes.

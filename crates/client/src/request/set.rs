@@ -7,7 +7,8 @@
 use std::time::Duration;
 
 use atoll_protocol::quorum::Level;
-use atoll_protocol::wire::QuorumKind;
+use atoll_protocol::record::ValueType;
+use atoll_protocol::wire::{PutBody, QuorumKind};
 use bytes::Bytes;
 
 use super::{Limits, RequestFuture, Target, Write};
@@ -71,6 +72,12 @@ impl Set {
     /// Writes only if the key has no value. Requires a serial keyspace.
     pub fn if_absent(self) -> Self {
         self.only_if(crate::Precondition::Absent)
+    }
+
+    /// Sets the value's type. See [`Put::value_type`](crate::Put::value_type).
+    pub fn value_type(mut self, value_type: ValueType) -> Self {
+        self.write.body = PutBody::value(value_type, None);
+        self
     }
 
     conditions!();

@@ -34,17 +34,25 @@ use crate::versions::Versions;
 pub struct Touch {
     target: Target,
     ttl: Duration,
+    has_types: bool,
 }
 
 impl Touch {
     pub(super) fn new(target: Target, ttl: Duration) -> Self {
-        Self { target, ttl }
+        Self { target, ttl, has_types: false }
     }
 
     /// Sets the consistency level: how many replicas must store the new expiry time durably.
     /// Defaults to the profile's write level.
     pub fn level(mut self, level: Level) -> Self {
         self.target.level = level;
+        self
+    }
+
+    /// Includes Redis collections and memcached flags in the result, at the cost of a second read.
+    /// By default, touching a collection extends its TTL and then returns an error.
+    pub fn with_types(mut self) -> Self {
+        self.has_types = true;
         self
     }
 
@@ -57,8 +65,15 @@ impl IntoFuture for Touch {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let Self { target, ttl } = self;
-            target.find(target.level, target.begin(), |get| Request::Touch(get, ttl)).await
+            let Self { target, ttl, has_types } = self;
+            let limits = target.begin();
+            let touched = target.find(target.level, limits, |get| Request::Touch(get, ttl)).await;
+            let has_value =
+                touched.as_ref().map_or_else(Error::is_typed_value, |found| !found.is_none());
+            if has_types && has_value {
+                return Box::pin(target.get_typed(limits)).await;
+            }
+            touched
         })
     }
 }
