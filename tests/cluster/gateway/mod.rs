@@ -3,6 +3,7 @@
 mod data;
 mod limits;
 mod logins;
+mod types;
 
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use atoll_client::{Client, Keyspace};
+use atoll_client::{Client, Keyspace, ValueType};
 use atoll_node::runtime::env::Env;
 use atoll_protocol::time::MonoTime;
 use base64::Engine;
@@ -66,6 +66,9 @@ struct BatchOperation {
     value: Option<String>,
     /// The value in base64, instead of `value`.
     value_base64: Option<String>,
+    /// For a put: the memcached flags to store with the value. Default: 0.
+    #[schemars(range(max = u32::MAX))]
+    flags: Option<u32>,
     /// For a put or touch.
     ttl: Option<Ttl>,
     /// For a put or delete: as the parameter `context`.
@@ -116,6 +119,9 @@ struct BatchResult {
     /// The context for the next write of the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     context: Option<String>,
+    /// In a serial keyspace: the version of the value, for `If-Match`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<u64>,
     /// For a put: the number of values that the key has now.
     #[serde(skip_serializing_if = "Option::is_none")]
     siblings: Option<u16>,
@@ -234,6 +240,7 @@ impl BatchOperation {
         let takes = |param| operation.params().contains(&param);
         let unexpected = [
             ("ttl", self.ttl.is_some() && !takes(Param::Ttl)),
+            ("flags", self.flags.is_some() && !takes(Param::Flags)),
             ("context", self.context.is_some() && !takes(Param::Context)),
             (
                 "value",
@@ -255,6 +262,7 @@ impl BatchOperation {
         if let Some(context) = self.context {
             options.set(Param::Context, context.as_bytes())?;
         }
+        options.value_type = self.flags.map(ValueType::String);
         let value = match operation {
             Operation::Put => bytes_of("value", self.value, self.value_base64)?.into(),
             _ => Bytes::new(),
@@ -272,9 +280,19 @@ impl Collected<'_> {
             Outcome::Added(added) => (added.written().context(), None, None),
             Outcome::Deleted(context) => (context, None, None),
         };
-        let result =
-            BatchResult { values, context: Some(context.to_base64url()), siblings, error: None }
-                .encode();
+        let version = match &outcome {
+            Outcome::Found(found) => found.version(),
+            Outcome::Written(_) | Outcome::Added(_) => context.version(),
+            Outcome::Deleted(_) => None,
+        };
+        let result = BatchResult {
+            values,
+            context: Some(context.to_base64url()),
+            version: version.map(|version| version.0),
+            siblings,
+            error: None,
+        }
+        .encode();
         if let Outcome::Found(_) = outcome {
             let bytes = result.get().len();
             if self.read_bytes + bytes > READ_BYTES_MAX {

@@ -4,8 +4,8 @@ use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
 use hyper::Method;
 
 use super::params::Param::{
-    self, By, Context, Cursor, From, Key, KeysOnly, Level, Limit, Max, Min, Prefix, Session,
-    SiblingsOnly, Sloppy, Timeout, To, Ttl,
+    self, By, Context, Cursor, Flags, From, Key, KeysOnly, Level, Limit, Max, Min, Prefix, Session,
+    SiblingsOnly, Sloppy, Timeout, To, Ttl, Types,
 };
 
 /// The body of a batch: two values of the largest size in base64, or a thousand of 4 KiB.
@@ -103,14 +103,14 @@ impl Operation {
     /// Its parameters; the key is first.
     pub(super) fn params(self) -> &'static [Param] {
         match self {
-            Self::Get => &[Key, Level, Timeout, Session],
-            Self::Put => &[Key, Level, Timeout, Session, Ttl, Context, Sloppy],
+            Self::Get => &[Key, Level, Timeout, Session, Types],
+            Self::Put => &[Key, Level, Timeout, Session, Ttl, Context, Sloppy, Flags],
             Self::Delete => &[Key, Level, Timeout, Session, Context, Sloppy],
-            Self::Touch => &[Key, Level, Timeout, Session, Ttl],
+            Self::Touch => &[Key, Level, Timeout, Session, Ttl, Types],
             Self::Add => &[Key, Level, Timeout, Session, Ttl, By, Min, Max],
-            Self::Batch => &[Level, Timeout, Session, Sloppy],
+            Self::Batch => &[Level, Timeout, Session, Sloppy, Types],
             Self::Scan => {
-                &[Level, Timeout, Prefix, From, To, Limit, Cursor, KeysOnly, SiblingsOnly]
+                &[Level, Timeout, Prefix, From, To, Limit, Cursor, KeysOnly, SiblingsOnly, Types]
             }
             Self::Keyspaces | Self::Keyspace | Self::Status => &[],
         }

@@ -4,10 +4,10 @@ use atoll_client::{Added, Client, Context, ErrorKind, Keyspace, Session, Version
 use bytes::Bytes;
 
 use super::endpoints::Operation;
-use super::json::{rfc3339, values_of};
-use super::params::{Options, Replaces};
+use super::json::{Value, flags_of, rfc3339, values_of};
+use super::params::{Options, Replaces, Types};
 use super::problem::{Code, Problem};
-use super::reply::{BINARY, CONTEXT, EXPIRES_AT, Reply, SESSION, SIBLINGS};
+use super::reply::{BINARY, CONTEXT, EXPIRES_AT, FLAGS, Reply, SESSION, SIBLINGS, TYPE};
 
 /// The result of an operation that succeeded.
 pub(super) enum Outcome {
@@ -81,10 +81,14 @@ pub(super) async fn execute(
     match operation {
         Operation::Put => {
             let write = match &options.replaces {
-                Replaces::Current => configured!(keyspace.set(key, value), options, ttl; sloppy),
-                Replaces::Nothing => configured!(keyspace.put(key, value), options, ttl; sloppy),
+                Replaces::Current => {
+                    configured!(keyspace.set(key, value), options, ttl, value_type; sloppy)
+                }
+                Replaces::Nothing => {
+                    configured!(keyspace.put(key, value), options, ttl, value_type; sloppy)
+                }
                 Replaces::Seen(seen) => {
-                    configured!(keyspace.put(key, value).after(seen), options, ttl; sloppy)
+                    configured!(keyspace.put(key, value).after(seen), options, ttl, value_type; sloppy)
                 }
             };
             Ok(Outcome::Written(write.await?))
@@ -108,22 +112,30 @@ pub(super) async fn execute(
             let add = keyspace.add(key, options.amount.unwrap_or(1));
             Ok(Outcome::Added(configured!(add, options, ttl, at_least, at_most).await?))
         }
-        Operation::Touch => {
-            let ttl = options
-                .ttl
-                .ok_or_else(|| Problem::invalid("a touch needs `ttl`, such as ttl=30m"))?;
-            configured!(keyspace.touch(key, ttl), options).await.map(Outcome::Found).map_err(
-                |error| {
-                    // The SDK treats a touch as a read, but some replicas may have stored the new TTL.
-                    let was_refused =
-                        matches!(error.kind(), ErrorKind::Invalid | ErrorKind::Denied);
-                    let problem = Problem::from(error);
-                    if was_refused { problem } else { problem.after(operation) }
-                },
-            )
+        Operation::Touch => touch(keyspace, key, options).await.map(Outcome::Found),
+        _ => {
+            let found = configured!(keyspace.get(key).with_types(), options).await?;
+            options.types.check(key, &found)?;
+            Ok(Outcome::Found(found))
         }
-        _ => Ok(Outcome::Found(configured!(keyspace.get(key), options).await?)),
     }
+}
+
+async fn touch(keyspace: &Keyspace, key: &[u8], options: &Options) -> Result<Versions, Problem> {
+    let ttl =
+        options.ttl.ok_or_else(|| Problem::invalid("a touch needs `ttl`, such as ttl=30m"))?;
+    let touch = match options.types {
+        Types::Strings => keyspace.touch(key, ttl),
+        Types::All => keyspace.touch(key, ttl).with_types(),
+    };
+    // The SDK treats a touch as a read, but some replicas may have stored the new TTL.
+    configured!(touch, options).await.map_err(|error| match error.kind() {
+        _ if error.is_typed_value() => {
+            Problem::needs_types(key, "collection").after(Operation::Touch)
+        }
+        ErrorKind::Invalid | ErrorKind::Denied => error.into(),
+        _ => Problem::from(error).after(Operation::Touch),
+    })
 }
 
 impl Problem {
@@ -139,7 +151,14 @@ fn reply_of(found: Versions, operation: Operation) -> Reply {
     let mut problem = match found {
         Versions::One { value, .. } => {
             let expires_at = value.expires_at().map(rfc3339);
-            return Reply::ok(BINARY, value.into_bytes())
+            let value_type = value.value_type();
+            let reply = if value_type.is_collection() {
+                Reply::json(&Value::from(&value)).with(TYPE, value_type.name().to_owned())
+            } else {
+                Reply::ok(BINARY, value.into_bytes())
+            };
+            return reply
+                .with(FLAGS, flags_of(value_type).map(|flags| flags.to_string()))
                 .tagged(version)
                 .with(CONTEXT, context)
                 .with(EXPIRES_AT, expires_at);

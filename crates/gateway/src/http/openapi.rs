@@ -14,7 +14,7 @@ use super::console::{ConsoleSession, SESSION_PATH};
 use super::endpoints::{ENDPOINTS, Endpoint, Operation};
 use super::params::{HEADER_PREFIX, Param};
 use super::problem::{Code, Problem};
-use super::reply::{BINARY, CONTEXT, EXPIRES_AT, JSON, PROBLEM, SESSION, SIBLINGS};
+use super::reply::{BINARY, CONTEXT, EXPIRES_AT, FLAGS, JSON, PROBLEM, SESSION, SIBLINGS, TYPE};
 use super::scan::Page;
 use crate::console::{Input, Route};
 
@@ -220,9 +220,15 @@ fn success(operation: Operation, schemas: &mut SchemaGenerator) -> (u16, Value) 
                 EXPIRES_AT.to_string(),
                 header("When the value expires (RFC 3339), if it has a TTL."),
             );
+            headers.insert(FLAGS.to_string(), header("The memcached flags, unless they are 0."));
+            headers.insert(TYPE.to_string(), header("For a collection: hash, set, list or zset."));
+            let collection = json!({"schema": schemas.subschema_for::<super::json::Value>()});
+            let mut content = binary();
+            content.insert(JSON, collection);
+            let description = "The bytes of a string, or with `types=true` a collection as JSON.";
             return (
                 200,
-                json!({"description": "The value.", "headers": headers, "content": binary()}),
+                json!({"description": description, "headers": headers, "content": content}),
             );
         }
         Operation::Put | Operation::Delete => {
@@ -270,6 +276,6 @@ fn header(description: &str) -> Value {
     json!({"description": description, "schema": {"type": "string"}})
 }
 
-fn binary() -> Value {
-    json!({BINARY: {"schema": {"type": "string", "format": "binary"}}})
+fn binary() -> BTreeMap<&'static str, Value> {
+    BTreeMap::from([(BINARY, json!({"schema": {"type": "string", "format": "binary"}}))])
 }

@@ -119,6 +119,14 @@ impl Problem {
     pub(super) fn invalid(detail: impl AsRef<str>) -> Self {
         Self::new(Code::Invalid, detail)
     }
+
+    /// A read without `types=true` has found a collection.
+    pub(super) fn needs_types(key: &[u8], type_name: &str) -> Self {
+        let key = key.escape_ascii().to_string();
+        Self::invalid(format!(
+            "key `{key:.256}` holds a Redis {type_name}; add `types=true` to the query to read collections"
+        ))
+    }
 }
 
 impl From<Error> for Problem {

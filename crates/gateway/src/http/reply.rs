@@ -17,6 +17,8 @@ pub(super) const PROBLEM: &str = "application/problem+json";
 pub(super) const CONTEXT: HeaderName = HeaderName::from_static("atoll-context");
 pub(super) const SESSION: HeaderName = HeaderName::from_static("atoll-session");
 pub(super) const SIBLINGS: HeaderName = HeaderName::from_static("atoll-siblings");
+pub(super) const FLAGS: HeaderName = HeaderName::from_static("atoll-flags");
+pub(super) const TYPE: HeaderName = HeaderName::from_static("atoll-type");
 pub(super) const EXPIRES_AT: HeaderName = HeaderName::from_static("atoll-expires-at");
 
 /// A response whose body is complete.

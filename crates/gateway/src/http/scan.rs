@@ -52,19 +52,18 @@ pub(super) async fn serve(keyspace: Keyspace, options: &Options) -> Result<Reply
     if let Some(cursor) = cursor {
         scan = scan.after(cursor.clone());
     }
-    if is_keys_only {
-        scan = scan.keys_only();
-    }
+    let scan = if is_keys_only { scan.keys_only() } else { scan.with_types() };
     let page = scan.page().await.map_err(problem_of)?;
     let item = |item: &Item| {
+        options.types.check(item.key(), item.versions())?;
         let (key, key_base64) = text_or_base64(item.key());
         let found = (!is_keys_only).then(|| item.versions());
-        PageItem {
+        Ok(PageItem {
             key,
             key_base64,
             values: found.map(values_of),
             context: found.map(|found| found.context().to_base64url()),
-        }
+        })
     };
     Ok(Reply::json(&Page {
         items: page
@@ -72,7 +71,7 @@ pub(super) async fn serve(keyspace: Keyspace, options: &Options) -> Result<Reply
             .iter()
             .filter(|item| item.versions().values().len() >= *values_min)
             .map(item)
-            .collect(),
+            .collect::<Result<_, Problem>>()?,
         cursor: page.cursor().map(ToString::to_string),
     }))
 }

@@ -11,7 +11,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use atoll_client::{
-    Client, Context, Cursor, Level, Precondition, Session, SessionToken, TraceContext,
+    Client, Context, Cursor, Level, Precondition, Session, SessionToken, TraceContext, ValueType,
+    Versions,
 };
 use atoll_protocol::limits::{DCS_MAX, KEY_BYTES_MAX};
 use hyper::HeaderMap;
@@ -55,6 +56,8 @@ pub(super) enum Param {
     By,
     Min,
     Max,
+    Types,
+    Flags,
 }
 
 /// The parameters of one request.
@@ -73,6 +76,16 @@ pub(super) struct Options {
     pub(super) amount: Option<i64>,
     pub(super) at_least: Option<i64>,
     pub(super) at_most: Option<i64>,
+    pub(super) types: Types,
+    pub(super) value_type: Option<ValueType>,
+}
+
+/// The types of values that the caller understands.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Types {
+    #[default]
+    Strings,
+    All,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -103,6 +116,18 @@ pub(super) enum SessionStart {
     Resume(SessionToken),
 }
 
+impl Types {
+    /// Refuses a collection that the caller could mistake for a string.
+    pub(super) fn check(self, key: &[u8], found: &Versions) -> Result<(), Problem> {
+        match found.values().iter().find(|value| value.value_type().is_collection()) {
+            Some(value) if self == Self::Strings => {
+                Err(Problem::needs_types(key, value.value_type().name()))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
 impl Param {
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -123,11 +148,16 @@ impl Param {
             Self::By => "by",
             Self::Min => "min",
             Self::Max => "max",
+            Self::Types => "types",
+            Self::Flags => "flags",
         }
     }
 
     pub(super) fn has_header(self) -> bool {
-        matches!(self, Self::Level | Self::Timeout | Self::Ttl | Self::Context | Self::Session)
+        matches!(
+            self,
+            Self::Level | Self::Timeout | Self::Ttl | Self::Context | Self::Session | Self::Flags
+        )
     }
 
     pub(super) fn description(self) -> &'static str {
@@ -141,7 +171,7 @@ impl Param {
             }
             Self::Ttl => "Time to live: seconds, or a number with a unit, such as `30m`.",
             Self::Context => {
-                "The `Atoll-Context` of an earlier response: replace only the values seen there. `none` replaces nothing."
+                "The `Atoll-Context` of an earlier response: replace only the values seen there. `none` replaces nothing. Serial keys need `If-Match` instead."
             }
             Self::Session => {
                 "`new`, or the `Atoll-Session` of the previous response: never read anything older than the session has seen."
@@ -159,6 +189,10 @@ impl Param {
             Self::By => "The amount to add; it may be negative. Default: 1.",
             Self::Min => "The lowest permitted sum (inclusive).",
             Self::Max => "The highest permitted sum (inclusive).",
+            Self::Types => {
+                "Return Redis collections as JSON; otherwise reading one is an error. A touch also needs it to return memcached flags."
+            }
+            Self::Flags => "The memcached flags to store with the value. Default: 0.",
         }
     }
 
@@ -175,7 +209,10 @@ impl Param {
             Self::Context => matching(&format!("none|{TOKEN_PATTERN}")),
             Self::Session => matching(&format!("new|{TOKEN_PATTERN}")),
             Self::Cursor => matching(TOKEN_PATTERN),
-            Self::Sloppy | Self::KeysOnly | Self::SiblingsOnly => json!({"type": "boolean"}),
+            Self::Sloppy | Self::KeysOnly | Self::SiblingsOnly | Self::Types => {
+                json!({"type": "boolean"})
+            }
+            Self::Flags => json!({"type": "integer", "minimum": 0, "maximum": u32::MAX}),
             Self::Prefix | Self::From | Self::To => {
                 json!({"type": "string", "maxLength": KEY_BYTES_MAX})
             }
@@ -289,6 +326,11 @@ impl Options {
             Param::By => self.amount = integer()?,
             Param::Min => self.at_least = integer()?,
             Param::Max => self.at_most = integer()?,
+            Param::Types => self.types = if flag()? { Types::All } else { Types::Strings },
+            Param::Flags => {
+                let flags = text.parse().map_err(|_| wrong("an unsigned 32-bit integer"))?;
+                self.value_type = Some(ValueType::String(flags));
+            }
             Param::KeysOnly => self.scan.is_keys_only = flag()?,
             Param::SiblingsOnly => self.scan.values_min = if flag()? { 2 } else { 0 },
         }
