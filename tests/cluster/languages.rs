@@ -12,7 +12,8 @@ async fn the_python_package_passes_its_tests() {
     let cluster =
         DevCluster::start(Seats::one().await, include_str!("../../topology/single-dc.toml"), &[])
             .await;
-    cluster.cli().ok(&["keyspace", "create", "serial", "--conflict", "serial"]).await;
+    let create = ["keyspace", "create", "serial", "--conflict", "serial", "--group-by", "/"];
+    cluster.cli().ok(&create).await;
     let mut pytest = shell(&format!(
         "exec python3 -m pytest -q -p no:cacheprovider '{ROOT}/bindings/python/tests'"
     ));

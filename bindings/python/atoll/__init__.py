@@ -27,9 +27,10 @@ from .errors import (
     UnavailableError,
     UnknownOutcomeError,
     UnreachableError,
+    WrongTypeError,
 )
-from .operations import Delete, Get, Operation, Put, Set, Touch
-from .results import Item, Value, Versions, Written
+from .operations import Delete, Get, GetTyped, Operation, Put, Set, Touch
+from .results import Item, TypedItem, TypedValue, TypedVersions, Value, Versions, Written
 
 __version__ = VERSION
 
@@ -47,6 +48,7 @@ __all__ = [
     "Delete",
     "DeniedError",
     "Get",
+    "GetTyped",
     "InternalError",
     "InvalidError",
     "Item",
@@ -63,12 +65,16 @@ __all__ = [
     "SiblingsError",
     "StorageError",
     "Touch",
+    "TypedItem",
+    "TypedValue",
+    "TypedVersions",
     "UnavailableError",
     "UnknownOutcomeError",
     "UnreachableError",
     "Value",
     "Versions",
     "Written",
+    "WrongTypeError",
     "connect",
     "connect_async",
 ]

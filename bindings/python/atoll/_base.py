@@ -7,7 +7,7 @@ both clients.
 from collections.abc import Callable, Generator, Iterable
 from contextlib import suppress
 from os import PathLike
-from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
+from typing import Any, Generic, Literal, NamedTuple, TypeAlias, TypeVar
 
 from ._native import Connection, Lease, Request, version_of
 from .arguments import Data, Duration, to_bytes, to_seconds
@@ -19,8 +19,8 @@ from .errors import (
     InvalidError,
     LeaseLostError,
 )
-from .operations import Delete, Get, Operation, Put
-from .results import Result, Versions, Written
+from .operations import Delete, Get, GetTyped, Operation, Put
+from .results import Result, TypedVersions, Versions, Written
 
 T = TypeVar("T")
 Call: TypeAlias = Generator[Request, Any, T]
@@ -42,6 +42,10 @@ class Target(NamedTuple):
 
     def read(self, operation: Operation) -> Call[Versions]:
         found: Versions = yield Request.one(self, operation._encoded)
+        return found
+
+    def read_typed(self, key: Data) -> Call[TypedVersions]:
+        found: TypedVersions = yield Request.one(self, GetTyped(key)._encoded)
         return found
 
     def write(self, operation: Operation) -> Call[Written]:
@@ -80,24 +84,26 @@ class Target(NamedTuple):
         raise error
 
     def update(self, key: Data, resolve: Resolver, ttl: Duration | None) -> Call[bytes | None]:
-        found = yield from self.read(Get(key))
+        found = yield from self.read_typed(key)
         if version_of(found.context) is not None:
             return (yield from self.compare_and_set(key, found, resolve, ttl))
         has_written = False
         try:
             for _ in range(UPDATE_ROUNDS):
-                value = resolve([value.data for value in found.values])
+                value = resolve([value.data for value in found._strings().values])
                 if value is None:
                     if found:
                         yield from self.delete(Delete(key, context=found.context))
                     return None
-                written = yield from self.write(Put(key, value, context=found.context, ttl=ttl))
+                flags = found._flags_for(to_bytes(value))
+                put = Put(key, value, context=found.context, ttl=ttl, flags=flags)
+                written = yield from self.write(put)
                 if written.siblings <= 1:
                     return to_bytes(value)
                 has_written = True
-                found = yield from self.read(Get(key))
+                found = yield from self.read_typed(key)
                 if len(found.values) <= 1:
-                    return found.single()
+                    return found._strings().single()
         except AtollError as error:
             error.may_have_applied |= has_written
             raise
@@ -109,18 +115,21 @@ class Target(NamedTuple):
         )
 
     def compare_and_set(
-        self, key: Data, found: Versions, resolve: Resolver, ttl: Duration | None
+        self, key: Data, found: TypedVersions, resolve: Resolver, ttl: Duration | None
     ) -> Call[bytes | None]:
         for _ in range(SERIAL_UPDATE_ROUNDS):
-            value = resolve([value.data for value in found.values])
+            value = resolve([value.data for value in found._strings().values])
             try:
                 if value is None:
                     yield from self.delete(Delete(key, if_version=found.version))
                     return None
-                yield from self.write(Put(key, value, ttl=ttl, if_version=found.version))
+                flags = found._flags_for(to_bytes(value))
+                yield from self.write(
+                    Put(key, value, ttl=ttl, if_version=found.version, flags=flags)
+                )
                 return to_bytes(value)
             except ConditionFailedError:
-                found = yield from self.read(Get(key))
+                found = yield from self.read_typed(key)
         raise ConflictError(
             "other writers keep changing the key; nothing was written", retryable=True
         )
@@ -159,12 +168,17 @@ class Target(NamedTuple):
             yield Request.release(self, lease)
 
     def pages(
-        self, prefix: Data, start: Data, end: Data, page_size: int, *, keys_only: bool
+        self,
+        prefix: Data,
+        start: Data,
+        end: Data,
+        page_size: int,
+        form: Literal["keys", "strings", "typed"],
     ) -> Callable[[str | None], Request]:
         """Return a function from a cursor to the request for its page."""
         if not 1 <= page_size <= PAGE_SIZE_MAX:
             raise InvalidError(f"page_size must be 1 to {PAGE_SIZE_MAX}, not {page_size}")
-        bounds = (to_bytes(prefix), to_bytes(start), to_bytes(end), page_size, keys_only)
+        bounds = (to_bytes(prefix), to_bytes(start), to_bytes(end), page_size, form)
         return lambda cursor: Request.page(self, bounds, cursor)
 
 

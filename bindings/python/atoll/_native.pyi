@@ -1,14 +1,14 @@
 from os import PathLike
-from typing import Any, TypeAlias, final
+from typing import Any, Literal, TypeAlias, final
 
 VERSION: str
 
 # Keyspace, level, timeout, traceparent, sloppy.
 _Target: TypeAlias = tuple[str, str | None, float | None, str | None, bool]
-# Verb, key, value, TTL, context, if absent, if version.
-_Operation: TypeAlias = tuple[str, bytes, bytes, float | None, str | None, bool, int | None]
-# Prefix, start, end, page size, keys only.
-_Range: TypeAlias = tuple[bytes, bytes, bytes, int, bool]
+# Verb, key, value, flags, TTL, context, if absent, if version.
+_Operation: TypeAlias = tuple[str, bytes, bytes, int, float | None, str | None, bool, int | None]
+# Prefix, start, end, page size, form.
+_Range: TypeAlias = tuple[bytes, bytes, bytes, int, Literal["keys", "strings", "typed"]]
 
 def version_of(context: str) -> int | None: ...
 

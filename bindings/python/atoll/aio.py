@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 from os import PathLike
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from . import _loop
 from ._base import BaseClient, BaseKeyspace, Call, Resolver, T
@@ -11,7 +11,7 @@ from ._native import Lease, Request
 from .arguments import Data, Duration
 from .errors import AtollError
 from .operations import Delete, Expected, Get, Operation, Put, Set, Touch
-from .results import Item, Result, Versions, Written
+from .results import Item, Result, TypedItem, TypedVersions, Versions, Written
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -28,6 +28,10 @@ class AsyncKeyspace(BaseKeyspace):
         """Return all values of the key, with their context."""
         return await self._run(self._at(level).read(Get(key)))
 
+    async def get_typed(self, key: Data, *, level: str | None = None) -> TypedVersions:
+        """Like get_versions(), including Redis collections and memcached flags."""
+        return await self._run(self._at(level).read_typed(key))
+
     async def get_many(
         self, keys: Iterable[Data], *, level: str | None = None
     ) -> list[bytes | None]:
@@ -43,11 +47,12 @@ class AsyncKeyspace(BaseKeyspace):
         level: str | None = None,
         if_absent: bool = False,
         if_version: Expected = ...,
+        flags: int = 0,
     ) -> Written:
         """Replace the current values of the key."""
         return await self._run(
             self._at(level).write(
-                Set(key, value, ttl=ttl, if_absent=if_absent, if_version=if_version)
+                Set(key, value, ttl=ttl, if_absent=if_absent, if_version=if_version, flags=flags)
             )
         )
 
@@ -61,12 +66,19 @@ class AsyncKeyspace(BaseKeyspace):
         level: str | None = None,
         if_absent: bool = False,
         if_version: Expected = ...,
+        flags: int = 0,
     ) -> Written:
         """Replace only the values that the context covers; the others become siblings."""
         return await self._run(
             self._at(level).write(
                 Put(
-                    key, value, context=context, ttl=ttl, if_absent=if_absent, if_version=if_version
+                    key,
+                    value,
+                    context=context,
+                    ttl=ttl,
+                    if_absent=if_absent,
+                    if_version=if_version,
+                    flags=flags,
                 )
             )
         )
@@ -116,7 +128,11 @@ class AsyncKeyspace(BaseKeyspace):
     async def update(
         self, key: Data, resolve: Resolver, *, ttl: Duration | None = None, level: str | None = None
     ) -> bytes | None:
-        """Store and return resolve(values); None deletes. resolve may be called several times."""
+        """Store and return resolve(values); None deletes. resolve may be called several times.
+
+        The result keeps the memcached flags. Its TTL is ttl or the keyspace's default,
+        not that of the old value.
+        """
         return await self._run(self._at(level).update(key, resolve, ttl))
 
     async def batch(
@@ -135,7 +151,19 @@ class AsyncKeyspace(BaseKeyspace):
         level: str | None = None,
     ) -> AsyncIterator[Item]:
         """Iterate over keys with their values, from start (inclusive) to end (exclusive)."""
-        return self._items(self._at(level).pages(prefix, start, end, page_size, keys_only=False))
+        return self._items(self._at(level).pages(prefix, start, end, page_size, "strings"))
+
+    def scan_typed(
+        self,
+        prefix: Data = b"",
+        *,
+        start: Data = b"",
+        end: Data = b"",
+        page_size: int = 1000,
+        level: str | None = None,
+    ) -> AsyncIterator[TypedItem]:
+        """Like scan(), including Redis collections and memcached flags."""
+        return self._items(self._at(level).pages(prefix, start, end, page_size, "typed"))
 
     def keys(
         self,
@@ -147,10 +175,10 @@ class AsyncKeyspace(BaseKeyspace):
         level: str | None = None,
     ) -> AsyncIterator[bytes]:
         """Like scan(), without transferring values."""
-        pages = self._at(level).pages(prefix, start, end, page_size, keys_only=True)
+        pages = self._at(level).pages(prefix, start, end, page_size, "keys")
         return (item.key async for item in self._items(pages))
 
-    async def _items(self, page_after: Callable[[str | None], Request]) -> AsyncIterator[Item]:
+    async def _items(self, page_after: Callable[[str | None], Request]) -> AsyncIterator[Any]:
         cursor = None
         while True:
             items, cursor = await _loop.run(self._connection, page_after(cursor))

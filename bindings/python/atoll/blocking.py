@@ -3,14 +3,14 @@
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from os import PathLike
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from ._base import BaseClient, BaseKeyspace, Call, Resolver, T
 from ._native import Lease, Request
 from .arguments import Data, Duration
 from .errors import AtollError
 from .operations import Delete, Expected, Get, Operation, Put, Set, Touch
-from .results import Item, Result, Versions, Written
+from .results import Item, Result, TypedItem, TypedVersions, Versions, Written
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -27,6 +27,10 @@ class Keyspace(BaseKeyspace):
         """Return all values of the key, with their context."""
         return self._run(self._at(level).read(Get(key)))
 
+    def get_typed(self, key: Data, *, level: str | None = None) -> TypedVersions:
+        """Like get_versions(), including Redis collections and memcached flags."""
+        return self._run(self._at(level).read_typed(key))
+
     def get_many(self, keys: Iterable[Data], *, level: str | None = None) -> list[bytes | None]:
         """Like get() for each key, concurrently."""
         return self._run(self._at(level).get_many(keys))
@@ -40,11 +44,12 @@ class Keyspace(BaseKeyspace):
         level: str | None = None,
         if_absent: bool = False,
         if_version: Expected = ...,
+        flags: int = 0,
     ) -> Written:
         """Replace the current values of the key."""
         return self._run(
             self._at(level).write(
-                Set(key, value, ttl=ttl, if_absent=if_absent, if_version=if_version)
+                Set(key, value, ttl=ttl, if_absent=if_absent, if_version=if_version, flags=flags)
             )
         )
 
@@ -58,12 +63,19 @@ class Keyspace(BaseKeyspace):
         level: str | None = None,
         if_absent: bool = False,
         if_version: Expected = ...,
+        flags: int = 0,
     ) -> Written:
         """Replace only the values that the context covers; the others become siblings."""
         return self._run(
             self._at(level).write(
                 Put(
-                    key, value, context=context, ttl=ttl, if_absent=if_absent, if_version=if_version
+                    key,
+                    value,
+                    context=context,
+                    ttl=ttl,
+                    if_absent=if_absent,
+                    if_version=if_version,
+                    flags=flags,
                 )
             )
         )
@@ -113,7 +125,11 @@ class Keyspace(BaseKeyspace):
     def update(
         self, key: Data, resolve: Resolver, *, ttl: Duration | None = None, level: str | None = None
     ) -> bytes | None:
-        """Store and return resolve(values); None deletes. resolve may be called several times."""
+        """Store and return resolve(values); None deletes. resolve may be called several times.
+
+        The result keeps the memcached flags. Its TTL is ttl or the keyspace's default,
+        not that of the old value.
+        """
         return self._run(self._at(level).update(key, resolve, ttl))
 
     def batch(self, operations: Iterable[Operation], *, level: str | None = None) -> list[Result]:
@@ -130,7 +146,19 @@ class Keyspace(BaseKeyspace):
         level: str | None = None,
     ) -> Iterator[Item]:
         """Iterate over keys with their values, from start (inclusive) to end (exclusive)."""
-        return self._items(self._at(level).pages(prefix, start, end, page_size, keys_only=False))
+        return self._items(self._at(level).pages(prefix, start, end, page_size, "strings"))
+
+    def scan_typed(
+        self,
+        prefix: Data = b"",
+        *,
+        start: Data = b"",
+        end: Data = b"",
+        page_size: int = 1000,
+        level: str | None = None,
+    ) -> Iterator[TypedItem]:
+        """Like scan(), including Redis collections and memcached flags."""
+        return self._items(self._at(level).pages(prefix, start, end, page_size, "typed"))
 
     def keys(
         self,
@@ -142,10 +170,10 @@ class Keyspace(BaseKeyspace):
         level: str | None = None,
     ) -> Iterator[bytes]:
         """Like scan(), without transferring values."""
-        pages = self._at(level).pages(prefix, start, end, page_size, keys_only=True)
+        pages = self._at(level).pages(prefix, start, end, page_size, "keys")
         return (item.key for item in self._items(pages))
 
-    def _items(self, page_after: Callable[[str | None], Request]) -> Iterator[Item]:
+    def _items(self, page_after: Callable[[str | None], Request]) -> Iterator[Any]:
         cursor = None
         while True:
             items, cursor = self._connection.run(page_after(cursor))

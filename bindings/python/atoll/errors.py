@@ -31,6 +31,10 @@ class InvalidError(AtollError, ValueError):
     """An argument, the keyspace name or the profile is wrong."""
 
 
+class WrongTypeError(InvalidError):
+    """A string was asked for, and the key holds a Redis collection."""
+
+
 class DeniedError(AtollError):
     """The client has no grant for this operation."""
 

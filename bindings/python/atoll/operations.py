@@ -4,6 +4,9 @@ from types import EllipsisType
 from typing import TypeAlias
 
 from .arguments import Data, Duration, to_bytes, to_seconds
+from .errors import InvalidError
+
+FLAGS_MAX = 2**32 - 1
 
 # None is the version of a missing key, so it cannot also mean "no condition".
 Expected: TypeAlias = int | EllipsisType | None
@@ -22,10 +25,21 @@ class Operation:
         *,
         if_absent: bool = False,
         if_version: Expected = ...,
+        flags: int = 0,
     ) -> None:
+        if not 0 <= flags <= FLAGS_MAX:
+            raise InvalidError(f"flags must be 0 to {FLAGS_MAX}, not {flags}")
         self.key = to_bytes(key)
         condition = (if_absent or if_version is None, None if if_version is ... else if_version)
-        self._encoded = (verb, self.key, to_bytes(value), to_seconds(ttl), context, *condition)
+        self._encoded = (
+            verb,
+            self.key,
+            to_bytes(value),
+            flags,
+            to_seconds(ttl),
+            context,
+            *condition,
+        )
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.key!r}>"
@@ -36,6 +50,13 @@ class Get(Operation):
 
     def __init__(self, key: Data) -> None:
         super().__init__("get", key)
+
+
+class GetTyped(Operation):
+    """Read a key of any type. The result is a TypedVersions."""
+
+    def __init__(self, key: Data) -> None:
+        super().__init__("get_typed", key)
 
 
 class Set(Operation):
@@ -49,8 +70,11 @@ class Set(Operation):
         ttl: Duration | None = None,
         if_absent: bool = False,
         if_version: Expected = ...,
+        flags: int = 0,
     ) -> None:
-        super().__init__("set", key, value, ttl, if_absent=if_absent, if_version=if_version)
+        super().__init__(
+            "set", key, value, ttl, if_absent=if_absent, if_version=if_version, flags=flags
+        )
 
 
 class Put(Operation):
@@ -65,9 +89,10 @@ class Put(Operation):
         ttl: Duration | None = None,
         if_absent: bool = False,
         if_version: Expected = ...,
+        flags: int = 0,
     ) -> None:
         super().__init__(
-            "put", key, value, ttl, context, if_absent=if_absent, if_version=if_version
+            "put", key, value, ttl, context, if_absent=if_absent, if_version=if_version, flags=flags
         )
 
 

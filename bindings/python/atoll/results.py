@@ -1,10 +1,10 @@
 """What requests return."""
 
 from dataclasses import dataclass
-from typing import NamedTuple, TypeAlias
+from typing import Literal, NamedTuple, TypeAlias
 
 from ._native import version_of
-from .errors import SiblingsError
+from .errors import SiblingsError, WrongTypeError
 
 
 class Value(NamedTuple):
@@ -21,7 +21,7 @@ class Versions:
 
     values: tuple[Value, ...]
     context: str
-    """A put with this context replaces exactly these values."""
+    """A put with this context replaces exactly these values. Serial keys need if_version."""
 
     def __bool__(self) -> bool:
         return bool(self.values)
@@ -34,12 +34,7 @@ class Versions:
     def single(self) -> bytes | None:
         """Return the only value or None; raise SiblingsError if there are several."""
         if len(self.values) > 1:
-            error = SiblingsError(
-                f"the key has {len(self.values)} concurrent values; "
-                "merge them with update(), or replace them with set()"
-            )
-            error.versions = self
-            raise error
+            raise _siblings_error(self)
         return self.values[0].data if self.values else None
 
 
@@ -63,4 +58,71 @@ class Item(NamedTuple):
     versions: Versions
 
 
-Result: TypeAlias = Versions | Written | None
+@dataclass(frozen=True, slots=True)
+class TypedValue:
+    """A string with its memcached flags, or a Redis collection."""
+
+    type: Literal["string", "hash", "set", "list", "zset"]
+    data: bytes | dict[bytes, bytes] | set[bytes] | list[bytes] | dict[bytes, float]
+    """A sorted set maps its members to their scores, in rank order."""
+    flags: int
+    written_at: float
+    expires_at: float | None
+
+
+@dataclass(slots=True)
+class TypedVersions:
+    """All values of a key: one collection, or any number of strings. False if there is none."""
+
+    values: tuple[TypedValue, ...]
+    context: str
+    """As in Versions."""
+
+    def __bool__(self) -> bool:
+        return bool(self.values)
+
+    @property
+    def version(self) -> int | None:
+        """The version for if_version. None without a value, or if the keyspace is not serial."""
+        return version_of(self.context) if self.values else None
+
+    def single(self) -> TypedValue | None:
+        """Return the only value or None; raise SiblingsError if there are several."""
+        if len(self.values) > 1:
+            raise _siblings_error(self._strings())
+        return self.values[0] if self.values else None
+
+    def _strings(self) -> Versions:
+        strings = []
+        for value in self.values:
+            if not isinstance(value.data, bytes):
+                raise WrongTypeError(
+                    f"the key holds a Redis {value.type}; change it with a Redis client"
+                )
+            strings.append(Value(value.data, value.written_at, value.expires_at))
+        return Versions(tuple(strings), self.context)
+
+    def _flags_for(self, result: bytes) -> int:
+        """The flags of the value that an update has chosen, or else those of the newest."""
+        if not self.values:
+            return 0
+        return max(self.values, key=lambda value: (value.data == result, value.written_at)).flags
+
+
+class TypedItem(NamedTuple):
+    """A key that scan_typed() has found."""
+
+    key: bytes
+    versions: TypedVersions
+
+
+Result: TypeAlias = Versions | TypedVersions | Written | None
+
+
+def _siblings_error(versions: Versions) -> SiblingsError:
+    error = SiblingsError(
+        f"the key has {len(versions.values)} concurrent values; "
+        "merge them with update(), or replace them with set()"
+    )
+    error.versions = versions
+    return error

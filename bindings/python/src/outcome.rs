@@ -3,23 +3,36 @@
 use std::fmt::Display;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use atoll_client::{BatchResult, Error, ErrorKind, Item, Page, Value, Versions};
+use atoll_client::{
+    BatchResult, Collection, Error, ErrorKind, Item, Page, Value, ValueType, Versions,
+};
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyTuple, PyType};
+use pyo3::types::{IntoPyDict, PyList, PySet, PyTuple, PyType};
 
 use crate::lease::Lease;
 
 /// The result of a request.
 pub(crate) enum Outcome {
     Done,
-    Key(BatchResult),
-    Batch(Vec<Result<BatchResult, Error>>),
-    Page(Page),
+    Key(BatchResult, Form),
+    Batch(Vec<Outcome>),
+    Page(Page, Form),
     Sum(i64),
     Lease(Lease),
     Failed(Error),
+}
+
+/// What a read returns.
+#[derive(Clone, Copy)]
+pub(crate) enum Form {
+    /// Keys without values.
+    Keys,
+    /// `Versions`.
+    Strings,
+    /// `TypedVersions`.
+    Typed,
 }
 
 /// A class of `atoll.results`, imported once.
@@ -34,30 +47,38 @@ impl Outcome {
     /// The Python object; for a failure, an exception that is not raised yet.
     pub(crate) fn into_object(self, py: Python<'_>) -> PyResult<Bound<'_, PyAny>> {
         match self {
-            Self::Key(BatchResult::Found(found) | BatchResult::Touched(found)) => {
-                versions(py, &found)
+            Self::Key(BatchResult::Found(found) | BatchResult::Touched(found), form) => {
+                versions(py, &found, form)
             }
-            Self::Key(BatchResult::Written(written)) => {
+            Self::Key(BatchResult::Written(written), _) => {
                 class!(py, "Written").call1((written.context().to_base64url(), written.siblings()))
             }
-            Self::Done | Self::Key(_) => Ok(py.None().into_bound(py)),
-            Self::Batch(results) => {
-                let outcomes =
-                    results.into_iter().map(|result| result.map_or_else(Self::Failed, Self::Key));
-                outcomes
-                    .map(|outcome| outcome.into_object(py))
-                    .collect::<PyResult<Vec<_>>>()?
-                    .into_bound_py_any(py)
-            }
-            Self::Page(page) => {
+            Self::Done | Self::Key(..) => Ok(py.None().into_bound(py)),
+            Self::Batch(outcomes) => outcomes
+                .into_iter()
+                .map(|outcome| outcome.into_object(py))
+                .collect::<PyResult<Vec<_>>>()?
+                .into_bound_py_any(py),
+            Self::Page(page, form) => {
+                let class = match form {
+                    Form::Keys | Form::Strings => class!(py, "Item"),
+                    Form::Typed => class!(py, "TypedItem"),
+                };
                 let item = |item: &Item| {
-                    class!(py, "Item").call1((&item.key()[..], versions(py, item.versions())?))
+                    class.call1((&item.key()[..], versions(py, item.versions(), form)?))
                 };
                 let items = page.items().iter().map(item).collect::<PyResult<Vec<_>>>()?;
                 (items, page.cursor().map(ToString::to_string)).into_bound_py_any(py)
             }
             Self::Sum(sum) => sum.into_bound_py_any(py),
             Self::Lease(lease) => lease.into_bound_py_any(py),
+            Self::Failed(error) if error.is_typed_value() => {
+                // The node's own advice is for clients that cannot read collections.
+                let message = error.to_string();
+                let cause = message.rsplit_once("; ").map_or(message.as_str(), |(cause, _)| cause);
+                let class = py.import("atoll.errors")?.getattr("WrongTypeError")?;
+                class.call1((format!("{cause}; use get_typed() or scan_typed()"),))
+            }
             Self::Failed(error) => {
                 let retry_after = error.retry_after().map(|wait| wait.as_secs_f64());
                 let arguments = (
@@ -111,16 +132,47 @@ fn error_class(py: Python<'_>, kind: ErrorKind) -> PyResult<Bound<'_, PyAny>> {
     })
 }
 
-fn versions<'py>(py: Python<'py>, found: &Versions) -> PyResult<Bound<'py, PyAny>> {
+fn versions<'py>(py: Python<'py>, found: &Versions, form: Form) -> PyResult<Bound<'py, PyAny>> {
+    let class = match form {
+        Form::Keys | Form::Strings => class!(py, "Versions"),
+        Form::Typed => class!(py, "TypedVersions"),
+    };
+    let values =
+        found.values().iter().map(|of| value(py, of, form)).collect::<PyResult<Vec<_>>>()?;
+    class.call1((PyTuple::new(py, values)?, found.context().to_base64url()))
+}
+
+fn value<'py>(py: Python<'py>, value: &Value, form: Form) -> PyResult<Bound<'py, PyAny>> {
     let seconds =
         |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
-    let value = |of: &Value| {
-        class!(py, "Value").call1((
-            &of.bytes()[..],
-            seconds(of.written_at()),
-            of.expires_at().map(seconds),
-        ))
+    let written_at = seconds(value.written_at());
+    let expires_at = value.expires_at().map(seconds);
+    let data = data(py, value)?;
+    let Form::Typed = form else {
+        return class!(py, "Value").call1((data, written_at, expires_at));
     };
-    let values = found.values().iter().map(value).collect::<PyResult<Vec<_>>>()?;
-    class!(py, "Versions").call1((PyTuple::new(py, values)?, found.context().to_base64url()))
+    let flags = if let ValueType::String(flags) = value.value_type() { flags } else { 0 };
+    class!(py, "TypedValue").call1((value.value_type().name(), data, flags, written_at, expires_at))
+}
+
+/// The bytes of a string, or a collection as a dict, set or list.
+fn data<'py>(py: Python<'py>, value: &Value) -> PyResult<Bound<'py, PyAny>> {
+    Ok(match value.collection() {
+        None if !value.value_type().is_collection() => value.bytes()[..].into_bound_py_any(py)?,
+        Some(Collection::Hash(fields)) => fields
+            .iter()
+            .map(|(field, value)| (&field[..], &value[..]))
+            .into_py_dict(py)?
+            .into_any(),
+        Some(Collection::Set(members)) => {
+            PySet::new(py, members.iter().map(|member| &member[..]))?.into_any()
+        }
+        Some(Collection::List(items)) => {
+            PyList::new(py, items.iter().map(|item| &item[..]))?.into_any()
+        }
+        Some(Collection::SortedSet(members)) => {
+            members.iter().map(|(member, score)| (&member[..], *score)).into_py_dict(py)?.into_any()
+        }
+        _ => return Err(exception(ErrorKind::Internal, "the node sent a malformed collection")),
+    })
 }

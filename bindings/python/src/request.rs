@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_client::{
-    Batch, BatchRequest, Context, Cursor, Error, Keyspace, Level, Precondition, TraceContext,
-    Version,
+    Batch, BatchRequest, BatchResult, Context, Cursor, Error, Keyspace, Level, Precondition,
+    TraceContext, ValueType, Version,
 };
 use bytes::Bytes;
 use pyo3::prelude::*;
 
 use crate::lease::Lease;
-use crate::outcome::{Outcome, invalid};
+use crate::outcome::{Form, Outcome, invalid};
 
 /// A century, as on the command line.
 const SECONDS_MAX: f64 = 100.0 * 365.0 * 86_400.0;
@@ -49,6 +49,7 @@ pub(crate) struct Operation {
     verb: Verb,
     key: Vec<u8>,
     value: Bytes,
+    value_type: ValueType,
     ttl: Option<Duration>,
     after: Option<Context>,
     condition: Precondition,
@@ -56,6 +57,7 @@ pub(crate) struct Operation {
 
 enum Verb {
     Get,
+    GetTyped,
     Set,
     Put,
     Delete,
@@ -65,18 +67,18 @@ enum Verb {
 pub(crate) struct Range {
     bounds: [Vec<u8>; 3],
     page_size: u32,
-    is_keys_only: bool,
+    form: Form,
     cursor: Option<Cursor>,
 }
 
 /// Keyspace, level, timeout, traceparent, sloppy.
 type RawTarget = (String, Option<String>, Option<f64>, Option<String>, bool);
 
-/// Verb, key, value, TTL, context, if absent, if version.
-type RawOperation = (String, Vec<u8>, Vec<u8>, Option<f64>, Option<String>, bool, Option<u64>);
+/// Verb, key, value, flags, TTL, context, if absent, if version.
+type RawOperation = (String, Vec<u8>, Vec<u8>, u32, Option<f64>, Option<String>, bool, Option<u64>);
 
-/// Prefix, start, end, page size, keys only.
-type RawRange = (Vec<u8>, Vec<u8>, Vec<u8>, u32, bool);
+/// Prefix, start, end, page size, form.
+type RawRange = (Vec<u8>, Vec<u8>, Vec<u8>, u32, String);
 
 /// Calls each named method of an SDK builder whose argument is `Some`. The builders share no trait.
 macro_rules! with {
@@ -147,13 +149,19 @@ impl Request {
 
     #[staticmethod]
     fn page(target: RawTarget, range: RawRange, cursor: Option<String>) -> PyResult<Self> {
-        let (prefix, start, end, page_size, is_keys_only) = range;
+        let (prefix, start, end, page_size, form) = range;
+        let form = match form.as_str() {
+            "keys" => Form::Keys,
+            "strings" => Form::Strings,
+            "typed" => Form::Typed,
+            other => return Err(invalid(format!("unknown form `{other}`"))),
+        };
         Self::data(
             target,
             Work::Page(Range {
                 bounds: [prefix, start, end],
                 page_size,
-                is_keys_only,
+                form,
                 cursor: parse(cursor)?,
             }),
         )
@@ -184,13 +192,17 @@ impl Work {
         match self {
             Self::One(operation) => {
                 let results = keyspace.batch().with(operation.build(keyspace, options)).await;
-                results.into_iter().next().expect("one result for each request").map(Outcome::Key)
+                let result = results.into_iter().next().expect("one result for each request");
+                Ok(operation.outcome(result))
             }
             Self::Batch(operations) => {
                 let requests =
                     operations.iter().map(|operation| operation.build(keyspace, options));
                 let batch = requests.fold(keyspace.batch(), Batch::with);
-                Ok(Outcome::Batch(batch.await.into_iter().collect()))
+                let results = batch.await;
+                let outcomes =
+                    operations.iter().zip(results).map(|(of, result)| of.outcome(result));
+                Ok(Outcome::Batch(outcomes.collect()))
             }
             Self::Add { key, amount, min, max, ttl } => {
                 let add =
@@ -209,16 +221,20 @@ impl Work {
             }
             Self::Release(Some(lease)) => lease.release().await.map(|()| Outcome::Done),
             Self::Release(None) => Ok(Outcome::Done),
-            Self::Page(Range { bounds: [prefix, start, end], page_size, is_keys_only, cursor }) => {
+            Self::Page(Range { bounds: [prefix, start, end], page_size, form, cursor }) => {
                 let scan = keyspace.scan().prefix(prefix).from(start).to(end).page_size(*page_size);
-                let scan = if *is_keys_only { scan.keys_only() } else { scan };
+                let scan = match form {
+                    Form::Keys => scan.keys_only(),
+                    Form::Strings => scan,
+                    Form::Typed => scan.with_types(),
+                };
                 let scan = with!(
                     scan,
                     level(options.level),
                     deadline(options.timeout),
                     after(cursor.clone())
                 );
-                scan.page().await.map(Outcome::Page)
+                scan.page().await.map(|page| Outcome::Page(page, *form))
             }
         }
     }
@@ -226,7 +242,7 @@ impl Work {
 
 impl Operation {
     fn parse(raw: RawOperation) -> PyResult<Self> {
-        let (verb, key, value, ttl, context, if_absent, if_version) = raw;
+        let (verb, key, value, flags, ttl, context, if_absent, if_version) = raw;
         let condition = match (if_absent, if_version) {
             (false, None) => Precondition::Always,
             (true, Some(_)) => return Err(invalid("pass either if_absent or if_version")),
@@ -235,13 +251,27 @@ impl Operation {
         let ttl = duration("ttl", ttl)?;
         let verb = match verb.as_str() {
             "get" => Verb::Get,
+            "get_typed" => Verb::GetTyped,
             "set" => Verb::Set,
             "put" => Verb::Put,
             "delete" => Verb::Delete,
             "touch" => Verb::Touch(ttl.ok_or_else(|| invalid("a touch needs a ttl"))?),
             other => return Err(invalid(format!("unknown operation `{other}`"))),
         };
-        Ok(Self { verb, key, value: value.into(), ttl, after: parse(context)?, condition })
+        Ok(Self {
+            verb,
+            key,
+            value: value.into(),
+            value_type: ValueType::String(flags),
+            ttl,
+            after: parse(context)?,
+            condition,
+        })
+    }
+
+    fn outcome(&self, result: Result<BatchResult, Error>) -> Outcome {
+        let form = if let Verb::GetTyped = self.verb { Form::Typed } else { Form::Strings };
+        result.map_or_else(Outcome::Failed, |result| Outcome::Key(result, form))
     }
 
     fn build(&self, keyspace: &Keyspace, options: &Options) -> BatchRequest {
@@ -267,9 +297,17 @@ impl Operation {
         let Self { verb, key, value, ttl, after, .. } = self;
         match verb {
             Verb::Get => read!(keyspace.get(key)),
+            Verb::GetTyped => read!(keyspace.get(key).with_types()),
             Verb::Touch(ttl) => read!(keyspace.touch(key, *ttl)),
-            Verb::Set => write!(with!(keyspace.set(key, value.clone()), ttl(*ttl))),
-            Verb::Put => write!(with!(keyspace.put(key, value.clone()), ttl(*ttl), after(after))),
+            Verb::Set => write!(with!(
+                keyspace.set(key, value.clone()).value_type(self.value_type),
+                ttl(*ttl)
+            )),
+            Verb::Put => write!(with!(
+                keyspace.put(key, value.clone()).value_type(self.value_type),
+                ttl(*ttl),
+                after(after)
+            )),
             Verb::Delete => write!(with!(keyspace.delete(key), after(after))),
         }
     }
