@@ -9,7 +9,7 @@
 // 3. All other requests send that token as `Authorization: Bearer`. There are no cookies.
 // 4. A 401 means that the session has ended: by logout, expiry, revocation of its password, or a restart of the node.
 //
-// Request bodies are JSON, and unknown fields or parameters are refused. Errors are a `Problem`. Times are RFC 3339.
+// Request bodies other than values are JSON, and unknown fields or parameters are refused. Errors are a `Problem`. Times are RFC 3339.
 // In a query, percent-encode the bytes of a key.
 
 /** `who` is any `login`, a `read` or `write` grant for the keyspace, or an `admin`. A reply of `null` is a 204. */
@@ -39,11 +39,14 @@ export interface Routes {
   "GET /v1/admin/keyspaces/{keyspace}/usage": { who: "read"; reply: Usage };
   "GET /v1/admin/keyspaces/{keyspace}/replicas": { who: "read"; query: { key: string }; reply: Replicas };
   "GET /v1/keyspaces/{keyspace}/scan": { who: "read"; query: ScanQuery; reply: Page };
-  /** Reads and writes any key as JSON. A `put` with the `context` of a read resolves its siblings. Check `failed`. */
+  /** A write with the `context` of a read resolves its siblings. A serial key needs `If-Match` instead. */
+  "PUT /v1/keyspaces/{keyspace}/keys": { who: "write"; query: WriteQuery & { ttl?: number; flags?: number }; body: Blob; reply: null };
+  "DELETE /v1/keyspaces/{keyspace}/keys": { who: "write"; query: WriteQuery; reply: null };
+  /** Reads any key as JSON. Check `failed`. */
   "POST /v1/keyspaces/{keyspace}/batch": {
-    who: "read" | "write";
-    query: { level?: Level; timeout?: string };
-    body: { operations: Operation[] };
+    who: "read";
+    query: { level?: Level; timeout?: string; types?: boolean };
+    body: { operations: (Key & { op: "get" })[] };
     reply: { failed: number; results: OperationResult[] };
   };
 
@@ -386,24 +389,39 @@ export interface Key {
   key_base64?: string;
 }
 
-export interface Value {
+export interface Content {
   value?: string;
   value_base64?: string;
+}
+
+export interface CollectionElement extends Content {
+  field?: string;
+  field_base64?: string;
+  score?: string;
+}
+
+/** A string, or a Redis collection with `type` and `elements`. */
+export interface Value extends Content {
+  type?: "hash" | "set" | "list" | "zset";
+  elements?: CollectionElement[];
+  /** The memcached flags, unless they are 0. */
+  flags?: number;
   written_at: string;
   expires_at?: string;
 }
 
-export type Operation = Key &
-  (
-    | { op: "get" }
-    | { op: "put"; value?: string; value_base64?: string; context?: string; ttl?: number | string }
-    | { op: "delete"; context?: string }
-  );
+export interface WriteQuery {
+  key: string;
+  level: Level;
+  timeout: string;
+  context?: string;
+}
 
 export interface OperationResult {
   values?: Value[];
   context?: string;
-  siblings?: number;
+  /** Only in a serial keyspace. */
+  version?: number;
   error?: Problem;
 }
 

@@ -1,6 +1,6 @@
 // Typed requests to the node that served the page.
 
-import type { Level, Operation, OperationResult, Problem, Routes } from "./api";
+import type { Level, Problem, Routes } from "./api";
 
 type Query = Record<string, string | number | boolean | Uint8Array | undefined>;
 
@@ -10,6 +10,8 @@ interface Options<R extends keyof Routes> {
   body?: Routes[R] extends { body: infer Body } ? Body : never;
   /** Sent instead of the session's token. */
   secret?: string;
+  /** The version that a serial key must have. */
+  ifMatch?: number;
   timeoutMs?: number;
 }
 
@@ -45,11 +47,13 @@ export async function call<R extends keyof Routes>(route: R, options: Options<R>
   const [method, path] = route.replace("{keyspace}", encodeURIComponent(options.keyspace ?? "")).split(" ");
   const secret = options.secret ?? token.get();
   const headers = new Headers({ Authorization: `Bearer ${secret}` });
-  if (options.body) headers.set("Content-Type", "application/json");
+  const body = options.body instanceof Blob ? options.body : JSON.stringify(options.body);
+  if (typeof body === "string") headers.set("Content-Type", "application/json");
+  if (options.ifMatch !== undefined) headers.set("If-Match", `"${options.ifMatch}"`);
   const response = await fetch(path + encodeQuery((options.query ?? {}) as Query), {
     method,
     headers,
-    body: JSON.stringify(options.body),
+    body,
     signal: AbortSignal.timeout(options.timeoutMs ?? TIMEOUT_MS),
   }).catch(() => {
     const mayChange = method !== "GET" && !options.secret;
@@ -67,18 +71,6 @@ export async function call<R extends keyof Routes>(route: R, options: Options<R>
 export interface Scope {
   keyspace: string;
   level: Level;
-}
-
-/** Runs one operation on a key, and throws if it fails. */
-export async function operate({ keyspace, level }: Scope, operation: Operation): Promise<OperationResult> {
-  const { results } = await call("POST /v1/keyspaces/{keyspace}/batch", {
-    keyspace,
-    query: { level, timeout: "10s" },
-    body: { operations: [operation] },
-  });
-  const [result = {}] = results;
-  if (result.error) throw new ApiError(result.error.status, result.error);
-  return result;
 }
 
 function encodeQuery(query: Query): string {

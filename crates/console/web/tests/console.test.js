@@ -7,12 +7,14 @@ import { data } from "./data.js";
 import { start, stop } from "./fixture.js";
 import { operations } from "./operations.js";
 import { pages } from "./pages.js";
+import { values } from "./values.js";
 
 describe("console", { skip: !executablePath && "browser tests skipped: chromium is not on PATH" }, () => {
   before(start);
   after(stop);
   describe("pages", pages);
   describe("data", data);
+  describe("values", values);
   describe("access", access);
   describe("operations", operations);
 });

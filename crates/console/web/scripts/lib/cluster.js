@@ -43,6 +43,8 @@ export async function startCluster(path, ...options) {
 
   return {
     atoll,
+    /** The working directory of commands. */
+    cwd,
     /** The process of each node, as first started. */
     pids: new Map(
       [...output.matchAll(/^(\S+) +\S+ +\S+ +(\d+) +\S+:\d+/gm)].map(([, node, pid]) => [node, Number(pid)]),

@@ -1,28 +1,83 @@
 import { useMemo, useState } from "preact/hooks";
 import type { Value } from "../api";
-import { valueBytes, valueText } from "../bytes";
-import { bytes, timestamp } from "../format";
+import { editableText, elementName, valueBytes, valueHex } from "../bytes";
+import { bytes, plural, timestamp } from "../format";
 import { Button } from "./controls";
+import { Table } from "./Table";
 
 const CHARACTERS_AT_FIRST = 4000;
 
+const COLLECTIONS = {
+  hash: { name: "Hash", unit: "field", columns: ["Field", "Value"] },
+  set: { name: "Set", unit: "member", columns: ["Member"] },
+  list: { name: "List", unit: "element", columns: ["Index", "Value"] },
+  zset: { name: "Sorted set", unit: "member", columns: ["Member", "Score"] },
+} as const;
+
 export function ValueView({ value }: { value: Value }) {
-  const [all, setAll] = useState(false);
-  const [text, size] = useMemo(() => [valueText(value), valueBytes(value).length] as const, [value]);
-  const cut = !all && text.length > CHARACTERS_AT_FIRST;
   return (
     <div class="value">
+      {value.type ? <CollectionView type={value.type} value={value} /> : <StringView value={value} />}
+    </div>
+  );
+}
+
+function StringView({ value }: { value: Value }) {
+  const [all, setAll] = useState(false);
+  const { text, summary } = useMemo(() => describe(value), [value]);
+  const cut = !all && text.length > CHARACTERS_AT_FIRST;
+  return (
+    <>
       <pre>{cut ? `${text.slice(0, CHARACTERS_AT_FIRST)}…` : text}</pre>
       {cut && (
         <Button kind="quiet" onClick={() => setAll(true)}>
           Show the whole value
         </Button>
       )}
-      <small>
-        {bytes(size)}
-        {value.value_base64 && ", in hexadecimal"} · written {timestamp(value.written_at)}
-        {value.expires_at && ` · expires ${timestamp(value.expires_at)}`}
-      </small>
-    </div>
+      <Metadata summary={summary} value={value} />
+    </>
+  );
+}
+
+function describe(value: Value): { text: string; summary: string } {
+  const size = bytes(valueBytes(value).length);
+  const editable = editableText([value]);
+  if (!editable) return { text: valueHex(value), summary: `${size}, in hexadecimal` };
+  return { text: editable.text, summary: editable.newline === "\n" ? size : `${size}, with CRLF line endings` };
+}
+
+function CollectionView({ type, value }: { type: keyof typeof COLLECTIONS; value: Value }) {
+  const { name, unit, columns } = COLLECTIONS[type];
+  // The page renders every second, and a collection can have 100,000 elements.
+  const table = useMemo(() => {
+    const rows = (value.elements ?? []).map((element, index) => {
+      const text = elementName(element.value, element.value_base64);
+      const field = elementName(element.field, element.field_base64);
+      const cells = { Index: index, Field: field, Value: text, Member: text, Score: element.score };
+      return columns.map((title) => String(cells[title]));
+    });
+    return (
+      <Table
+        rows={rows}
+        id={(row) => row.join("\n")}
+        columns={columns.map((title, index) => ({ title, cell: (row: string[]) => <code>{row[index]}</code> }))}
+      />
+    );
+  }, [value, columns]);
+  return (
+    <>
+      {table}
+      <Metadata summary={`${name} with ${plural(value.elements?.length ?? 0, unit)}`} value={value} />
+    </>
+  );
+}
+
+function Metadata({ summary, value }: { summary: string; value: Value }) {
+  return (
+    <small>
+      {summary}
+      {value.flags && ` · memcached flags ${value.flags}`} · written {timestamp(value.written_at)}
+      {value.expires_at && ` · expires ${timestamp(value.expires_at)}`}
+    </small>
   );
 }

@@ -1,22 +1,17 @@
 import { useState } from "preact/hooks";
 import type { OperationResult, Page, Value } from "../../api";
-import { keyName, keyOnly } from "../../bytes";
-import { operate, type Scope } from "../../client";
-import { secondsUntil } from "../../format";
+import { contentOf, type EditableText, editableText, keyName, keyOnly } from "../../bytes";
+import type { Scope } from "../../client";
 import { useAction } from "../../hooks/useAction";
 import { href } from "../../hooks/useRoute";
+import { readKey, writeKey } from "../../keys";
 import { oldestFirst } from "../../lists";
 import { Card } from "../../ui/Card";
 import { Button } from "../../ui/controls";
 import { Outcome } from "../../ui/feedback";
 import { Badge } from "../../ui/status";
+import { TextEditor } from "../../ui/TextEditor";
 import { ValueView } from "../../ui/ValueView";
-
-/** The result lives as long as the longest-lived value that it was made from. */
-function remainingTtl(sources: Value[]): number | undefined {
-  const longest = Math.max(...sources.map(({ expires_at }) => (expires_at ? secondsUntil(expires_at) : Infinity)));
-  return Number.isFinite(longest) ? Math.max(1, Math.ceil(longest)) : undefined;
-}
 
 interface Props {
   scope: Scope;
@@ -27,25 +22,21 @@ interface Props {
 export function Conflict({ scope, item, writable }: Props) {
   const [read, setRead] = useState<OperationResult>(item);
   /** A chosen sibling, or merged text. */
-  const [draft, setDraft] = useState<Value | string | null>(null);
+  const [draft, setDraft] = useState<Value | EditableText | null>(null);
   const action = useAction();
   const key = keyOnly(item);
   const values = oldestFirst(read.values ?? []);
   const open = values.length > 1;
-  const merging = typeof draft === "string";
+  const merging = draft !== null && "text" in draft;
+  // Flags tell memcached clients how a value is encoded.
+  const merged = new Set(values.map(({ flags }) => flags)).size === 1 ? editableText(values) : undefined;
 
   async function save() {
     if (draft === null) return;
-    const result = merging ? { value: draft } : { value: draft.value, value_base64: draft.value_base64 };
-    await operate(scope, {
-      op: "put",
-      ...key,
-      ...result,
-      context: read.context,
-      ttl: remainingTtl(merging ? values : [draft]),
-    });
+    if (merging) await writeKey(scope, key, read, contentOf(draft), values);
+    else await writeKey(scope, key, read, draft, [draft]);
     setDraft(null);
-    const after = await operate(scope, { op: "get", ...key }).catch(() => null);
+    const after = await readKey(scope, key).catch(() => null);
     if (!after) return "Saved, but the key could not be read back. Search again to check it.";
     setRead(after);
     return (after.values?.length ?? 0) > 1
@@ -83,26 +74,13 @@ export function Conflict({ scope, item, writable }: Props) {
           </div>
         ))}
       </div>
-      {merging && (
-        <label>
-          Merged value
-          <textarea
-            rows={5}
-            spellcheck={false}
-            value={draft}
-            onInput={(event) => setDraft(event.currentTarget.value)}
-          />
-        </label>
-      )}
+      {merging && <TextEditor label="Merged value" draft={draft} onChange={setDraft} />}
       {open && !writable && <p class="muted">Resolving needs a write grant for {scope.keyspace}.</p>}
       {open && writable && (
         <div class="row end">
           {draft !== null && <span class="muted">This replaces the {values.length} siblings.</span>}
-          {values.every(({ value }) => value !== undefined) && (
-            <Button
-              pressed={merging}
-              onClick={() => setDraft(merging ? null : values.map(({ value }) => value).join("\n"))}
-            >
+          {merged && (
+            <Button pressed={merging} onClick={() => setDraft(merging ? null : merged)}>
               Merge
             </Button>
           )}

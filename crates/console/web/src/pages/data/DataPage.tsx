@@ -31,7 +31,7 @@ export function DataPage({ session }: PageProps) {
                 key={JSON.stringify(scope) + keyId(selected)}
                 scope={scope}
                 item={selected}
-                writable={chosen.writable}
+                keyspace={chosen}
                 onDeleted={rescan}
               />
             ) : (

@@ -1,9 +1,10 @@
-import { useEffect, useRef, useState } from "preact/hooks";
-import type { Key } from "../../api";
+import { useEffect, useMemo, useRef, useState } from "preact/hooks";
+import type { Key, Keyspace } from "../../api";
 import { keyBytes, keyName } from "../../bytes";
-import { call, operate, type Scope } from "../../client";
+import { call, type Scope } from "../../client";
 import { useResource } from "../../hooks/useResource";
 import { href } from "../../hooks/useRoute";
+import { deleteKey, readKey } from "../../keys";
 import { oldestFirst } from "../../lists";
 import { Card } from "../../ui/Card";
 import { Confirm } from "../../ui/Confirm";
@@ -11,15 +12,26 @@ import { Button } from "../../ui/controls";
 import { Loaded } from "../../ui/feedback";
 import { ValueView } from "../../ui/ValueView";
 import { ReplicaVersions } from "./ReplicaVersions";
+import { type Edit, editOf, ValueEditor } from "./ValueEditor";
+
+/** What happens to a write that arrives after the key was read, by conflict mode. */
+const NEWER_WRITES: Record<string, string> = {
+  siblings: "A value that was written meanwhile is kept.",
+  serial: "This fails if the key has changed meanwhile.",
+  lww: "A value that was written meanwhile is lost too.",
+};
 
 interface Props {
   scope: Scope;
   item: Key;
-  writable: boolean;
+  keyspace: Keyspace;
   onDeleted: () => void;
 }
 
-export function KeyDetail({ scope, item, writable, onDeleted }: Props) {
+export function KeyDetail({ scope, item, keyspace, onDeleted }: Props) {
+  const { writable } = keyspace;
+  const newerWrites = NEWER_WRITES[keyspace.conflict] ?? "";
+  const [edit, setEdit] = useState<Edit | null>(null);
   const [version, setVersion] = useState(0);
   const panel = useRef<HTMLDivElement | null>(null);
   const name = keyName(item);
@@ -28,7 +40,8 @@ export function KeyDetail({ scope, item, writable, onDeleted }: Props) {
       call("GET /v1/admin/keyspaces/{keyspace}/replicas", { keyspace: scope.keyspace, query: { key: keyBytes(item) } }),
     { version },
   );
-  const read = useResource(() => operate(scope, { op: "get", ...item }), { version });
+  const read = useResource(() => readKey(scope, item), { version });
+  const editable = useMemo(() => read.data && editOf(read.data), [read.data]);
   const refresh = () => setVersion(version + 1);
 
   // On a phone, this panel is below the list.
@@ -37,7 +50,9 @@ export function KeyDetail({ scope, item, writable, onDeleted }: Props) {
   }, []);
 
   async function remove() {
-    await operate(scope, { op: "delete", ...item, context: read.data?.context });
+    if (!read.data?.values?.length) return;
+    await deleteKey(scope, item, read.data);
+    setEdit(null);
     refresh();
     onDeleted();
   }
@@ -49,13 +64,18 @@ export function KeyDetail({ scope, item, writable, onDeleted }: Props) {
         actions={
           <>
             <Button onClick={refresh}>Refresh</Button>
+            {writable && editable && (
+              <Button disabled={edit !== null} onClick={() => setEdit(editable)}>
+                Edit
+              </Button>
+            )}
             {writable && (
               <Confirm
                 verb="Delete"
                 title="Delete this key"
                 name={name}
                 disabled={!read.data?.values?.length}
-                consequence="The values shown here are deleted on all replicas. This cannot be undone."
+                consequence={`The values shown here are permanently deleted on all replicas. ${newerWrites}`}
                 onConfirm={remove}
               />
             )}
@@ -80,6 +100,19 @@ export function KeyDetail({ scope, item, writable, onDeleted }: Props) {
             </>
           )}
         </Loaded>
+        {edit && (
+          <ValueEditor
+            scope={scope}
+            item={item}
+            edit={edit}
+            hint={`Saving replaces the value. ${newerWrites}`}
+            defaultTtl={keyspace.ttl_seconds}
+            onClose={() => {
+              setEdit(null);
+              refresh();
+            }}
+          />
+        )}
         <Loaded from={replicas}>{(data) => <ReplicaVersions {...data} />}</Loaded>
       </Card>
     </div>
