@@ -3,19 +3,22 @@
 //! At the limit a new connection replaces an old one, so idle sockets cannot lock clients out:
 //!
 //! 1. the oldest that has not authenticated, while those hold more than a quarter of the slots;
-//! 2. otherwise the least recently used one that executes no request.
+//! 2. otherwise the least recently used one that executes no request. Subscribers are idle by design, so they come last.
 //!
 //! Invariant: unauthenticated connections displace at most a quarter of the authenticated ones.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use atoll_node::runtime::env::Env;
 use atoll_node::telemetry::protocols::GatewayMeter;
+use atoll_protocol::identity::Identity;
 use atoll_protocol::time::MonoTime;
-use parking_lot::Mutex;
+use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 /// Time for the TLS handshake and the headers of the first authenticated request.
@@ -34,6 +37,8 @@ pub(crate) struct Connections {
 #[derive(Default)]
 struct Table {
     next_id: u64,
+    rejected: u64,
+    evicted: u64,
     anonymous: BTreeMap<u64, Arc<Activity>>,
     authenticated: BTreeMap<u64, Arc<Activity>>,
 }
@@ -43,7 +48,44 @@ struct Activity {
     is_authenticated: AtomicBool,
     executing: AtomicUsize,
     last_used_nanos: AtomicU64,
+    opened_nanos: u64,
     evicted: Notify,
+    details: Mutex<Details>,
+}
+
+/// What a Redis or memcached connection reports about itself.
+#[derive(Clone, Default)]
+pub(crate) struct Details {
+    pub(crate) identity: Option<Arc<Identity>>,
+    pub(crate) remote: Option<SocketAddr>,
+    pub(crate) local: Option<SocketAddr>,
+    pub(crate) name: Bytes,
+    pub(crate) library_name: Bytes,
+    pub(crate) library_version: Bytes,
+    pub(crate) database: u16,
+    pub(crate) is_resp3: bool,
+    pub(crate) last_command: Option<&'static str>,
+    /// The commands in its open transaction.
+    pub(crate) queued: Option<usize>,
+    pub(crate) channels: usize,
+    pub(crate) patterns: usize,
+}
+
+/// A snapshot of one connection.
+pub(crate) struct Listed {
+    pub(crate) id: u64,
+    pub(crate) age: Duration,
+    pub(crate) idle: Duration,
+    pub(crate) details: Details,
+}
+
+/// The connection statistics of a listener.
+pub(crate) struct Counts {
+    pub(crate) open: usize,
+    pub(crate) limit: usize,
+    pub(crate) accepted: u64,
+    pub(crate) rejected: u64,
+    pub(crate) evicted: u64,
 }
 
 /// The slot of one connection; freed on drop.
@@ -71,14 +113,52 @@ impl Connections {
         let mut table = self.table.lock();
         if table.len() >= self.limit {
             self.meter.count_eviction();
-            table.evict()?.evicted.notify_one();
+            let Some(victim) = table.evict() else {
+                table.rejected += 1;
+                return None;
+            };
+            table.evicted += 1;
+            victim.evicted.notify_one();
         }
         table.next_id += 1;
-        let slot = Slot { connections: self.clone(), id: table.next_id, activity: Arc::default() };
+        let activity =
+            Arc::new(Activity { opened_nanos: self.env.mono().as_nanos(), ..Activity::default() });
+        let slot = Slot { connections: self.clone(), id: table.next_id, activity };
         slot.touch();
         table.anonymous.insert(slot.id, slot.activity.clone());
         self.meter.set_connections(table.len());
         Some(slot)
+    }
+
+    pub(crate) fn counts(&self) -> Counts {
+        let table = self.table.lock();
+        Counts {
+            open: table.len(),
+            limit: self.limit,
+            accepted: table.next_id,
+            rejected: table.rejected,
+            evicted: table.evicted,
+        }
+    }
+
+    /// The connections of `identity`, oldest first.
+    pub(crate) fn list(&self, identity: &Identity) -> Vec<Listed> {
+        let now = self.env.mono();
+        let table = self.table.lock();
+        let all = table.anonymous.iter().chain(&table.authenticated);
+        let mut listed = Vec::from_iter(
+            all.map(|(id, activity)| activity.listed(*id, now))
+                .filter(|listed| listed.details.identity.as_deref() == Some(identity)),
+        );
+        drop(table);
+        listed.sort_unstable_by_key(|listed| listed.id);
+        listed
+    }
+}
+
+impl Details {
+    pub(crate) fn subscriptions(&self) -> usize {
+        self.channels + self.patterns
     }
 }
 
@@ -90,7 +170,8 @@ impl Table {
     fn evict(&mut self) -> Option<Arc<Activity>> {
         if self.anonymous.len() < self.len().div_ceil(4) {
             let idle = self.authenticated.iter().filter(|(_, of)| !of.is_executing());
-            if let Some((&id, _)) = idle.min_by_key(|(_, of)| of.last_used()) {
+            if let Some((&id, _)) = idle.min_by_key(|(_, of)| (of.is_subscriber(), of.last_used()))
+            {
                 return self.authenticated.remove(&id);
             }
         }
@@ -103,6 +184,19 @@ impl Activity {
         self.executing.load(Ordering::Relaxed) > 0
     }
 
+    fn is_subscriber(&self) -> bool {
+        self.details.lock().subscriptions() > 0
+    }
+
+    fn listed(&self, id: u64, now: MonoTime) -> Listed {
+        Listed {
+            id,
+            age: now.since(MonoTime::from_nanos(self.opened_nanos)),
+            idle: if self.is_executing() { Duration::ZERO } else { now.since(self.last_used()) },
+            details: self.details.lock().clone(),
+        }
+    }
+
     fn last_used(&self) -> MonoTime {
         MonoTime::from_nanos(self.last_used_nanos.load(Ordering::Relaxed))
     }
@@ -112,6 +206,20 @@ impl Slot {
     /// The number of the connection.
     pub(crate) fn id(&self) -> u64 {
         self.id
+    }
+
+    /// All connections of its listener.
+    pub(crate) fn connections(&self) -> &Connections {
+        &self.connections
+    }
+
+    /// The guard must be dropped before any other method is called.
+    pub(crate) fn details(&self) -> MutexGuard<'_, Details> {
+        self.activity.details.lock()
+    }
+
+    pub(crate) fn listed(&self) -> Listed {
+        self.activity.listed(self.id, self.connections.env.mono())
     }
 
     /// Records an authenticated request.

@@ -36,9 +36,13 @@ impl Budget {
         Arc::new(Self { limit, used: AtomicUsize::new(0) })
     }
 
+    pub(crate) fn used(&self) -> usize {
+        self.used.load(Ordering::Relaxed)
+    }
+
     /// Whether more than half is in use.
     pub(crate) fn is_scarce(&self) -> bool {
-        self.used.load(Ordering::Relaxed) > self.limit / 2
+        self.used() > self.limit / 2
     }
 
     pub(crate) fn reserve(self: &Arc<Self>, bytes: usize) -> Result<Reservation, Exhausted> {

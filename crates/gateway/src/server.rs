@@ -185,7 +185,7 @@ fn server_for(
             let backend =
                 Arc::new(Backend::new(host, meter, tls, tasks, config.redis_client.clone()));
             Box::new(move |tcp, remote, slot| {
-                let redis = Redis::new(slot.id(), config.clone());
+                let redis = Redis::new(config.clone());
                 Box::pin(pipeline::serve(backend.clone(), redis, tcp, remote, slot))
             })
         }

@@ -1,5 +1,6 @@
 //! The memcached gateway (`docs/memcached.md`): three codecs over the functions of `protocol::redis::cache`. One port is one database.
 
+mod stats;
 pub(crate) mod codec;
 
 use atoll_protocol::redis::{Operation, Reply, Step};
@@ -30,8 +31,9 @@ impl Protocol for Memcached {
             Action::Keys(command, _) => (command.requirement().1, Then::Continue),
             Action::Flush => ("flush_all", Then::Wait),
             Action::Login(_) => ("auth", Then::Wait),
+            Action::Stats(_) => ("other", Then::Wait),
             Action::Close(_) => ("other", Then::Close),
-            Action::Reply(_) | Action::Version | Action::Stats => ("other", Then::Continue),
+            Action::Reply(_) | Action::Version => ("other", Then::Continue),
         };
         Some(Response {
             name,
@@ -71,18 +73,7 @@ impl Memcached {
                 Reply::text("Authenticated")
             }
             _ if !context.is_authenticated() => Reply::Error(NO_AUTH.to_owned()),
-            Action::Stats => {
-                let env = context.backend.host.env();
-                let stats = [
-                    ("pid", Reply::text(std::process::id())),
-                    ("uptime", Reply::text(env.mono().as_nanos() / 1_000_000_000)),
-                    ("time", Reply::text(env.wall().as_micros() / 1_000_000)),
-                    ("version", Reply::text(VERSION)),
-                    ("pointer_size", Reply::text(usize::BITS)),
-                    ("evictions", Reply::text(0)),
-                ];
-                Reply::map(stats)
-            }
+            Action::Stats(group) => return Ok(stats::report(group, self.database, context)),
             Action::Flush => {
                 let database = context.database(self.database)?;
                 return Ok(Pending::lazy(async move { database.flush().await }));
@@ -91,18 +82,19 @@ impl Memcached {
                 let (database, step) =
                     (context.database(self.database)?, Step::Cache(Box::new(command)));
                 keys.iter().try_for_each(|key| database.check(key, &step))?;
-                let parts = keys.into_iter().map(|key| {
-                    context.lanes.submit(&database, key, Operation::Single(step.clone()))
-                });
-                return Ok(match <[_; 1]>::try_from(Vec::from_iter(parts)) {
-                    Ok([only]) => only,
-                    Err(parts) => Pending::all(parts, |items| {
-                        match items.iter().find(|item| matches!(item, Reply::Error(_))) {
-                            Some(error) => Err(error.clone()),
-                            None => Ok(Reply::Array(items)),
-                        }
-                    }),
-                });
+                let keys = match <[_; 1]>::try_from(keys) {
+                    Ok([key]) => {
+                        return Ok(context.lanes.submit(&database, key, Operation::Single(step)));
+                    }
+                    Err(keys) => keys,
+                };
+                let steps = keys.into_iter().map(|key| (key, step.clone()));
+                return Ok(Pending::all(context.lanes.submit_parts(&database, steps), |items| {
+                    match items.iter().find(|item| matches!(item, Reply::Error(_))) {
+                        Some(error) => Err(error.clone()),
+                        None => Ok(Reply::Array(items)),
+                    }
+                }));
             }
         }))
     }

@@ -1,6 +1,7 @@
 //! What all connections of one listener share.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use atoll_node::request::service::RedisService;
 use atoll_node::runtime::tasks::Tasks;
@@ -11,6 +12,7 @@ use atoll_protocol::redis::Reply;
 use atoll_protocol::wire::Failure;
 use bytes::Bytes;
 
+use super::key_counts::KeyCounts;
 use crate::login::Logins;
 use crate::memory::Budget;
 use crate::tls::Tls;
@@ -30,7 +32,33 @@ pub(crate) struct Backend {
     pub(super) meter: Arc<GatewayMeter>,
     pub(super) tls: Option<Arc<Tls>>,
     pub(super) tasks: Tasks,
-    pub(super) budget: Arc<Budget>,
+    pub(crate) budget: Arc<Budget>,
+    pub(crate) traffic: Traffic,
+    pub(super) key_counts: KeyCounts,
+}
+
+/// Totals since the listener opened.
+#[derive(Default)]
+pub(crate) struct Traffic {
+    pub(crate) commands: Total,
+    pub(crate) errors: Total,
+    pub(crate) bytes_read: Total,
+    pub(crate) bytes_written: Total,
+}
+
+#[derive(Default)]
+pub(crate) struct Total(AtomicU64);
+
+impl Total {
+    pub(crate) fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn add(&self, count: usize) {
+        if count > 0 {
+            self.0.fetch_add(count as u64, Ordering::Relaxed);
+        }
+    }
 }
 
 impl Backend {
@@ -52,6 +80,8 @@ impl Backend {
             tls,
             tasks,
             budget,
+            traffic: Traffic::default(),
+            key_counts: KeyCounts::default(),
         }
     }
 

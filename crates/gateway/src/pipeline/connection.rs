@@ -26,7 +26,7 @@ use crate::tls::Stream;
 /// Idle time before TCP probes the client; below the 350 s after which an AWS load balancer forgets a connection.
 const KEEPALIVE: Duration = Duration::from_secs(300);
 
-/// Time for commands in flight when the node stops: their timeout, and a second to send the replies.
+/// Time for commands in flight when the node stops or disconnects a subscriber: their timeout, and a second to send the replies.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 
 /// Time for which input is discarded after the last reply, which a reset could destroy.
@@ -35,6 +35,9 @@ const LINGER_MAX: Duration = Duration::from_millis(200);
 /// While memory is scarce, a connection that holds some is closed after this long without progress.
 const STALL_MAX: Duration = Duration::from_secs(1);
 
+/// The time without progress after which a client that only sends is considered deadlocked, and not merely slow.
+const DEADLOCK_AFTER: Duration = Duration::from_secs(5);
+
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
 
@@ -42,8 +45,8 @@ enum Event {
     Ended,
     Stopping,
     Topology(Epoch),
-    /// The connection was stalled at this position [`STALL_MAX`] ago.
-    Stalled(usize),
+    /// The connection was stalled at this position, this long ago.
+    Stalled(usize, Duration),
 }
 
 /// Serves a connection until it ends or is evicted.
@@ -54,6 +57,9 @@ pub(crate) async fn serve<P: Protocol>(
     remote: IpAddr,
     slot: Slot,
 ) {
+    let slot = Arc::new(slot);
+    slot.details().remote = tcp.peer_addr().ok();
+    slot.details().local = tcp.local_addr().ok();
     let accepted = tokio::select! {
         accepted = Box::pin(accept::<P>(&backend, protocol.error_format(), tcp, remote)) => accepted,
         () = slot.evicted() => return,
@@ -64,9 +70,12 @@ pub(crate) async fn serve<P: Protocol>(
         Ok(accepted) => accepted,
         Err(error) => return tracing::debug!(%remote, %error, "gateway connection refused"),
     };
-    let Some(exchange) =
-        Exchange::new(&mut *stream, &slot, protocol, Context::new(backend.clone(), caller))
-    else {
+    let Some(exchange) = Exchange::new(
+        &mut *stream,
+        &slot,
+        protocol,
+        Context::new(backend.clone(), caller, slot.clone()),
+    ) else {
         return;
     };
     if run(exchange, &backend, &slot).await {
@@ -119,19 +128,29 @@ async fn run<P: Protocol>(mut exchange: Exchange<'_, P>, backend: &Backend, slot
             if exchange.poll(cx).is_ready() {
                 return Poll::Ready(true);
             }
+            if exchange.close_if_unsubscribed(cx) {
+                events.push(after(DRAIN_MAX, Event::Ended));
+                continue;
+            }
             if let Some(position) = exchange.stalled_at().filter(|_| !is_watched) {
                 is_watched = true;
-                events.push(after(STALL_MAX, Event::Stalled(position)));
+                events.push(after(STALL_MAX, Event::Stalled(position, STALL_MAX)));
             }
             match std::task::ready!(events.poll_next_unpin(cx)) {
                 None | Some(Event::Ended) => return Poll::Ready(false),
-                Some(Event::Stalled(position))
-                    if exchange.stalled_at() == Some(position) && backend.budget.is_scarce() =>
-                {
+                Some(Event::Stalled(position, _)) if exchange.stalled_at() != Some(position) => {
+                    is_watched = false
+                }
+                Some(Event::Stalled(..)) if backend.budget.is_scarce() => {
                     backend.meter.count_eviction();
                     return Poll::Ready(false);
                 }
-                Some(Event::Stalled(_)) => is_watched = false,
+                Some(Event::Stalled(position, duration)) => {
+                    if duration >= DEADLOCK_AFTER {
+                        exchange.close_if_deadlocked();
+                    }
+                    events.push(after(STALL_MAX, Event::Stalled(position, duration + STALL_MAX)));
+                }
                 Some(Event::Stopping) => {
                     exchange.close();
                     events.push(after(DRAIN_MAX, Event::Ended));

@@ -8,13 +8,17 @@ use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::redis::Reply;
 
+use super::database::Halt;
 use super::lanes::Lanes;
 use super::{Backend, Database};
+use crate::connections::Slot;
 use crate::login::{Caller, LoginError};
 
 pub(crate) struct Context {
     pub(crate) backend: Arc<Backend>,
     pub(crate) lanes: Lanes,
+    pub(crate) slot: Arc<Slot>,
+    pub(super) halt: Arc<Halt>,
     caller: Caller,
     password: Option<PasswordHash>,
     identity: Option<Arc<Identity>>,
@@ -24,10 +28,12 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    pub(super) fn new(backend: Arc<Backend>, caller: Caller) -> Self {
+    pub(super) fn new(backend: Arc<Backend>, caller: Caller, slot: Arc<Slot>) -> Self {
         let mut context = Self {
             backend,
             lanes: Lanes::new(),
+            slot,
+            halt: Arc::default(),
             caller,
             password: None,
             identity: None,
@@ -40,6 +46,10 @@ impl Context {
 
     pub(crate) fn is_authenticated(&self) -> bool {
         self.identity.is_some()
+    }
+
+    pub(crate) fn identity(&self) -> Option<&Identity> {
+        self.identity.as_deref()
     }
 
     /// Returns to the state of a new connection.
@@ -116,6 +126,8 @@ impl Context {
         Database {
             backend: self.backend.clone(),
             identity: identity.clone(),
+            pipelines: self.backend.service.pipelines(&open),
+            halt: self.halt.clone(),
             open,
             level: self.level,
         }
@@ -124,6 +136,7 @@ impl Context {
     fn assume(&mut self, role: Option<Role>, password: Option<PasswordHash>) {
         self.identity =
             role.map(|role| Arc::new(Identity { cluster: self.backend.host.cluster(), role }));
+        self.slot.details().identity.clone_from(&self.identity);
         (self.password, self.database) = (password, None);
     }
 

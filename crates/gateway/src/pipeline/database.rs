@@ -1,6 +1,8 @@
 //! Requests of one client to one database, with timeouts and retries.
 
+use std::future::ready;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use atoll_node::request::coordinator::RedisScan;
@@ -8,24 +10,20 @@ use atoll_node::request::service::OpenDatabase;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::limits::KEY_BYTES_MAX;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::redis::cache::CacheAction;
 use atoll_protocol::redis::{Operation, Reply, Rules, ScanOptions, Step};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::Right;
+use atoll_protocol::topology::{Pipelines, Right};
 use atoll_protocol::wire::{Failure, RedisRequest};
 use bytes::Bytes;
-use futures_util::stream::{self, StreamExt, TryStreamExt};
 
 use super::backend::{Backend, failure_reply};
+use super::key_counts::KeyCount;
 
 /// The timeout of a command. redis-py waits for 5 s, and an answer is better than a retry.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The first pause before a retry; it doubles each time.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
-
-/// Deletes of a flush in flight: across regions, about 2 000 keys a second.
-const FLUSH_CONCURRENCY: usize = 512;
 
 #[derive(Clone)]
 pub(crate) struct Database {
@@ -34,9 +32,55 @@ pub(crate) struct Database {
     pub(crate) open: OpenDatabase,
     /// The level that the connection has chosen.
     pub(crate) level: Option<Level>,
+    pub(crate) pipelines: Pipelines,
+    pub(super) halt: Arc<Halt>,
+}
+
+/// Stops the rest of an ordered pipeline after `UNKNOWN` or `TRYAGAIN`.
+///
+/// The failed command may still take effect later, or be retried, so the commands behind it would overtake it. During an outage
+/// each of them would also wait for its own timeout.
+#[derive(Default)]
+pub(super) struct Halt(AtomicBool);
+
+impl Halt {
+    pub(super) fn is_set(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn clear(&self) {
+        self.0.store(false, Ordering::Relaxed);
+    }
 }
 
 impl Database {
+    pub(crate) fn is_ordered(&self) -> bool {
+        self.pipelines == Pipelines::Ordered
+    }
+
+    /// Fails if the pipeline is [halted](Halt).
+    pub(crate) fn check_pipeline(&self) -> Result<(), Reply> {
+        if !self.halt.is_set() {
+            return Ok(());
+        }
+        Err(Reply::Error("TRYAGAIN the command did not run, because an earlier command of this ordered pipeline failed".to_owned()))
+    }
+
+    /// [Halts](Halt) an ordered pipeline if `error`, the result of a request, calls for that.
+    pub(crate) fn note_failure(&self, error: &Reply) {
+        if self.is_ordered()
+            && matches!(error, Reply::Error(text) if text.starts_with("UNKNOWN") || text.starts_with("TRYAGAIN"))
+        {
+            self.halt.0.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// A recent count of its keys; `None` if there is none by `deadline`.
+    pub(crate) async fn key_count(&self, deadline: MonoTime) -> Option<KeyCount> {
+        let Backend { host, service, key_counts, .. } = &*self.backend;
+        key_counts.get(host.env(), service, &self.identity, &self.open, deadline).await
+    }
+
     pub(crate) fn rules(&self, key: &[u8]) -> Rules {
         Rules::new(&self.open.keyspace, self.open.database.modes.if_absent, key)
     }
@@ -69,6 +113,9 @@ impl Database {
 
     /// The reply to a read, if the node can give it without waiting.
     pub(super) fn read_from_memory(&self, key: &Bytes, operation: &Operation) -> Option<Reply> {
+        if let Err(refusal) = self.check_pipeline() {
+            return Some(refusal);
+        }
         let mut reply = self.backend.service.read_from_memory(
             &self.identity,
             &self.open,
@@ -124,10 +171,22 @@ impl Database {
         .await
     }
 
-    /// Deletes every key that a scan finds.
+    /// Returns the number of subscribers.
+    pub(crate) async fn publish(&self, channel: &Bytes, payload: &Bytes) -> Result<u64, Reply> {
+        self.retry(|_| {
+            ready(self.backend.service.publish(
+                &self.identity,
+                &self.open,
+                channel.clone(),
+                payload.clone(),
+            ))
+        })
+        .await
+    }
+
+    /// Deletes every key that a scan finds, a page at a time.
     pub(crate) async fn flush(&self) -> Result<Reply, Reply> {
         self.require(Right::Write)?;
-        let delete = &Operation::Single(Step::Cache(Box::new(CacheAction::Delete.into())));
         let partly = |error| match error {
             Reply::Error(cause) => {
                 Reply::Error(format!("UNKNOWN some keys may have been deleted: {cause}"))
@@ -136,13 +195,15 @@ impl Database {
         };
         let mut page = self.scan(&ScanOptions::default(), Right::Write).await?;
         loop {
-            let deletes = stream::iter(page.keys)
-                .map(|key| async move { self.run(&key, delete.clone()).await.map(drop) });
-            deletes
-                .buffer_unordered(FLUSH_CONCURRENCY)
-                .try_collect::<()>()
-                .await
-                .map_err(partly)?;
+            let delete = |deadline| {
+                Box::pin(self.backend.service.delete_keys(
+                    &self.identity,
+                    &self.open,
+                    page.keys.clone(),
+                    deadline,
+                ))
+            };
+            self.retry(delete).await.map_err(partly)?;
             if page.cursor == 0 {
                 return Ok(Reply::OK);
             }
@@ -158,12 +219,19 @@ impl Database {
         &self,
         request: impl Fn(MonoTime) -> F,
     ) -> Result<T, Reply> {
-        let (env, deadline, mut pause) = (self.backend.host.env(), self.deadline(), PAUSE_MIN);
+        self.check_pipeline()?;
+        let env = self.backend.host.env();
+        let deadline = self.deadline();
+        let mut pause = PAUSE_MIN;
         loop {
             match request(deadline).await {
                 Err(Failure::Overloaded { .. } | Failure::NotServing { .. })
                     if env.mono().after(pause + TIMEOUT / 2) < deadline => {}
-                result => return result.map_err(|failure| failure_reply(&failure)),
+                result => {
+                    return result
+                        .map_err(|failure| failure_reply(&failure))
+                        .inspect_err(|error| self.note_failure(error));
+                }
             }
             env.sleep(env.jitter(pause)).await;
             pause *= 2;

@@ -1,6 +1,7 @@
 //! Moves the bytes of one connection: reads, begins commands, and writes their replies in order.
 //!
 //! No command begins while output waits. Input is still read then, because many clients send a whole pipeline before they read.
+//! For the same reason a closing connection discards input: its client could otherwise never get to the last replies.
 //!
 //! Invariant: all buffers count against the listener's budget, and an idle connection has none.
 
@@ -14,6 +15,7 @@ use atoll_protocol::time::MonoTime;
 use bytes::{Buf, BytesMut};
 use futures_util::FutureExt;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::task::coop::has_budget_remaining;
 
 use super::{Context, Pending, Protocol, Response, Then};
 use crate::connections::{Executing, Slot};
@@ -46,6 +48,8 @@ enum Input {
     /// It may hold a whole command.
     Unparsed,
     Incomplete,
+    /// The same, and the last read found nothing.
+    Drained,
     /// No further command begins.
     Closed,
 }
@@ -117,6 +121,29 @@ impl<'a, P: Protocol> Exchange<'a, P> {
         }
     }
 
+    /// Closes the connection if no more input is read until the client reads, which it may do only after it has sent everything.
+    pub(super) fn close_if_deadlocked(&mut self) {
+        if self.input_state == Input::Unparsed
+            && self.output_state == Output::Blocked
+            && !self.may_read_ahead()
+        {
+            self.fail(Reply::Error(format!(
+                "OOM the client sends commands but reads no replies, so this and later commands did not run; send pipelines of at most {} MiB",
+                INPUT_BYTES_MAX >> 20
+            )));
+        }
+    }
+
+    /// Closes the connection if the node has ended its subscriptions. Returns whether it did.
+    pub(super) fn close_if_unsubscribed(&mut self, cx: &mut task::Context<'_>) -> bool {
+        let Poll::Ready(reason) = self.protocol.poll_closed(cx) else { return false };
+        // As in Redis, no error is sent: client libraries expect none without a command.
+        let remote = self.slot.details().remote.map(tracing::field::display);
+        tracing::warn!(remote, %reason, "a subscriber is disconnected");
+        self.close();
+        true
+    }
+
     /// The bytes transferred so far, if it holds memory that only the client can free.
     pub(super) fn stalled_at(&self) -> Option<usize> {
         let has_half_a_command =
@@ -130,18 +157,21 @@ impl<'a, P: Protocol> Exchange<'a, P> {
             let mut has_advanced = self.read(cx);
             while self.begin() {
                 has_advanced = true;
-                if matches!(
-                    self.responses.front(),
-                    Some((Response { reply: Pending::Ready(_), .. }, ..))
-                ) {
+                let may_be_ready =
+                    self.responses.front().is_some_and(|(first, ..)| match first.reply {
+                        Pending::Ready(_) => true,
+                        Pending::Lazy(_) => self.responses.len() == 1,
+                        Pending::Queued(_) => false,
+                    });
+                if may_be_ready {
                     self.encode(cx);
                 }
             }
             if self.output.len() < OUTPUT_BYTES {
-                self.context.lanes.launch();
+                has_advanced |= self.context.lanes.launch();
             }
-            has_advanced |=
-                self.context.lanes.poll(cx) | self.encode(cx) | self.write(cx) | self.account();
+            has_advanced |= self.context.lanes.poll(cx) | self.encode(cx);
+            has_advanced |= self.resume_after_pipeline(cx) | self.write(cx) | self.account();
             if self.input_state == Input::Closed
                 && self.responses.is_empty()
                 && self.output_state != Output::Blocked
@@ -156,24 +186,45 @@ impl<'a, P: Protocol> Exchange<'a, P> {
         Poll::Pending
     }
 
-    fn read(&mut self, cx: &mut task::Context<'_>) -> bool {
-        let reads_ahead = self.input_state == Input::Unparsed
-            && self.output_state == Output::Blocked
-            && self.context.is_authenticated();
-        if !(self.input_state == Input::Incomplete
-            || (reads_ahead && self.input.len() < INPUT_BYTES_MAX))
+    /// Ends a halt once all input is answered. This precedes the last write, so that the client's next command is not refused.
+    fn resume_after_pipeline(&mut self, cx: &mut task::Context<'_>) -> bool {
+        if !self.context.halt.is_set() || !self.responses.is_empty() {
+            return false;
+        }
+        let has_read = self.read(cx);
+        if self.input_state == Input::Drained && self.input.len() + self.protocol.held_bytes() == 0
         {
+            self.context.halt.clear();
+        }
+        has_read
+    }
+
+    fn may_read_ahead(&self) -> bool {
+        self.context.is_authenticated() && self.input.len() < INPUT_BYTES_MAX
+    }
+
+    fn read(&mut self, cx: &mut task::Context<'_>) -> bool {
+        let needs_input = matches!(self.input_state, Input::Incomplete | Input::Drained);
+        let unblocks_client = self.output_state == Output::Blocked
+            && (self.input_state == Input::Closed || self.may_read_ahead());
+        if !(needs_input || unblocks_client) {
             return false;
         }
         // Arguments are slices of the input, so it is allocated only for the bytes received.
         let mut space = [MaybeUninit::uninit(); READ_BYTES];
         let mut buffer = ReadBuf::uninit(&mut space);
         if Pin::new(&mut self.stream).poll_read(cx, &mut buffer).is_pending() {
+            // A task that has used up its turn gets `Pending` even if there is input.
+            if needs_input && has_budget_remaining() {
+                self.input_state = Input::Drained;
+            }
             return false;
         }
+        self.context.backend.traffic.bytes_read.add(buffer.filled().len());
         match buffer.filled() {
-            [] if reads_ahead => return false,
+            [] if !needs_input => return false,
             [] => self.close(),
+            _ if self.input_state == Input::Closed => {}
             bytes => {
                 self.input.extend_from_slice(bytes);
                 (self.input_state, self.transferred) =
@@ -221,8 +272,42 @@ impl<'a, P: Protocol> Exchange<'a, P> {
         self.responses.push_back((response, began, bytes));
     }
 
+    /// Sends `error` after the replies of the commands that have begun, and closes the connection.
+    fn fail(&mut self, error: Reply) {
+        let response = Response {
+            name: "other",
+            format: self.protocol.error_format(),
+            reply: Pending::Ready(error),
+            then: Then::Close,
+        };
+        self.push(response, self.context.backend.host.env().mono(), 0);
+    }
+
+    /// Messages come first, so that `UNSUBSCRIBE` and `PING` are answered after those that arrived before them.
     fn encode(&mut self, cx: &mut task::Context<'_>) -> bool {
-        let (backend, before) = (&self.context.backend, self.responses.len());
+        self.encode_pushes(cx) | self.encode_replies(cx)
+    }
+
+    fn encode_pushes(&mut self, cx: &mut task::Context<'_>) -> bool {
+        let before = self.output.len();
+        while self.output.len() < OUTPUT_BYTES
+            && self.input_state != Input::Closed
+            && let Poll::Ready((format, message)) = self.protocol.poll_push(cx)
+        {
+            // A subscriber may never send the command at which its certificate would be checked.
+            if self.output.len() == before && self.context.is_revoked() {
+                self.close();
+                return true;
+            }
+            P::encode(&format, &message, &mut self.output);
+        }
+        self.output.len() > before
+    }
+
+    fn encode_replies(&mut self, cx: &mut task::Context<'_>) -> bool {
+        let backend = &self.context.backend;
+        let before = self.responses.len();
+        let mut halts_silently = false;
         while self.output.len() < OUTPUT_BYTES
             && let Some((response, began, bytes)) = self.responses.front_mut()
             && let Poll::Ready(reply) = response.reply.poll_unpin(cx)
@@ -234,7 +319,12 @@ impl<'a, P: Protocol> Exchange<'a, P> {
             } else {
                 0
             }));
+            let start = self.output.len();
             P::encode(&response.format, &reply, &mut self.output);
+            if matches!(reply, Reply::Error(_)) {
+                backend.traffic.errors.add(1);
+                halts_silently |= self.output.len() == start && self.context.halt.is_set();
+            }
             backend.meter.record(
                 response.name,
                 result_of(&reply),
@@ -242,6 +332,11 @@ impl<'a, P: Protocol> Exchange<'a, P> {
             );
             self.response_bytes -= *bytes;
             self.responses.pop_front();
+        }
+        backend.traffic.commands.add(before - self.responses.len());
+        // After `noreply`, only the end of the connection can tell the client that commands were skipped.
+        if halts_silently {
+            self.close();
         }
         self.responses.len() < before
     }
@@ -271,6 +366,7 @@ impl<'a, P: Protocol> Exchange<'a, P> {
                     .map(|flushed| flushed.map_or(Output::Broken, |()| Output::Flushed));
             }
             let Ok(count @ 1..) = task::ready!(stream.poll_write(cx, &self.output)) else { break };
+            self.context.backend.traffic.bytes_written.add(count);
             self.output.advance(count);
         }
         Poll::Ready(Output::Broken)
@@ -292,14 +388,7 @@ impl<'a, P: Protocol> Exchange<'a, P> {
         if self.memory.resize(bytes).is_ok() || self.input_state == Input::Closed {
             return false;
         }
-        let reply = Pending::Ready(Reply::Error("OOM the gateway's buffers are full, so later commands did not run; reconnect and retry".to_owned()));
-        let response = Response {
-            name: "other",
-            format: self.protocol.error_format(),
-            reply,
-            then: Then::Close,
-        };
-        self.push(response, self.context.backend.host.env().mono(), 0);
+        self.fail(Reply::Error("OOM the gateway's buffers are full, so later commands did not run; reconnect and retry".to_owned()));
         true
     }
 }

@@ -1,7 +1,10 @@
-//! Orders the operations of one connection by key.
+//! Orders the operations of one connection.
 //!
 //! Each key has one request in flight. What arrives meanwhile travels together in the next one, so a pipeline on a hot key is not
 //! limited by the round-trip time.
+//!
+//! With ordered pipelines, a command is held back until no other key has an operation in flight. That includes reads: of two
+//! concurrent reads, the second could see an older state than the first. The keys of one command, such as `MGET`, run concurrently.
 //!
 //! Invariant: waiting operations share their client and level, because commands that change these wait for all earlier ones.
 
@@ -11,7 +14,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
-use atoll_protocol::redis::{Operation, Reply};
+use atoll_protocol::redis::{Operation, Reply, Step};
 use atoll_protocol::topology::Right;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -30,6 +33,9 @@ const WINDOW_MAX: usize = 512;
 
 /// The reply bytes in flight, estimated from the size of the last reply.
 const WINDOW_BYTES: usize = 16 << 20;
+
+/// The bytes that held reads take from memory at once. The next ones wait while the client does not read.
+const RELEASE_BYTES: usize = 64 << 10;
 
 /// Reads in one request: with the largest values, their replies fit a frame.
 const READS_MAX: usize = 14;
@@ -55,7 +61,26 @@ struct Lane {
     waiting: VecDeque<Operation>,
 }
 
+/// An operation that has not entered its lane.
+struct Held {
+    database: Arc<Database>,
+    id: LaneId,
+    operation: Operation,
+    gate: Gate,
+    sender: oneshot::Sender<Reply>,
+}
+
+/// What an operation waits for before it enters its lane.
+#[derive(Clone, Copy)]
+enum Gate {
+    Nothing,
+    OtherKeys,
+    AllKeys,
+}
+
 pub(crate) struct Lanes {
+    /// In the order of their commands, whose number and size the connection bounds.
+    held: VecDeque<Held>,
     lanes: BTreeMap<LaneId, Lane>,
     /// The lanes without a request in flight.
     due: VecDeque<(Arc<Database>, LaneId)>,
@@ -107,6 +132,7 @@ impl Pending {
 impl Lanes {
     pub(super) fn new() -> Self {
         Self {
+            held: VecDeque::new(),
             lanes: BTreeMap::new(),
             due: VecDeque::new(),
             running: FuturesUnordered::new(),
@@ -115,41 +141,46 @@ impl Lanes {
         }
     }
 
-    /// Runs `operation` after the earlier ones on `key`.
+    /// Checks that `operation` fits a request.
+    pub(crate) fn check_size(operation: &Operation) -> Result<usize, Reply> {
+        match operation.size() {
+            size @ ..=REQUEST_BYTES_MAX => Ok(size),
+            _ => Err(Reply::error("the commands for one key exceed 8 MiB; split them")),
+        }
+    }
+
+    /// Runs `operation` after the earlier ones on `key`, or after all earlier ones if pipelines are ordered.
     pub(crate) fn submit(
         &mut self,
         database: &Arc<Database>,
         key: Bytes,
         operation: Operation,
     ) -> Pending {
-        let (id, size) = ((database.open.database.number, key), operation.size());
-        if size > REQUEST_BYTES_MAX {
-            return Pending::Ready(Reply::error(
-                "the commands for one key exceed 8 MiB; split them",
-            ));
-        }
-        self.submitted_bytes += OPERATION_BYTES + size;
-        let mut waiting = Some(operation);
-        if !self.lanes.contains_key(&id) {
-            match waiting.take_if(|operation| {
-                operation.right() == Right::Read && self.running.len() < self.window
-            }) {
-                None => self.due.push_back((database.clone(), id.clone())),
-                // A read from memory ends at once, and needs no lane.
-                Some(read) => match database.read_from_memory(&id.1, &read) {
-                    Some(reply) => return Pending::Ready(reply),
-                    None => self.running.push(request(database.clone(), id.clone(), vec![read])),
-                },
-            }
-        }
-        let (lane, (sender, reply)) = (self.lanes.entry(id).or_default(), oneshot::channel());
-        lane.senders.push_back(sender);
-        lane.waiting.extend(waiting);
-        Pending::Queued(reply)
+        let gate = if database.is_ordered() { Gate::OtherKeys } else { Gate::Nothing };
+        self.enqueue(database, key, operation, gate)
     }
 
-    /// Sends the requests that the window allows.
-    pub(super) fn launch(&mut self) {
+    /// The same for the parts of one command, which do not wait for each other.
+    pub(crate) fn submit_parts(
+        &mut self,
+        database: &Arc<Database>,
+        parts: impl IntoIterator<Item = (Bytes, Step)>,
+    ) -> Vec<Pending> {
+        let mut gate = if database.is_ordered() { Gate::AllKeys } else { Gate::Nothing };
+        let submit = |(key, step)| {
+            let reply = self.enqueue(database, key, Operation::Single(step), gate);
+            // The other parts follow the first one through the gate.
+            if matches!(reply, Pending::Queued(_)) {
+                gate = Gate::Nothing;
+            }
+            reply
+        };
+        parts.into_iter().map(submit).collect()
+    }
+
+    /// Sends the requests that the order and the window allow. Returns whether a held operation has advanced.
+    pub(super) fn launch(&mut self) -> bool {
+        let has_released = self.release();
         while self.running.len() < self.window
             && let Some((database, id)) = self.due.pop_front()
         {
@@ -164,6 +195,7 @@ impl Lanes {
                 lane.waiting.iter().take(Operation::PER_REQUEST_MAX).take_while(fits).count();
             self.running.push(request(database, id, lane.waiting.drain(..count).collect()));
         }
+        has_released
     }
 
     /// Delivers completed replies. Returns whether there were any.
@@ -186,6 +218,93 @@ impl Lanes {
             }
         }
         self.running.len() < before
+    }
+
+    fn enqueue(
+        &mut self,
+        database: &Arc<Database>,
+        key: Bytes,
+        operation: Operation,
+        gate: Gate,
+    ) -> Pending {
+        match Self::check_size(&operation) {
+            Ok(size) => self.submitted_bytes += OPERATION_BYTES + size,
+            Err(error) => return Pending::Ready(error),
+        }
+        let id = (database.open.database.number, key);
+        let may_enter = self.held.is_empty() && self.is_open(gate, &id);
+        if may_enter && let Some(reply) = self.read_from_memory(database, &id, &operation) {
+            return Pending::Ready(reply);
+        }
+        let (sender, reply) = oneshot::channel();
+        let held = Held { database: database.clone(), id, operation, gate, sender };
+        if may_enter {
+            self.enter(held)
+        } else {
+            self.held.push_back(held)
+        }
+        Pending::Queued(reply)
+    }
+
+    /// Lets held operations pass their gates. Returns whether there were any.
+    fn release(&mut self) -> bool {
+        let before = self.held.len();
+        let mut reply_bytes = 0;
+        while reply_bytes < RELEASE_BYTES
+            && self.held.front().is_some_and(|next| self.is_open(next.gate, &next.id))
+            && let Some(next) = self.held.pop_front()
+        {
+            match self.read_from_memory(&next.database, &next.id, &next.operation) {
+                Some(reply) => {
+                    reply_bytes += reply.size();
+                    drop(next.sender.send(reply));
+                }
+                None => self.enter(next),
+            }
+        }
+        if self.held.is_empty() {
+            self.held = VecDeque::new();
+        }
+        self.held.len() < before
+    }
+
+    fn is_open(&self, gate: Gate, id: &LaneId) -> bool {
+        match gate {
+            Gate::Nothing => true,
+            Gate::OtherKeys => self.lanes.keys().all(|busy| busy == id),
+            Gate::AllKeys => self.lanes.is_empty(),
+        }
+    }
+
+    /// A read from memory ends at once, and needs no lane.
+    fn read_from_memory(
+        &self,
+        database: &Database,
+        id: &LaneId,
+        operation: &Operation,
+    ) -> Option<Reply> {
+        let is_due = operation.right() == Right::Read
+            && self.running.len() < self.window
+            && !self.lanes.contains_key(id);
+        is_due.then(|| database.read_from_memory(&id.1, operation))?
+    }
+
+    fn enter(&mut self, Held { database, id, operation, sender, .. }: Held) {
+        let mut waiting = Some(operation);
+        if !self.lanes.contains_key(&id) {
+            // A first read leaves at once, unless other keys would have to wait for two requests instead of one.
+            match waiting.take_if(|operation| {
+                !database.is_ordered()
+                    && operation.right() == Right::Read
+                    && self.running.len() < self.window
+            }) {
+                None => self.due.push_back((database, id.clone())),
+                Some(read) => self.running.push(request(database, id.clone(), vec![read])),
+            }
+        }
+        let lane = self.lanes.entry(id).or_default();
+        lane.senders.push_back(sender);
+        lane.waiting.extend(waiting);
     }
 }
 

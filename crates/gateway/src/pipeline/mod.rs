@@ -7,7 +7,8 @@
 //! ```
 //!
 //! Invariants
-//! - Replies keep the order of their commands, and so do the operations of one connection on one key. Other keys run concurrently.
+//! - Replies keep the order of their commands, and so do the operations of one connection on one key.
+//! - In a database with ordered pipelines, all commands of a connection take effect in order.
 //! - A command that has begun is answered before its connection closes, unless the client does not read.
 
 mod connection;
@@ -16,7 +17,11 @@ mod context;
 mod lanes;
 mod database;
 mod backend;
+mod key_counts;
 
+use std::task::{self, Poll};
+
+use atoll_node::request::service::Closed;
 use atoll_protocol::redis::Reply;
 use bytes::BytesMut;
 
@@ -24,7 +29,8 @@ pub(crate) use backend::{Backend, failure_reply};
 pub(crate) use connection::serve;
 pub(crate) use context::Context;
 pub(crate) use database::Database;
-pub(crate) use lanes::Pending;
+pub(crate) use key_counts::KeyCount;
+pub(crate) use lanes::{Lanes, Pending};
 
 /// The state of one connection in one protocol.
 pub(crate) trait Protocol: Send {
@@ -37,6 +43,16 @@ pub(crate) trait Protocol: Send {
         input: &mut BytesMut,
         context: &mut Context,
     ) -> Option<Response<Self::Format>>;
+
+    /// The next message that answers no command.
+    fn poll_push(&mut self, _: &mut task::Context<'_>) -> Poll<(Self::Format, Reply)> {
+        Poll::Pending
+    }
+
+    /// Resolves once, with the reason, if the connection must close because its pushes have ended.
+    fn poll_closed(&mut self, _: &mut task::Context<'_>) -> Poll<Closed> {
+        Poll::Pending
+    }
 
     /// The memory of commands that have not begun.
     fn held_bytes(&self) -> usize;

@@ -12,7 +12,34 @@ pub(crate) enum Version {
     Resp3 = 3,
 }
 
-pub(super) fn encode(version: Version, reply: &Reply, out: &mut BytesMut) {
+/// How a reply is framed.
+#[derive(Clone, Copy)]
+pub(crate) enum Format {
+    Reply(Version),
+    /// An array that is a push in RESP3.
+    Push(Version),
+    /// An array of pushes, which are sent one by one.
+    Pushes(Version),
+}
+
+impl Format {
+    pub(super) fn encode(self, reply: &Reply, out: &mut BytesMut) {
+        match (self, reply) {
+            (Self::Pushes(version), Reply::Array(pushes)) => {
+                pushes.iter().for_each(|push| Self::Push(version).encode(push, out))
+            }
+            (Self::Push(Version::Resp3), Reply::Array(items)) => {
+                number(b'>', items.len(), out);
+                items.iter().for_each(|item| encode(Version::Resp3, item, out));
+            }
+            (Self::Reply(version) | Self::Push(version) | Self::Pushes(version), _) => {
+                encode(version, reply, out)
+            }
+        }
+    }
+}
+
+fn encode(version: Version, reply: &Reply, out: &mut BytesMut) {
     use Version::{Resp2, Resp3};
     let aggregate = |mark, count: usize, items: &[Reply], out: &mut BytesMut| {
         number(mark, count, out);

@@ -1,29 +1,35 @@
 //! The Redis gateway (`docs/redis.md`). Commands on keys are functions in `protocol::redis`; all others are in `table.rs`.
 //!
-//! Invariant: only `QUIT` and a broken protocol close the connection.
+//! Invariant: no command but `QUIT` closes the connection, unless it breaks the protocol.
 
 mod manual;
 mod table;
 mod native;
+mod info;
 mod server;
 mod scripts;
 mod keyspace;
 mod transaction;
 mod session;
+mod clients;
+mod pubsub;
 mod plan;
 mod encode;
 pub(crate) mod parse;
 
 use std::sync::Arc;
+use std::task::{self, Poll};
 
+use atoll_node::request::service::Closed;
 use atoll_node::server::config::GatewayConfig;
 use atoll_protocol::redis::{Command, Reply, accepts_count};
 use bytes::{Bytes, BytesMut};
 
 use crate::pipeline::{Context, Pending, Protocol, Response, Then};
-use encode::Version;
-use parse::{COMMAND_BYTES_MAX, Parsed, Parser};
+use encode::{Format, Version};
+use parse::{COMMAND_BYTES_MAX, Parsed, Parser, WORD_BYTES};
 use plan::{Plan, Planned};
+use pubsub::Subscriptions;
 use table::{Builtin, InMulti};
 use transaction::Transaction;
 
@@ -34,34 +40,32 @@ const ANONYMOUS_BYTES_MAX: usize = 4 << 10;
 
 /// One connection.
 pub(crate) struct Redis {
-    id: u64,
     config: Arc<GatewayConfig>,
     parser: Parser,
     version: Version,
     database: u16,
-    name: Bytes,
+    subscriptions: Subscriptions,
     transaction: Transaction,
 }
 
 impl Protocol for Redis {
-    type Format = Version;
+    type Format = Format;
 
-    fn next(&mut self, input: &mut BytesMut, context: &mut Context) -> Option<Response<Version>> {
+    fn next(&mut self, input: &mut BytesMut, context: &mut Context) -> Option<Response<Format>> {
         let limit =
             if context.is_authenticated() { COMMAND_BYTES_MAX } else { ANONYMOUS_BYTES_MAX };
         let (name, planned) = match self.parser.next(input, limit)? {
             Parsed::Command(words) => self.dispatch(words, context),
             Parsed::TooLarge if !context.is_authenticated() => ("other", Err(no_auth())),
-            Parsed::TooLarge => (
-                "other",
-                Err(Reply::error(
-                    "the command is too large: the limit is 16 MiB, and 1 MiB for a key with its value; split it",
-                )),
-            ),
+            Parsed::TooLarge => ("other", Err(too_large())),
             Parsed::Malformed(problem) => (
                 "other",
                 Ok(Plan::closing(Reply::error(format_args!("Protocol error: {problem}")))),
             ),
+        };
+        let format = match planned {
+            Ok(Plan::Pushes(_)) => Format::Pushes(self.version),
+            _ => Format::Reply(self.version),
         };
         let (reply, then) = match planned {
             Ok(plan) => plan.begin(context),
@@ -70,26 +74,44 @@ impl Protocol for Redis {
                 (Pending::Ready(refusal), Then::Continue)
             }
         };
-        Some(Response { name, format: self.version, reply, then })
+        // Once for a pipeline is enough.
+        if input.is_empty() || then == Then::Wait {
+            clients::record(self, context, name);
+        }
+        Some(Response { name, format, reply, then })
+    }
+
+    fn poll_push(&mut self, cx: &mut task::Context<'_>) -> Poll<(Format, Reply)> {
+        self.subscriptions.poll_message(cx).map(|message| (Format::Push(self.version), message))
+    }
+
+    fn poll_closed(&mut self, cx: &mut task::Context<'_>) -> Poll<Closed> {
+        self.subscriptions.poll_closed(cx)
     }
 
     fn held_bytes(&self) -> usize {
         self.parser.held_bytes() + self.transaction.held_bytes()
     }
 
-    fn error_format(&self) -> Version {
-        self.version
+    fn error_format(&self) -> Format {
+        Format::Reply(self.version)
     }
 
-    fn encode(version: &Version, reply: &Reply, output: &mut BytesMut) {
-        encode::encode(*version, reply, output);
+    fn encode(format: &Format, reply: &Reply, output: &mut BytesMut) {
+        format.encode(reply, output);
     }
 }
 
 impl Redis {
-    pub(crate) fn new(id: u64, config: Arc<GatewayConfig>) -> Self {
-        let (parser, version, name, transaction) = Default::default();
-        Self { id, config, parser, version, database: 0, name, transaction }
+    pub(crate) fn new(config: Arc<GatewayConfig>) -> Self {
+        Self {
+            config,
+            parser: Parser::default(),
+            version: Version::default(),
+            database: 0,
+            subscriptions: Subscriptions::default(),
+            transaction: Transaction::default(),
+        }
     }
 
     /// The name of the command in `words`, and its execution plan.
@@ -98,7 +120,8 @@ impl Redis {
             return ("other", Err(Reply::syntax_error()));
         };
         if let Some(command) = Command::named(name) {
-            let database = admit(command.name, command.arity, words.len(), context)
+            let database = self
+                .admit(command.name, command.arity, words.len(), context)
                 .and_then(|()| context.database(self.database));
             let plan = database.and_then(|database| Plan::of_command(command, words, database));
             return (command.name, plan.and_then(|plan| self.transaction.queue(plan)));
@@ -106,26 +129,51 @@ impl Redis {
         let Some(builtin) = Builtin::named(name) else {
             return ("other", table::unknown(name, args));
         };
-        let planned = admit(builtin.name, builtin.arity, words.len(), context).and_then(|()| match builtin.in_multi {
-            InMulti::Queued => (builtin.run)(self, context, args).and_then(|plan| self.transaction.queue(plan)),
-            InMulti::Refused if self.transaction.is_open() => {
-                Err(Reply::error(format_args!("'{}' cannot be part of a transaction, which runs at the replicas of one key; send it outside MULTI", builtin.name)))
+        let admitted = self.admit(builtin.name, builtin.arity, words.len(), context);
+        (builtin.name, admitted.and_then(|()| self.run(builtin, args, context)))
+    }
+
+    fn run(&mut self, builtin: &Builtin, args: &[Bytes], context: &mut Context) -> Planned {
+        match builtin.in_multi {
+            InMulti::Queued => {
+                (builtin.run)(self, context, args).and_then(|plan| self.transaction.queue(plan))
             }
+            InMulti::Refused if self.transaction.is_open() => Err(Reply::error(format_args!(
+                "'{}' cannot be part of a transaction, which runs at the replicas of one key; send it outside MULTI",
+                builtin.name
+            ))),
             InMulti::Refused | InMulti::Runs => (builtin.run)(self, context, args),
-        });
-        (builtin.name, planned)
+        }
+    }
+
+    fn admit(&self, name: &str, arity: i8, words: usize, context: &Context) -> Result<(), Reply> {
+        if !accepts_count(arity, words) {
+            return Err(Reply::wrong_arity(name));
+        }
+        if !context.is_authenticated() && !matches!(name, "auth" | "hello" | "quit" | "reset") {
+            return Err(no_auth());
+        }
+        if self.is_in_subscribed_mode() { pubsub::check_allowed(name) } else { Ok(()) }
+    }
+
+    /// When the command after a [deferred](Plan::Deferred) one begins. A subscriber gets its own message before it can unsubscribe.
+    fn after_deferred(&self, context: &mut Context) -> Then {
+        let is_ordered =
+            context.database(self.database).is_ok_and(|database| database.is_ordered());
+        if is_ordered || self.subscriptions.is_active() { Then::Wait } else { Then::Continue }
+    }
+
+    /// In RESP2, a subscriber cannot tell replies from messages, so most commands are refused.
+    fn is_in_subscribed_mode(&self) -> bool {
+        self.version == Version::Resp2 && self.subscriptions.is_active()
     }
 }
 
-fn admit(name: &str, arity: i8, words: usize, context: &Context) -> Result<(), Reply> {
-    if !accepts_count(arity, words) {
-        return Err(Reply::wrong_arity(name));
-    }
-    if context.is_authenticated() || matches!(name, "auth" | "hello" | "quit" | "reset") {
-        Ok(())
-    } else {
-        Err(no_auth())
-    }
+fn too_large() -> Reply {
+    Reply::error(format_args!(
+        "the command has too many arguments or is too large: its arguments, plus {WORD_BYTES} bytes for each, exceed {} MiB; split it (a key with its value has at most 1 MiB)",
+        COMMAND_BYTES_MAX >> 20
+    ))
 }
 
 fn no_auth() -> Reply {

@@ -141,12 +141,16 @@ fn with_sdk<F: Future<Output = Result<Reply, Error>> + Send>(
         None => Reply::error(error),
     };
     Plan::barrier(async move {
+        database.check_pipeline()?;
         let client =
             database.backend.logins.client(database.identity.role.clone()).await.map_err(failed)?;
         let (keyspace, level) = (
             client.keyspace(database.open.keyspace.name.as_str()),
             database.level.unwrap_or(Kind::of(&database.open.keyspace).level()),
         );
-        request(Call { client, keyspace, key, level }).await.map_err(failed)
+        request(Call { client, keyspace, key, level })
+            .await
+            .map_err(failed)
+            .inspect_err(|error| database.note_failure(error))
     })
 }

@@ -15,7 +15,7 @@ const LINE_BYTES_MAX: usize = 64 << 10;
 const STRING_BYTES_MAX: i64 = 512 << 20;
 
 /// What an argument takes beside its bytes, until its command has run.
-const WORD_BYTES: usize = 96;
+pub(super) const WORD_BYTES: usize = 96;
 
 /// The size limit of a command.
 pub(crate) const COMMAND_BYTES_MAX: usize = PAYLOAD_BYTES_MAX;

@@ -12,6 +12,14 @@ pub(super) enum Plan {
     Reply(Reply),
     /// A step for each key.
     Keys(Arc<Database>, Vec<(Bytes, Step)>),
+    /// Work without a key that begins after all earlier commands, and that a transaction can queue. It holds `bytes` until then.
+    Deferred {
+        reply: Pending,
+        bytes: usize,
+        then: Then,
+    },
+    /// A barrier whose reply is an array of pushes.
+    Pushes(Pending),
     Other(Pending, Then),
 }
 
@@ -30,13 +38,27 @@ impl Plan {
         Ok(Self::Other(Pending::lazy(work), Then::Wait))
     }
 
+    /// `heap_bytes` is the memory that `work` owns.
+    pub(super) fn deferred(
+        then: Then,
+        heap_bytes: usize,
+        work: impl Future<Output = Result<Reply, Reply>> + Send + 'static,
+    ) -> Planned {
+        Ok(Self::Deferred {
+            bytes: heap_bytes + size_of_val(&work),
+            reply: Pending::lazy(work),
+            then,
+        })
+    }
+
     pub(super) fn of_command(
         command: &Command,
         words: Vec<Bytes>,
         database: Arc<Database>,
     ) -> Planned {
-        let keyed =
-            |words: Vec<Bytes>| (words.get(1).cloned().unwrap_or_default(), Step::Command(words));
+        let keyed = |words: Vec<Bytes>| {
+            (command.key(&words).cloned().unwrap_or_default(), Step::Command(words))
+        };
         let KeyPositions::Every(step) = command.keys() else {
             return Self::keys(database, vec![keyed(words)]);
         };
@@ -68,16 +90,15 @@ impl Plan {
     pub(super) fn begin(self, context: &mut Context) -> (Pending, Then) {
         let (database, steps) = match self {
             Self::Reply(reply) => return (Pending::Ready(reply), Then::Continue),
-            Self::Other(reply, then) => return (reply, then),
+            Self::Other(reply, then) | Self::Deferred { reply, then, .. } => return (reply, then),
+            Self::Pushes(reply) => return (reply, Then::Wait),
             Self::Keys(database, steps) => (database, steps),
         };
-        let mut submit =
-            |(key, step)| context.lanes.submit(&database, key, Operation::Single(step));
         let reply = match <[_; 1]>::try_from(steps) {
-            Ok([only]) => submit(only),
+            Ok([(key, step)]) => context.lanes.submit(&database, key, Operation::Single(step)),
             Err(steps) => {
                 let right = steps.first().map_or(Right::Read, |(_, step)| step.right());
-                Pending::all(steps.into_iter().map(submit).collect(), move |parts| {
+                Pending::all(context.lanes.submit_parts(&database, steps), move |parts| {
                     combine(parts, right)
                 })
             }
@@ -102,8 +123,7 @@ pub(super) fn combine(parts: Vec<Reply>, right: Right) -> Result<Reply, Reply> {
 
 /// Fails if any part has. A client must not retry a write of which another part may have been applied.
 pub(super) fn check_parts(parts: &[Reply], right: Right) -> Result<(), Reply> {
-    let is_unapplied =
-        |part: &Reply| matches!(part, Reply::Error(text) if text.starts_with("TRYAGAIN"));
+    let is_unapplied = |part: &Reply| matches!(part, Reply::Error(text) if text.starts_with("TRYAGAIN") || text.starts_with("EXECABORT"));
     match parts.iter().find(|part| matches!(part, Reply::Error(_))) {
         Some(Reply::Error(cause))
             if right > Right::Read && parts.len() > 1 && !parts.iter().all(is_unapplied) =>

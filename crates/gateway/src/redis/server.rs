@@ -1,12 +1,11 @@
-//! `INFO` and `CONFIG GET`: what client libraries check, and Atoll's own modes. Figures that Atoll does not have are left out.
+//! `CONFIG GET`, `ROLE`, `TIME` and `MEMORY USAGE`: what client libraries and tools ask about the server.
 
-use atoll_protocol::redis::{Kind, Reply, glob_matches};
+use atoll_protocol::redis::{ItemStatus, Operation, Reply, Step, glob_matches, number};
 use bytes::Bytes;
 
 use super::Redis;
-use super::plan::{Plan, Planned, subcommand};
-use super::session::REDIS_VERSION;
-use crate::pipeline::{Context, Database};
+use super::plan::{Plan, Planned, subcommand, unknown_subcommand};
+use crate::pipeline::{Context, Pending, Then};
 
 /// The settings of a Redis server that behaves as Atoll does.
 const SETTINGS: [(&str, &str); 7] = [
@@ -18,34 +17,6 @@ const SETTINGS: [(&str, &str); 7] = [
     ("save", ""),
     ("timeout", "0"),
 ];
-
-pub(super) fn info(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
-    let (version, uptime) =
-        (env!("CARGO_PKG_VERSION"), context.backend.host.env().mono().as_nanos() / 1_000_000_000);
-    let server = format!(
-        "redis_version:{REDIS_VERSION}\nredis_mode:standalone\narch_bits:{}\nuptime_in_seconds:{uptime}\natoll_version:{version}\n",
-        usize::BITS
-    );
-    let atoll = format!(
-        "atoll_lua:{}\n{}",
-        u8::from(redis.config.runs_lua()),
-        String::from_iter(context.databases().iter().map(describe))
-    );
-    let sections = [
-        ("Server", &*server),
-        ("Memory", "maxmemory:0\nmaxmemory_policy:noeviction\n"),
-        ("Persistence", "loading:0\n"),
-        ("Replication", "role:master\nconnected_slaves:0\n"),
-        ("Cluster", "cluster_enabled:0\n"),
-        ("Atoll", &atoll),
-    ];
-    let is_named = |name: &str| args.iter().any(|arg| arg.eq_ignore_ascii_case(name.as_bytes()));
-    let wanted = sections.iter().filter(|(name, _)| {
-        args.is_empty() || [name, "all", "default", "everything"].into_iter().any(is_named)
-    });
-    let text = Vec::from_iter(wanted.map(|(name, lines)| format!("# {name}\n{lines}"))).join("\n");
-    Ok(Plan::Reply(Reply::text(text.replace('\n', "\r\n"))))
-}
 
 pub(super) fn config(_: &mut Redis, _: &mut Context, args: &[Bytes]) -> Planned {
     match subcommand(args) {
@@ -64,15 +35,44 @@ pub(super) fn config(_: &mut Redis, _: &mut Context, args: &[Bytes]) -> Planned 
     }
 }
 
-fn describe(Database { open, .. }: &Database) -> String {
-    let (kind, modes) = (Kind::of(&open.keyspace), open.database.modes);
-    format!(
-        "atoll_db{}:keyspace={},kind={},across_keys={},if_absent={},read_level={}\n",
-        open.database.number,
-        open.keyspace.name,
-        kind.name(),
-        modes.across_keys.name(),
-        modes.if_absent.name(),
-        modes.read_level.unwrap_or(kind.level())
-    )
+/// Every node takes writes, and none has Redis replicas.
+pub(super) fn role(_: &mut Redis, _: &mut Context, _: &[Bytes]) -> Planned {
+    Ok(Plan::Reply(Reply::Array(vec![
+        Reply::text("master"),
+        Reply::Integer(0),
+        Reply::Array(Vec::new()),
+    ])))
+}
+
+pub(super) fn time(redis: &mut Redis, context: &mut Context, _: &[Bytes]) -> Planned {
+    let env = context.backend.host.env().clone();
+    Plan::deferred(redis.after_deferred(context), 0, async move { Ok(Reply::time(env.wall())) })
+}
+
+/// The bytes of a key and its encoded value, before compression and replication.
+pub(super) fn memory(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
+    let (name, values) = subcommand(args);
+    let (b"usage", [key, options @ ..]) = (&*name, values) else {
+        return Err(unknown_subcommand(&name, "MEMORY USAGE"));
+    };
+    match options {
+        [] => {}
+        [option, count]
+            if option.eq_ignore_ascii_case(b"samples") && number::integer(count)? >= 0 => {}
+        _ => return Err(Reply::syntax_error()),
+    }
+    let database = context.database(redis.database)?;
+    database.check(key, &Step::Dump)?;
+    let key_bytes = key.len();
+    let dump = context.lanes.submit(&database, key.clone(), Operation::Single(Step::Dump));
+    let usage = Pending::lazy(async move {
+        match dump.await {
+            Reply::Item(item) if item.status == ItemStatus::Done => {
+                Ok(Reply::count(key_bytes + item.value.len()))
+            }
+            Reply::Item(_) => Ok(Reply::Null),
+            error => Err(error),
+        }
+    });
+    Ok(Plan::Other(usage, Then::Continue))
 }

@@ -5,8 +5,10 @@ use atoll_protocol::topology::Right;
 use bytes::Bytes;
 
 use super::plan::{Plan, Planned, subcommand, unknown_subcommand};
+use super::pubsub::TopicKind::{Channel, Pattern};
+use super::pubsub::{subscribe, unsubscribe};
 use super::scripts::{self, Named, eval};
-use super::{Redis, keyspace, native, server, session, transaction};
+use super::{Redis, clients, info, keyspace, native, pubsub, server, session, transaction};
 use crate::pipeline::Context;
 use InMulti::{Queued, Refused, Runs};
 
@@ -36,11 +38,11 @@ pub(super) static BUILTINS: &[Builtin] = &[
     builtin("connection", "echo", 2, Queued, session::ping),
     builtin("connection", "quit", -1, Runs, |_, _, _| Ok(Plan::closing(Reply::OK))),
     builtin("connection", "reset", 1, Runs, session::reset),
-    builtin("connection", "client", -2, Refused, session::client),
-    builtin("server", "time", 1, Queued, |_, context, _| {
-        Ok(Plan::Reply(Reply::time(context.backend.host.env().wall())))
-    }),
-    builtin("server", "info", -1, Queued, server::info),
+    builtin("connection", "client", -2, Refused, clients::client),
+    builtin("server", "time", 1, Queued, server::time),
+    builtin("server", "info", -1, Queued, info::info),
+    builtin("server", "role", 1, Queued, server::role),
+    builtin("server", "memory", -2, Refused, server::memory),
     builtin("server", "config", -2, Queued, server::config),
     builtin("server", "command", -1, Queued, command),
     builtin("server", "function", -2, Refused, scripts::function),
@@ -68,6 +70,20 @@ pub(super) static BUILTINS: &[Builtin] = &[
         eval(redis, context, args, Named::Sha, Right::Read)
     }),
     builtin("script", "script", -2, Refused, scripts::script),
+    builtin("pub/sub", "publish", 3, Queued, pubsub::publish),
+    builtin("pub/sub", "subscribe", -2, Refused, |redis, context, args| {
+        subscribe(redis, context, args, Channel)
+    }),
+    builtin("pub/sub", "psubscribe", -2, Refused, |redis, context, args| {
+        subscribe(redis, context, args, Pattern)
+    }),
+    builtin("pub/sub", "unsubscribe", -1, Refused, |redis, context, args| {
+        unsubscribe(redis, context, args, Channel)
+    }),
+    builtin("pub/sub", "punsubscribe", -1, Refused, |redis, context, args| {
+        unsubscribe(redis, context, args, Pattern)
+    }),
+    builtin("pub/sub", "pubsub", -2, Queued, pubsub::pubsub),
     builtin("Atoll", "atoll.get", 2, Refused, native::get),
     builtin("Atoll", "atoll.put", -3, Refused, native::put),
     builtin("Atoll", "atoll.del", -2, Refused, native::delete),
@@ -79,8 +95,8 @@ pub(super) static BUILTINS: &[Builtin] = &[
 /// Commands that are left out by design, with the reason.
 const REFUSED: [(&str, &str); 6] = [
     (
-        "publish spublish subscribe psubscribe ssubscribe unsubscribe punsubscribe sunsubscribe pubsub",
-        "publish and subscribe is not supported, because Atoll only stores keys; use a message broker",
+        "spublish ssubscribe sunsubscribe",
+        "sharded publish and subscribe is not supported, because every node serves every channel; use PUBLISH and SUBSCRIBE",
     ),
     (
         "blpop brpop brpoplpush blmove blmpop bzpopmin bzpopmax bzmpop",
@@ -148,7 +164,9 @@ fn describe(name: &[u8]) -> Reply {
     let (name, arity, flag, keys) = match (Command::named(name), Builtin::named(name)) {
         (Some(command), _) => {
             let keys = match command.keys() {
-                KeyPositions::First => [1, 1, 1].map(Reply::Integer),
+                KeyPositions::First => {
+                    [command.key_index(), command.key_index(), 1].map(Reply::count)
+                }
                 KeyPositions::Every(step) => {
                     [Reply::Integer(1), Reply::Integer(-1), Reply::count(step)]
                 }

@@ -1,24 +1,33 @@
 //! `MULTI`, `EXEC` and `WATCH`. The queued steps of each key become one atomic operation.
 //!
-//! Invariant: after a `WATCH` that failed or was refused, the next transaction does not run.
+//! Keys are submitted in the order of their first use. Commands without a key, such as `PUBLISH`, run after all keys have succeeded.
+//!
+//! Invariants
+//! - After a `WATCH` that failed or was refused, the next transaction does not run.
+//! - The gateway checks its limits for all keys before it submits any.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use atoll_protocol::redis::{Operation, Reply, Stamp, Step};
+use atoll_protocol::record::Record;
+use atoll_protocol::redis::{Key, Merged, NoScripts, Operation, Reply, Stamp, Step};
 use atoll_protocol::topology::Right;
 use bytes::Bytes;
+use tokio::task::coop::consume_budget;
 
 use super::Redis;
 use super::parse::COMMAND_BYTES_MAX;
 use super::plan::{Plan, Planned, check_parts, combine, require_across_keys};
-use crate::pipeline::{Context, Pending, Then};
+use crate::pipeline::{Backend, Context, Database, Lanes, Pending, Then};
 
 /// The size of all queued commands.
 const QUEUE_BYTES_MAX: usize = 4 * COMMAND_BYTES_MAX;
 
 /// What a queued command or step takes beside its arguments.
 const ENTRY_BYTES: usize = 128;
+
+/// The part of an error that names the size limit of a value.
+const TOO_LARGE: &str = "the value would be too large";
 
 #[derive(Default)]
 pub(super) struct Transaction {
@@ -36,6 +45,7 @@ struct Queue {
 
 enum Queued {
     Reply(Reply),
+    Deferred(Pending),
     /// It has the next step of each of these keys.
     Keys(Vec<Bytes>),
 }
@@ -57,6 +67,11 @@ impl Transaction {
         self.queue.is_some()
     }
 
+    /// The number of commands, if it is open.
+    pub(super) fn queued(&self) -> Option<usize> {
+        self.queue.as_ref().map(|queue| queue.commands.len())
+    }
+
     pub(super) fn held_bytes(&self) -> usize {
         self.queue.as_ref().map_or(0, |queue| queue.bytes)
     }
@@ -71,7 +86,11 @@ impl Transaction {
     pub(super) fn queue(&mut self, plan: Plan) -> Planned {
         let Some(queue) = &mut self.queue else { return Ok(plan) };
         match plan {
-            Plan::Other(..) => return Ok(plan),
+            Plan::Other(..) | Plan::Pushes(_) => return Ok(plan),
+            Plan::Deferred { reply, bytes, .. } => {
+                queue.bytes += ENTRY_BYTES + bytes;
+                queue.commands.push(Queued::Deferred(reply));
+            }
             Plan::Reply(reply) => {
                 queue.bytes += ENTRY_BYTES + reply.size();
                 queue.commands.push(Queued::Reply(reply));
@@ -170,38 +189,107 @@ pub(super) fn exec(redis: &mut Redis, context: &mut Context, _: &[Bytes]) -> Pla
         }
     };
     let right = steps.values().flatten().map(Step::right).max().unwrap_or(Right::Read);
-    let (keys, mut parts) = (Vec::from_iter(steps.keys().cloned()), Vec::new());
-    for (key, steps) in steps {
+    let operations = in_order_of_use(&commands, steps, stamp);
+    let mut parts = Vec::new();
+    if !operations.is_empty() {
         let database = context.database(number)?;
-        parts.push(context.lanes.submit(&database, key, Operation::Transaction(stamp, steps)));
+        check_limits(&database, &operations).map_err(discarded)?;
+        for (key, operation) in operations {
+            parts.push((key.clone(), context.lanes.submit(&database, key, operation)));
+        }
     }
-    Ok(Plan::Other(
-        Pending::all(parts, move |parts| assemble(commands, keys, parts, right)),
-        Then::Continue,
-    ))
+    let has_deferred = commands.iter().any(|command| matches!(command, Queued::Deferred(_)));
+    let then = if has_deferred { redis.after_deferred(context) } else { Then::Continue };
+    Ok(Plan::Other(Pending::lazy(assemble(context.backend.clone(), commands, parts, right)), then))
+}
+
+/// The operation of each key.
+fn in_order_of_use(
+    commands: &[Queued],
+    mut steps: BTreeMap<Bytes, Vec<Step>>,
+    stamp: Option<Stamp>,
+) -> Vec<(Bytes, Operation)> {
+    let mut used = Vec::with_capacity(steps.len());
+    for command in commands {
+        if let Queued::Keys(keys) = command {
+            used.extend(keys.iter().filter_map(|key| steps.remove_entry(key)));
+        }
+    }
+    // A watched key may have no command.
+    used.into_iter()
+        .chain(steps)
+        .map(|(key, steps)| (key, Operation::Transaction(stamp, steps)))
+        .collect()
+}
+
+fn check_limits(database: &Database, operations: &[(Bytes, Operation)]) -> Result<(), Reply> {
+    for (key, operation) in operations {
+        let size = Lanes::check_size(operation)?;
+        let rules = database.rules(key);
+        if operations.len() == 1 || size <= rules.bytes_max {
+            continue;
+        }
+        // The replicas would refuse an oversized value only after other keys were written, so it is tried on an empty key here.
+        let now = database.backend.host.env().wall();
+        let empty = Record::empty(database.open.keyspace.conflict);
+        let mut trial = Key::new(&Merged::new(&empty, now).cell, rules, now);
+        check_value_size(trial.run(std::slice::from_ref(operation), rules, &NoScripts))?;
+    }
+    Ok(())
+}
+
+fn check_value_size(replies: Vec<Reply>) -> Result<(), Reply> {
+    replies.into_iter().try_for_each(|reply| match reply {
+        Reply::Error(text) if text.contains(TOO_LARGE) => Err(Reply::Error(text)),
+        Reply::Array(replies) => check_value_size(replies),
+        _ => Ok(()),
+    })
+}
+
+fn discarded(cause: Reply) -> Reply {
+    match cause {
+        Reply::Error(text) if !text.starts_with("EXECABORT") => Reply::Error(format!(
+            "EXECABORT Transaction discarded because of: {}",
+            text.trim_start_matches("ERR ")
+        )),
+        other => other,
+    }
 }
 
 /// The reply of `EXEC` from those of its keys.
-fn assemble(
+async fn assemble(
+    backend: Arc<Backend>,
     commands: Vec<Queued>,
-    keys: Vec<Bytes>,
-    parts: Vec<Reply>,
+    mut parts: Vec<(Bytes, Pending)>,
     right: Right,
 ) -> Result<Reply, Reply> {
-    check_parts(&parts, right)?;
+    let mut results = Vec::with_capacity(parts.len());
+    for (_, part) in &mut parts {
+        results.push(part.await);
+    }
+    check_parts(&results, right)?;
     let mut by_key = BTreeMap::new();
-    for (key, part) in keys.into_iter().zip(parts) {
-        let Reply::Array(replies) = part else { return Ok(Reply::NullArray) };
+    for ((key, _), result) in parts.into_iter().zip(results) {
+        let Reply::Array(replies) = result else { return Ok(Reply::NullArray) };
         by_key.insert(key, replies.into_iter());
     }
-    let reply = |command| match command {
-        Queued::Reply(reply) => reply,
-        Queued::Keys(keys) => {
-            combine(keys.iter().filter_map(|key| by_key.get_mut(key)?.next()).collect(), right)
-                .unwrap_or_else(|error| error)
-        }
-    };
-    Ok(Reply::Array(commands.into_iter().map(reply).collect()))
+    let mut replies = Vec::with_capacity(commands.len());
+    for command in commands {
+        replies.push(match command {
+            Queued::Reply(reply) => reply,
+            Queued::Deferred(work) => {
+                let mut reply = work.await;
+                backend.charge(&mut reply);
+                consume_budget().await;
+                reply
+            }
+            Queued::Keys(keys) => {
+                combine(keys.iter().filter_map(|key| by_key.get_mut(key)?.next()).collect(), right)
+                    .unwrap_or_else(|error| error)
+            }
+        });
+    }
+    Ok(Reply::Array(replies))
 }
 
 fn one_key_only() -> Reply {

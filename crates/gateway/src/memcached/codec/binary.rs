@@ -8,7 +8,7 @@ use atoll_protocol::redis::cache::{CacheAction, CacheCommand, StoreMode};
 use atoll_protocol::redis::{Item, ItemStatus, Reply, number};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use super::{Action, KEY_BYTES_MAX, Request, delayed_flush, stats};
+use super::{Action, KEY_BYTES_MAX, Request, StatsGroup, delayed_flush, stats};
 
 /// The first byte of a request, and of a response.
 pub(super) const REQUEST: u8 = 0x80;
@@ -185,7 +185,7 @@ fn action(
         (Command::Quit, 0) => return Ok(Action::Close(Reply::Null)),
         (Command::Noop, 0) => return Ok(Action::Reply(Reply::Null)),
         (Command::Version, 0) => return Ok(Action::Version),
-        (Command::Stats, 0) => return key.is_empty().then_some(Action::Stats).ok_or(NOT_FOUND),
+        (Command::Stats, 0) => return StatsGroup::named(key).map(Action::Stats).ok_or(NOT_FOUND),
         (Command::ListMechanisms, 0) => return Ok(Action::Reply(Reply::text("PLAIN"))),
         (Command::Login, 0) => {
             return (key == "PLAIN").then_some(Action::Login(Bytes::new())).ok_or(AUTH_FAILED);

@@ -34,8 +34,17 @@ pub(crate) enum Action {
     /// A SASL PLAIN message.
     Login(Bytes),
     Flush,
-    Stats,
+    Stats(StatsGroup),
     Version,
+}
+
+/// The argument of `stats`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StatsGroup {
+    General,
+    Settings,
+    Items,
+    Slabs,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -52,6 +61,18 @@ pub(crate) struct Parser {
     skip: usize,
     /// A storage command that waits for its value, and the length of the value.
     storing: Option<(Request, usize)>,
+}
+
+impl StatsGroup {
+    fn named(name: &[u8]) -> Option<Self> {
+        match name {
+            b"" => Some(Self::General),
+            b"settings" => Some(Self::Settings),
+            b"items" => Some(Self::Items),
+            b"slabs" => Some(Self::Slabs),
+            _ => None,
+        }
+    }
 }
 
 impl Parser {
@@ -85,6 +106,8 @@ impl Parser {
         *value = input.split_to(length).freeze();
         Some(if input.split_to(ending.len()) == ending {
             request
+        } else if request.format == Format::SILENT {
+            Request { action: Action::Reply(Reply::Null), ..request }
         } else {
             text::answer("CLIENT_ERROR bad data chunk")
         })
@@ -111,6 +134,7 @@ impl Request {
         };
         let format = match self.format {
             Format::Binary(format) => Format::Binary(format.failing(binary::TOO_LARGE)),
+            Format::Text(text::Format::Silent) => Format::SILENT,
             Format::Text(_) | Format::Meta(_) => Format::Text(text::Format::Fixed(text::TOO_LARGE)),
         };
         Self { action, format }
@@ -118,10 +142,13 @@ impl Request {
 }
 
 impl Format {
+    const SILENT: Self = Self::Text(text::Format::Silent);
+
     pub(crate) fn encode(&self, reply: &Reply, out: &mut BytesMut) {
         match self {
             Self::Binary(format) => format.encode(reply, out),
-            // Even after `noreply`: a refused write must not look like a success.
+            // The client would take an error for the reply to its next command.
+            Self::Text(text::Format::Silent) => {}
             _ if text::encode_error(reply, out) => {}
             Self::Text(format) => format.encode(reply, out),
             Self::Meta(format) => format.encode(reply, out),

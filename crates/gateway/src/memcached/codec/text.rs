@@ -6,11 +6,12 @@ use atoll_protocol::redis::cache::{CacheAction, CacheCommand, StoreMode};
 use atoll_protocol::redis::{Item, ItemStatus, Reply, number};
 use bytes::{Bytes, BytesMut};
 
-use super::{Action, KEY_BYTES_MAX, Request, delayed_flush, stats};
+use super::{Action, KEY_BYTES_MAX, Request, StatsGroup, delayed_flush, stats};
 
 pub(super) const BAD_FORMAT: &str = "CLIENT_ERROR bad command line format";
 pub(super) const TOO_LARGE: &str = "SERVER_ERROR object too large for cache";
 pub(super) const NOT_NUMERIC: &str = "CLIENT_ERROR cannot increment or decrement non-numeric value";
+const UNKNOWN_COMMAND: &str = "ERROR";
 const BAD_EXPTIME: &str = "CLIENT_ERROR invalid exptime argument";
 
 /// The error is the line to answer with.
@@ -39,11 +40,26 @@ pub(super) fn answer(line: &'static str) -> Request {
 
 /// Sets `length` if a value follows.
 pub(super) fn parse(name: &[u8], all: &[Bytes], length: &mut Option<usize>) -> Parsed<Request> {
-    let is_get = name.starts_with(b"g");
-    let args = all
-        .strip_suffix(&[Bytes::from_static(b"noreply")])
-        .filter(|rest| !(is_get || (name == b"delete" && rest.is_empty())))
-        .unwrap_or(all);
+    let takes_noreply = match name {
+        b"get" | b"gets" | b"gat" | b"gats" | b"stats" | b"version" | b"mn" => false,
+        b"delete" => all.len() > 1,
+        b"verbosity" if all.is_empty() => return Err(UNKNOWN_COMMAND),
+        _ => true,
+    };
+    let Some(args) = all.strip_suffix(&[Bytes::from_static(b"noreply")]).filter(|_| takes_noreply)
+    else {
+        return parse_command(name, all, length);
+    };
+    // Only an unknown command or a wrong number of arguments is still answered.
+    let action = match parse_command(name, args, length) {
+        Ok(request) => request.action,
+        Err(UNKNOWN_COMMAND) => return Err(UNKNOWN_COMMAND),
+        Err(problem) => Action::Reply(Reply::error(problem)),
+    };
+    Ok(Request { action, format: super::Format::SILENT })
+}
+
+fn parse_command(name: &[u8], args: &[Bytes], length: &mut Option<usize>) -> Parsed<Request> {
     let get = |exptime: Option<&Bytes>, keys: &[Bytes]| {
         let exptime = exptime.map(|text| self::exptime(text).ok_or(BAD_EXPTIME)).transpose()?;
         on_keys(CacheCommand { exptime, ..CacheAction::Get.into() }, keys)
@@ -83,24 +99,17 @@ pub(super) fn parse(name: &[u8], all: &[Bytes], length: &mut Option<usize>) -> P
             (delayed_flush(), Format::Plain)
         }
         (b"flush_all", [] | [_]) => (Action::Flush, Format::Fixed("OK")),
-        (b"verbosity", [] | [_]) if !all.is_empty() => {
-            (Action::Reply(Reply::Null), Format::Fixed("OK"))
-        }
-        (b"stats", _) if all.is_empty() => (Action::Stats, Format::Plain),
-        (b"version", _) => {
-            return Ok(Request {
-                action: Action::Version,
-                format: super::Format::Text(Format::Plain),
-            });
-        }
+        (b"verbosity", [] | [_]) => (Action::Reply(Reply::Null), Format::Fixed("OK")),
+        (b"stats", _) => (
+            Action::Stats(StatsGroup::named(&first.concat()).ok_or(UNKNOWN_COMMAND)?),
+            Format::Plain,
+        ),
+        (b"version", _) => (Action::Version, Format::Plain),
         (b"mn", _) => return Ok(answer("MN")),
         (b"quit", _) => (Action::Close(Reply::Null), Format::Silent),
-        _ => return Err("ERROR"),
+        _ => return Err(UNKNOWN_COMMAND),
     };
-    Ok(Request {
-        action,
-        format: super::Format::Text(if args.len() < all.len() { Format::Silent } else { format }),
-    })
+    Ok(Request { action, format: super::Format::Text(format) })
 }
 
 pub(super) fn on_keys(command: CacheCommand, keys: &[Bytes]) -> Parsed<Action> {
