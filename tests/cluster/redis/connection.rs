@@ -119,7 +119,7 @@ impl Connection {
             ("$" | "=", Ok(length)) => {
                 format!("{kind}{}", text(&self.bytes(length + 2).await[..length]))
             }
-            ("*" | "~" | "%", Ok(length)) => {
+            ("*" | "~" | "%" | ">", Ok(length)) => {
                 for _ in 0..if kind == "%" { 2 * length } else { length } {
                     items.push(Box::pin(self.reply()).await);
                 }
@@ -142,6 +142,16 @@ impl Connection {
             let reply = self.call(command).await.to_string();
             assert!(fits(&reply, expected), "{:.200}, but the reply is {reply:.500}", line.trim());
         }
+    }
+
+    /// Sends `commands` at once, and returns a reply for each.
+    pub(super) async fn pipeline(&mut self, commands: &[impl AsRef<str>]) -> Vec<String> {
+        self.send(String::from_iter(commands.iter().map(|command| encode(command.as_ref())))).await;
+        let mut replies = Vec::new();
+        for _ in commands {
+            replies.push(self.reply().await.to_string());
+        }
+        replies
     }
 
     /// Repeats `command` until it has the `expected` reply.

@@ -4,7 +4,7 @@ use futures_util::future::{join, join_all};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::connection::{encode, packet};
-use super::{Connection, OPEN, single};
+use super::{Connection, OPEN, atoll, single};
 use crate::harness::{Cluster, is_available, shell, until};
 
 fn resident_mib(cluster: &Cluster) -> u64 {
@@ -151,4 +151,74 @@ async fn a_script_that_reaches_the_size_limit_has_no_effect() {
         "SET k old => +OK\nEVAL `{grow}` 1 k => -ERR the value would be too large…\nGET k => $old"
     );
     gateways.database(0).await.check(&steps).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pipeline_beyond_the_input_limit_ends_with_an_error() {
+    let (_cluster, gateways) = single(OPEN).await;
+    let mut redis = gateways.database(0).await;
+    let pair = encode("INCR count") + &encode(&format!("ECHO {}", "x".repeat(500_000)));
+    // 150 MB: more than the limit and all socket buffers.
+    for _ in 0..300 {
+        redis.send(&pair).await;
+    }
+    let replies = redis.closed().await;
+    let last = replies.lines().last().unwrap();
+    assert!(last.starts_with("-OOM") && last.contains("32 MiB"), "{last:.200}");
+    let answered = replies.lines().filter(|line| line.starts_with(':')).count();
+    gateways.database(0).await.check(&format!("GET count => ${answered}")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_closing_connection_does_not_block_a_client_that_still_sends() {
+    let (_cluster, gateways) = single(OPEN).await;
+    let mut redis = gateways.database(0).await;
+    let value = "x".repeat(1_000_000);
+    redis.check(&format!("SET big {value} => +OK")).await;
+    redis.send(format!("MGET{}\r\nQUIT\r\n", " big".repeat(40))).await;
+    for _ in 0..100 {
+        redis.send(&value).await;
+    }
+    assert_eq!(redis.line().await, "*40");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_over_several_keys_has_no_effect_at_a_limit() {
+    let (cluster, gateways) = single(OPEN).await;
+    atoll(&cluster.cli(), "redis create 1 each --across-keys each").await;
+    let mut redis = gateways.database(1).await;
+    let set = |bytes| format!("SET big {} => +QUEUED\n", "x".repeat(bytes));
+    let many = format!("HSET big{} => -ERR…too many arguments…\n", " f v".repeat(100_000));
+    for (commands, cause) in [
+        (set(1_000_000).repeat(9), "8 MiB"),
+        (set(1_100_000), "too large"),
+        (many, "previous errors"),
+    ] {
+        redis
+            .check(&format!("MULTI => +OK\nSET a 1 => +QUEUED\n{commands}SET z 1 => +QUEUED"))
+            .await;
+        redis.check(&format!("EXEC => -EXECABORT…{cause}…\nEXISTS a big z => :0")).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn noreply_hides_errors() {
+    let (_cluster, gateways) = single(OPEN).await;
+    gateways.database(0).await.check("SET user ada => +OK\nSADD tags a => :1").await;
+    let mut cache = Connection::to(&gateways.memcached).await;
+    let set = |bytes| format!("set page 0 0 {bytes} noreply / {}", "x".repeat(bytes));
+    // The parser refuses the first value, and the replica the second.
+    for request in [
+        &*set(1_100_000),
+        &set(1 << 20),
+        "incr tags 1 noreply",
+        "incr user x noreply",
+        "flush_all 10 noreply",
+    ] {
+        assert_eq!(
+            cache.cache(&format!("{request} / get user page")).await,
+            "VALUE user 0 3 / ada / END",
+            "{request:.40}"
+        );
+    }
 }

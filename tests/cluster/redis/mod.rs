@@ -3,10 +3,14 @@
 mod against_memcached;
 mod against_redis;
 mod databases;
+mod expiry;
 mod limits;
 mod logins;
 mod moving;
 mod nodes;
+mod pipelines;
+mod pubsub;
+mod tools;
 
 mod grammar;
 pub(crate) mod connection;
