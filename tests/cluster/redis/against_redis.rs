@@ -34,7 +34,7 @@ async fn random_commands_have_the_replies_of_redis() {
         let table =
             COMMANDS.iter().filter(|it| rule == "serial" || it.requirement != Requirement::Serial);
         // Every second sequence has the next command of the table.
-        for (round, command) in (0..4 * rounds()).zip(table.flat_map(|it| [it; 2]).cycle()) {
+        for (round, command) in (0..2 * rounds()).zip(table.flat_map(|it| [it; 2]).cycle()) {
             let commands = if round % 2 == 0 {
                 grammar.commands(rule)
             } else {

@@ -104,6 +104,7 @@ impl Collection {
                 return Some(Run::Added(entry));
             }
             let length = consecutive(rest).min(stored_count - first);
+            assert!(length > 0, "a run has an entry");
             rest = rest.split_at(length).1;
             Some(Run::Stored(first..first + length))
         })
@@ -171,6 +172,10 @@ impl Collection {
                 Err(position) => insertions.push((position, self.allocate([name, value]))),
             }
         }
+        debug_assert!(
+            insertions.is_sorted_by_key(|(position, _)| *position),
+            "the entries are sorted"
+        );
         // From the back, so that each number moves once.
         let mut end = self.order.len();
         self.order.resize(end + insertions.len(), 0);
@@ -250,6 +255,7 @@ impl Collection {
         self.size -= entry_size(self.value_type, self.slices(number));
         if self.added_mut(number).map(std::mem::take).is_some() {
             self.free.push(number);
+            debug_assert!(self.free.len() <= self.added.len(), "an entry is released once");
         }
     }
 }

@@ -158,6 +158,7 @@ impl Layer {
 /// `layers` are sorted by descending expiry. A lifetime begins at a gap between them. A replica that has purged an expired cell
 /// writes without having seen it, but that write is later than the purge frontier, so it also leaves a gap.
 fn alive_until(layers: &[Layer]) -> [Option<WallTime>; 2] {
+    debug_assert!(layers.is_sorted_by_key(|layer| Reverse(layer.end)));
     let mut current = None;
     let mut carried = None;
     let mut earliest = WallTime::MAX;

@@ -13,9 +13,14 @@ use bytes::Bytes;
 use super::reply::Outcome;
 use super::{Key, Reply};
 
+/// The hash bits that select a register.
 const INDEX_BITS: u32 = 14;
 const REGISTERS: usize = 1 << INDEX_BITS;
+
+/// The registers at 6 bits each.
 const DENSE_BYTES: usize = REGISTERS * 6 / 8;
+
+/// The magic, the encoding with its padding, and the cached count: 4 + 4 + 8.
 const HEADER_BYTES: usize = 16;
 
 /// The hash bits that remain for the value of a register.
@@ -98,6 +103,7 @@ impl Sketch {
             Some(body) => bytes.extend(body),
             None => bytes.extend(self.registers.as_chunks().0.iter().flat_map(pack)),
         }
+        assert!(bytes.len() <= HEADER_BYTES + DENSE_BYTES, "the sparse encoding is never larger");
         bytes
     }
 

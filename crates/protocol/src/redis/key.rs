@@ -276,6 +276,7 @@ impl Key {
     pub(super) fn restore_expiry(&mut self, expires_at: Option<WallTime>) {
         self.touch(expires_at.map(millis));
         self.expires_at = self.expires_at.and(expires_at);
+        assert!(self.exists() || self.expires_at.is_none(), "only a value expires");
     }
 
     /// Sets the expiry as a write.

@@ -173,6 +173,10 @@ impl<'a> Merged<'a> {
             .as_deref()
             .map_or_else(|| Cow::Owned(MergedFields::new(self.record, value_type)), Cow::Borrowed);
         if let Some(edited) = key.read(value_type).ok().filter(|edited| edited.stored_count() > 0) {
+            debug_assert!(
+                self.cell.body.value() == Some(&fields.data) || seeded_bug(Mutant::NewestHashWins),
+                "the positions refer to these fields"
+            );
             lineage.fields = fields.origins_after(edited, written);
         }
         lineage.history.expired = fields.expired_after(value_type, written, key.now);

@@ -259,6 +259,7 @@ impl Key {
                 )));
             }
         }
+        assert!(draft.version() >= self.version(), "versions only grow");
         *self = draft;
         Ok(Reply::Array(replies))
     }

@@ -90,7 +90,10 @@ pub(super) fn scan_whole<const N: usize>(
 }
 
 fn cursor(args: &[Bytes]) -> Outcome<u64> {
-    args.first().and_then(|text| number::parse(text)).ok_or_else(|| Reply::error("invalid cursor"))
+    // Clients without unsigned integers send negative cursors, which Redis accepts.
+    let parse =
+        |text: &Bytes| number::parse(text).or_else(|| number::parse(text).map(i64::cast_unsigned));
+    args.first().and_then(parse).ok_or_else(|| Reply::error("invalid cursor"))
 }
 
 /// The pattern after its first item, if that matches `byte`.

@@ -134,7 +134,14 @@ impl Change {
                 let sum = before.checked_add(amount).filter(|sum| (min..=max).contains(sum));
                 let Some(sum) = sum else { return Outcome::OutOfBounds(before) };
                 let expires_at = if current.is_some() { cell.expires_at } else { ttl.map(expiry) };
-                *cell = written(sum.to_string().into(), expires_at);
+                // A memcached client needs its flags to decode the counter.
+                let value_type =
+                    cell.body.typed_value().map_or(ValueType::PLAIN, |(value_type, _)| value_type);
+                assert!(!value_type.is_collection(), "a collection is not an integer");
+                *cell = Cell {
+                    body: CellBody::of_type(value_type, sum.to_string().into()),
+                    ..written(Bytes::new(), expires_at)
+                };
                 debug_assert_eq!(integer(&cell.body), Some(sum), "a sum reads back");
                 return Outcome::Sum(Version(timestamp.0), sum);
             }
@@ -214,5 +221,22 @@ fn integer(body: &CellBody) -> Option<i64> {
         None => Some(0),
         Some((value_type, _)) if value_type.is_collection() => None,
         Some((_, value)) => str::from_utf8(value.trim_ascii()).ok()?.parse().ok(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_addition_keeps_memcached_flags() {
+        let flagged = |text: &'static str| CellBody::of_type(ValueType::String(2), text.into());
+        let mut cell = Cell { body: flagged("41"), ..tombstone(Timestamp(1)) };
+        Change::always(Action::Add(Addition::of(1))).apply(
+            &Bytes::new(),
+            &mut cell,
+            WallTime::default(),
+        );
+        assert_eq!(cell.body, flagged("42"));
     }
 }

@@ -162,6 +162,9 @@ impl Worker for Watcher {
 impl Directory {
     /// The directory that was `opened`. A new one of a lone founder waits for calls from an existing cluster.
     pub fn new(deps: &Deps, repair: Repair, boot: u64, opened: Opened) -> Self {
+        if opened.origin == Origin::Blank {
+            repair.note_empty_start();
+        }
         let deps = deps.clone();
         let Opened { directory, standing, origin, resumable, lost, known_nodes } = opened;
         let others = Others::new(&deps.cluster, known_nodes);

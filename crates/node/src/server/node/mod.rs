@@ -40,7 +40,6 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::directory::Origin;
 use atoll_protocol::topology::Topology;
 use atoll_storage::Engine;
 
@@ -200,9 +199,6 @@ impl Node {
         let (deps, dial_tasks) = (deps(&parts), Tasks::new(parts.env.clone()));
         let NodeParts { transport, engine, hints, facts, .. } = parts;
         let (boot, repair) = (facts.boot, Repair::new(&deps, parts.repair));
-        if parts.life.directory.origin == Origin::Blank {
-            repair.note_empty_start();
-        }
         let handoff = Handoff::start(&deps, repair.clone(), hints.clone(), parts.hint_limits);
         handoff.recover(&parts.life.directory, facts.data_dir.as_deref());
         let purge = Purge::start(&deps, repair.clone(), handoff.clone(), parts.purge);

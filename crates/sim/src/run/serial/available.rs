@@ -52,7 +52,7 @@ impl Collections {
             keys: 1 + prng.index(12),
             beats_per_key: 1 + prng.index(3),
             deletes_per_mille: if prng.per_mille(400) { 50 } else { 400 },
-            is_upgraded: world.plan().old_nodes.is_empty(),
+            is_upgraded: world.plan().knobs.old_nodes.is_empty(),
             next_field: AtomicU64::new(0),
             histories: Mutex::default(),
         }
