@@ -48,7 +48,7 @@ rename test run_test
 proc test {args} {
     set before $::num_failed
     uplevel 1 [list run_test {*}$args]
-    if {$::num_failed > $before} {catch {r discard}}
+    if {$::num_failed > $before} {reconnect}
 }
 """
 

@@ -110,6 +110,8 @@ fn any_call(grammar: &mut Grammar, command: &Command, rule: &str) -> Vec<String>
     let keys = match command.name {
         _ if command.key_index() == 2 => "1 @",
         "lmove" | "rpoplpush" => "@ @",
+        // With an invented cursor, Redis returns an arbitrary part of a hash table.
+        "sscan" => "@ 0",
         _ => "@",
     };
     let takes_more = rule == "serial"

@@ -62,11 +62,15 @@ impl Plan {
         let KeyPositions::Every(step) = command.keys() else {
             return Self::keys(database, vec![keyed(words)]);
         };
-        let (name, args) = words.split_at(1);
+        let (name, mut args) = words.split_at(1);
         if args.len() % step != 0 {
             return Ok(Self::Reply(Reply::wrong_arity(command.name)));
         }
-        if command.name == "mset" && args.len() > step {
+        if command.name == "mset" && args.iter().step_by(step).all(|key| Some(key) == args.first())
+        {
+            // One key, however often it is named, gets its last value atomically.
+            args = args.split_at(args.len() - step).1;
+        } else if command.name == "mset" {
             require_across_keys(&database, "MSET")?;
             if args
                 .as_chunks()

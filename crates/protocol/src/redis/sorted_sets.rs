@@ -38,30 +38,31 @@ pub(super) fn zadd(key: &mut Key, args: &[Bytes]) -> Outcome {
     let set = key.read(SortedSet)?;
     let mut new = BTreeMap::<Bytes, Bytes>::new();
     let mut counted = 0;
-    let mut last = Reply::Null;
+    let mut last = None;
     for (member, score) in scored {
         let old = new
             .get(member)
             .cloned()
             .or_else(|| set.get(member))
             .map(|old| number::stored_score(&old));
-        let score = score + old.filter(|_| incr).unwrap_or(0.0);
+        let score = old.filter(|_| incr).map_or(score, |old| old + score);
         if old.map_or(xx, |old| nx || (gt && score <= old) || (lt && score >= old)) {
             continue;
         }
         if score.is_nan() {
             return Err(Reply::error("resulting score is not a number (NaN)"));
         }
-        let text = number::score_text(score);
-        last = Reply::Double(text.clone());
+        last = Some(score);
         if old != Some(score) {
             counted += usize::from(ch || old.is_none());
-            new.insert(member.clone(), text);
+            new.insert(member.clone(), number::score_text(score));
         }
     }
     assert!(counted == 0 || !new.is_empty(), "only writes count");
     key.upsert(SortedSet, new)?;
-    Ok(if incr { last } else { Reply::count(counted) })
+    // Unlike a stored score, this reply keeps the sign of a zero.
+    let sum = |score| Reply::Double(number::general(score, 17).into());
+    Ok(if incr { last.map_or(Reply::Null, sum) } else { Reply::count(counted) })
 }
 
 pub(super) fn zincrby(key: &mut Key, args: &[Bytes]) -> Outcome {

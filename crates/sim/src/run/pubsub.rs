@@ -23,6 +23,9 @@ const LATE_CHANNEL: &str = "late";
 /// The time for a subscription and a burst: many round trips, and less than a node waits for a lost batch.
 const ROUND: Duration = Duration::from_secs(4);
 
+/// A node is at rest only after it has given up the batches that faults have lost, which takes 10 s.
+const LOST_BATCH: Duration = Duration::from_secs(11);
+
 /// Creates the database and starts the clients, if the plan has them.
 pub(super) fn start_pubsub(world: &mut World) {
     if world.plan().workload.data.publish_burst == 0 {
@@ -55,9 +58,11 @@ pub(super) fn check_pubsub(world: &mut World) {
     if world.plan().workload.data.publish_burst == 0 {
         return;
     }
+    let healed = world.exec.now();
     publish_round(world, SHARED_CHANNEL);
     world.subscribe_everywhere(LATE_CHANNEL, ROUND);
     publish_round(world, LATE_CHANNEL);
+    world.run_until(healed.after(LOST_BATCH), |_| false);
     let state = world.recorder.state();
     let violations = state.pubsub.violations();
     let reached = [
