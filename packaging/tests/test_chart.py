@@ -16,7 +16,12 @@ VALUES = {
         envFrom: [{secretRef: {name: otel}}], gateway: {allowPlaintext: true}}""",
     "protocols": "{gateway: {enabled: false}, redis: {enabled: true}, memcached: {enabled: true}}",
     "named networks": code_blocks("kubernetes.md", "yaml")[1],
+    "backups to S3": code_blocks("kubernetes.md", "yaml")[2],
+    "backups to a volume": """backup: {enabled: true, existingClaim: vault, noEncryption: true,
+        keep: {hourly: 0, last: 3}, extraArgs: [--level=ALL], env: [{name: A, value: b}],
+        podLabels: {team: db}, podAnnotations: {a: b}}""",
 }
+BACKUP = "backup.enabled=true,backup.existingClaim=vault"
 MEMCACHED = "memcached.enabled=true"
 NETWORK = f"{MEMCACHED},memcached.allowFrom[0].ipBlock.cidr"
 SERVICE = f"{NETWORK}=10.0.0.0/8,memcached.otherPorts=open,memcached.services.x.type"
@@ -29,6 +34,10 @@ def helm():
 
 def render(values, *options):
     return run("helm", "template", "atoll", CHART, "--values=-", *options, input=values)
+
+
+def render_backup(name, *options):
+    return render(VALUES[name], "--show-only=templates/backup.yaml", *options)
 
 
 def submit(api, values):
@@ -81,6 +90,43 @@ def test_only_named_networks_reach_memcached_without_credentials(others, ports):
     assert re.findall(r"port: (\d+)", unrestricted) == ports
 
 
+@pytest.mark.parametrize("values", ["", "backup: null"])
+def test_backups_are_off_by_default(values):
+    assert "atoll-backup" not in render(values)
+
+
+def test_only_the_backup_pod_gets_the_key_and_the_s3_credentials():
+    everything = render(VALUES["backups to S3"])
+    manifests = render_backup("backups to S3")
+    for text in ('secretName: "atoll-backup"', '"atoll-s3"', "backup/backup.key", "s3://shop"):
+        assert manifests.count(text) == everything.count(text) == 1
+    assert "{name: metrics, port: 7490}" in manifests
+    assert not re.search("no-encryption|claimName|AWS_ENDPOINT_URL|AWS_CA_BUNDLE", manifests)
+
+
+def test_backups_take_an_endpoint_a_ca_and_a_service_account():
+    values = "backup.s3.endpoint=https://s3.test,backup.s3.caSecret=ca,backup.serviceAccountName=a"
+    manifests = render_backup("backups to S3", f"--set={values}")
+    assert 'AWS_ENDPOINT_URL, value: "https://s3.test"' in manifests
+    assert 'AWS_CA_BUNDLE, value: "/etc/atoll/s3/ca.crt"' in manifests
+    assert "mountPath: /etc/atoll/s3," in manifests and 'secretName: "ca"' in manifests
+    assert 'serviceAccountName: "a"' in manifests
+
+
+def test_backup_values_become_options():
+    manifests = render_backup("backups to a volume")
+    options = " ".join(re.findall(r'- "?--([\w=-]+)', manifests))
+    assert options == "every=1h keep-daily=7 keep-last=3 keep-weekly=4 no-encryption level=ALL"
+    assert 'claimName: "vault"' in manifests
+    assert not re.search("AWS_|KEY_FILE|/etc/atoll/backup", manifests)
+
+
+def test_a_suspended_schedule_keeps_a_pod_for_restores():
+    manifests = render_backup("backups to S3", "--set=backup.suspend=true")
+    assert "[sleep, infinity]" in manifests and "ATOLL_BACKUP_KEY_FILE" in manifests
+    assert "--every" not in manifests
+
+
 @pytest.mark.parametrize(
     ("values", "message"),
     [
@@ -104,6 +150,16 @@ def test_only_named_networks_reach_memcached_without_credentials(others, ports):
         (f"{NETWORK}=10.0.0.0/8", "set memcached.otherPorts"),
         (f"{SERVICE}=NodePort", "externalTrafficPolicy"),
         (f"{SERVICE}=LoadBalancer,memcached.services.x.externalTrafficPolicy=Local", "Ranges"),
+        ("backup.enabled=true", "exactly one repository"),
+        (f"{BACKUP},backup.s3.url=s3://bucket", "exactly one repository"),
+        (f"{BACKUP},backup.s3.region=x", "does not apply to a volume"),
+        (f"{BACKUP},backup.noEncryption=true,backup.keySecret=x", "turns encryption off"),
+        (f"{BACKUP},backup.extraArgs[0]=--keep-last=1", "--keep-last is managed by the chart"),
+        (f"{BACKUP},backup.every=null", "--reset-then-reuse-values"),
+        (f"{BACKUP},gateway.services.backup.port=1", "choose another key"),
+        ("backup.every=@hourly", "every"),
+        ("backup.keep.yearly=1", "yearly"),
+        ("backup.s3.url=bucket/prefix", "url"),
     ],
 )
 def test_wrong_values_are_refused(values, message):

@@ -97,6 +97,43 @@ admin:
     limits:
       memory: 512Mi
 
+backup:
+  # Run scheduled backups in the Deployment RELEASE-backup. Requires `s3.url` or `existingClaim`.
+  enabled: false
+  # Stop the schedule, but keep the pod for restores.
+  suspend: false
+  every: 1h
+  # Retention, as in `atoll backup prune`. If all rules are 0, all backups are kept.
+  keep: {last: 0, hourly: 24, daily: 7, weekly: 4, monthly: 0}
+  # Secret with backup.key, from `atoll backup keygen`. Default: RELEASE-backup.
+  keySecret: ""
+  noEncryption: false
+  s3:
+    # s3://BUCKET/PREFIX
+    url: ""
+    region: ""
+    # URL of an S3-compatible server.
+    endpoint: ""
+    # Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+    credentialsSecret: ""
+    # Secret with ca.crt, if the server's certificate is from a private CA.
+    caSecret: ""
+  # An existing ServiceAccount with an IAM role, instead of `s3.credentialsSecret`.
+  serviceAccountName: ""
+  # An existing PersistentVolumeClaim, instead of S3. Backups are stored in its folder `repository`.
+  existingClaim: ""
+  # More options for `atoll backup create`, such as [--level=EACH_QUORUM].
+  extraArgs: []
+  env: []
+  podAnnotations: {}
+  podLabels: {}
+  resources:
+    requests:
+      cpu: 100m
+      memory: 256Mi
+    limits:
+      memory: 2Gi
+
 # The label of Kubernetes nodes whose values `zones` lists.
 zoneLabel: topology.kubernetes.io/zone
 # Set to false only for tests: one host failure can then take down several replicas.

@@ -28,6 +28,11 @@ securityContext:
     drop: [ALL]
 {{- end }}
 
+{{/* The name of the Secret with the admin certificate. */}}
+{{- define "atoll.adminSecret" -}}
+{{ .Values.certificates.adminSecret | default (printf "%s-admin" .Release.Name) }}
+{{- end }}
+
 {{/* The spec of a pod with the admin profile. Takes `root`, `command` and `env`. */}}
 {{- define "atoll.adminPod" -}}
 {{ include "atoll.pod" .root }}
@@ -55,7 +60,7 @@ volumes:
       name: {{ .root.Release.Name }}
   - name: certs
     secret:
-      secretName: {{ .root.Values.certificates.adminSecret | default (printf "%s-admin" .root.Release.Name) }}
+      secretName: {{ include "atoll.adminSecret" .root }}
       defaultMode: 0440
   - name: tmp
     emptyDir: {}

@@ -39,6 +39,10 @@
 {{- end }}
 {{- $ports := include "atoll.gatewayPorts" . | fromJson }}
 {{- $services := dict "nodes" "the headless Service" }}
+{{- if (.Values.backup | default dict).enabled }}
+{{- include "atoll.validateBackup" .Values.backup }}
+{{- $_ := set $services "backup" "the Service for backup metrics" }}
+{{- end }}
 {{- range $gateway, $_ := $ports }}
 {{- range $name, $_ := (get $.Values $gateway).services }}
 {{- $path := printf "%s.services.%s" $gateway $name }}
@@ -87,5 +91,27 @@
 {{- end }}
 {{- else if or $memcached.client $memcached.plaintext .Values.gateway.allowPlaintext }}
 {{- fail "memcached without TLS or credentials needs memcached.allowFrom: list the networks or pods that may connect" }}
+{{- end }}
+{{- end }}
+
+{{/* Takes the backup values. */}}
+{{- define "atoll.validateBackup" -}}
+{{- $s3 := .s3 | default dict }}
+{{- if not .every }}
+{{- fail "backup.every is missing: upgrade with --reset-then-reuse-values instead of --reuse-values" }}
+{{- end }}
+{{- if eq (empty $s3.url) (empty .existingClaim) }}
+{{- fail "backups need exactly one repository: set either backup.s3.url or backup.existingClaim" }}
+{{- end }}
+{{- if and .existingClaim (compact (values $s3)) }}
+{{- fail "backup.s3 does not apply to a volume: unset it, or replace backup.existingClaim with backup.s3.url" }}
+{{- end }}
+{{- if and .noEncryption .keySecret }}
+{{- fail "backup.noEncryption turns encryption off: unset it, or unset backup.keySecret" }}
+{{- end }}
+{{- range .extraArgs }}
+{{- with regexFind "^--(every|metrics|keep-[a-z]+|key-file|no-encryption|endpoint)" . }}
+{{- fail (printf "%s is managed by the chart: remove it from backup.extraArgs, and use the backup values" .) }}
+{{- end }}
 {{- end }}
 {{- end }}
