@@ -10,12 +10,16 @@ use crate::harness::{Cli, Cluster, Process, free_address, is_available, shell};
 use crate::topology::succeeds;
 
 /// `cli` for the bucket `bucket` at this port. With an endpoint and keys, no metadata service is asked.
+/// The system's root certificates are hidden, because plain HTTP must not need them.
 fn with_s3(cli: Cli, port: u16) -> Cli {
     cli.with_env("ATOLL_BACKUP_REPOSITORY", "s3://bucket/some/prefix")
         .with_env("AWS_ENDPOINT_URL", format!("http://127.0.0.1:{port}"))
         .with_env("AWS_ACCESS_KEY_ID", "tester")
         .with_env("AWS_SECRET_ACCESS_KEY", "test-secret")
         .with_env("NO_PROXY", "*")
+        .with_env("AWS_CA_BUNDLE", "")
+        .with_env("SSL_CERT_FILE", "/dev/null")
+        .with_env("SSL_CERT_DIR", "")
 }
 
 fn free_tcp_port() -> u16 {
@@ -59,7 +63,7 @@ async fn check_server(script: impl FnOnce(u16) -> String) {
         1
     );
     server.kill();
-    run(&cli, "backup list --timeout 4s").await.expect_code(1).expect_words(&["cannot list"]);
+    run(&cli, "backup list --timeout 1s").await.expect_code(1).expect_words(&["cannot list"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

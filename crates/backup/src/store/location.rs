@@ -1,24 +1,18 @@
-//! Folders and S3 buckets, through `object_store`.
+//! The address of a repository: a folder or an S3 prefix.
 
+use std::fmt;
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, io};
 
-use atoll_protocol::time::WallTime;
-use bytes::Bytes;
-use futures_util::future::BoxFuture;
-use futures_util::stream::{BoxStream, StreamExt};
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
-use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::prefix::PrefixStore;
-use object_store::{ClientConfigKey, ObjectMeta, ObjectStore, ObjectStoreExt, RetryConfig};
 
-use super::{Listed, Store};
+use super::Store;
+use super::folder::Folder;
+use super::s3::{Bucket, Settings};
 use crate::error::{Error, ErrorKind};
 
 /// Where a repository is.
@@ -34,8 +28,6 @@ pub enum Location {
         prefix: Path,
     },
 }
-
-struct Adapter(Box<dyn ObjectStore>);
 
 impl Location {
     /// Creates the folder if it is missing, readable only by its owner. Its parent must exist, because a missing one may be an unmounted
@@ -59,134 +51,29 @@ impl Location {
     }
 
     /// Opens the store. S3 settings come from the `AWS_*` environment variables, and `endpoint` overrides theirs. Failed S3 requests are
-    /// retried within `timeout`.
+    /// retried for `timeout`, which also limits stalls.
     ///
     /// # Errors
     /// The folder does not exist, or the settings are not usable.
     pub fn open(&self, endpoint: Option<&str>, timeout: Duration) -> Result<Arc<dyn Store>, Error> {
-        let store: Box<dyn ObjectStore> = match self {
-            Self::Folder(_) if endpoint.is_some() => {
-                return Err(Error::invalid(
-                    format!("--endpoint is for S3, but {self} is a folder"),
-                    "write s3://BUCKET/PREFIX",
-                ));
-            }
-            Self::Folder(path) => {
-                let missing = |error| {
-                    Error::new(
-                        ErrorKind::NotFound,
-                        format!("cannot open the folder {self}: {error}"),
-                        "check the path, and that it is mounted",
-                    )
-                };
-                path.read_dir().map_err(missing)?;
-                Box::new(
-                    LocalFileSystem::new_with_prefix(path)
-                        .map_err(flatten)
-                        .map_err(missing)?
-                        .with_fsync(true),
-                )
-            }
+        match self {
+            Self::Folder(_) if endpoint.is_some() => Err(Error::invalid(
+                format!("--endpoint is for S3, but {self} is a folder"),
+                "write s3://BUCKET/PREFIX",
+            )),
+            Self::Folder(path) => match Folder::open(path) {
+                Ok(folder) => Ok(Arc::new(folder)),
+                Err(error) => Err(Error::new(
+                    ErrorKind::NotFound,
+                    format!("cannot open the folder {self}: {error}"),
+                    "check the path, and that it is mounted",
+                )),
+            },
             Self::S3 { bucket, prefix } => {
-                let builder = AmazonS3Builder::from_env().with_bucket_name(bucket);
-                Box::new(PrefixStore::new(s3(builder, endpoint, timeout)?, prefix.clone()))
+                let settings = Settings::from_env(bucket, endpoint);
+                Ok(Arc::new(Bucket::open(settings, prefix.clone(), timeout)?))
             }
-        };
-        Ok(Arc::new(Adapter(store)))
-    }
-}
-
-fn s3(
-    mut builder: AmazonS3Builder,
-    endpoint: Option<&str>,
-    timeout: Duration,
-) -> Result<AmazonS3, Error> {
-    use AmazonS3ConfigKey::{AccessKeyId, Client, Endpoint, S3Endpoint, WebIdentityTokenFile};
-    let setting =
-        |keys: [AmazonS3ConfigKey; 2]| keys.iter().find_map(|key| builder.get_config_value(key));
-    if let Some(endpoint) = endpoint.map(str::to_owned).or_else(|| setting([S3Endpoint, Endpoint]))
-    {
-        let url = endpoint
-            .parse::<http::Uri>()
-            .ok()
-            .filter(|url| matches!(url.scheme_str(), Some("http" | "https")));
-        let url = url.ok_or_else(|| {
-            Error::invalid(
-                format!("the S3 endpoint `{endpoint}` is not a URL"),
-                "write https://HOST:PORT or http://HOST:PORT",
-            )
-        })?;
-        // Without keys the library asks the instance metadata service, whose credentials are valid only at AWS.
-        if setting([AccessKeyId, WebIdentityTokenFile]).is_none()
-            && !url.host().is_some_and(|host| host.ends_with(".amazonaws.com"))
-        {
-            return Err(Error::invalid(
-                format!("there are no credentials for {endpoint}"),
-                "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
-            ));
         }
-        builder = builder
-            .with_allow_http(url.scheme_str() == Some("http"))
-            .with_config(S3Endpoint, endpoint);
-    }
-    // A stalled attempt leaves time for another one, and retries end early enough to report the server's own error.
-    let mut retry = RetryConfig { retry_timeout: timeout / 2, ..RetryConfig::default() };
-    retry.backoff.max_backoff = (timeout / 10).max(retry.backoff.init_backoff);
-    let attempt = humantime::format_duration(timeout * 2 / 5).to_string();
-    builder
-        .with_retry(retry)
-        .with_config(Client(ClientConfigKey::Timeout), attempt)
-        .build()
-        .map_err(|error| {
-            Error::invalid(
-                format!("the S3 settings are not usable: {}", flatten(error)),
-                "check the AWS_* environment variables",
-            )
-        })
-}
-
-/// The error with its root cause, which `object_store` leaves out for network errors.
-fn flatten(error: object_store::Error) -> io::Error {
-    let causes = std::iter::successors(std::error::Error::source(&error), |cause| cause.source());
-    let (text, root) =
-        (error.to_string(), causes.last().map(ToString::to_string).unwrap_or_default());
-    let text = if text.contains(&root) { text } else { format!("{text}: {root}") };
-    io::Error::other(format!("{:.600}", text.replace(char::is_control, " ")))
-}
-
-fn unless_absent<T>(result: object_store::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(object_store::Error::NotFound { .. }) => Ok(None),
-        result => result.map(Some).map_err(flatten),
-    }
-}
-
-impl Store for Adapter {
-    fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> BoxFuture<'a, io::Result<()>> {
-        Box::pin(
-            async move { self.0.put(&name.into(), bytes.into()).await.map(drop).map_err(flatten) },
-        )
-    }
-
-    fn get<'a>(&'a self, name: &'a str) -> BoxFuture<'a, io::Result<Option<Bytes>>> {
-        Box::pin(async move {
-            unless_absent(async { self.0.get(&name.into()).await?.bytes().await }.await)
-        })
-    }
-
-    fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, io::Result<()>> {
-        Box::pin(async move { unless_absent(self.0.delete(&name.into()).await).map(drop) })
-    }
-
-    fn list<'a>(&'a self, folder: &'a str) -> BoxStream<'a, io::Result<Listed>> {
-        let listed = |meta: ObjectMeta| Listed {
-            name: meta.location.into(),
-            bytes: meta.size,
-            modified: WallTime::from_micros(
-                meta.last_modified.timestamp_micros().try_into().unwrap_or(0),
-            ),
-        };
-        self.0.list(Some(&folder.into())).map(move |meta| meta.map(listed).map_err(flatten)).boxed()
     }
 }
 
@@ -259,14 +146,5 @@ mod tests {
         ] {
             assert!(text.parse::<Location>().is_err(), "{text}");
         }
-    }
-
-    #[test]
-    fn an_endpoint_needs_a_scheme_and_keys() {
-        let refusal = |endpoint| {
-            s3(AmazonS3Builder::new(), Some(endpoint), Duration::ZERO).unwrap_err().cause
-        };
-        assert!(refusal("localhost:1").contains("not a URL"));
-        assert!(refusal("http://localhost:1").contains("no credentials"));
     }
 }

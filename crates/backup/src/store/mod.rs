@@ -1,7 +1,10 @@
 //! Where objects are kept: a folder, an S3 bucket, or memory.
 
+mod convert;
+mod folder;
 mod location;
 mod memory;
+mod s3;
 
 use std::io;
 
@@ -23,6 +26,10 @@ pub trait Store: Send + Sync {
     fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, io::Result<()>>;
     /// The objects below `folder`, in any order.
     fn list<'a>(&'a self, folder: &'a str) -> BoxStream<'a, io::Result<Listed>>;
+    /// Whether the store fails stalled calls itself. If not, the caller limits the duration of each call.
+    fn enforces_timeout(&self) -> bool {
+        false
+    }
 }
 
 /// An object in a list.

@@ -1,0 +1,61 @@
+//! Repeats an S3 request after transient failures, with exponential backoff.
+//!
+//! The timeout counts from the first failure, so the time spent on a slow transfer does not use it up.
+
+use std::io;
+use std::time::Duration;
+
+use humantime::format_duration;
+use tokio::time::{Instant, sleep};
+
+use super::transport::Transient;
+use crate::store::convert::{causes, flatten};
+
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+pub(super) struct Retry {
+    timeout: Duration,
+    pub(super) pause_max: Duration,
+}
+
+impl Retry {
+    pub(super) fn new(timeout: Duration) -> Self {
+        Self { timeout, pause_max: (timeout / 10).min(PAUSE_MAX) }
+    }
+
+    /// How long one attempt may stall. The other half of the timeout is for a new connection.
+    pub(super) fn stall_limit(&self) -> Duration {
+        self.timeout / 2
+    }
+
+    pub(super) async fn run<T, F>(&self, attempt: impl Fn() -> F) -> io::Result<T>
+    where
+        F: Future<Output = object_store::Result<T>>,
+    {
+        let mut first_failure = None;
+        let mut pause = PAUSE_MIN.min(self.pause_max);
+        loop {
+            let error = match attempt().await {
+                Ok(result) => return Ok(result),
+                Err(error) => error,
+            };
+            let transient = causes(&error).find_map(|cause| cause.downcast_ref());
+            let budget = match transient {
+                Some(Transient::Stalled) => self.timeout - self.stall_limit(),
+                Some(Transient::Failed(_)) => self.timeout,
+                None => return Err(flatten(error)),
+            };
+            let now = Instant::now();
+            let (since, budget) = *first_failure.get_or_insert((now, budget));
+            let left = budget.saturating_sub(now - since);
+            if left.is_zero() {
+                let timeout = format_duration(self.timeout);
+                let text = format!("still failing after --timeout {timeout}: {}", flatten(error));
+                return Err(io::Error::new(io::ErrorKind::TimedOut, text));
+            }
+            sleep(pause.min(left)).await;
+            pause = (pause * 2).min(self.pause_max);
+        }
+    }
+}
