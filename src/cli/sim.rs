@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use atoll_node::control::autoscale::model::{
-    Faults, Outcome, Policy, Scenario, ServerModel, Traffic, simulate,
+    Faults, Outcome, Policy, Scenario, ServerModel, Traffic, TrafficError, simulate,
 };
 use atoll_protocol::scale::Rules;
 use atoll_protocol::units::{parse_positive_span, parse_size};
@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use super::common::ReportArg;
 use super::exit::Error;
-use super::output::{Align, Columns, Console, ReportFormat, millis, span};
+use super::output::{Align, Columns, Console, ReportFormat, brief, millis, span};
 
 /// Largest traffic file: a year with one row of 30 bytes per minute.
 const TRAFFIC_BYTES_MAX: u64 = 16 * 1_024 * 1_024;
@@ -163,23 +163,7 @@ fn scenario(args: &ScaleArgs) -> Result<Scenario, Error> {
 
 fn read_traffic(path: &Path, file: impl Read) -> Result<Traffic, Error> {
     let text = atoll_rows::decode_text(path, file, TRAFFIC_BYTES_MAX)?;
-    // Locales that separate fields with semicolons write twenty thousand as 20.000.
-    let fields = text
-        .lines()
-        .filter(|line| line.contains(';'))
-        .flat_map(|line| line.split([';', '"', '\r']));
-    if let Some(number) = fields.map(str::trim).find(|field| may_have_thousands_point(field)) {
-        let what = format!("{}: the point in `{number}` may separate thousands", path.display());
-        return Err(Error::usage(
-            what,
-            "remove thousands separators, or separate the fields with commas",
-        ));
-    }
-    let traffic = Traffic::parse(&text).map_err(|error| {
-        let fix =
-            "write two plain numbers per line, such as `60,1500`; the first may be a Unix time";
-        Error::usage(format!("{}: {error}", path.display()), fix)
-    })?;
+    let traffic = Traffic::parse(&text).map_err(|error| invalid_traffic(path, &text, &error))?;
     if traffic.span() > Duration::from_hours(24 * TRAFFIC_DAYS_MAX) {
         let what =
             format!("{} covers more than the limit of {TRAFFIC_DAYS_MAX} days", path.display());
@@ -191,10 +175,19 @@ fn read_traffic(path: &Path, file: impl Read) -> Result<Traffic, Error> {
     Ok(traffic)
 }
 
-fn may_have_thousands_point(field: &str) -> bool {
-    let parts =
-        field.split_once('.').filter(|(_, low)| low.len() == 3 && low.parse::<u16>().is_ok());
-    parts.is_some_and(|(high, _)| matches!(high.parse::<u16>(), Ok(1..1_000)))
+fn invalid_traffic(path: &Path, text: &str, error: &TrafficError) -> Error {
+    let mut what = format!("{}: {error}", path.display());
+    let mut fixes =
+        vec!["write two plain numbers per line, such as `60,1500`; the first may be a Unix time"];
+    if let TrafficError::Line(number) = error
+        && let Some(line) = text.lines().flat_map(|line| line.split('\r')).nth(number - 1)
+    {
+        what = format!("{what}: `{}`", brief(line.as_bytes()));
+        fixes.push("remove thousands separators; `1,500` is ambiguous, and so is `1.500` between semicolons");
+        fixes
+            .push("if there are other numeric columns, add a header with `seconds` and `requests`");
+    }
+    Error::Usage { what, fixes: fixes.into_iter().map(str::to_owned).collect() }
 }
 
 fn print(answer: &ScaleJson, output: ReportFormat, console: &mut Console) -> Result<(), Error> {
@@ -246,6 +239,10 @@ mod tests {
             "\u{feff}0,5\n60,7\n",
             "\"seconds\",\"requests\"\r\n\"0\",\"5\"\r\n\"60\",\"7\"\r\n",
             "sep=;\rtime;rate;\r0;5;\r60;7;\r;;\r",
+            "0,5,night; calm\n60,7,\"day,\n90,1\"\n,,\n",
+            "seconds;requests\n0,0;5,0\n60;7,00\n",
+            "0,\"5,0\"\n60,7",
+            ",Requests per second,errors,Time\n0,5,1,0\n1,7,2,60\n",
             "1798300800,5\n1798300860,7\n",
             "1798300800000,5\n1798300860000,7\n",
         ] {
@@ -260,6 +257,9 @@ mod tests {
         assert!(read(&b"0,many\n1,5\n2,5\n"[..]).unwrap_err().contains("line 1"));
         assert!(read(&b"0,5\n1798300800,5\n"[..]).unwrap_err().contains("366 days"));
         assert!(read(&b"0;20.000\n1;5\n"[..]).unwrap_err().contains("thousands"));
+        for text in ["0;5\n1;20,000", "0,5\n1,20,000", "0,5\n1,\"20,000\"", "0,5\n1,5,\"a\n2,5"] {
+            assert!(read(text.as_bytes()).unwrap_err().contains("line 2"), "{text}");
+        }
         assert!(read(std::io::repeat(b'0')).unwrap_err().contains("exceeds the limit"));
     }
 }
