@@ -50,6 +50,14 @@ pub(crate) fn of_copy(
     dialect: Dialect,
 ) -> Result<TableLayout, Stop> {
     let records = records(head, dialect);
+    // The export of an empty table can still contain messages.
+    if records.is_empty()
+        && dialect.is_cassandra()
+        && let Some(names) = column_names(options)
+        && let Some(layout) = layout(names, Start::Data, dialect, options)
+    {
+        return Ok(layout);
+    }
     if options.columns.is_none()
         && options.header != Some(Header::Absent)
         && let Some(layout) = by_name(records.get(..1).unwrap_or_default(), dialect, options)
@@ -66,7 +74,9 @@ fn records(head: &[u8], dialect: Dialect) -> Vec<Record> {
     let mut found = Vec::new();
     let mut record = Record::default();
     while found.len() < HEADER_WITHIN && records.next(&mut record).unwrap_or(false) {
-        found.push(record.clone());
+        if !record.is_message {
+            found.push(record.clone());
+        }
     }
     found
 }
@@ -107,11 +117,7 @@ fn by_position(
     dialect: Dialect,
     options: &Options,
 ) -> Result<Option<TableLayout>, Stop> {
-    let names = match (&options.columns, options.value_name()) {
-        (Some(names), _) => names.clone(),
-        (None, Some(value)) => vec![options.key_name().to_owned(), value.to_owned()],
-        (None, None) => return Ok(None),
-    };
+    let Some(names) = column_names(options) else { return Ok(None) };
     let index = records.iter().position(|record| !record.is_blank()).unwrap_or(0);
     let Some([first, following @ ..]) = records.get(index..) else { return Ok(None) };
     let layout = layout(names, Start::Data, dialect, options);
@@ -139,6 +145,12 @@ fn by_position(
         None => Start::ProbablyData,
     };
     Ok(Some(TableLayout { start, ..layout }))
+}
+
+/// The columns of a table without a header.
+fn column_names(options: &Options) -> Option<Vec<String>> {
+    let default = |value: &str| vec![options.key_name().to_owned(), value.to_owned()];
+    options.columns.clone().or_else(|| options.value_name().map(default))
 }
 
 fn is_column_name(text: &str) -> bool {

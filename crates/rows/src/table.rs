@@ -25,6 +25,7 @@ const HEX_KEYS: &str =
     "warning: hexadecimal keys are stored as text; for a binary column, pass --key-encoding hex";
 const HEX_VALUES: &str = "warning: hexadecimal values are stored as text; for a binary column, pass --value-encoding hex";
 const FIRST_ROW: &str = "the first line is loaded as a row; if it is a header, pass --header yes";
+const CQLSH_MESSAGES: &str = "messages of cqlsh are skipped, and counted as titles";
 const ESCAPED_ONCE: &str = "warning: the file has one layer of backslash escapes, but cqlsh 6.2 writes two; check values with backslashes";
 
 /// How to read delimited text.
@@ -68,6 +69,11 @@ pub(crate) fn read(
     let (mut record, mut header) = (Record::default(), Record::default());
     let mut index = 0;
     while records.next(&mut record)? {
+        if record.is_message {
+            ledger.note(CQLSH_MESSAGES);
+            ledger.skip(Skip::Title);
+            continue;
+        }
         if let Some(problem) = &record.problem
             && record.raw.iter().any(|byte| b"\r\n".contains(byte))
         {

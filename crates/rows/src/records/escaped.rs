@@ -14,6 +14,17 @@ use crate::error::Stop;
 use crate::lines::Lines;
 use crate::options::hex_byte;
 
+/// Prefixes of the warnings that cqlsh prints to standard output, above the rows.
+const CQLSH_WARNINGS: [&str; 4] = [
+    "WARNING: cqlsh was built against ",
+    "Warning: Cannot create directory at `",
+    "Warning: Specified cqlshrc location `",
+    "Warning: cqlshrc config files were found at ",
+];
+
+/// Prefixes of its replies to commands that can precede COPY. Unlike rows, they have no comma.
+const CQLSH_REPLIES: [&str; 2] = ["Consistency level set to ", "Serial consistency level set to "];
+
 /// Records of one source.
 pub(crate) struct Escaped<R> {
     lines: Lines<R>,
@@ -47,6 +58,10 @@ impl<R: BufRead> Escaped<R> {
         if self.dialect.quoting == Quoting::Postgres {
             return take_postgres(record, &text, self.dialect.delimiter).map(|()| true);
         }
+        if is_cqlsh_message(&text) {
+            record.is_message = true;
+            return Ok(true);
+        }
         let mut quote = Quote::Closed;
         while take_cassandra(record, &text, self.dialect, quote)? == Quote::Open {
             let Some(next) = self.lines.next()? else {
@@ -76,6 +91,12 @@ impl<R: BufRead> Escaped<R> {
         }
         Ok(None)
     }
+}
+
+fn is_cqlsh_message(line: &[u8]) -> bool {
+    // In a file with CR line endings, this line would contain the rows too.
+    let starts = |prefix: &&str| line.starts_with(prefix.as_bytes()) && !line.contains(&b'\r');
+    CQLSH_WARNINGS.iter().any(starts) || (CQLSH_REPLIES.iter().any(starts) && !line.contains(&b','))
 }
 
 /// Undoes cqlsh's formatting of text. Anything that it cannot have written shows that the file lacks this layer.

@@ -53,6 +53,8 @@ pub(crate) struct Record {
     pub(crate) quoted: u64,
     /// Why its fields cannot be told, if so.
     pub(crate) problem: Option<String>,
+    /// Whether the line is a message of cqlsh. It then has no fields.
+    pub(crate) is_message: bool,
 }
 
 /// The records of one source.
@@ -131,6 +133,7 @@ impl Record {
         self.nulls.clear();
         self.quoted = 0;
         self.problem = None;
+        self.is_message = false;
     }
 }
 

@@ -77,3 +77,19 @@ fn mongodb_binaries_and_dates_are_decoded() {
     }
     rejects(r#"{"_id":1,"value":{"$date":{"$numberLong":"9223372036854775807"}}}"#, &[], "`$date`");
 }
+
+#[test]
+fn messages_of_cqlsh_are_not_rows() {
+    let messages = "\nWarning: Cannot create directory at `C:\\Users`. Command history will not be saved.\n\n\
+        WARNING: cqlsh was built against 5.0.0, but this server is 5.0.9.  All features may not work!\n\
+        Consistency level set to QUORUM.\n";
+    let words = ["--format", "cassandra"];
+    for header in ["", "key,value\r\n"] {
+        let parts = format!("{messages}{header}1,a\r\n{messages}{header}WARNING: hot,b\r\n");
+        check(parts, &words, "1=a;WARNING: hot=b", "messages of cqlsh");
+    }
+    let columns = ["--format", "cassandra", "--columns", "key,other,value"];
+    check(format!("{messages}1,2,3\r\n"), &columns, "1=3", "messages of cqlsh");
+    fails("WARNING: cqlsh was built against 5, but\r1,a\r2,b\r", &words, "has no header");
+    check(messages, &words, "", "messages of cqlsh");
+}
