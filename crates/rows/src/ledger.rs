@@ -10,6 +10,7 @@ use std::ops::ControlFlow;
 use crate::error::Stop;
 use crate::options::{Limits, Options};
 use crate::row::{Arena, Row};
+use crate::target::Target;
 
 /// Rejected rows that an error lists: one screen.
 const LISTED_MAX: usize = 20;
@@ -31,7 +32,7 @@ pub struct Counts {
 /// Why a row is skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Skip {
-    /// A title above the header.
+    /// A title above the header, or a message of cqlsh.
     Title,
     /// All fields are blank.
     Blank,
@@ -59,6 +60,12 @@ pub(crate) struct Survey {
     pub(crate) quoted: u64,
     /// Valid rows with more than one value.
     pub(crate) with_siblings: u64,
+    /// Hashes that are loaded without the TTLs of their fields.
+    pub(crate) with_field_ttls: u64,
+    /// The first of their keys.
+    pub(crate) field_ttl_keys: Vec<String>,
+    /// Whether any row is a collection, whose validity depends on the target.
+    pub(crate) has_collections: bool,
 }
 
 /// A row that cannot be stored.
@@ -76,6 +83,7 @@ pub(crate) type Sink<'a> = dyn FnMut(Result<Row, Reject<'_>>) -> ControlFlow<()>
 pub(crate) struct Ledger<'a> {
     pub(crate) options: &'a Options,
     pub(crate) limits: Limits,
+    pub(crate) target: Target,
     pub(crate) survey: Survey,
     arena: Arena,
     sink: &'a mut Sink<'a>,
@@ -113,8 +121,13 @@ impl fmt::Display for Counts {
 }
 
 impl<'a> Ledger<'a> {
-    pub(crate) fn new(options: &'a Options, limits: Limits, sink: &'a mut Sink<'a>) -> Self {
-        Self { options, limits, survey: Survey::default(), arena: Arena::default(), sink }
+    pub(crate) fn new(
+        options: &'a Options,
+        limits: Limits,
+        target: Target,
+        sink: &'a mut Sink<'a>,
+    ) -> Self {
+        Self { options, limits, target, survey: Survey::default(), arena: Arena::default(), sink }
     }
 
     /// Builds a row from its fields, decoding them as the options say.
@@ -136,7 +149,10 @@ impl<'a> Ledger<'a> {
         row: Result<Row, String>,
         text: impl FnOnce() -> T,
     ) -> Result<(), Stop> {
-        let flow = match row.and_then(|row| check(row, &self.limits)) {
+        if let Ok(row @ Row { more: Some(_), .. }) = &row {
+            self.survey.has_collections |= row.values().any(|of| of.value_type.is_collection());
+        }
+        let flow = match row.and_then(|row| check(row, &self.limits, self.target)) {
             Ok(row) => {
                 self.survey.counts.valid += 1;
                 self.survey.with_siblings += u64::from(!row.siblings().is_empty());
@@ -161,6 +177,14 @@ impl<'a> Ledger<'a> {
         self.survey.notes.insert(note);
     }
 
+    /// Notes that the hash `key` is loaded without the TTLs of its fields.
+    pub(crate) fn drop_field_ttls(&mut self, key: String) {
+        self.survey.with_field_ttls += 1;
+        if self.survey.field_ttl_keys.len() < IGNORED_MAX {
+            self.survey.field_ttl_keys.push(key);
+        }
+    }
+
     /// Notes that the field called `name` is not loaded.
     pub(crate) fn ignore(&mut self, name: &str) {
         let ignored = &mut self.survey.ignored;
@@ -171,9 +195,15 @@ impl<'a> Ledger<'a> {
 }
 
 /// Checks everything for which a node would refuse the row.
-fn check(row: Row, limits: &Limits) -> Result<Row, String> {
+fn check(row: Row, limits: &Limits, target: Target) -> Result<Row, String> {
     let Limits { key_bytes, record_bytes, siblings, siblings_bytes, .. } = *limits;
-    let longest = row.siblings().iter().map(|of| of.value.len()).fold(row.value.len(), usize::max);
+    let mut longest = row.value.len();
+    if row.more.is_some() {
+        let types = row.values().try_for_each(|of| target.check_type(of.value_type));
+        types.map_err(|reason| format!("the key {reason}"))?;
+        let limited = row.values().filter(|of| !target.allows_oversized(of, limits));
+        longest = limited.map(|of| of.value.len()).max().unwrap_or(0);
+    }
     let key = row.key.len();
     let (record, count, total) = (key + longest, row.siblings().len() + 1, row.size() - key);
     Err(if key == 0 {

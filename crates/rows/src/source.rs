@@ -13,12 +13,15 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::path::Path;
 use std::time::SystemTime;
 
+use atoll_protocol::redis::Kind;
+
 use crate::error::{Error, Stop, refused, refused_for};
 use crate::input::Input;
 use crate::layout::{self, Layout};
 use crate::ledger::{Counts, Ledger, Sink, Survey};
 use crate::options::{Charset, Extra, Limits, Options};
 use crate::row::Row;
+use crate::target::Target;
 use crate::text::Text;
 use crate::{json, redis, rejects, table};
 
@@ -39,6 +42,7 @@ struct Reader {
     text: Text,
     options: Options,
     limits: Limits,
+    target: Target,
     now: SystemTime,
 }
 
@@ -53,6 +57,20 @@ impl Source {
         limits: Limits,
         now: SystemTime,
     ) -> Result<Self, Error> {
+        Self::prepare_for(input, options, limits, Target::Keyspace(Kind::Serial), now)
+    }
+
+    /// Like [`prepare`](Self::prepare), but accepts exactly the collections that `target` can hold.
+    ///
+    /// # Errors
+    /// As for [`prepare`](Self::prepare).
+    pub fn prepare_for(
+        input: Input,
+        options: Options,
+        limits: Limits,
+        target: Target,
+        now: SystemTime,
+    ) -> Result<Self, Error> {
         let path = input.path().to_owned();
         if let Some(rejects) = &options.rejects {
             rejects::check_path(rejects, &input)?;
@@ -61,7 +79,7 @@ impl Source {
         let is_binary = layout::is_binary(&raw, &options, &path);
         let text =
             Text::examine(input, options.charset.or(is_binary.then_some(Charset::Bytes)), &path)?;
-        let reader = Reader { text, options, limits, now };
+        let reader = Reader { text, options, limits, target, now };
         let (layout, survey) = reader.choose_layout().map_err(|stop| stop.about(&path))?;
         let source = Self { reader, layout, survey };
         if let (Extra::Refused, Some(names)) = (source.reader.options.extra, source.ignored()) {
@@ -104,9 +122,11 @@ impl Source {
 
     /// Describes everything besides the content that determines the valid rows.
     pub fn settings(&self) -> String {
-        let Reader { text, options, limits, .. } = &self.reader;
+        let Reader { text, options, limits, target, .. } = &self.reader;
         let options = Options { rejects: None, extra: Extra::Ignored, ..options.clone() };
-        format!("{} {:?} {options:?} {limits:?}", text.charset(), self.layout)
+        let target =
+            if self.survey.has_collections { format!(" {target:?}") } else { String::new() };
+        format!("{} {:?} {options:?} {limits:?}{target}", text.charset(), self.layout)
     }
 
     /// Notices and warnings for the user. They may contain control characters from the input.
@@ -115,6 +135,12 @@ impl Source {
         let notes = self.survey.notes.iter().map(|note| (*note).to_owned());
         let mut remarks: Vec<String> = encoding.chain(notes).collect();
         remarks.extend(self.ignored().map(|names| format!("not loaded: {names}")));
+        if let count @ 1.. = self.survey.with_field_ttls {
+            remarks.push(format!(
+                "warning: the field TTLs of {count} hash(es) are not loaded, so those fields will not expire; --strict rejects such keys. First keys: {}",
+                self.survey.field_ttl_keys.join(", ")
+            ));
+        }
         if let (count @ 1.., Some(path)) = (self.counts().rejected, &self.reader.options.rejects) {
             remarks
                 .push(format!("warning: {count} row(s) cannot be stored, see {}", path.display()));
@@ -180,7 +206,7 @@ impl Reader {
     }
 
     fn pass(&self, layout: &Layout, sink: &mut Sink<'_>) -> (Survey, Result<(), Stop>) {
-        let mut ledger = Ledger::new(&self.options, self.limits, sink);
+        let mut ledger = Ledger::new(&self.options, self.limits, self.target, sink);
         let result = self.read_all(layout, &mut ledger);
         (ledger.survey, result)
     }

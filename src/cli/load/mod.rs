@@ -31,9 +31,10 @@ use atoll_client::{
 use atoll_node::runtime::env::Env;
 use atoll_protocol::ids::Name;
 use atoll_protocol::limits::{KEY_BYTES_MAX, PAYLOAD_BYTES_MAX, SIBLINGS_MAX};
+use atoll_protocol::redis::Kind;
 use atoll_protocol::units::parse_positive_span;
 use atoll_protocol::wire::{Feature, Reply, Request};
-use atoll_rows::{Input, Lasting, Limits, Skip, Source};
+use atoll_rows::{Input, Lasting, Limits, Skip, Source, Target};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::task::block_in_place;
@@ -95,7 +96,9 @@ pub(super) async fn load(args: LoadArgs, env: &Env, console: &mut Console) -> Re
     how.deadline.get_or_insert(DEADLINE_DEFAULT);
     let client = connect_for(&how, &keyspace.keyspace).await?;
     let (cluster, definition) = find_keyspace(&client, &keyspace.keyspace).await?;
-    let source = Arc::new(block_in_place(|| prepare(&file, reading, &definition, now(env)))?);
+    let target = find_target(&client, &definition).await?;
+    let source =
+        Arc::new(block_in_place(|| prepare(&file, reading, &definition, target, now(env)))?);
     for remark in source.remarks() {
         console.talk(escape(&remark));
     }
@@ -152,6 +155,7 @@ fn prepare(
     file: &Path,
     reading: ReadingArgs,
     keyspace: &KeyspaceDefinition,
+    target: Target,
     now: SystemTime,
 ) -> Result<Source, Error> {
     let limits = Limits {
@@ -161,8 +165,8 @@ fn prepare(
         siblings_bytes: PAYLOAD_BYTES_MAX,
         text_bytes: ROW_TEXT_BYTES_MAX,
     };
-    let source =
-        Input::begin(file).and_then(|input| Source::prepare(input, reading.into(), limits, now));
+    let source = Input::begin(file)
+        .and_then(|input| Source::prepare_for(input, reading.into(), limits, target, now));
     source.map_err(|mut error| {
         if let atoll_rows::Error::Refused { fixes, .. } = &mut error {
             fixes.push("nothing was loaded".to_owned());
@@ -184,6 +188,13 @@ async fn find_keyspace(
             Err(Error::write(ClientError::Invalid(invalid)))
         }
     }
+}
+
+async fn find_target(client: &Client, keyspace: &KeyspaceDefinition) -> Result<Target, Error> {
+    let databases = client.databases().await.map_err(Error::read)?;
+    let is_database = databases.iter().any(|database| database.keyspace.id == keyspace.id);
+    let kind = Kind::of(keyspace);
+    Ok(if is_database { Target::RedisDatabase(kind) } else { Target::Keyspace(kind) })
 }
 
 /// Hash of the certificate of the cluster's authority.
@@ -254,7 +265,7 @@ async fn confirm(
         })
     })?;
     if let Some(row) = last
-        && keyspace.get(&row.key).await.map_err(Error::read)?.is_none()
+        && !exists(keyspace, &row.key).await?
     {
         console.talk(format!(
             "the row of line {}, loaded earlier, is gone: loading from the first row on",
@@ -264,6 +275,14 @@ async fn confirm(
     }
     console.talk(format!("continuing after {rows} of {} rows", source.counts().valid));
     Ok(resumed)
+}
+
+async fn exists(keyspace: &atoll_client::Keyspace, key: &[u8]) -> Result<bool, Error> {
+    match keyspace.get(key).await {
+        Ok(found) => Ok(!found.is_none()),
+        Err(error) if error.is_typed_value() => Ok(true),
+        Err(error) => Err(Error::read(error)),
+    }
 }
 
 fn with_suffix(file: &Path, suffix: &str) -> PathBuf {

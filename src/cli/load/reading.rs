@@ -29,7 +29,7 @@ pub(super) struct ReadingArgs {
     /// Redis database to load, if the input has several
     #[arg(long, value_name = "N")]
     redis_db: Option<u64>,
-    /// Reject files with columns or fields other than key and value
+    /// Reject files with columns or fields other than key and value, and Redis hashes with field TTLs
     #[arg(long)]
     strict: bool,
     /// Write rejected rows to this file, with line number and reason, and load the rest
@@ -74,7 +74,7 @@ enum FormatArg {
     Postgres,
     /// Cassandra COPY … TO output.
     Cassandra,
-    /// A Redis snapshot, an append-only file, or commands.
+    /// A Redis or Valkey snapshot, an append-only file, or commands.
     Redis,
     /// A DynamoDB scan or full export in DynamoDB JSON.
     Dynamodb,

@@ -1,9 +1,12 @@
-//! Reads the strings of a Redis snapshot, a command log, or a snapshot followed by a log.
+//! Reads a Redis or Valkey snapshot, a command log, or a snapshot followed by a log.
 //!
 //! ```text
 //! replay.rs      computes the final value of each key
 //! log.rs         commands as operations on keys
 //! snapshot.rs    RDB entries as operations on keys
+//! collections.rs hashes, sets, lists and sorted sets of a snapshot
+//! packed.rs      their compact encodings
+//! decoder.rs     RDB lengths, strings and checksum
 //! directory.rs   the parts of an append-only directory
 //! commands.rs    RESP and inline syntax
 //! ```
@@ -19,10 +22,14 @@ use crate::error::Stop;
 mod replay;
 mod log;
 mod snapshot;
+mod collections;
+mod packed;
+mod decoder;
 mod directory;
 mod operation;
 mod commands;
 
+use collections::Rules;
 pub(crate) use directory::{is_part, open_directory};
 use operation::Visit;
 pub(crate) use replay::Plan;
@@ -43,13 +50,18 @@ pub(crate) fn is_inline(head: &[u8]) -> bool {
     ["SET", "SETEX", "MSET", "SELECT"].iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
 }
 
-/// Passes every operation of `source` to `visit`.
-fn read(mut source: impl BufRead, bytes_max: usize, visit: &mut Visit<'_>) -> Result<(), Stop> {
+/// Passes every operation of `source` to `visit`. Without `rules`, collections are not decoded.
+fn read(
+    mut source: impl BufRead,
+    bytes_max: usize,
+    rules: Option<&Rules>,
+    visit: &mut Visit<'_>,
+) -> Result<(), Stop> {
     let mut head = Vec::new();
     source.by_ref().take(snapshot::SIGNATURE_BYTES as u64).read_to_end(&mut head)?;
     let mut source = head.as_slice().chain(source);
     if let Some(version) = snapshot::version(&head) {
-        snapshot::read(&mut source, version, bytes_max, visit)?;
+        snapshot::read(&mut source, version, bytes_max, rules, visit)?;
     }
     log::read(source, bytes_max, visit)
 }

@@ -1,5 +1,6 @@
 //! What snapshots and commands do to keys.
 
+use atoll_protocol::record::ValueType;
 use bytes::Bytes;
 
 use crate::error::Stop;
@@ -31,11 +32,16 @@ pub(super) enum Change {
     Append(Bytes),
     /// Moves the value to this key.
     Rename(Bytes, Condition),
+    /// Applies the change if the key has this value (IFEQ).
+    IfEqual(Bytes, Box<Change>),
+    /// Applies the change if the key is missing or has another value (IFNE).
+    IfNotEqual(Bytes, Box<Change>),
 }
 
 /// The value of a key.
 pub(super) enum Content {
     String(Vec<u8>),
+    Collection(Collection),
     /// Another type, or the result of a command that is not replayed.
     Unsupported {
         /// Continues a sentence that starts with the key.
@@ -43,6 +49,23 @@ pub(super) enum Content {
         /// What the rejects file shows.
         text: String,
     },
+}
+
+/// A collection in Atoll's encoding.
+pub(super) struct Collection {
+    pub(super) value_type: ValueType,
+    pub(super) data: Bytes,
+    pub(super) field_ttls: FieldTtls,
+}
+
+/// What happened to the TTLs of a hash's fields, which Atoll cannot store.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum FieldTtls {
+    /// No unexpired field has one.
+    None,
+    Dropped,
+    /// Every field has expired, and so has the key.
+    AllExpired,
 }
 
 /// An expiry time in milliseconds.
@@ -64,4 +87,6 @@ pub(super) enum Condition {
     IfLater,
     /// `EXPIRE` with LT.
     IfEarlier,
+    /// `EXPIRE` with XX and LT.
+    IfPresentAndEarlier,
 }

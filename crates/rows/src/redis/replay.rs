@@ -11,12 +11,16 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 
+use super::collections::Rules;
 use super::commands::{inline, number};
-use super::operation::{Change, Condition, Content, Event, Expiry, Operation};
+use super::operation::{
+    Change, Collection, Condition, Content, Event, Expiry, FieldTtls, Operation,
+};
 use crate::error::Stop;
 use crate::ledger::{Ledger, Skip};
 use crate::options::{Limits, Options};
 use crate::row::{ExpiringValue, Row};
+use crate::target::Target;
 
 /// Databases that an error lists: as many as Redis has by default.
 const LISTED_MAX: usize = 16;
@@ -55,7 +59,7 @@ impl Plan {
         limits: Limits,
     ) -> Result<Self, Stop> {
         let (mut plans, mut count) = (BTreeMap::<u64, Self>::new(), 0);
-        super::read(source, limits.text_bytes, &mut |event| {
+        super::read(source, limits.text_bytes, None, &mut |event| {
             match event {
                 Event::Flush(None) => plans.clear(),
                 Event::Flush(Some(database)) => drop(plans.remove(&database)),
@@ -97,7 +101,13 @@ impl Plan {
         let mut database =
             Database { entries: BTreeMap::new(), now: i64::try_from(now).unwrap_or(i64::MAX) };
         let (mut count, mut deferred) = (0, 0);
-        super::read(source, ledger.limits.text_bytes, &mut |event| {
+        let rules = matches!(ledger.target, Target::RedisDatabase(_)).then_some(Rules {
+            target: ledger.target,
+            record_bytes: ledger.limits.record_bytes,
+            extra: ledger.options.extra,
+            now: database.now,
+        });
+        super::read(source, ledger.limits.text_bytes, rules.as_ref(), &mut |event| {
             let Event::Key(operation) = event else { return Ok(()) };
             count += 1;
             if operation.database != self.database {
@@ -149,6 +159,7 @@ impl Plan {
 impl Database {
     fn apply(&mut self, operation: Operation) {
         let Operation { line, key, change, .. } = operation;
+        let change = self.compare(&key, change);
         let (old, now) = (self.entries.remove(&key), self.now);
         let previous = old.as_ref().and_then(|entry| entry.expires_at);
         let entry = |content, expiry| {
@@ -160,6 +171,7 @@ impl Database {
             Change::Restore(content, expiry) | Change::Set(content, expiry, _) => {
                 entry(content, expiry)
             }
+            Change::IfEqual(..) | Change::IfNotEqual(..) => old,
             Change::Delete => None,
             Change::Expire(expiry, condition) => {
                 let expires_at = resolve(expiry, previous, now);
@@ -169,6 +181,7 @@ impl Database {
                     Condition::IfPresent => previous.is_some(),
                     Condition::IfLater => previous.is_some() && expires_at > previous,
                     Condition::IfEarlier => previous.is_none() || expires_at < previous,
+                    Condition::IfPresentAndEarlier => previous.is_some() && expires_at < previous,
                 };
                 old.map(|old| if applies { Entry { expires_at, ..old } } else { old })
             }
@@ -201,6 +214,22 @@ impl Database {
         };
         self.entries.extend(new.map(|new| (key, new)));
     }
+
+    /// Unwraps a conditional change if its comparison is true.
+    fn compare(&self, key: &[u8], change: Change) -> Change {
+        match (change, self.entries.get(key).map(|entry| &entry.content)) {
+            (Change::IfEqual(other, change), Some(Content::String(value))) if other == *value => {
+                *change
+            }
+            (Change::IfNotEqual(other, change), Some(Content::String(value)))
+                if other != *value =>
+            {
+                *change
+            }
+            (Change::IfNotEqual(_, change), None) => *change,
+            (change, _) => change,
+        }
+    }
 }
 
 fn resolve(expiry: Expiry, previous: Option<i64>, now: i64) -> Option<i64> {
@@ -214,16 +243,27 @@ fn resolve(expiry: Expiry, previous: Option<i64>, now: i64) -> Option<i64> {
 
 fn report(key: &[u8], entry: &Entry, ledger: &mut Ledger<'_>) -> Result<(), Stop> {
     let line = entry.line;
+    let shown = || format!("`{:.SHOWN_CHARS$}`", inline(&[key]));
+    let expires_at =
+        entry.expires_at.map(|at| UNIX_EPOCH + Duration::from_millis(at.try_into().unwrap_or(0)));
     match &entry.content {
-        Content::Unsupported { reason, text } => ledger.record(
-            line,
-            Err(format!("key `{:.SHOWN_CHARS$}` {reason}", inline(&[key]))),
-            || text,
-        ),
+        Content::Unsupported { reason, text } => {
+            ledger.record(line, Err(format!("key {} {reason}", shown())), || text)
+        }
+        Content::Collection(Collection { value_type, data, field_ttls }) => {
+            let mut value =
+                ExpiringValue { value: data.clone(), value_type: *value_type, expires_at };
+            match field_ttls {
+                FieldTtls::None => {}
+                FieldTtls::Dropped => ledger.drop_field_ttls(shown()),
+                FieldTtls::AllExpired => value.expires_at = Some(UNIX_EPOCH),
+            }
+            // `--value-encoding` applies only to strings.
+            let row =
+                ledger.row(line, key, b"").map(|row| Row::new(line, row.key, value, Vec::new()));
+            ledger.record(line, row, || inline(&[key]))
+        }
         Content::String(value) => {
-            let expires_at = entry
-                .expires_at
-                .map(|at| UNIX_EPOCH + Duration::from_millis(at.try_into().unwrap_or(0)));
             let expiring = |row: Row| {
                 Row::new(
                     line,

@@ -11,6 +11,7 @@ use flate2::write::GzEncoder;
 use super::*;
 
 mod accounting;
+mod collections;
 mod detection;
 mod export;
 mod redis;

@@ -64,6 +64,9 @@ fn a_key_has_its_final_value() {
         ("PSETEX a 9000 2;SET a 3 KEEPTTL;EXPIRE a 5 GT", "a=3@9"),
         ("SET a 2 EXAT 9;SET a 3", "a=3"),
         ("SET b 2;RENAMENX a b;RENAME b c", "a=1;c=2"),
+        ("SET a 2 IFEQ 1 EXAT 9;SET a 3 IFEQ 1;SET b 4 IFEQ 1", "a=2@9"),
+        ("SET a 2 IFNE 1;SET b 3 IFNE 1;DELIFEQ a 2;SET c 4;DELIFEQ c 4", "a=1;b=3"),
+        ("MSETEX 2 a 2 b 3 EX 9;EXPIRE a 5 XX LT;PERSIST b;EXPIRE b 5 XX LT", "a=2@5;b=3"),
         ("RPUSH b x;DEL b;SETBIT a 1 1;SET a 2", "a=2"),
     ] {
         check(format!("SET a 1;{commands}").replace(';', "\n"), &[], expected, "");
@@ -72,7 +75,14 @@ fn a_key_has_its_final_value() {
 
 #[test]
 fn a_rejected_key_does_not_keep_an_older_value() {
-    for command in ["SETRANGE a 0 x", "BITOP NOT a b", &format!("SET a {}", "x".repeat(20_000))] {
+    for command in [
+        "SETRANGE a 0 x",
+        "BITOP NOT a b",
+        "SORT b STORE a ALPHA",
+        "SET a 2 IFDNE 0",
+        "JSON.MSET a $ 1",
+        &format!("SET a {}", "x".repeat(20_000)),
+    ] {
         let (source, _) = with_rejects(format!("SET a 1\n{command}\n"), &[]).unwrap();
         assert_eq!(
             source.counts().to_string(),
