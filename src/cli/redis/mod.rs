@@ -3,7 +3,6 @@
 mod create;
 mod import;
 mod pipelines;
-mod source;
 
 use std::collections::BTreeSet;
 

@@ -4,12 +4,14 @@ mod against_memcached;
 mod against_redis;
 mod databases;
 mod expiry;
+mod import;
 mod limits;
 mod logins;
 mod moving;
 mod nodes;
 mod pipelines;
 mod pubsub;
+mod round_trips;
 mod tools;
 
 mod grammar;
@@ -85,6 +87,15 @@ impl Gateways {
 impl RealRedis {
     /// `None` if it is not installed.
     async fn start(folder: &Folder) -> Option<Self> {
+        Self::start_with(folder, "redis", Vec::new).await
+    }
+
+    /// The same with a log name and more `options`, which are computed again for each attempt.
+    async fn start_with(
+        folder: &Folder,
+        name: &str,
+        options: impl Fn() -> Vec<String>,
+    ) -> Option<Self> {
         // Other versions have other error texts and number formats.
         if !is_available("redis-server --version | grep -F v=7.0.", "a test against Redis 7.0") {
             return None;
@@ -100,8 +111,9 @@ impl RealRedis {
                 "--port",
                 &address.port().to_string(),
             ]);
+            command.args(options());
             let mut process =
-                Process::spawn(command.current_dir(folder.path("")), &folder.log("redis")).unwrap();
+                Process::spawn(command.current_dir(folder.path("")), &folder.log(name)).unwrap();
             match process.started("Ready to accept connections").await {
                 Start::Serving => Ok(Self { address: address.to_string(), _process: process }),
                 Start::Ended { output, .. } => Err(output),

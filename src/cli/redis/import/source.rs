@@ -34,6 +34,8 @@ const REPLY_BYTES_MAX: u64 = 2 * RECORD_BYTES_MAX_CEILING as u64;
 /// The variable with the password, as for `redis-cli`.
 const PASSWORD_VARIABLE: &str = "REDISCLI_AUTH";
 
+pub(super) const PERMISSIONS_FIX: &str = "grant the Redis user `~* +@read +@connection`";
+
 /// The strings and numbers of a reply in order, without nulls; or its first error.
 pub(super) type Flat = Result<Vec<Bytes>, String>;
 
@@ -42,6 +44,7 @@ trait Stream: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 
 /// A checked URL.
+#[derive(Clone)]
 pub(super) struct Address {
     url: Url,
     pub(super) database: u16,
@@ -63,6 +66,19 @@ impl Address {
 
     pub(super) fn server(&self) -> String {
         format!("{}:{}", self.url.host_str().unwrap_or_default(), self.url.port().unwrap_or(PORT))
+    }
+
+    /// The address of the cluster node `HOST:PORT`, with the same credentials. An empty host means this one.
+    pub(super) fn redirect(&self, endpoint: &str) -> Option<Self> {
+        let (host, port) = endpoint.rsplit_once(':')?;
+        let mut url = self.url.clone();
+        match host.parse() {
+            Ok(ip) => url.set_ip_host(ip).ok()?,
+            Err(_) if host.is_empty() => {}
+            Err(_) => url.set_host(Some(host)).ok()?,
+        }
+        url.set_port(Some(port.parse().ok()?)).ok()?;
+        Some(Self { url, database: self.database })
     }
 
     async fn open(&self) -> io::Result<Box<dyn Stream>> {
@@ -124,13 +140,19 @@ impl Source {
 
     /// One command that must succeed.
     pub(super) async fn call(&mut self, words: &[&[u8]]) -> io::Result<Vec<Bytes>> {
+        self.try_call(words).await?.map_err(refusal)
+    }
+
+    /// One command that the server may refuse.
+    pub(super) async fn try_call(&mut self, words: &[&[u8]]) -> io::Result<Flat> {
         self.send(words);
-        self.receive().await?.map_err(|error| match error.starts_with("NOAUTH") {
-            true => Error::other(format!(
-                "it needs a password; put it into the URL or {PASSWORD_VARIABLE}"
-            )),
-            false => Error::other(error),
-        })
+        self.receive().await
+    }
+
+    /// The text of a report such as `INFO`; `None` if the server refuses it.
+    pub(super) async fn report(&mut self, words: &[&[u8]]) -> io::Result<Option<String>> {
+        let reply = self.try_call(words).await?.ok();
+        Ok(reply.map(|parts| String::from_utf8_lossy(&parts.concat()).into_owned()))
     }
 
     /// Queues a command until the next [`receive`](Self::receive).
@@ -184,6 +206,17 @@ impl Source {
         }
         Ok(flat)
     }
+}
+
+/// The error for a reply that ends the import.
+pub(super) fn refusal(reply: String) -> Error {
+    Error::other(match reply.split(' ').next() {
+        Some("NOAUTH") => {
+            format!("it needs a password; put it into the URL or {PASSWORD_VARIABLE}")
+        }
+        Some("NOPERM") => format!("{reply}; {PERMISSIONS_FIX}"),
+        _ => reply,
+    })
 }
 
 pub(super) fn not_redis() -> Error {

@@ -1,0 +1,93 @@
+//! Writes imported keys to Atoll, with retries and a bound on the bytes in flight.
+
+use std::time::Duration;
+
+use atoll_client::{Error as ClientError, Invalid, Keyspace, Level};
+use atoll_protocol::redis::Kind;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+
+use super::read::Entry;
+use super::totals::Totals;
+use crate::cli::retry;
+
+/// The values in flight: half of what a node accepts on one connection.
+const IN_FLIGHT_BYTES: usize = 8 << 20;
+
+pub(super) struct Writer {
+    pub(super) keyspace: Keyspace,
+    pub(super) kind: Kind,
+    pub(super) timeout: Duration,
+    pub(super) replaces: bool,
+}
+
+impl Writer {
+    pub(super) async fn write_all(
+        &self,
+        entries: Vec<Entry>,
+        totals: &mut Totals,
+    ) -> Result<(), ClientError> {
+        let mut waiting = entries.iter();
+        let mut writes = FuturesUnordered::new();
+        let mut bytes = 0;
+        loop {
+            while bytes < IN_FLIGHT_BYTES
+                && let Some(entry) = waiting.next()
+            {
+                bytes += entry.data.len();
+                writes.push(async move { (entry, self.write(entry).await) });
+            }
+            let Some((entry, result)) = writes.next().await else { return Ok(()) };
+            bytes -= entry.data.len();
+            match result {
+                Ok(()) => totals.copied += 1,
+                Err(ClientError::ConditionFailed { .. }) => totals.kept += 1,
+                Err(
+                    ClientError::Invalid(invalid)
+                    | ClientError::Failed {
+                        failure: atoll_client::Failure::Invalid(invalid), ..
+                    },
+                ) if !matches!(
+                    invalid,
+                    Invalid::UnknownKeyspace { .. } | Invalid::Level { .. }
+                ) =>
+                {
+                    totals.skip(&entry.key, invalid)
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    async fn write(&self, entry: &Entry) -> Result<(), ClientError> {
+        let mut attempt = 1;
+        while let Err(error) = self.attempt(entry).await {
+            tokio::time::sleep(retry::pause(&error, attempt).ok_or(error)?).await;
+            attempt += 1;
+        }
+        Ok(())
+    }
+
+    async fn attempt(&self, entry: &Entry) -> Result<(), ClientError> {
+        let put = self
+            .keyspace
+            .put(&entry.key, entry.data.clone())
+            .value_type(entry.value_type)
+            .level(Level::Quorum)
+            .deadline(self.timeout);
+        let put = entry.expires_at.into_iter().fold(put, atoll_client::Put::expires_at);
+        if self.kind == Kind::Serial {
+            return if self.replaces { put } else { put.if_absent() }.await.map(drop);
+        }
+        let found = self
+            .keyspace
+            .get(&entry.key)
+            .with_types()
+            .level(Level::Quorum)
+            .deadline(self.timeout)
+            .await?;
+        if !self.replaces && !found.is_none() {
+            return Err(ClientError::ConditionFailed { current: None });
+        }
+        put.resolves(&found).await.map(drop)
+    }
+}
