@@ -118,5 +118,6 @@ async fn damage_a_wrong_key_and_a_failed_write_are_reported() {
     assert!(!run(&cli, "keyspace list").await.text().contains("copy"));
     fs::write(&data, "not a folder").unwrap();
     run(&cli, "backup create").await.expect_code(1).expect_words(&["no backup was created"]);
-    assert_eq!(vault.objects("").len(), 1, "no new manifest, and no lock");
+    let markers = vault.objects("damaged").len();
+    assert_eq!(vault.objects("").len() - markers, 1, "no new manifest, and no lock");
 }

@@ -14,6 +14,7 @@ use object_store::local::LocalFileSystem;
 use object_store::{ObjectStore, ObjectStoreExt};
 use rustix::fs::{AtFlags, Mode, OFlags, mkdirat, openat, renameat, unlinkat};
 use rustix::io::Errno;
+use tokio::task;
 
 use super::convert::{flatten, listed, unless_absent};
 use super::{Listed, Store};
@@ -51,7 +52,7 @@ impl Store for Folder {
             if let Some(owner) = self.owner.clone() {
                 let name = name.clone();
                 let bytes = bytes.clone();
-                match tokio::task::spawn_blocking(move || owner.put(name.as_ref(), &bytes)).await? {
+                match task::spawn_blocking(move || owner.put(name.as_ref(), &bytes)).await? {
                     Err(error) if prevents_chown(&error) => {}
                     result => return result,
                 }
