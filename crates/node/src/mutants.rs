@@ -533,4 +533,9 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: subscribers at two nodes of another datacenter.
     PubSubNotRelayed = "pubsub-not-relayed", "pubsub Atoll design", "P9", Cluster,
         "a message crosses to a datacenter several times";
+
+    /// A backfill takes its timestamp from the clock (`replica::mint`).
+    /// Circumstance: a key is written while its deleted value is being restored.
+    BackfillUsesClock = "backfill-uses-clock", "backups Atoll design", "P1", Tests("atoll_node", "a_backfill"),
+        "a restored value hides a newer write";
 }

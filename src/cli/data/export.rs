@@ -65,7 +65,8 @@ struct Export {
 
 /// `atoll export`.
 pub(in crate::cli) async fn export(args: ExportArgs, console: &mut Console) -> Result<(), Error> {
-    let exporter = Exporter::new(args.format()?);
+    // Redis clients see the newest sibling, so a load must write it last.
+    let exporter = Exporter::new(args.format()?).keeping_order();
     let ExportArgs { which, file, after, connect: how, .. } = args;
     let name = which.keyspace.keyspace.clone();
     let prefix = which.prefix.clone().filter(|_| after.is_none());
@@ -73,14 +74,6 @@ pub(in crate::cli) async fn export(args: ExportArgs, console: &mut Console) -> R
     let view = if which.fast && after.is_none() { client.cluster().await.ok() } else { None };
     let concurrent = view.and_then(|view| Some(view.keyspaces.by_name(&name)?.id));
     let scan = which.into_scan(&client.keyspace(name.as_str())).with_types();
-    let is_database = client
-        .databases()
-        .await
-        .map_err(Error::read)?
-        .iter()
-        .any(|report| report.keyspace.name == name);
-    // Redis clients see the newest sibling, so a load must write it last.
-    let exporter = if is_database { exporter.keeping_order() } else { exporter };
     let mut export = Export { scan, exporter, cursor: after, concurrent };
     let result = match file.as_deref().filter(|path| path.as_os_str() != "-") {
         Some(path) => export.write_file(path).await,

@@ -22,6 +22,9 @@ pub(super) struct SettingsArgs {
     /// Whether a Redis database on this keyspace runs pipelined commands for different keys in order; see `atoll redis create`
     #[arg(long, value_name = "MODE", value_parser = pipelines_parser())]
     pipelines: Option<Pipelines>,
+    /// In a serial keyspace, make all new versions and fencing numbers exceed this one
+    #[arg(long, value_name = "VERSION")]
+    version_floor: Option<u64>,
 }
 
 impl From<SettingsArgs> for KeyspaceSettings {
@@ -31,6 +34,7 @@ impl From<SettingsArgs> for KeyspaceSettings {
         settings.record_bytes_max = args.record_bytes_max;
         settings.comment = args.comment;
         settings.pipelines = args.pipelines;
+        settings.version_floor = args.version_floor;
         settings
     }
 }

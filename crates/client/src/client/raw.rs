@@ -1,5 +1,6 @@
 //! Wire requests with the SDK's routing and retries, for Atoll's own tools.
 
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use atoll_protocol::quorum::Level;
@@ -13,6 +14,8 @@ use super::Client;
 use crate::dispatch::{Aim, Job, Limits};
 use crate::error::{Error, Operation};
 
+type Versioned = (Reply, Bytes, Option<NonZeroU64>);
+
 impl Client {
     /// Sends `request` to a suitable node, and returns the reply with its payload. Not a stable interface.
     ///
@@ -25,6 +28,21 @@ impl Client {
         payload: Bytes,
         timeout: Duration,
     ) -> BoxFuture<'_, Result<(Reply, Bytes), Error>> {
+        let sent = self.send_raw_versioned(request, payload, timeout);
+        Box::pin(async { sent.await.map(|(reply, payload, _)| (reply, payload)) })
+    }
+
+    /// Like [`send_raw`](Self::send_raw), and also returns the reply's `version_max` extension.
+    ///
+    /// # Errors
+    /// The same.
+    #[doc(hidden)]
+    pub fn send_raw_versioned(
+        &self,
+        request: Request,
+        payload: Bytes,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Versioned, Error>> {
         let near = |keyspace, (key, token), level| Aim::Key {
             keyspace,
             key,
@@ -59,21 +77,17 @@ impl Client {
             }
             _ => (Operation::Write, Aim::Anyone),
         };
+        let mut extensions = Extensions::NONE;
+        extensions.accepts_extensions =
+            matches!(request, Request::Records(_) | Request::Typed(TypedRead::Records(_)));
         let limits =
             Limits { attempt_timeout: timeout / 2, ..Limits::begin(&self.profile, timeout) };
         Box::pin(async move {
             let answer = self
                 .dispatcher
-                .run(&Job {
-                    request,
-                    payload,
-                    operation,
-                    aim,
-                    limits,
-                    extensions: Extensions::NONE,
-                })
+                .run(&Job { request, payload, operation, aim, limits, extensions })
                 .await?;
-            Ok((answer.reply, answer.payload))
+            Ok((answer.reply, answer.payload, answer.version_max))
         })
     }
 }

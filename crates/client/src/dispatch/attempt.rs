@@ -98,7 +98,11 @@ fn read(link: &Link, job: &Job, frame: Frame) -> Attempt {
         }
         Ok(Extended { message: reply, extensions, .. }) => {
             link.on_reply(&extensions, None);
-            Attempt::Answered(Answer { node, operation, reply, payload: frame.payload }, epoch)
+            let version_max = extensions.version_max;
+            Attempt::Answered(
+                Answer { node, operation, reply, payload: frame.payload, version_max },
+                epoch,
+            )
         }
         Err(error) => {
             let detail = error.to_string();

@@ -1,7 +1,7 @@
 //! Encodes a request in the form that the chosen node supports.
 //!
 //! A link asks for the node's features when it opens. Most requests do not wait for the reply, and are sent without extensions until it
-//! arrives. Calls, and requests with a trace context or a critical extension, wait for it.
+//! arrives. Calls, backup reads, and requests with a trace context or a critical extension wait for it.
 
 use atoll_protocol::codec::CodecError;
 use atoll_protocol::frame::Frame;
@@ -17,7 +17,9 @@ impl Job {
 
     /// Whether it should wait for the node's features.
     pub(super) fn depends_on_features(&self) -> bool {
-        self.needs_extensions() || self.extensions.trace.is_some()
+        self.needs_extensions()
+            || self.extensions.trace.is_some()
+            || self.extensions.accepts_extensions
     }
 
     /// The frame for a node with `features`.

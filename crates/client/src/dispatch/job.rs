@@ -1,5 +1,6 @@
 //! A job: one request with its routing target and limits.
 
+use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 
 use atoll_protocol::dispatch::{Access, Reach};
@@ -61,6 +62,8 @@ pub(crate) struct Answer {
     pub(crate) operation: Operation,
     pub(crate) reply: Reply,
     pub(crate) payload: Bytes,
+    /// From the extension of that name.
+    pub(crate) version_max: Option<NonZeroU64>,
 }
 
 impl Limits {

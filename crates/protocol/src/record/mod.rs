@@ -22,6 +22,7 @@
 //! Source: Preguiça et al., "Dotted Version Vectors", 2010; the explicit form (floor plus live counters) follows
 //! Garage's K2V; keeping both cells of a reused dot follows Riak.
 
+mod backfill;
 mod encoding;
 mod entries;
 mod entry;

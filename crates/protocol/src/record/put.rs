@@ -67,7 +67,7 @@ impl Record {
         if self.conflict == Conflict::Lww {
             return self.context(context.token());
         }
-        let mut seen = context.clone();
+        let mut seen = context.to_ordinary();
         let Some((dot, cell)) = self.latest() else { return seen };
         let floor = self.entries.get(dot.incarnation).map_or(0, |entry| entry.floor);
         if floor > context.counter(dot.incarnation).unwrap_or_default() {

@@ -3,6 +3,7 @@
 //! - The newest write decides the type. For strings it also decides the value. Hashes and sets are merged (`fields.rs`).
 //! - A cell that changed only the expiry ranks as the write whose value it copies, so it never wins over another value.
 //! - Of concurrent expiries of one value, the latest applies.
+//! - Siblings that only native clients wrote expire and are purged one by one, so the newest live one is shown.
 //!
 //! Invariant: the result depends only on the set of cells, so it converges as records do.
 
@@ -57,6 +58,14 @@ pub enum LineageVersion {
 impl<'a> Merged<'a> {
     /// The value of `record` at `now`.
     pub fn new(record: &'a Record, now: WallTime) -> Self {
+        if record.sibling_count() > 1 && !record.is_typed() {
+            let newest = native_values(record, now)
+                .into_iter()
+                .max_by_key(|(dot, cell)| (cell.timestamp, *dot));
+            if let Some((dot, cell)) = newest {
+                return Self { record, origin: Some((cell.timestamp, dot)), cell, fields: None };
+            }
+        }
         let values =
             record.values(WallTime::default()).filter(|(_, cell)| !record.is_outdated_copy(cell));
         let mut values: SmallVec<[_; 2]> =
@@ -190,10 +199,10 @@ impl<'a> Merged<'a> {
 /// The values of `record` at `now` without their lineage, for clients that know types: the merged collection, or all strings.
 /// Written as siblings in the order of their timestamps, they show the same value.
 pub fn portable(record: &Record, now: WallTime) -> SmallVec<[(Dot, Cell); 1]> {
-    let values = record.distinct_values(now).into_iter();
     if !record.is_typed() {
-        return values.map(|(dot, cell)| (dot, cell.clone())).collect();
+        return native_values(record, now);
     }
+    let values = record.distinct_values(now).into_iter();
     let Merged { cell: shown, origin, .. } = Merged::new(record, now);
     debug_assert!(
         shown.body.is_deletion() || record.values(now).next().is_some(),
@@ -216,6 +225,17 @@ pub fn portable(record: &Record, now: WallTime) -> SmallVec<[(Dot, Cell); 1]> {
         }
         Some(_) => values.take(1).map(|(dot, _)| (dot, shown.clone())).collect(),
     }
+}
+
+/// The live values of an untyped record. Equal siblings count as one, with the dot and timestamp of their newest write.
+fn native_values(record: &Record, now: WallTime) -> SmallVec<[(Dot, Cell); 1]> {
+    let with_newest_write = |(dot, cell): (Dot, &Cell)| {
+        let equal = record.cells().filter(|(of, other)| *of != dot && other.body == cell.body);
+        let (timestamp, dot) =
+            equal.map(|(dot, other)| (other.timestamp, dot)).fold((cell.timestamp, dot), Ord::max);
+        (dot, Cell { timestamp, ..cell.clone() })
+    };
+    record.distinct_values(now).into_iter().map(with_newest_write).collect()
 }
 
 fn type_of(cell: &Cell) -> Option<ValueType> {

@@ -55,7 +55,7 @@ pub enum Action {
     Touch(Duration),
     /// Adds to a counter.
     Add(Addition),
-    /// Writes the value with this type. It expires at the given time, or else after the TTL.
+    /// Writes the value with this type. It expires at the given time, or else after the TTL. [`WallTime::MAX`] means never.
     PutTyped(ValueType, Option<WallTime>, Option<Duration>),
     /// Runs the [operations](crate::redis::Operation) that are encoded in the value. Only between nodes.
     Redis(Rules),
@@ -122,7 +122,8 @@ impl Change {
             Action::Read => {}
             Action::Redis(_) => unreachable!("a batch runs these on a decoded key"),
             Action::PutTyped(value_type, until, ttl) => {
-                let plain = written(Bytes::new(), until.or(ttl.map(expiry)));
+                let expires_at = until.or(ttl.map(expiry)).filter(|_| until != Some(WallTime::MAX));
+                let plain = written(Bytes::new(), expires_at);
                 *cell = Cell { body: CellBody::of_type(value_type, value.clone()), ..plain };
             }
             Action::Put(ttl) => *cell = written(value.clone(), ttl.map(expiry)),

@@ -100,6 +100,8 @@ pub struct Proposal {
     refused: Timestamp,
     /// The latest promise of another proposer that was waited for.
     yielded_to: Timestamp,
+    /// Writes get versions above this one.
+    version_floor: Timestamp,
     stage: Stage,
 }
 
@@ -115,8 +117,15 @@ impl Proposal {
             learned,
             refused: never,
             yielded_to: never,
+            version_floor: never,
             stage: Stage::Idle,
         }
+    }
+
+    /// Gives writes versions above `floor`. A cell with a lower version gets `floor` itself, as if it had been written again.
+    #[must_use]
+    pub fn above(self, floor: Timestamp) -> Self {
+        Self { version_floor: floor, ..self }
     }
 
     /// Whether it adds no data, so that a full disk still takes it.
@@ -253,6 +262,7 @@ impl Proposal {
             self.stage = Stage::Abandoned;
             return None;
         }
+        cell.timestamp = cell.timestamp.max(self.version_floor);
         let Run { base, mut cell, has_changed, results, .. } = self.run_changes(cell, own)?;
         if !has_changed && seeded_bug(Mutant::ExpiryUndecided) {
             cell = base;

@@ -34,6 +34,9 @@ pub use actor::{ACTORS_MAX, actors, is_of_life};
 /// Version byte of the context encoding.
 const CONTEXT_VERSION: u8 = 1;
 
+/// Version byte of a [backfill](Context::backfill) context. Older nodes refuse it.
+const BACKFILL_VERSION: u8 = 0x81;
+
 /// Bytes before the entries: version, token, timestamp, entry count.
 const CONTEXT_HEAD_BYTES: usize = 1 + 8 + 8 + 2;
 
@@ -85,6 +88,7 @@ pub struct Context {
     timestamp: Timestamp,
     /// In order of incarnation. Three replicas write most keys.
     entries: SmallVec<[(Incarnation, u64); 3]>,
+    is_backfill: bool,
 }
 
 /// Why bytes are not a context.
@@ -109,6 +113,25 @@ impl Context {
         let mut context = Self { timestamp: version, ..Self::new(token) };
         context.observe(SERIAL, version.0.max(1));
         context
+    }
+
+    /// The context of a put that restores a missing value. It covers the same writes, but the put is dated directly after `after`
+    /// instead of now. See [`Record::backfill_timestamp`](crate::record::Record::backfill_timestamp).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn backfill(&self, after: Timestamp) -> Self {
+        Self { timestamp: after, is_backfill: true, ..self.clone() }
+    }
+
+    /// Whether it was made by [`backfill`](Self::backfill).
+    #[doc(hidden)]
+    pub fn is_backfill(&self) -> bool {
+        self.is_backfill
+    }
+
+    /// A copy for ordinary puts.
+    pub(crate) fn to_ordinary(&self) -> Self {
+        Self { is_backfill: false, ..self.clone() }
     }
 
     /// Whether it is that of a serial key.
@@ -181,7 +204,7 @@ impl Context {
     ///
     /// ```text
     /// offset size                all integers little-endian
-    ///      0    1 version        1
+    ///      0    1 version        1; 0x81 for a backfill
     ///      1    8 token of the key
     ///      9    8 greatest timestamp
     ///     17    2 entry count n
@@ -193,7 +216,7 @@ impl Context {
         let length =
             CONTEXT_HEAD_BYTES + self.entries.len() * CONTEXT_ENTRY_BYTES + CONTEXT_CHECKSUM_BYTES;
         let mut out = BytesMut::with_capacity(length);
-        out.put_u8(CONTEXT_VERSION);
+        out.put_u8(if self.is_backfill { BACKFILL_VERSION } else { CONTEXT_VERSION });
         out.put_u64_le(self.token);
         out.put_u64_le(self.timestamp.0);
         out.put_u16_le(u16::try_from(self.entries.len()).unwrap_or(u16::MAX));
@@ -238,10 +261,12 @@ impl Context {
             return Err(damaged("its checksum does not match"));
         }
         let mut body = body;
-        if body.get_u8() != CONTEXT_VERSION {
+        let version = body.get_u8();
+        if !matches!(version, CONTEXT_VERSION | BACKFILL_VERSION) {
             return Err(damaged("its version is unknown"));
         }
         let mut context = Self::new(body.get_u64_le());
+        context.is_backfill = version == BACKFILL_VERSION;
         context.timestamp = Timestamp(body.get_u64_le());
         let count = usize::from(body.get_u16_le());
         if count > VERSION_ENTRIES_MAX || body.len() != count * CONTEXT_ENTRY_BYTES {

@@ -7,6 +7,8 @@
 //! - A node is sent extensions only if it has [`Feature::Extensions`], and a client only if its request accepts them.
 //! - Tags and error codes are never reused.
 
+use std::num::NonZeroU64;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +29,7 @@ const DELTA: u16 = 6 | CRITICAL;
 const REPLICAS: u16 = 7;
 const WAN: u16 = 8;
 const IMPAIRED: u16 = 9;
+const VERSION_MAX: u16 = 10;
 
 /// The extensions of one message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,6 +54,8 @@ pub struct Extensions {
     pub wan: Option<Box<WanGossip>>,
     /// On gossip and on a reply to a client: other nodes are better coordinators than the sender.
     pub is_impaired: bool,
+    /// On records of a serial keyspace: an upper bound for their versions, and for those that the sender has purged.
+    pub version_max: Option<NonZeroU64>,
 }
 
 /// What a node announces about its traffic to other datacenters.
@@ -104,6 +109,7 @@ impl Extensions {
             replicas: None,
             wan: None,
             is_impaired: false,
+            version_max: None,
         }
     }
 
@@ -123,6 +129,7 @@ impl Extensions {
             replicas,
             wan,
             is_impaired,
+            version_max,
         } = self;
         if *accepts_extensions {
             fields.put(ACCEPTS_EXTENSIONS, &[]);
@@ -151,6 +158,9 @@ impl Extensions {
         if *is_impaired {
             fields.put(IMPAIRED, &[]);
         }
+        if let Some(version) = version_max {
+            fields.put(VERSION_MAX, &version.get().to_le_bytes());
+        }
         Ok(())
     }
 
@@ -168,6 +178,7 @@ impl Extensions {
                 REPLICAS => extensions.replicas = Some(codec::decode(value)?),
                 WAN => extensions.wan = Some(codec::decode(value)?),
                 IMPAIRED => extensions.is_impaired = true,
+                VERSION_MAX => extensions.version_max = NonZeroU64::new(codec::decode(value)?),
                 unknown => tagged::skip(unknown)?,
             }
         }

@@ -59,6 +59,8 @@ pub enum Feature {
     Pipelines = 21,
     /// Publish and subscribe.
     PubSub = 22,
+    /// Backfill puts, version floors, and the cluster identity for backups.
+    Recovery = 23,
 }
 
 /// A set of [features](Feature).
@@ -80,11 +82,18 @@ impl Feature {
     /// The features that every node needs before the extended ones among `settings` are stored.
     pub fn required_by(settings: &KeyspaceSettings) -> impl Iterator<Item = Self> + use<> {
         // Exhaustive, so that a new setting does not compile without its feature.
-        let KeyspaceSettings { ttl: _, record_bytes_max: _, comment, pipelines, unknown: _ } =
-            settings;
+        let KeyspaceSettings {
+            ttl: _,
+            record_bytes_max: _,
+            comment,
+            pipelines,
+            version_floor,
+            unknown: _,
+        } = settings;
         [
             comment.is_some().then_some(Self::Extensions),
             pipelines.is_some().then_some(Self::Pipelines),
+            version_floor.is_some().then_some(Self::Recovery),
         ]
         .into_iter()
         .flatten()
@@ -129,7 +138,8 @@ impl Features {
         .with(Feature::PackedPieces)
         .with(Feature::RedisExpiry)
         .with(Feature::Pipelines)
-        .with(Feature::PubSub);
+        .with(Feature::PubSub)
+        .with(Feature::Recovery);
 
     /// These, and `feature`.
     #[must_use]
@@ -155,12 +165,12 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0x7f_ffff));
+        assert_eq!(Features::OWN, Features(0xff_ffff));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");
         // A later version knows more.
-        assert_eq!(Features(0xff_ffff).common(Features::OWN), Features::OWN);
-        assert_eq!(Features(0x80_0000).common(Features::OWN), Features::NONE);
+        assert_eq!(Features(0x1ff_ffff).common(Features::OWN), Features::OWN);
+        assert_eq!(Features(0x100_0000).common(Features::OWN), Features::NONE);
     }
 }

@@ -6,6 +6,7 @@
 //!
 //! Invariant: a [`ReplyTo`] that is dropped without an answer has sent one: an internal error, since the outcome is unknown.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -45,11 +46,19 @@ pub(super) struct ReplyTo {
     context: Arc<ReplyContext>,
     /// Whether the reply may have extensions.
     pub(super) accepts_extensions: bool,
+    /// For the extension of that name.
+    pub(super) version_max: Option<NonZeroU64>,
 }
 
 impl ReplyTo {
     pub(super) fn new(permit: RequestPermit, request: u64, context: Arc<ReplyContext>) -> Self {
-        Self { permit: Some(permit), request, context, accepts_extensions: false }
+        Self {
+            permit: Some(permit),
+            request,
+            context,
+            accepts_extensions: false,
+            version_max: None,
+        }
     }
 
     /// Who asked.
@@ -169,6 +178,7 @@ impl ReplyTo {
         let failed = |failure| wire::to_frame(&Reply::Failed(failure), Bytes::new(), envelope);
         let kept = if *reply == Reply::Redis { payload.clone() } else { Bytes::new() };
         let mut extended = Extended::<&Reply>::from(reply);
+        extended.extensions.version_max = self.version_max.filter(|_| self.accepts_extensions);
         extended.extensions.is_impaired =
             self.accepts_extensions && self.context.parts.deps.cluster.health.is_impaired();
         if self.accepts_extensions

@@ -58,6 +58,14 @@ impl Frontiers {
         self.stored.read().get(&(keyspace, partition)).cloned()
     }
 
+    /// The latest timestamp that may have been purged from `keyspace`.
+    pub fn purged_until(&self, keyspace: KeyspaceId) -> Timestamp {
+        let stored = self.stored.read();
+        let frontiers =
+            stored.range((keyspace, Partition(0))..).take_while(|((of, _), _)| *of == keyspace);
+        frontiers.map(|(_, frontier)| frontier.timestamp()).max().unwrap_or_default()
+    }
+
     /// A number that two replicas share if they have the same frontiers of `keyspaces` in `partitions`; 0 if there are none.
     pub fn digest(&self, keyspaces: &[KeyspaceId], partitions: &[Partition]) -> u64 {
         let stored = self.stored.read();

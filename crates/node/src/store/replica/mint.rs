@@ -109,7 +109,7 @@ pub(super) fn mint(
 ) -> Result<CounterHistory, MintError> {
     check_siblings(record, &request.context)?;
     check_context(&request.context, life, *counter)?;
-    let seen_timestamp = seen_timestamp(record, &request.context, time)?;
+    let timestamp = timestamp(record, request, time)?;
     let incarnation = record.actor_of(life, &request.context);
     let incarnation = incarnation.ok_or_else(|| too_many(record))?;
     let seen = last_of(life, record.counters()).max(last_of(life, request.context.entries()));
@@ -121,8 +121,7 @@ pub(super) fn mint(
     };
     *counter += 1;
     let cell = Cell {
-        timestamp: timestamp_of_copy(record, request, time)
-            .unwrap_or_else(|| Timestamp::next(time.now, seen_timestamp)),
+        timestamp,
         expires_at: request.expiry.map(|expiry| expiry.moment(time.now)),
         body: request.body.clone(),
     };
@@ -132,6 +131,24 @@ pub(super) fn mint(
         return Err(MintError::Context { detail });
     }
     Ok(history)
+}
+
+fn timestamp(
+    record: &Record,
+    request: &MintRequest,
+    time: MintTime,
+) -> Result<Timestamp, MintError> {
+    let MintRequest { body, context, .. } = request;
+    let seen = seen_timestamp(record, context, time)?;
+    if context.is_backfill() && !seeded_bug(Mutant::BackfillUsesClock) {
+        let timestamp = record.backfill_timestamp(body, context, time.later_than);
+        let detail = "the key has been written since it was read".to_owned();
+        return timestamp
+            .filter(|_| context.timestamp() <= seen)
+            .ok_or(MintError::Context { detail });
+    }
+    Ok(timestamp_of_copy(record, request, time)
+        .unwrap_or_else(|| record.write_timestamp(time.now, seen)))
 }
 
 /// In an `lww` keyspace, a change of expiry directly follows the write that it has read, so that any newer value wins over it.

@@ -607,3 +607,34 @@ async fn a_vote_is_synced_under_periodic_durability() {
         assert_eq!(syncs(), before + count);
     }
 }
+
+#[test]
+fn a_backfill_loses_to_a_write_that_it_has_not_seen_whatever_the_clocks() {
+    let put = |record: &Record, node, body, context, now| {
+        let mut record = record.clone();
+        let request =
+            MintRequest { conflict: record.conflict(), body, context, expiry: None, deadline: FAR };
+        let time = MintTime { now: WallTime::from_micros(now), later_than: Timestamp(100) };
+        mint(&mut record, &request, Incarnation(node), &mut 0, time).map(|_| record)
+    };
+    let shown =
+        |record: &Record| atoll_protocol::redis::Merged::new(record, WallTime::default()).cell.body;
+    let [old, new] = ["old", "new"].map(|text| CellBody::Value(text.into()));
+    for conflict in [Conflict::Siblings, Conflict::Lww] {
+        let purged = Record::empty(conflict);
+        let deleted = put(&purged, 1, CellBody::Tombstone, Context::new(0), 5_000).unwrap();
+        for (missing, clock) in [(&purged, 0), (&purged, 6_000), (&deleted, 0), (&deleted, 6_000)] {
+            let read = missing.context(0);
+            let after = if conflict == Conflict::Lww { read.timestamp() } else { Timestamp(0) };
+            let backfill = Context::decode(&read.backfill(after).encode(), 0).unwrap();
+            let mut restored = put(missing, 3, old.clone(), backfill.clone(), 9_000).unwrap();
+            assert!(!restored.context_of_put(&backfill).is_backfill());
+            restored.join(missing);
+            assert_eq!(shown(&restored), old);
+            let written = put(missing, 2, new.clone(), read, clock).unwrap();
+            restored.join(&written);
+            assert_eq!(shown(&restored), new, "{conflict}, clock {clock}");
+            assert!(put(&written, 3, old.clone(), backfill, 9_000).is_err());
+        }
+    }
+}

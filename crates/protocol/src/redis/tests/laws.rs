@@ -218,6 +218,28 @@ proptest! {
     }
 
     #[test]
+    fn native_siblings_written_again_show_the_same(writes in prop::collection::vec((0..3u8, prop::option::of(1..4u64)), 1..6)) {
+        let mut source = Replicas::new();
+        for (value, seconds) in writes {
+            let put = Update::Put(CellBody::Value(value.to_string().into()), seconds.map(|seconds| at(seconds * 1_000)));
+            source.clock += 1;
+            source.store(0, put, &Context::new(0));
+        }
+        let mut values = portable(&source.stored[0], at(1_500));
+        values.sort_by_key(|(dot, cell)| (cell.timestamp, *dot));
+        let mut copy = Replicas::new();
+        for (_, cell) in values {
+            copy.clock += 1;
+            copy.store(0, Update::Put(cell.body, cell.expires_at), &Context::new(0));
+        }
+        for clock in [1_500, 2_500, 3_500] {
+            source.clock = clock;
+            copy.clock = clock;
+            prop_assert_eq!(copy.observed(0), source.observed(0));
+        }
+    }
+
+    #[test]
     fn portable_values_written_again_show_the_same(history in histories()) {
         let (mut source, mut copy) = (Replicas::replay(history), Replicas::new());
         source.repair();

@@ -136,3 +136,12 @@ fn a_replica_that_may_have_forgotten_does_not_vote() {
     assert_eq!(Acceptor { standing: ServingState::Filling, ..sound }.vote(cell), Vote::Abstained);
     assert_eq!(Acceptor { floor: Timestamp(100), ..sound }.vote(cell), Vote::Ended(Timestamp(100)));
 }
+
+#[test]
+fn versions_exceed_the_floor_whatever_the_clock() {
+    let mut key = Key::new();
+    for (floor, expected) in [(5_000, 5_001), (5_000, 5_002), (9_000, 9_001)] {
+        let put = proposal(&[put_if(Precondition::Always)]).above(Timestamp(floor));
+        assert_eq!(key.finish(0, put, ALL), [Outcome::Applied(Version(expected))]);
+    }
+}

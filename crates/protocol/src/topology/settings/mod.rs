@@ -20,6 +20,9 @@ pub(super) use stored::StoredSettings;
 /// The longest comment. Those of 1,024 keyspaces fit one message, even if every byte is escaped.
 const COMMENT_BYTES_MAX: usize = 256;
 
+/// Leaves room for 2^62 writes of a key within a signed 64-bit integer.
+const VERSION_FLOOR_MAX: u64 = 1 << 62;
+
 /// The settings of a keyspace that can change after its creation.
 ///
 /// A field that is `None` is not specified: creating a keyspace uses the default, and altering one keeps the current value.
@@ -39,6 +42,9 @@ pub struct KeyspaceSettings {
     /// How a Redis database on this keyspace runs the pipelined commands of a connection. Concurrent by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pipelines: Option<Pipelines>,
+    /// In a serial keyspace, every write gets a version above this one. A restore sets it. 0 by default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version_floor: Option<u64>,
     /// Settings of later releases. Tools display and back them up; a node refuses them.
     #[serde(flatten)]
     pub(crate) unknown: BTreeMap<String, Value>,
@@ -74,6 +80,7 @@ impl KeyspaceSettings {
             record_bytes_max: None,
             comment: Some(String::new()),
             pipelines: Some(Pipelines::default()),
+            version_floor: Some(0),
             unknown: BTreeMap::new(),
         }
     }
@@ -87,6 +94,10 @@ impl KeyspaceSettings {
         if let Some(name) = self.unknown.keys().next() {
             let found = format!("this release has no keyspace setting `{}`", name.escape_debug());
             return Err(Refusal::new(found, "check the name, or upgrade the nodes"));
+        }
+        if self.version_floor > Some(VERSION_FLOOR_MAX) {
+            let fix = format!("use at most {VERSION_FLOOR_MAX}");
+            return Err(Refusal::new("the version floor is too high", fix));
         }
         let comment = self.comment.as_deref().unwrap_or_default();
         if comment.len() > COMMENT_BYTES_MAX {

@@ -6,11 +6,13 @@
 mod network;
 mod replication;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{ChangeReport, Effect, KeyspaceRequest, Method, NodeMethod, NodeReply, Request, Rule};
+use super::{
+    ChangeReport, Effect, Features, KeyspaceRequest, Method, NodeMethod, NodeReply, Request, Rule,
+};
 use crate::change::Change;
 use crate::ids::{Epoch, KeyspaceId, Name};
 use crate::keyspace::Conflict;
@@ -83,6 +85,31 @@ impl Method for GetEpochDigest {
 
 impl NodeMethod for GetEpochDigest {
     type Report = Option<u64>;
+}
+
+/// Reports what distinguishes this cluster from another one with the same name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct GetClusterIdentity {}
+
+/// The result of [`GetClusterIdentity`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ClusterIdentity {
+    /// The random IDs of the data directories that the node knows. A rebuilt cluster has none of them.
+    pub directories: BTreeSet<u64>,
+    /// The features that all nodes support.
+    pub features: Features,
+}
+
+impl Method for GetClusterIdentity {
+    const NAME: &'static str = "cluster.identity";
+    const EFFECT: Effect = Effect::Report;
+    type Reply = ClusterIdentity;
+
+    fn rule(&self) -> Rule<'_> {
+        Rule::Anyone
+    }
 }
 
 /// The parameters for creating a keyspace of any kind.

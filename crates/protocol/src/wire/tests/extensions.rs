@@ -29,6 +29,7 @@ const ALL: Extensions = Extensions {
     replicas: None,
     wan: None,
     is_impaired: false,
+    version_max: None,
 };
 
 pub(super) fn call() -> Call {

@@ -9,7 +9,7 @@ use atoll_protocol::record::Record;
 use atoll_protocol::redis::NoScripts;
 use atoll_protocol::serial::{Action, Computation, Decision, Next, Proposal, Run};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::version::Context;
+use atoll_protocol::version::{Context, Timestamp};
 use atoll_protocol::wire::{Acknowledged, Failure, Invalid, QuorumKind, SerialReply};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -104,7 +104,9 @@ impl Coordinator {
             },
         };
         let changes = requests().map(|request| (request.change, request.value.clone())).collect();
-        Some((Proposal::new(changes), last.target.clone(), params))
+        let settings = last.target.view.topology.extended_settings(last.target.keyspace.id);
+        let floor = settings.and_then(|settings| settings.version_floor).unwrap_or(0);
+        Some((Proposal::new(changes).above(Timestamp(floor)), last.target.clone(), params))
     }
 
     /// Makes offers until the changes are decided; their decisions, and the number of votes.

@@ -3,8 +3,9 @@
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::LinkChange;
 use atoll_protocol::wire::methods::{
-    AddNode, AlterKeyspace, Build, CreateKeyspace, GetBuild, GetEpochDigest, GetKeyspaceSettings,
-    GetNetwork, GetReplication, KeyspaceCreated, LimitRate, SetLocalAddress,
+    AddNode, AlterKeyspace, Build, ClusterIdentity, CreateKeyspace, GetBuild, GetClusterIdentity,
+    GetEpochDigest, GetKeyspaceSettings, GetNetwork, GetReplication, KeyspaceCreated, LimitRate,
+    SetLocalAddress,
 };
 
 use super::alterations::Alteration;
@@ -18,6 +19,7 @@ pub(super) const METHODS: &[Route] = &[
     Route::new::<AlterKeyspace>(),
     Route::new::<CreateKeyspace>(),
     Route::new::<GetKeyspaceSettings>(),
+    Route::new::<GetClusterIdentity>(),
     Route::new::<GetNetwork>(),
     Route::new::<LinkChange>(),
     Route::new::<SetLocalAddress>(),
@@ -59,6 +61,18 @@ impl Handler for GetKeyspaceSettings {
             .iter()
             .filter(|keyspace| right_to(&view.topology, keyspace.id, &context.caller).is_some());
         Ok(visible.map(|keyspace| (keyspace.id, keyspace.settings(&view.topology))).collect())
+    }
+}
+
+impl Handler for GetClusterIdentity {
+    async fn handle(&self, context: &Context) -> Result<Self::Reply, ChangeError> {
+        let parts = &context.admin.parts;
+        let known = parts.directory.directories().into_iter().map(|(_, directory)| directory);
+        let mut identity = ClusterIdentity::default();
+        identity.directories =
+            known.chain([parts.directory.own()]).map(|directory| directory.id.0).collect();
+        identity.features = parts.deps.cluster.common_features();
+        Ok(identity)
     }
 }
 

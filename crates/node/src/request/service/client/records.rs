@@ -1,7 +1,9 @@
 //! Reads records with their digests for a backup: a page of a scan, or a list of keys.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
+use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
 use atoll_protocol::scan::{KeyFilter, Segment};
 use atoll_protocol::time::WallTime;
@@ -25,12 +27,15 @@ impl ClientService {
         request: RecordsRequest,
         form: ValueForm,
         params: RequestParams,
-        reply_to: ReplyTo,
+        mut reply_to: ReplyTo,
     ) {
         let service = self.clone();
         self.parts.deps.tasks.spawn("scan", async move {
             match service.read_records(request, form, params).await {
-                Ok((reply, values)) => reply_to.send(&Reply::Records(reply), values),
+                Ok((reply, values, version_max)) => {
+                    reply_to.version_max = version_max;
+                    reply_to.send(&Reply::Records(reply), values);
+                }
                 Err(failure) => reply_to.fail(failure),
             }
         });
@@ -41,7 +46,7 @@ impl ClientService {
         request: RecordsRequest,
         form: ValueForm,
         params: RequestParams,
-    ) -> Result<(RecordsReply, Bytes), Failure> {
+    ) -> Result<(RecordsReply, Bytes, Option<NonZeroU64>), Failure> {
         let (scan, beginning) = self.begin_scan(as_scan(&request), params)?;
         if scan.keyspace.id != request.id {
             return Err(Invalid::UnknownKeyspace { name: request.keyspace }.into());
@@ -73,7 +78,20 @@ impl ClientService {
             .collect::<Result<_, _>>()?;
         let cursor = next.map(|next| beginning.at(next.into()).encode());
         let is_busy = self.parts.deps.replica.pacer().has_clients(self.parts.deps.env.mono());
-        Ok((RecordsReply { items, cursor, is_busy }, values.freeze()))
+        Ok((
+            RecordsReply { items, cursor, is_busy },
+            values.freeze(),
+            self.version_max(request.id, &found),
+        ))
+    }
+
+    /// An upper bound for the versions in `found`, and for those of purged keys. `None` unless the keyspace is serial.
+    fn version_max(&self, keyspace: KeyspaceId, found: &[Found]) -> Option<NonZeroU64> {
+        let deps = &self.parts.deps;
+        let purged =
+            keyspace.is_serial().then(|| deps.replica.frontiers().purged_until(keyspace))?;
+        let stored = found.iter().filter_map(|found| Some(found.record.as_ref()?.timestamp_max()));
+        NonZeroU64::new(stored.fold(purged, Ord::max).0.max(deps.env.wall().as_micros()))
     }
 }
 

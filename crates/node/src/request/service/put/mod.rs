@@ -4,12 +4,15 @@ mod forward;
 mod serial;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::record::CellBody;
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::{Acknowledged, Failure, Invalid, PutBody, PutRequest, QuorumKind};
+use atoll_protocol::wire::{
+    Acknowledged, Failure, Feature, Invalid, PutBody, PutRequest, QuorumKind,
+};
 use bytes::Bytes;
 
 use super::ServiceParts;
@@ -49,8 +52,13 @@ impl PutRouter {
             Ok(checked) => checked,
             Err(invalid) => return answer(Err(invalid.into())),
         };
+        if context.is_backfill()
+            && let Err(failure) = self.parts.check_versions(Feature::Recovery)
+        {
+            return answer(Err(failure));
+        }
         if target.keyspace.id.is_serial() {
-            return self.put_serial(target, &put, value, params, answer);
+            return self.put_serial(target, &put, &context, value, params, answer);
         }
         let own = self.parts.deps.cluster.own();
         let is_replica = target.replicas.is_complete(own);
@@ -84,7 +92,8 @@ impl PutRouter {
         {
             return answer(Err(failure));
         }
-        let (body, expiry) = cell_of(&put, value, &target);
+        let default_ttl = target.keyspace.ttl.filter(|_| !context.is_backfill());
+        let (body, expiry) = cell_of(&put, value, default_ttl);
         let put = Put {
             target,
             level,
@@ -138,8 +147,12 @@ impl PutRouter {
 }
 
 /// What `put` stores, and when that expires.
-fn cell_of(put: &PutRequest, value: Bytes, target: &Target) -> (CellBody, Option<Expiry>) {
-    let after = put.ttl.or(target.keyspace.ttl).map(Expiry::After);
+fn cell_of(
+    put: &PutRequest,
+    value: Bytes,
+    default_ttl: Option<Duration>,
+) -> (CellBody, Option<Expiry>) {
+    let after = put.ttl.or(default_ttl).map(Expiry::After);
     match put.body {
         PutBody::Value => (CellBody::Value(value), after),
         PutBody::ValueUntil(at) => (CellBody::Value(value), Some(Expiry::At(at))),

@@ -2,8 +2,11 @@
 
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::serial::{Action, Change};
-use atoll_protocol::wire::{Acknowledged, Invalid, PutRequest, QuorumKind, SerialRequest};
+use atoll_protocol::record::ValueType;
+use atoll_protocol::serial::{Action, Change, Outcome, Precondition};
+use atoll_protocol::time::WallTime;
+use atoll_protocol::version::Context;
+use atoll_protocol::wire::{Acknowledged, Invalid, PutBody, PutRequest, QuorumKind, SerialRequest};
 use bytes::Bytes;
 
 use super::PutRouter;
@@ -66,11 +69,12 @@ impl PutRouter {
         }
     }
 
-    /// Begins a checked put or delete of a serial key. Its context and session are not needed.
+    /// Begins a checked put or delete of a serial key. Its context matters only if it is a backfill.
     pub(super) fn put_serial(
         &self,
         target: Target,
         put: &PutRequest,
+        context: &Context,
         value: Bytes,
         params: RequestParams,
         answer: Answer<Acknowledged>,
@@ -82,16 +86,19 @@ impl PutRouter {
             );
             return answer(Err(Invalid::Keyspace { detail }.into()));
         }
-        let change = self.bounded(
-            target,
-            put.level,
-            Change::always(put.body.action(put.ttl)),
-            value,
-            params,
-        );
+        let change = match context.is_backfill() {
+            true => backfill(put.body),
+            false => Change::always(put.body.action(put.ttl)),
+        };
+        let acknowledge = |Decided { reply, .. }| match reply.outcome {
+            Outcome::ConditionFailed(_) => {
+                Err(Invalid::Context { detail: "the key has a value".to_owned() }.into())
+            }
+            _ => Ok(reply.acknowledged),
+        };
         self.parts.coordinator.change(
-            change,
-            Box::new(|decided| answer(decided.map(|decided| decided.reply.acknowledged))),
+            self.bounded(target, put.level, change, value, params),
+            Box::new(move |decided| answer(decided.and_then(acknowledge))),
         );
     }
 
@@ -108,4 +115,15 @@ impl PutRouter {
         let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
         SerialChange { target, level, change, value, hops: 0, deadline, arrival }
     }
+}
+
+/// Writes `body` if the key is missing, without the default TTL.
+fn backfill(body: PutBody) -> Change {
+    let permanent = |value_type| Action::PutTyped(value_type, Some(WallTime::MAX), None);
+    let action = match body {
+        PutBody::Value => permanent(ValueType::PLAIN),
+        PutBody::Typed(value_type, None) => permanent(value_type),
+        body => body.action(None),
+    };
+    Change { condition: Precondition::Absent, action }
 }
