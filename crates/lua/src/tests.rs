@@ -75,7 +75,8 @@ fn nothing_leads_out_of_the_sandbox() {
         assert!(matches!(run(source, 0), Ok(Reply::Error(_))), "{source}");
     }
     let lua = mlua::Lua::new();
-    assert!(run(lua.load("return 1").into_function().unwrap().dump(false), 0).is_err());
+    let bytecode = run(lua.load("return 1").into_function().unwrap().dump(false), 0);
+    assert!(format!("{bytecode:?}").contains("Error compiling script"), "{bytecode:?}");
     assert_eq!(
         run("local t = {} for i = 1, 7000 do t[i] = 'x' .. i end return redis.call(unpack(t))", 0),
         Ok(Reply::Integer(7_000))

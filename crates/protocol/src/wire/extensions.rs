@@ -29,7 +29,7 @@ const DELTA: u16 = 6 | CRITICAL;
 const REPLICAS: u16 = 7;
 const WAN: u16 = 8;
 const IMPAIRED: u16 = 9;
-const VERSION_MAX: u16 = 10;
+const VERSION_BOUND: u16 = 10;
 
 /// The extensions of one message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -159,7 +159,7 @@ impl Extensions {
             fields.put(IMPAIRED, &[]);
         }
         if let Some(version) = version_max {
-            fields.put(VERSION_MAX, &version.get().to_le_bytes());
+            fields.put(VERSION_BOUND, &version.get().to_le_bytes());
         }
         Ok(())
     }
@@ -178,7 +178,7 @@ impl Extensions {
                 REPLICAS => extensions.replicas = Some(codec::decode(value)?),
                 WAN => extensions.wan = Some(codec::decode(value)?),
                 IMPAIRED => extensions.is_impaired = true,
-                VERSION_MAX => extensions.version_max = NonZeroU64::new(codec::decode(value)?),
+                VERSION_BOUND => extensions.version_max = NonZeroU64::new(codec::decode(value)?),
                 unknown => tagged::skip(unknown)?,
             }
         }

@@ -29,7 +29,7 @@ use super::factors::{change_factors, check_dropped, check_factors};
 use super::keyspaces::{Deeds, check_keyspaces, create_keyspaces};
 use super::losses::{Losses, check_losses, lose_machines};
 use super::new_features::try_new_features;
-use super::pubsub::{check_pubsub, start_pubsub};
+use super::pubsub::{check_pubsub, settle_pubsub, start_pubsub};
 use super::rest::{
     check_belief, check_belief_stands, check_hints, check_repair, check_rest, check_written,
     heal_without_reads,
@@ -267,6 +267,7 @@ fn liveness(
     let stalled = healed.after(world.longest_stall()).after(SETTLE);
     let settled = world.exec.now().after(SETTLE).max(stalled);
     world.run_until(settled, |_| false);
+    settle_pubsub(world, healed);
     if !world.all_up() {
         world
             .recorder

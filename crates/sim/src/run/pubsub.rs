@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use atoll_protocol::change::Change;
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_ID;
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Database, DatabaseEdit, DatabaseModes};
 use atoll_protocol::wire::{Reply, Request};
 use bytes::Bytes;
@@ -53,16 +54,21 @@ pub(super) fn start_pubsub(world: &mut World) {
     world.open_channels(Duration::from_millis(world.plan().safety_ms));
 }
 
+/// Waits until the batches that were sent before `healed` have ended.
+pub(super) fn settle_pubsub(world: &mut World, healed: MonoTime) {
+    if world.plan().workload.data.publish_burst > 0 {
+        world.run_until(healed.after(LOST_BATCH).max(world.exec.now()), |_| false);
+    }
+}
+
 /// Publishes in the healed cluster, and checks all messages of the run.
 pub(super) fn check_pubsub(world: &mut World) {
     if world.plan().workload.data.publish_burst == 0 {
         return;
     }
-    let healed = world.exec.now();
     publish_round(world, SHARED_CHANNEL);
     world.subscribe_everywhere(LATE_CHANNEL, ROUND);
     publish_round(world, LATE_CHANNEL);
-    world.run_until(healed.after(LOST_BATCH), |_| false);
     let state = world.recorder.state();
     let violations = state.pubsub.violations();
     let reached = [

@@ -113,7 +113,8 @@ proptest! {
         let mut expected = BTreeSet::from_iter(0..4);
         for (fresh, (replica, action, number)) in (4..).zip(events) {
             match action {
-                0 | 1 => {
+                // More members would exceed the size limit of these tests.
+                0 | 1 if members(replicas.shown(replica)).len() < 15 => {
                     replicas.run(replica, &format!("sadd k {fresh}; pexpire k {}", number + 2));
                     expected.insert(fresh);
                 }

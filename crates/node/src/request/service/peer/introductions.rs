@@ -47,7 +47,7 @@ impl PeerService {
                 }
                 // A closed link may be that of the peer's previous process.
                 if !from.link.is_closed() {
-                    self.pubsub.on_introduced(from.peer, boot, theirs.features);
+                    self.pubsub.on_introduced(from, boot, theirs.features);
                 }
                 let verdict = self.parts.directory.judge(from, theirs).await;
                 if let Verdict::Outdated { .. } = verdict {

@@ -13,6 +13,7 @@ use atoll_protocol::wan::{Class, Scope, Traffic};
 use atoll_protocol::wire::{Feature, Features};
 
 use super::{PubSub, State};
+use crate::cluster::net::PeerLink;
 use crate::mutants::{Mutant, seeded_bug};
 
 /// How long a subscription waits for the peers: several round trips between regions.
@@ -25,13 +26,14 @@ const BYTES_PER_SECOND_MIN: u64 = 32 << 10;
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(20);
 
 impl PubSub {
-    /// Handles the introduction of the process `boot` of `node`, which comes on every new connection.
+    /// Handles the introduction of the process `boot` of a peer. It comes on every new connection, and is repeated periodically.
     pub(in crate::request::service) fn on_introduced(
         self: &Arc<Self>,
-        node: NodeIndex,
+        from: &PeerLink,
         boot: u64,
         features: Features,
     ) {
+        let node = from.peer;
         self.update(|state| {
             if !features.common(self.deps.env.features()).has(Feature::PubSub) {
                 state.peers.remove(&node);
@@ -39,7 +41,9 @@ impl PubSub {
             }
             let peer = state.peers.entry(node).or_default();
             peer.interest.on_connected(boot);
-            if state.registry.version > 0 && !seeded_bug(Mutant::PubSubInterestNotResent) {
+            let is_new = peer.link.replace(from.id) != Some(from.id);
+            if is_new && state.registry.version > 0 && !seeded_bug(Mutant::PubSubInterestNotResent)
+            {
                 peer.announcer.reset();
                 self.start_announcing(&mut state.announcing, node);
             }

@@ -26,7 +26,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
 use super::grants::right_to;
-use crate::cluster::net::CallError;
+use crate::cluster::net::{CallError, LinkId};
 use crate::deps::Deps;
 use registry::Registry;
 
@@ -73,6 +73,8 @@ struct State {
 
 #[derive(Default)]
 struct Peer {
+    /// The connection of its last introduction.
+    link: Option<LinkId>,
     interest: Interest,
     announcer: Announcer,
 }
