@@ -138,10 +138,11 @@ pub(super) async fn delete_prefix(
     }
     let mut count = 0;
     loop {
-        let page = retry::page(&scan)
-            .await
-            .inspect_err(|_| tell_of_rest(count, console))
-            .map_err(Error::read)?;
+        let page = match retry::page(&scan).await {
+            Err(error) if error.is_typed_value() => retry::page(&scan.clone().with_types()).await,
+            page => page,
+        };
+        let page = page.inspect_err(|_| tell_of_rest(count, console)).map_err(Error::read)?;
         let next = page.cursor().cloned();
         // What was seen is deleted, and what comes meanwhile stays.
         let delete = |item: &atoll_client::Item| {
