@@ -4,9 +4,11 @@ groups:
   - name: 'Atoll: Backups'
     rules:
       # Without any backup, the age counts from the earliest process start, so that restarts do not postpone the alert.
+      # A success with a future date does not count.
       - alert: AtollBackupOverdue
         expr: |
-          time() - (atoll_backup_last_success_timestamp_seconds > 0 or min_over_time(atoll_backup_start_timestamp_seconds[30d]))
+          time() - (atoll_backup_last_success_timestamp_seconds > 0 < time() + 300
+            or min_over_time(atoll_backup_start_timestamp_seconds[30d]))
             > 2 * atoll_backup_interval_seconds
         for: 5m
         labels:
@@ -14,6 +16,14 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} reports no complete backup for {{ $value | humanizeDuration }}'
           runbook_url: docs/monitoring.md#atollbackupoverdue
+      - alert: AtollBackupPartial
+        expr: atoll_backup_missing_keyspaces > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'the last backup on {{ $labels.instance }} lacks {{ $value }} keyspaces'
+          runbook_url: docs/monitoring.md#atollbackuppartial
       # The long window catches a failing prune, which is retried only once per interval.
       - alert: AtollBackupsFail
         expr: round(increase(atoll_backup_failures_total[3d])) >= 3 and increase(atoll_backup_failures_total[90m]) > 0

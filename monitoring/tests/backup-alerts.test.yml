@@ -101,3 +101,26 @@ tests:
             exp_annotations:
               summary: Prometheus cannot scrape the backup job
               runbook_url: docs/monitoring.md#atollbackupjobdown
+  - name: backups are partial after one with a future date
+    interval: 1m
+    input_series:
+      - { series: 'atoll_backup_missing_keyspaces{job="atoll-backup",instance="ops"}', values: '0x9 2x30' }
+      - { series: 'atoll_backup_last_success_timestamp_seconds{job="atoll-backup",instance="ops"}', values: '999999x40' }
+      - { series: 'atoll_backup_start_timestamp_seconds{job="atoll-backup",instance="ops"}', values: '0x40' }
+      - { series: 'atoll_backup_interval_seconds{job="atoll-backup",instance="ops"}', values: '600x40' }
+    alert_rule_test:
+      - { alertname: AtollBackupPartial, eval_time: 9m }
+      - alertname: AtollBackupPartial
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: atoll-backup, instance: ops }
+            exp_annotations:
+              summary: the last backup on ops lacks 2 keyspaces
+              runbook_url: docs/monitoring.md#atollbackuppartial
+      - alertname: AtollBackupOverdue
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: atoll-backup, instance: ops }
+            exp_annotations:
+              summary: ops reports no complete backup for 30m 0s
+              runbook_url: docs/monitoring.md#atollbackupoverdue

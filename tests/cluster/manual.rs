@@ -42,7 +42,7 @@ expect() { code=$?; [ $code = "$1" ] || echo "FAILED: $2 exited with $code"; }
 const TIME_MAX: Duration = Duration::from_mins(10);
 
 /// The commands of a page, each with its line number.
-fn commands(page: &str) -> Vec<(usize, String)> {
+pub(crate) fn commands(page: &str) -> Vec<(usize, String)> {
     let (mut lines, mut commands) = ((1..).zip(page.lines()), Vec::new());
     while let Some((number, fence)) = lines.find(|(_, line)| line.trim().starts_with("```")) {
         let mut block = lines.by_ref().take_while(|(_, line)| line.trim() != "```");

@@ -8,10 +8,10 @@ use atoll_protocol::token::Token;
 use atoll_protocol::wire::{FETCH_KEYS_MAX, RecordDetail};
 use bytes::Bytes;
 
-use crate::cluster::{Pages, Reader, Record};
 use crate::error::Error;
 use crate::format::{Entry, Part, SegmentBackup, Totals};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::reader::{Pages, Reader, Record};
 use crate::repository::Repository;
 use crate::runs::Merged;
 

@@ -44,7 +44,7 @@ impl Error {
     }
 
     pub(crate) fn damaged(object: &str, reason: impl Display) -> Self {
-        let fix = "`atoll backup verify` shows which backups are intact; `atoll backup create --full` makes a new one";
+        let fix = "`atoll backup verify` shows which backups are intact, and makes the next backup replace the damaged data";
         Self::new(ErrorKind::Damaged, format!("object {object} {reason}"), fix)
     }
 

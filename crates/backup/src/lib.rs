@@ -9,6 +9,7 @@
 //! - The manifest is written last. Without a manifest there is no backup.
 //! - Objects have unique names and never change, so the store needs no conditional put.
 //! - Pruning deletes no data while a backup holds a lock.
+//! - Pruning keeps the newest intact copy of each keyspace of each cluster, unless a complete backup shows that it was dropped.
 
 #![forbid(unsafe_code)]
 
@@ -16,10 +17,14 @@ mod verify;
 mod restore;
 mod prune;
 mod create;
+mod choice;
 mod diff;
+mod salvage;
 mod runs;
+mod history;
 mod repository;
 mod format;
+mod reader;
 mod cluster;
 mod rate;
 mod store;
@@ -30,13 +35,14 @@ pub mod mutants;
 #[cfg(test)]
 mod tests;
 
-pub use cluster::{Cluster, SendError, Transport};
+pub use choice::{Choice, KeyspaceSource};
+pub use cluster::{Cluster, SendError, Transport, VersionedReply};
 pub use create::{CreateOptions, create};
 pub use error::{Error, ErrorKind};
-pub use format::{Key, KeyspaceBackup, Manifest};
+pub use format::{Key, KeyspaceBackup, Manifest, MissingKeyspace, PartialBackup};
 pub use host::{Compression, Event, Host};
-pub use prune::{PruneMode, PruneOptions, PruneReport, Retention, prune};
+pub use prune::{PruneMode, PruneOptions, PruneReport, Retention, prune, remove};
 pub use repository::Repository;
-pub use restore::{RestoreOptions, RestoreReport, RestoredCounts, restore};
+pub use restore::{OnDamage, OnExisting, RestoreOptions, RestoreReport, RestoredCounts, restore};
 pub use store::{Listed, Location, MemoryStore, Store};
 pub use verify::{Problem, VerifyReport, compare, verify};

@@ -22,4 +22,19 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a prune during a backup.
     PruneIgnoresMarker = "prune-ignores-marker", "backups Atoll design", "P1", Cluster,
         "pruning deletes the objects of a running backup";
+
+    /// Retention counts a partial backup as a complete one (`prune`).
+    /// Circumstance: backups continue while the datacenter of a keyspace is down.
+    PartialBackupDisplaces = "partial-backup-displaces", "backups Atoll design", "P1", Cluster,
+        "pruning deletes the last copy of a keyspace";
+
+    /// A dropped keyspace counts as unreadable (`create`).
+    /// Circumstance: a keyspace is dropped during a backup.
+    DropFailsBackup = "drop-fails-backup", "backups scylladb#30838", "P11", Cluster,
+        "a backup of a healthy cluster is not complete";
+
+    /// Backups are ordered by their IDs alone (`history`).
+    /// Circumstance: one backup is taken with a wrong clock.
+    BackupsOrderedByClock = "backups-ordered-by-clock", "backups restic#21956", "P1", Cluster,
+        "the newest backup is pruned or passed over";
 }

@@ -1,11 +1,10 @@
 //! A repository: the folders of a store, with timeouts and encryption.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::ids::Name;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 
@@ -29,11 +28,13 @@ pub struct Repository {
 pub(crate) enum Folder {
     /// Manifests of unfinished backups, from which the next backup starts.
     Checkpoints,
-    /// Manifests of complete backups.
+    /// Manifests of finished backups.
     Backups,
     /// The lock and the heartbeat of each running backup.
     Locks,
     Data,
+    /// An empty object for each data object that `verify` found damaged.
+    Damaged,
 }
 
 /// The data objects of a repository, with their sizes.
@@ -46,6 +47,7 @@ impl Folder {
             Self::Backups => "backups",
             Self::Locks => "locks",
             Self::Data => "data",
+            Self::Damaged => "damaged",
         }
     }
 
@@ -63,6 +65,18 @@ impl Folder {
 }
 
 impl Inventory {
+    /// Checks that `object` exists with its size, and is not among the `damaged` ones.
+    pub(crate) fn check_usable(
+        &self,
+        object: &ObjectRef,
+        damaged: &BTreeSet<String>,
+    ) -> Result<(), Error> {
+        if damaged.contains(&object.name) {
+            return Err(Error::damaged(&object.name, "failed verification"));
+        }
+        self.check(object)
+    }
+
     /// Checks that `object` exists with its size.
     pub(crate) fn check(&self, object: &ObjectRef) -> Result<(), Error> {
         match self.0.get(&object.name) {
@@ -87,7 +101,7 @@ impl Repository {
         Self { store, host, key: key.map(Arc::new), timeout }
     }
 
-    /// The IDs of the complete backups, oldest first.
+    /// The IDs of the finished backups, in ascending order.
     ///
     /// # Errors
     /// The store fails.
@@ -103,70 +117,6 @@ impl Repository {
         self.read_manifest(&Folder::Backups.name(id))
             .await?
             .ok_or_else(|| not_found(format!("the repository has no backup {id}")))
-    }
-
-    /// The newest backup that has `keyspaces`. If none are named, backups of all keyspaces are preferred.
-    ///
-    /// # Errors
-    /// There is none, a newer manifest cannot be read, or the backups are of several clusters.
-    pub async fn latest(&self, keyspaces: &[Name]) -> Result<Manifest, Error> {
-        const CHOOSE: &str = "choose a backup with --backup ID; `atoll backup list` shows the IDs";
-        let is_best = |found: &Manifest| !keyspaces.is_empty() || found.selection.is_empty();
-        let mut best: Option<Manifest> = None;
-        for id in self.backups().await?.into_iter().rev() {
-            let manifest = match self.manifest(&id).await {
-                Ok(manifest) if keyspaces.iter().all(|name| manifest.keyspace(name).is_some()) => {
-                    manifest
-                }
-                Err(error)
-                    if error.kind == ErrorKind::Damaged && !best.as_ref().is_some_and(is_best) =>
-                {
-                    return Err(error.and_fix(CHOOSE));
-                }
-                Err(error) if !matches!(error.kind, ErrorKind::Damaged | ErrorKind::NotFound) => {
-                    return Err(error);
-                }
-                Ok(_) | Err(_) => continue,
-            };
-            match &best {
-                Some(newer) if newer.cluster != manifest.cluster => {
-                    return Err(Error::invalid(
-                        format!(
-                            "the repository has backups of the clusters `{}` and `{}`",
-                            newer.cluster, manifest.cluster
-                        ),
-                        CHOOSE,
-                    ));
-                }
-                Some(newer) if is_best(newer) || !is_best(&manifest) => {}
-                _ => best = Some(manifest),
-            }
-        }
-        let names = Vec::from_iter(keyspaces.iter().map(|name| format!(" of keyspace `{name}`")));
-        best.ok_or_else(|| not_found(format!("the repository has no backup{}", names.join(" and"))))
-    }
-
-    /// The newest readable backup of `cluster` with exactly this selection of keyspaces.
-    ///
-    /// # Errors
-    /// The store fails, or the key is wrong.
-    pub async fn latest_of_series(
-        &self,
-        cluster: &Name,
-        keyspaces: &[Name],
-    ) -> Result<Option<Manifest>, Error> {
-        for id in self.backups().await?.into_iter().rev() {
-            match self.manifest(&id).await {
-                Ok(found) if found.cluster == *cluster && found.has_selection(keyspaces) => {
-                    return Ok(Some(found));
-                }
-                Err(error) if !matches!(error.kind, ErrorKind::Damaged | ErrorKind::NotFound) => {
-                    return Err(error);
-                }
-                Ok(_) | Err(_) => {}
-            }
-        }
-        Ok(None)
     }
 
     /// The objects of `folder` by ID.
@@ -188,6 +138,11 @@ impl Repository {
                 .map(|object| (object.name, object.bytes))
                 .collect(),
         ))
+    }
+
+    /// The names of the data objects that are marked as damaged.
+    pub(crate) async fn damaged(&self) -> Result<BTreeSet<String>, Error> {
+        Ok(self.list(Folder::Damaged).await?.keys().map(|id| Folder::Data.name(id)).collect())
     }
 
     /// The content of an object; `None` if there is none.
@@ -255,7 +210,11 @@ impl Repository {
         name: &str,
         call: impl Future<Output = io::Result<T>>,
     ) -> Result<T, Error> {
-        let (reason, fix) = match timeout(&*self.host, self.timeout, call).await {
+        let result = match self.store.enforces_timeout() {
+            true => Some(call.await),
+            false => timeout(&*self.host, self.timeout, call).await,
+        };
+        let (reason, fix) = match result {
             Some(Ok(result)) => return Ok(result),
             Some(Err(error)) => (
                 error.to_string(),
@@ -272,6 +231,11 @@ impl Repository {
             fix,
         ))
     }
+}
+
+/// The name of the object that marks the data object `name` as damaged.
+pub(crate) fn damage_marker(name: &str) -> Option<String> {
+    Folder::Data.id_in(name).map(|id| Folder::Damaged.name(id))
 }
 
 pub(crate) fn not_found(cause: impl Into<String>) -> Error {

@@ -24,18 +24,19 @@ pub(crate) struct RunWriter<'a> {
 pub(crate) struct Merged<'a> {
     repository: &'a Repository,
     keyspace: KeyspaceId,
-    part: Part,
     /// Newest first.
     runs: Vec<RunReader<'a>>,
 }
 
-struct RunReader<'a> {
+/// Reads one part of one run.
+pub(crate) struct RunReader<'a> {
+    part: Part,
     objects: std::slice::Iter<'a, ObjectRef>,
     /// The name of the current object.
     name: &'a str,
     /// Its undecoded entries.
     rest: Bytes,
-    head: Option<(Token, Entry)>,
+    pub(crate) head: Option<(Token, Entry)>,
 }
 
 impl<'a> RunWriter<'a> {
@@ -95,26 +96,17 @@ impl<'a> Merged<'a> {
         runs: &'a [Run],
         part: Part,
     ) -> Self {
-        let reader = |run: &'a Run| {
-            let objects = if part == Part::Keys { &run.keys } else { &run.values };
-            RunReader { objects: objects.iter(), name: "", rest: Bytes::new(), head: None }
-        };
-        Self { repository, keyspace, part, runs: runs.iter().rev().map(reader).collect() }
+        Self {
+            repository,
+            keyspace,
+            runs: runs.iter().rev().map(|run| RunReader::new(run, part)).collect(),
+        }
     }
 
     pub(crate) async fn next(&mut self) -> Result<Option<(Token, Entry)>, Error> {
         loop {
             for run in &mut self.runs {
-                while run.head.is_none()
-                    && run.rest.is_empty()
-                    && let Some(object) = run.objects.next()
-                {
-                    (run.name, run.rest) = (&object.name, self.repository.read_data(object).await?);
-                }
-                if run.head.is_none() && !run.rest.is_empty() {
-                    let entry = decode(self.part, run.name, &mut run.rest)?;
-                    run.head = Some((Token::of(self.keyspace, &entry.key), entry));
-                }
+                run.fill(self.repository, self.keyspace).await?;
             }
             match self.take_first() {
                 Some((_, entry)) if entry.state == State::Removed => {}
@@ -134,6 +126,34 @@ impl<'a> Merged<'a> {
             run.head.take_if(|(_, older)| older.key == entry.key);
         }
         Some((token, entry))
+    }
+}
+
+impl<'a> RunReader<'a> {
+    pub(crate) fn new(run: &'a Run, part: Part) -> Self {
+        let objects = if part == Part::Keys { &run.keys } else { &run.values };
+        Self { part, objects: objects.iter(), name: "", rest: Bytes::new(), head: None }
+    }
+
+    /// Reads the next entry into `head`, if that is empty. After an error it continues with the next object.
+    pub(crate) async fn fill(
+        &mut self,
+        repository: &Repository,
+        keyspace: KeyspaceId,
+    ) -> Result<(), Error> {
+        while self.head.is_none()
+            && self.rest.is_empty()
+            && let Some(object) = self.objects.next()
+        {
+            self.name = &object.name;
+            self.rest = repository.read_data(object).await?;
+        }
+        if self.head.is_none() && !self.rest.is_empty() {
+            let entry =
+                decode(self.part, self.name, &mut self.rest).inspect_err(|_| self.rest.clear())?;
+            self.head = Some((Token::of(keyspace, &entry.key), entry));
+        }
+        Ok(())
     }
 }
 

@@ -1,6 +1,6 @@
 //! Checks the objects of backups, and compares a backup with the cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::Keyspace;
@@ -8,14 +8,15 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt};
 use serde::Serialize;
 
-use crate::cluster::{Cluster, Reader};
+use crate::cluster::Cluster;
 use crate::create::CreateOptions;
 use crate::diff::Diff;
 use crate::error::{Error, ErrorKind};
 use crate::format::{Manifest, ObjectRef, Part};
 use crate::host::Event;
 use crate::rate::RateLimiter;
-use crate::repository::{Folder, Repository, not_found};
+use crate::reader::Reader;
+use crate::repository::{Folder, Repository, damage_marker, not_found};
 use crate::runs::decode;
 
 /// Objects that are read at once.
@@ -54,7 +55,7 @@ struct Needed {
     backups: Vec<usize>,
 }
 
-/// Checks that all objects of one backup, or of all, exist, and reads a random `percent` of them.
+/// Checks that all objects of one backup, or of all, exist, and reads a random `percent` of them. Damaged ones are marked.
 ///
 /// # Errors
 /// There is no such backup, the store fails, or the key is wrong. Damage is in the report.
@@ -78,6 +79,8 @@ pub fn verify<'a>(
         (report.objects, report.read_objects) = (needed.len(), sample);
         report.read_bytes = needed.iter().take(sample).map(|needed| needed.object.bytes).sum();
         host.report(Event::Begin(report.read_bytes));
+        let sampled =
+            Vec::from_iter(needed.iter().take(sample).map(|needed| needed.object.name.clone()));
         let inventory = &repository.inventory().await?;
         let checks =
             stream::iter(needed.into_iter().enumerate()).map(|(index, needed)| async move {
@@ -108,6 +111,9 @@ pub fn verify<'a>(
             remaining.contains(id)
                 && !report.problems.iter().any(|problem| problem.backups.contains(id))
         });
+        if let Err(error) = mark_damage(repository, &sampled, &report.problems).await {
+            host.report(Event::Notice(&format!("the result was not recorded, so only `atoll backup create --full` replaces damaged data: {error}")));
+        }
         Ok(VerifyReport { intact: ids, ..report })
     })
 }
@@ -149,6 +155,24 @@ pub fn compare<'a>(
         }
         Ok(counts)
     })
+}
+
+/// Marks the damaged objects among those that were `read`, so that backups stop sharing them. Unmarks those that were repaired.
+async fn mark_damage(
+    repository: &Repository,
+    read: &[String],
+    problems: &[Problem],
+) -> Result<(), Error> {
+    let marked = repository.damaged().await?;
+    let damaged = BTreeSet::from_iter(problems.iter().map(|problem| &problem.object));
+    for name in read {
+        match (damage_marker(name), marked.contains(name), damaged.contains(name)) {
+            (Some(marker), false, true) => _ = repository.write(&marker, &[]).await?,
+            (Some(marker), true, false) => repository.delete(&marker).await?,
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 async fn needed_objects(

@@ -97,7 +97,7 @@ impl Runner {
             .await
         {
             Some(Ok(Some(last))) => {
-                self.metrics.succeeded(&last);
+                self.metrics.finished(&last);
                 wait = every.saturating_sub(between(last.started, self.terminal.wall()));
                 console.talk(format!(
                     "the last backup is {}; the next one starts in {}",
@@ -142,11 +142,11 @@ impl Runner {
             })
             .await?;
         terminal.warn(&manifest.warnings);
-        self.metrics.succeeded(&manifest);
+        self.metrics.finished(&manifest);
         Ok(manifest)
     }
 
-    /// The backup is reported even if the pruning fails.
+    /// The backup is reported even if it is partial or the pruning fails.
     async fn prune_and_report(
         &self,
         manifest: &Manifest,
@@ -165,14 +165,16 @@ impl Runner {
                 (counted(manifest.keys(), "key"), counted(manifest.keyspaces.len(), "keyspace"));
             let (added, took) =
                 (size(manifest.added_bytes), span(between(manifest.started, manifest.finished)));
+            let kind = if manifest.partial.is_some() { "partial backup" } else { "backup" };
             console.data(format!(
-                "created backup {}: {keys} in {keyspaces}; uploaded {added} in {took}",
+                "created {kind} {}: {keys} in {keyspaces}; uploaded {added} in {took}",
                 manifest.id
             ))?;
             report.map(|report| console.data(describe(report, PruneMode::Delete))).transpose()?;
         }
         pruned.transpose()?;
-        console.flush()
+        console.flush()?;
+        check_complete(manifest)
     }
 
     async fn unless_stopped<T>(&self, work: impl Future<Output = T>) -> Option<T> {
@@ -182,4 +184,22 @@ impl Runner {
             result = work => Some(result),
         }
     }
+}
+
+fn check_complete(manifest: &Manifest) -> Result<(), Error> {
+    let Some(partial) = &manifest.partial else { return Ok(()) };
+    let names = Vec::from_iter(partial.missing.iter().map(|missing| format!("`{}`", missing.name)));
+    let cause = match names.is_empty() {
+        true => {
+            format!("backup {} may lack keyspaces that only other datacenters know", manifest.id)
+        }
+        false => format!(
+            "backup {} lacks {}: {}",
+            manifest.id,
+            counted(names.len(), "keyspace"),
+            names.join(", ")
+        ),
+    };
+    let fix = "see the warnings and `atoll status`; their earlier backups are kept. A keyspace that has lost only its global majority can be read with --level LOCAL_QUORUM";
+    Err(atoll_backup::Error::new(ErrorKind::Unavailable, cause, fix).into())
 }

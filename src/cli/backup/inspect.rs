@@ -1,9 +1,9 @@
-//! `atoll backup list` and `verify`, which only read the repository.
+//! `atoll backup list` and `verify`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use atoll_backup::{ErrorKind, Manifest, VerifyReport};
+use atoll_backup::{ErrorKind, Manifest, MissingKeyspace, VerifyReport};
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
 use clap::Args;
@@ -47,6 +47,8 @@ pub(super) struct Summary {
     started: String,
     finished: String,
     all_keyspaces: bool,
+    status: &'static str,
+    missing: Vec<MissingKeyspace>,
     keyspaces: Vec<serde_json::Value>,
     keys: u64,
     passwords: usize,
@@ -75,6 +77,8 @@ impl Summary {
             started: wall_moment(manifest.started),
             finished: wall_moment(manifest.finished),
             all_keyspaces: manifest.selection.is_empty(),
+            status: if manifest.partial.is_some() { "partial" } else { "complete" },
+            missing: manifest.missing().to_vec(),
             keyspaces: keyspaces.collect(),
             keys: manifest.keys(),
             passwords: manifest.passwords.len(),
@@ -120,7 +124,7 @@ pub(super) async fn list(args: ListArgs, console: &mut Console) -> Result<(), Er
                     summary.keys.to_string(),
                     size(summary.uploaded_bytes),
                     size(summary.stored_bytes),
-                    names,
+                    if manifest.partial.is_some() { format!("{names} (partial)") } else { names },
                 ]);
                 summaries.push(summary);
             }
@@ -163,7 +167,7 @@ pub(super) async fn verify(args: VerifyArgs, console: &mut Console) -> Result<()
     Err(atoll_backup::Error::new(
         ErrorKind::Damaged,
         cause,
-        "make a backup that needs none of them: atoll backup create --full",
+        "make a backup that needs none of them: atoll backup create; `atoll backup restore --salvage` restores the undamaged keys of the others",
     )
     .into())
 }

@@ -32,15 +32,26 @@ pub(super) struct Metrics {
     /// The start, the end and the uploaded bytes of the last backup.
     last: Cell<(WallTime, WallTime, u64)>,
     failures: Cell<u32>,
+    /// The keyspaces that the last backup could not read.
+    missing: Cell<usize>,
 }
 
 impl Metrics {
     pub(super) fn new(interval: Duration, started: WallTime) -> Self {
-        Self { interval, started, last: Cell::default(), failures: Cell::default() }
+        Self {
+            interval,
+            started,
+            last: Cell::default(),
+            failures: Cell::default(),
+            missing: Cell::default(),
+        }
     }
 
-    pub(super) fn succeeded(&self, manifest: &Manifest) {
-        self.last.set((manifest.started, manifest.finished, manifest.added_bytes));
+    pub(super) fn finished(&self, manifest: &Manifest) {
+        self.missing.set(manifest.missing().len());
+        if manifest.partial.is_none() {
+            self.last.set((manifest.started, manifest.finished, manifest.added_bytes));
+        }
     }
 
     pub(super) fn failed(&self) {
@@ -111,6 +122,12 @@ impl Metrics {
                 "counter",
                 "Backups and prunes that failed.",
                 self.failures.get().into(),
+            ),
+            (
+                "missing_keyspaces",
+                "gauge",
+                "Keyspaces that the last backup could not read.",
+                self.missing.get() as f64,
             ),
             ("interval_seconds", "gauge", "The value of --every.", self.interval.as_secs_f64()),
             (

@@ -38,6 +38,8 @@ enum BackupCommand {
     Verify(inspect::VerifyArgs),
     /// Delete old backups, and the data that only they need
     Prune(prune::PruneArgs),
+    /// Delete backups by ID, even if retention would keep them. The next prune frees their data
+    Remove(prune::RemoveArgs),
     /// Restore a backup. It never overwrites a keyspace in use, and resumes when repeated
     Restore(restore::RestoreArgs),
 }
@@ -56,6 +58,7 @@ pub(super) async fn backup(args: BackupArgs, console: &mut Console) -> Result<()
         BackupCommand::List(args) => inspect::list(args, console).await,
         BackupCommand::Verify(args) => Box::pin(inspect::verify(args, console)).await,
         BackupCommand::Prune(args) => prune::prune(args, console).await,
+        BackupCommand::Remove(args) => prune::remove(args, console).await,
         BackupCommand::Restore(args) => Box::pin(restore::restore(args, console)).await,
     }
 }

@@ -1,4 +1,4 @@
-//! `atoll backup prune`, and the retention options that it shares with `create`.
+//! `atoll backup prune` and `remove`, and the retention options that are shared with `create`.
 
 use std::time::Duration;
 
@@ -21,6 +21,15 @@ pub(super) struct PruneArgs {
     dry_run: bool,
     #[command(flatten)]
     retention: RetentionArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct RemoveArgs {
+    #[command(flatten)]
+    repository: RepositoryArgs,
+    /// The backup, as shown by `atoll backup list`; can be repeated
+    #[arg(long = "backup", value_name = "ID", value_delimiter = ',', required = true)]
+    backups: Vec<String>,
 }
 
 #[derive(Debug, Args)]
@@ -80,6 +89,15 @@ pub(super) async fn prune(args: PruneArgs, console: &mut Console) -> Result<(), 
     }
 }
 
+pub(super) async fn remove(args: RemoveArgs, console: &mut Console) -> Result<(), Error> {
+    let (repository, _) = args.repository.open()?;
+    atoll_backup::remove(&repository, &args.backups).await?;
+    if args.repository.is_json() {
+        return console.json(&serde_json::json!({"removed": args.backups}));
+    }
+    args.backups.iter().try_for_each(|id| console.data(format!("removed backup {id}")))
+}
+
 pub(super) fn describe(report: &PruneReport, mode: PruneMode) -> String {
     let [removed, kept, freed] = match mode {
         PruneMode::Delete => ["removed", "kept", "freed"],
@@ -90,7 +108,12 @@ pub(super) fn describe(report: &PruneReport, mode: PruneMode) -> String {
         Some(reason) => format!("a later prune frees the space, because {reason}"),
     };
     let lines = report.removed.iter().map(|id| format!("{removed} backup {id}\n"));
+    let former = (!report.of_former_clusters.is_empty()).then(|| {
+        format!("the backups of an earlier cluster with this name stay until you run: atoll backup remove --backup {}\n", report.of_former_clusters.join(","))
+    });
     String::from_iter(
-        lines.chain([format!("{kept} {}; {data}", counted(report.kept.len(), "backup"))]),
+        lines
+            .chain(former)
+            .chain([format!("{kept} {}; {data}", counted(report.kept.len(), "backup"))]),
     )
 }

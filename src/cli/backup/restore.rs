@@ -3,17 +3,26 @@
 use std::ffi::OsString;
 
 use atoll_admin::plan::syntax::parse_replicas;
-use atoll_backup::{ErrorKind, Event, Host, RestoreOptions, RestoreReport};
+use atoll_backup::{
+    Choice, ErrorKind, Event, Host, KeyspaceSource, OnDamage, OnExisting, RestoreOptions,
+    RestoreReport, RestoredCounts,
+};
 use atoll_protocol::ids::Name;
 use clap::Args;
+use serde::Serialize;
 
 use super::repository::RepositoryArgs;
+use super::terminal::Terminal;
 use super::transport::{ClusterArgs, parse_rate};
 use crate::cli::common::key_bytes;
 use crate::cli::exit::Error;
 use crate::cli::output::{Console, counted};
 
+/// Passed-over backups that are named for one keyspace. The JSON output has all.
+const PASSED_OVER_MAX: usize = 5;
+
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "command-line flags")]
 pub(super) struct RestoreArgs {
     #[command(flatten)]
     repository: RepositoryArgs,
@@ -29,12 +38,24 @@ pub(super) struct RestoreArgs {
     /// Restore only the keys with this prefix
     #[arg(long, value_name = "PREFIX")]
     prefix: Option<OsString>,
-    /// Replication factors as for `keyspace create`; `default` keeps its own [default: the saved ones, where the cluster allows]
+    /// Replication factors for these datacenters; `default` keeps its own [default: the saved ones, where the cluster allows]
     #[arg(long, value_name = "DC=N,…", value_delimiter = ',', value_parser = parse_replicas)]
     rf: Vec<(Name, u8)>,
     /// Do not restore passwords, such as in a test cluster
     #[arg(long)]
     no_passwords: bool,
+    /// Restore the passwords even with --keyspace
+    #[arg(long, conflicts_with = "no_passwords")]
+    passwords: bool,
+    /// Leave keyspaces that are in use alone, and restore the rest
+    #[arg(long)]
+    skip_existing: bool,
+    /// Add the keys that have no value to a keyspace in use. No other write is overwritten
+    #[arg(long, requires = "keyspaces", conflicts_with_all = ["skip_existing", "passwords"])]
+    only_missing: bool,
+    /// Continue past damaged objects, and list the keys that are lost
+    #[arg(long)]
+    salvage: bool,
     /// Limit the bytes per second, such as 10MB [default: no limit]
     #[arg(long, value_name = "SIZE", value_parser = parse_rate)]
     rate: Option<u64>,
@@ -42,17 +63,18 @@ pub(super) struct RestoreArgs {
     cluster: ClusterArgs,
 }
 
+#[derive(Serialize)]
+struct Restored<'a> {
+    #[serde(flatten)]
+    report: &'a RestoreReport,
+    sources: &'a [KeyspaceSource],
+    unavailable: &'a [Name],
+}
+
 pub(super) async fn restore(args: RestoreArgs, console: &mut Console) -> Result<(), Error> {
     let (repository, terminal) = args.repository.open()?;
-    let manifest = match &args.backup {
-        Some(id) => repository.manifest(id).await?,
-        None => repository.latest(&args.keyspaces).await?,
-    };
-    terminal.report(Event::Notice(&format!(
-        "restoring from backup {} of cluster `{}`",
-        manifest.id, manifest.cluster
-    )));
-    terminal.warn(&manifest.warnings);
+    let choice = repository.choose(args.backup.as_deref(), &args.keyspaces).await?;
+    announce(&choice, &terminal);
     let options = RestoreOptions {
         keyspaces: args.keyspaces,
         rename: args.rename,
@@ -60,27 +82,66 @@ pub(super) async fn restore(args: RestoreArgs, console: &mut Console) -> Result<
         factors: args.rf,
         skips_passwords: args.no_passwords,
         bytes_per_second: args.rate,
+        adds_passwords: args.passwords,
+        on_existing: match (args.only_missing, args.skip_existing) {
+            (true, _) => OnExisting::AddMissingKeys,
+            (false, true) => OnExisting::Skip,
+            (false, false) => OnExisting::Fail,
+        },
+        on_damage: if args.salvage { OnDamage::Salvage } else { OnDamage::Fail },
     };
     let report = args
         .cluster
         .with(&terminal, args.repository.timeout, async |cluster| {
-            atoll_backup::restore(cluster, &repository, &manifest, &options).await
+            atoll_backup::restore(cluster, &repository, &choice.manifest, &options).await
         })
         .await?;
     terminal.warn(&report.warnings);
+    let restored =
+        Restored { report: &report, sources: &choice.sources, unavailable: &choice.unavailable };
     let printed =
-        if args.repository.is_json() { console.json(&report) } else { print(&report, console) };
-    let truncated @ 1.. =
-        report.keyspaces.iter().map(|keyspace| keyspace.truncated_keys).sum::<u64>()
-    else {
-        return printed;
+        if args.repository.is_json() { console.json(&restored) } else { print(&report, console) };
+    check_complete(&restored).and(printed)
+}
+
+fn announce(Choice { manifest, sources, warnings, .. }: &Choice, terminal: &Terminal) {
+    let say = |notice: String| terminal.report(Event::Notice(&notice));
+    say(format!("restoring from backup {} of cluster `{}`", manifest.id, manifest.cluster));
+    for KeyspaceSource { keyspace, backup, passed_over, .. } in sources {
+        let others = match passed_over.split_at(passed_over.len().min(PASSED_OVER_MAX)) {
+            ([], _) => String::new(),
+            (named, []) => format!("; passing over {}", named.join(", ")),
+            (named, more) => format!("; passing over {} and {} more", named.join(", "), more.len()),
+        };
+        say(format!("keyspace `{keyspace}`: backup {backup}{others}"));
+    }
+    terminal.warn(&manifest.warnings);
+    terminal.warn(warnings);
+}
+
+fn check_complete(Restored { report, unavailable, .. }: &Restored<'_>) -> Result<(), Error> {
+    let total = |count: fn(&RestoredCounts) -> u64| {
+        Some(report.keyspaces.iter().map(count).sum::<u64>()).filter(|total| *total > 0)
     };
-    let cause = format!(
-        "the restore is finished, but left out the oldest siblings of {}",
-        counted(truncated, "key")
+    let mut gaps = Vec::from_iter(
+        unavailable.iter().map(|name| format!("keyspace `{name}`, which no backup has")),
     );
-    Err(atoll_backup::Error::new(ErrorKind::Damaged, cause, "check the keys that are named above")
-        .into())
+    gaps.extend(total(|counts| counts.lost_keys).map(|keys| counted(keys, "damaged key")));
+    gaps.extend(total(|counts| counts.refused_keys).map(|keys| counted(keys, "refused key")));
+    gaps.extend(
+        total(|counts| counts.truncated_keys)
+            .map(|keys| format!("the oldest siblings of {}", counted(keys, "key"))),
+    );
+    if gaps.is_empty() {
+        return Ok(());
+    }
+    let cause = format!("the restore is finished, but left out {}", gaps.join(", and "));
+    Err(atoll_backup::Error::new(
+        ErrorKind::Damaged,
+        cause,
+        "check the keys and keyspaces that are named above",
+    )
+    .into())
 }
 
 fn print(report: &RestoreReport, console: &mut Console) -> Result<(), Error> {
@@ -88,6 +149,9 @@ fn print(report: &RestoreReport, console: &mut Console) -> Result<(), Error> {
         let notes = [
             (keyspace.resumed_keys, "were already written"),
             (keyspace.expired_keys, "more had expired"),
+            (keyspace.existing_keys, "more already had a value"),
+            (keyspace.refused_keys, "more were refused"),
+            (keyspace.lost_keys, "more are lost"),
         ];
         let notes = String::from_iter(
             notes
@@ -100,6 +164,9 @@ fn print(report: &RestoreReport, console: &mut Console) -> Result<(), Error> {
             keyspace.name,
             counted(keyspace.keys, "key")
         ))?;
+    }
+    for name in &report.skipped {
+        console.data(format!("skipped keyspace `{name}`, which is in use"))?;
     }
     if report.passwords > 0 {
         console.data(format!(

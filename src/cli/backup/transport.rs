@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_backup::{Cluster, ErrorKind, SendError, Transport};
+use atoll_backup::{Cluster, ErrorKind, SendError, Transport, VersionedReply};
 use atoll_client::{Client, Level, Name, ProfileFile, find_profile};
 use atoll_protocol::units::parse_size;
 use atoll_protocol::wire::{Reply, Request};
@@ -69,16 +69,28 @@ impl Transport for Sdk {
         request: Request,
         payload: Bytes,
     ) -> BoxFuture<'_, Result<(Reply, Bytes), SendError>> {
+        Box::pin(
+            self.send_versioned(request, payload).map_ok(|(reply, payload, _)| (reply, payload)),
+        )
+    }
+
+    fn send_versioned(
+        &self,
+        request: Request,
+        payload: Bytes,
+    ) -> BoxFuture<'_, Result<VersionedReply, SendError>> {
         // A backup can do without the calls that a node lacks.
         let is_required = !matches!(request, Request::Call(_));
-        Box::pin(self.client.send_raw(request, payload, self.timeout).map_err(move |error| {
-            if is_required && error.is_not_understood() {
-                // During a rolling upgrade, a retry may reach a newer node.
-                let cause = "a node runs a release without backups; upgrade all nodes";
-                return SendError::Transient(cause.to_owned());
-            }
-            classify(error)
-        }))
+        Box::pin(self.client.send_raw_versioned(request, payload, self.timeout).map_err(
+            move |error| {
+                if is_required && error.is_not_understood() {
+                    // During a rolling upgrade, a retry may reach a newer node.
+                    let cause = "a node runs a release without backups; upgrade all nodes";
+                    return SendError::Transient(cause.to_owned());
+                }
+                classify(error)
+            },
+        ))
     }
 }
 

@@ -1,6 +1,8 @@
 //! `atoll backup`: what a restore brings back, and what it refuses.
 
+mod disasters;
 mod interrupted;
+mod parts;
 mod stores;
 
 use std::collections::BTreeSet;

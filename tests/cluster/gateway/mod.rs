@@ -42,7 +42,7 @@ impl Gateway {
         Self::of(&cluster.cli(), 0).await.login(&cluster.cli(), "app").await
     }
 
-    async fn of(cli: &Cli, node: usize) -> Self {
+    pub(crate) async fn of(cli: &Cli, node: usize) -> Self {
         let address = until("the gateway is open", async || {
             let status = atoll(cli, "status -o json").await.json();
             let url = status["nodes"][node]["http"].as_str().ok_or_else(|| status.to_string())?;
@@ -51,7 +51,7 @@ impl Gateway {
         Self { address: address.await, password: None }
     }
 
-    async fn login(&self, cli: &Cli, name: &str) -> Self {
+    pub(crate) async fn login(&self, cli: &Cli, name: &str) -> Self {
         let created = atoll(cli, &format!("password create {name}")).await;
         self.with_password(Some(created.text().trim()))
     }
@@ -100,7 +100,7 @@ impl Gateway {
     }
 
     /// Waits until the password has the given effect.
-    async fn answers(&self, status: u16) {
+    pub(crate) async fn answers(&self, status: u16) {
         until("the node has the current passwords", async || {
             let response = self.get("/v1/keyspaces").await;
             if response.status == status { Ok(()) } else { Err(response.head) }

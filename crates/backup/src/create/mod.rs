@@ -3,15 +3,18 @@
 //! 1. Write a lock, which keeps `prune` from deleting data (`lock.rs`).
 //! 2. Take each keyspace's segments from the newest backup or checkpoint that has it (`plan.rs`).
 //! 3. Bring each segment up to date (`segment.rs`), and save a checkpoint from time to time.
-//! 4. Check that the lock and all objects still exist, and write the manifest.
+//! 4. Leave out the keyspaces that could not be read (`scope.rs`).
+//! 5. Check that the lock and all objects still exist, and write the manifest.
 //!
 //! A checkpoint is only a base to compare with. So a resumed backup uploads no finished segment again, and yet has every write that
 //! was acknowledged before it was resumed.
 
 mod segment;
 mod plan;
+mod scope;
 mod lock;
 
+use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 use atoll_protocol::ids::Name;
@@ -20,12 +23,13 @@ use atoll_protocol::time::{MonoTime, WallTime};
 use futures_util::future::{BoxFuture, try_join_all};
 use parking_lot::Mutex;
 
-use crate::cluster::{Cluster, Reader};
+use crate::cluster::Cluster;
 use crate::error::{Error, ErrorKind};
 use crate::format::{Manifest, SegmentBackup};
 use crate::host::{Event, race, timeout};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::rate::RateLimiter;
+use crate::reader::Reader;
 use crate::repository::{Folder, Repository};
 use lock::Lock;
 
@@ -79,6 +83,8 @@ struct State {
     manifest: Manifest,
     /// Indices of keyspace and segment that no worker has taken.
     waiting: Vec<(usize, usize)>,
+    /// The first error of each keyspace that cannot be read, by its index.
+    failed: BTreeMap<usize, Error>,
     /// Checkpoints that the next checkpoint or the manifest makes obsolete.
     obsolete: Vec<String>,
     /// `None` while a checkpoint is being written.
@@ -88,9 +94,10 @@ struct State {
 }
 
 /// Takes a backup, and returns its manifest. If `stop` resolves first, it saves a checkpoint and releases its lock.
+/// If only some keyspaces can be read, the backup is [partial](Manifest::partial).
 ///
 /// # Errors
-/// The cluster or the store fails, or the key is not that of the repository.
+/// No keyspace can be read, the store fails, or the key is not that of the repository.
 pub fn create<'a>(
     cluster: &'a Cluster,
     repository: &'a Repository,
@@ -109,13 +116,15 @@ pub fn create<'a>(
         });
         let id = backup_id(started, host.random());
         let lock = Lock::new(repository, &id);
-        let manifest = race(plan::describe(cluster, options, id, started), async {
-            Err((&mut stopped).await)
-        })
-        .await?;
+        let manifest =
+            race(Box::pin(scope::describe(cluster, &options.keyspaces, id, started)), async {
+                Err((&mut stopped).await)
+            })
+            .await?;
         let state = State {
             manifest,
             waiting: Vec::new(),
+            failed: BTreeMap::new(),
             obsolete: Vec::new(),
             next_checkpoint: Some(host.mono()),
             saved_bytes: 0,
@@ -163,7 +172,10 @@ impl Job<'_> {
             .host
             .report(Event::Begin(self.state.lock().waiting.len() as u64 * segment::UNITS));
         try_join_all((0..WORKERS).map(|_| self.work())).await?;
-        let (manifest, inventory) = (self.manifest(), repository.inventory().await?);
+        let mut manifest = self.manifest();
+        let failed = std::mem::take(&mut self.state.lock().failed);
+        scope::remove_failed(self.cluster, &mut manifest, failed).await?;
+        let inventory = repository.inventory().await?;
         manifest.objects().try_for_each(|object| inventory.check(object))?;
         lock.check().await?;
         Ok(manifest)
@@ -189,11 +201,23 @@ impl Job<'_> {
     async fn work(&self) -> Result<(), Error> {
         let host = &self.repository.host;
         while let Some((place, keyspace, base)) = self.next_segment() {
-            let (segment, added_bytes) = self.update(&keyspace, base).await?;
+            let (segment, added_bytes) = match self.update(&keyspace, base).await {
+                Err(error) if error.kind != ErrorKind::Store => {
+                    let state = &mut *self.state.lock();
+                    state.waiting.retain(|(keyspace, _)| *keyspace != place.0);
+                    state.failed.entry(place.0).or_insert(error);
+                    continue;
+                }
+                result => result?,
+            };
             let now = host.mono();
             let is_due = {
                 let state = &mut *self.state.lock();
                 *state.segment(place) = segment;
+                if let Some(backup) = state.manifest.keyspaces.get_mut(place.0) {
+                    let bounds = backup.version_max.zip(self.cluster.version_max(keyspace.id));
+                    backup.version_max = bounds.map(|(inherited, read)| inherited.max(read));
+                }
                 state.manifest.added_bytes += added_bytes;
                 state.next_checkpoint.take_if(|at| *at <= now).is_some()
             };

@@ -1,17 +1,14 @@
-//! Decides what a backup covers, how its keyspaces are cut into segments, and which earlier runs it builds on.
+//! Decides how the keyspaces of a backup are cut into segments, and which earlier runs it builds on.
 
-use std::collections::BTreeSet;
-
-use atoll_protocol::change::RestoreMarker;
-use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace};
 use atoll_protocol::scan::Segment;
-use atoll_protocol::time::WallTime;
-use atoll_protocol::wire::{KeyspaceReport, RecordDetail};
+use atoll_protocol::wire::RecordDetail;
+use futures_util::future::join_all;
 
-use super::{CreateOptions, Job};
-use crate::cluster::{Cluster, cost_of};
+use super::{Job, backup_id};
 use crate::error::{Error, ErrorKind};
 use crate::format::{KeyspaceBackup, Manifest, SegmentBackup};
+use crate::history::CLOCK_TOLERANCE;
+use crate::reader::cost_of;
 use crate::repository::Folder;
 
 /// The most segments of a keyspace. Each one that has changed adds two objects to a backup.
@@ -20,89 +17,33 @@ const SEGMENTS_MAX: u32 = 4_096;
 /// The most runs of a segment. A restore holds one object of each in memory.
 const RUNS_MAX: usize = 16;
 
-/// A manifest with the cluster's definitions, and no segments yet.
-pub(super) async fn describe(
-    cluster: &Cluster,
-    options: &CreateOptions,
-    id: String,
-    started: WallTime,
-) -> Result<Manifest, Error> {
-    let selection = Vec::from_iter(BTreeSet::from_iter(options.keyspaces.clone()));
-    let first = cluster.catalog(selection.first().cloned()).await?;
-    let (name, passwords) = (first.cluster.clone(), first.passwords.clone());
-    let mut catalogs = vec![first];
-    for keyspace in selection.iter().skip(1) {
-        catalogs.push(cluster.catalog(Some(keyspace.clone())).await?);
-    }
-    let (mut keyspaces, mut warnings) = (Vec::new(), Vec::new());
-    let databases = cluster.databases().await?;
-    let settings = cluster.settings().await?;
-    for catalog in catalogs {
-        for KeyspaceReport { definition, grants, .. } in catalog.keyspaces {
-            let name = &definition.name;
-            if RestoreMarker::in_grants(grants.as_ref()).is_some() {
-                // Backups without it would in time displace those that have it.
-                if definition.id == DEFAULT_KEYSPACE_ID {
-                    return Err(Error::invalid(
-                        "the restore of keyspace `default` is not finished",
-                        "finish or discard it, or select other keyspaces with --keyspace",
-                    ));
-                }
-                warnings.push(format!(
-                    "keyspace `{name}` was left out, because its restore is not finished"
-                ));
-                continue;
-            }
-            if catalog.hides_grants {
-                warnings.push(format!("this certificate may not see the grants of keyspace `{name}`; after a restore it is closed to all clients"));
-            }
-            let database =
-                databases.iter().copied().find(|database| database.keyspace == definition.id);
-            let settings =
-                settings.get(&definition.id).map(|all| all.extended()).unwrap_or_default();
-            keyspaces.push(KeyspaceBackup {
-                definition,
-                grants,
-                database,
-                settings,
-                segments: Vec::new(),
-            });
-        }
-    }
-    if keyspaces.is_empty() {
-        return Err(Error::invalid(
-            "every selected keyspace is still being restored",
-            "finish the restore first",
-        ));
-    }
-    Ok(Manifest {
-        id,
-        cluster: name,
-        selection,
-        level: cluster.level.to_string(),
-        started,
-        finished: started,
-        added_bytes: 0,
-        warnings,
-        keyspaces,
-        passwords,
-    })
-}
+/// Keyspaces that are probed at once, so that those of a dead region time out together.
+const PROBES_IN_FLIGHT: usize = 16;
 
 impl Job<'_> {
     /// Gives each keyspace its segments, and queues them. The lock must be held.
     pub(super) async fn plan(&self) -> Result<(), Error> {
         let mut manifest = self.manifest();
         self.inherit(&mut manifest).await?;
-        let (inventory, mut waiting) = (self.repository.inventory().await?, Vec::new());
-        for (index, keyspace) in manifest.keyspaces.iter_mut().enumerate() {
-            if let Err(error) = keyspace.objects().try_for_each(|object| inventory.check(object)) {
+        let damaged = self.repository.damaged().await?;
+        let inventory = self.repository.inventory().await?;
+        let mut probes = Vec::new();
+        for keyspaces in manifest.keyspaces.chunks(PROBES_IN_FLIGHT) {
+            probes.extend(join_all(keyspaces.iter().map(|keyspace| self.probe(keyspace))).await);
+        }
+        let mut waiting = Vec::new();
+        for (index, (keyspace, probe)) in manifest.keyspaces.iter_mut().zip(probes).enumerate() {
+            if let Err(error) =
+                keyspace.objects().try_for_each(|object| inventory.check_usable(object, &damaged))
+            {
                 self.warn_of_damage(&error);
             }
             for mut segment in std::mem::take(&mut keyspace.segments) {
                 if self.options.is_full
                     || is_fragmented(&segment)
-                    || segment.objects().any(|object| inventory.check(object).is_err())
+                    || segment
+                        .objects()
+                        .any(|object| inventory.check_usable(object, &damaged).is_err())
                 {
                     keyspace.segments.extend(self.split(segment.segment, segment.totals.bytes));
                     continue;
@@ -113,15 +54,23 @@ impl Job<'_> {
                 }
                 keyspace.segments.push(segment);
             }
-            if keyspace.segments.is_empty() {
-                keyspace.segments = self
-                    .split(Segment::default(), self.estimate_bytes(&keyspace.definition).await?);
+            match probe {
+                Ok(bytes) if keyspace.segments.is_empty() => {
+                    keyspace.segments = self.split(Segment::default(), bytes)
+                }
+                Ok(_) => {}
+                Err(error) => {
+                    self.state.lock().failed.insert(index, error);
+                    continue;
+                }
             }
             waiting.extend((0..keyspace.segments.len()).map(|segment| (index, segment)));
         }
         waiting.reverse();
         let state = &mut *self.state.lock();
-        (state.manifest.keyspaces, state.waiting) = (manifest.keyspaces, waiting);
+        state.manifest.keyspaces = manifest.keyspaces;
+        state.manifest.origin = manifest.origin;
+        state.waiting = waiting;
         Ok(())
     }
 
@@ -137,9 +86,14 @@ impl Job<'_> {
         for folder in [Folder::Checkpoints, Folder::Backups] {
             earlier.extend(self.repository.list(folder).await?.into_keys().map(|id| (id, folder)));
         }
+        let later_ids =
+            earlier.iter().filter(|(id, folder)| *folder == Folder::Backups && *id > manifest.id);
+        let follows = later_ids.map(|(id, _)| id.clone()).collect();
+        manifest.origin.get_or_insert_default().follows = follows;
+        let future = backup_id(manifest.started.after(CLOCK_TOLERANCE), 0);
         // The ID of a checkpoint begins with that of its backup, which supersedes it.
         earlier.sort_by_cached_key(|(id, folder)| {
-            (id.get(..manifest.id.len()).map(str::to_owned), *folder)
+            (*id < future, id.get(..manifest.id.len()).map(str::to_owned), *folder)
         });
         while let Some((id, folder)) = earlier.pop() {
             let base = match self.repository.read_manifest(&folder.name(&id)).await {
@@ -151,6 +105,11 @@ impl Job<'_> {
                 }
                 Err(error) => return Err(error),
             };
+            let is_same_cluster = base.is_of_cluster_of(manifest);
+            if is_same_cluster && manifest.first_backup() == manifest.id {
+                base.first_backup()
+                    .clone_into(&mut manifest.origin.get_or_insert_default().first_backup);
+            }
             for keyspace in
                 manifest.keyspaces.iter_mut().filter(|keyspace| keyspace.segments.is_empty())
             {
@@ -158,21 +117,30 @@ impl Job<'_> {
                     .keyspaces
                     .iter()
                     .find(|other| other.definition.id == keyspace.definition.id);
-                keyspace.segments = same.map(|same| same.segments.clone()).unwrap_or_default();
+                // The versions of unchanged keys are known only from the base.
+                if let Some(same) =
+                    same.filter(|same| same.version_max.is_some() || keyspace.version_max.is_none())
+                {
+                    keyspace.segments.clone_from(&same.segments);
+                    keyspace.version_max = same.version_max;
+                }
             }
             match (base.series() == manifest.series(), folder) {
                 (true, Folder::Checkpoints) => self.state.lock().obsolete.push(folder.name(&id)),
-                (true, _) => break,
-                (false, _) => {}
+                (true, _) if is_same_cluster && base.partial.is_none() => break,
+                _ => {}
             }
         }
         Ok(())
     }
 
-    /// Extrapolates from the first page. A wrong estimate affects only parallelism and the work lost in a kill.
-    async fn estimate_bytes(&self, keyspace: &Keyspace) -> Result<u64, Error> {
+    /// Checks that the keyspace can be read, and extrapolates the size of a new one from its first page. A wrong estimate affects only
+    /// parallelism and the work lost in a kill.
+    async fn probe(&self, keyspace: &KeyspaceBackup) -> Result<u64, Error> {
         const RESOLUTION: u64 = 1 << 30;
-        let mut pages = self.reader(keyspace).pages(Segment::default(), RecordDetail::Values);
+        let detail =
+            if keyspace.segments.is_empty() { RecordDetail::Values } else { RecordDetail::Digests };
+        let mut pages = self.reader(&keyspace.definition).pages(Segment::default(), detail);
         let bytes = cost_of(&pages.next().await?.unwrap_or_default());
         Ok(bytes.saturating_mul(RESOLUTION) / pages.progress(RESOLUTION).max(1))
     }

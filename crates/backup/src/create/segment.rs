@@ -4,12 +4,12 @@ use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::wire::RecordDetail;
 
 use super::Job;
-use crate::cluster::{Pages, Reader};
 use crate::diff::Diff;
 use crate::error::{Error, ErrorKind};
 use crate::format::{Entry, SegmentBackup, Totals};
 use crate::host::{Event, Host};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::reader::{Pages, Reader};
 use crate::runs::RunWriter;
 
 /// Units of progress in one segment.

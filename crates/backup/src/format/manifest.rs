@@ -14,11 +14,12 @@ use super::entry::{Entry, State};
 /// One backup. It shares objects with others, but needs no other manifest.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Manifest {
-    /// The start time in UTC and a random suffix. IDs sort by time.
+    /// The start time in UTC and a random suffix.
     pub id: String,
     /// The name of the cluster.
     pub cluster: Name,
-    /// The keyspaces that were asked for, sorted; empty for all.
+    /// The keyspaces that were asked for, sorted; empty for all. In a partial backup, those that it has: to earlier releases it is a
+    /// backup of only these.
     pub selection: Vec<Name>,
     /// The consistency level of the scan.
     pub level: String,
@@ -34,6 +35,44 @@ pub struct Manifest {
     pub keyspaces: Vec<KeyspaceBackup>,
     /// Password hashes; only in a backup of all keyspaces.
     pub passwords: Vec<StoredPassword>,
+    /// Present if it lacks a keyspace that was asked for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partial: Option<PartialBackup>,
+    /// Absent before format 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) origin: Option<Origin>,
+}
+
+/// What a partial backup lacks.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PartialBackup {
+    /// The keyspaces that were asked for, sorted; empty for all.
+    pub requested: Vec<Name>,
+    /// Those that could not be read. Empty if only the list of keyspaces may be incomplete.
+    pub missing: Vec<MissingKeyspace>,
+}
+
+/// A keyspace that a backup could not read.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MissingKeyspace {
+    /// Its name.
+    pub name: Name,
+    /// The error.
+    pub reason: String,
+}
+
+/// Where and when a backup was taken, independently of names and clocks.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Origin {
+    /// The ID of the first known backup of this cluster.
+    pub(crate) first_backup: String,
+    /// The IDs of its data directories. Empty if its nodes are too old to report them.
+    pub(crate) directories: BTreeSet<u64>,
+    pub(crate) datacenters: BTreeSet<Name>,
+    /// Earlier backups whose IDs are greater, because one of the two clocks was wrong.
+    pub(crate) follows: BTreeSet<String>,
 }
 
 /// One keyspace in a backup.
@@ -49,6 +88,12 @@ pub struct KeyspaceBackup {
     /// The settings that `definition` has no field for.
     #[serde(default, skip_serializing_if = "KeyspaceSettings::is_empty")]
     pub settings: KeyspaceSettings,
+    /// In a serial keyspace, an upper bound for all versions before the backup, if all nodes could report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) version_max: Option<u64>,
+    /// The earlier backup that a restore takes it from, because the chosen one is partial.
+    #[serde(skip)]
+    pub(crate) borrowed_from: Option<String>,
     /// They cover all tokens, in order.
     pub(crate) segments: Vec<SegmentBackup>,
 }
@@ -100,12 +145,30 @@ impl Manifest {
 
     /// Backups of the same cluster and selection form a series. Retention applies to each series separately.
     pub fn series(&self) -> (&Name, &[Name]) {
-        (&self.cluster, &self.selection)
+        (&self.cluster, self.requested())
+    }
+
+    /// The keyspaces that were asked for, sorted; empty for all.
+    pub fn requested(&self) -> &[Name] {
+        self.partial.as_ref().map_or(&self.selection, |partial| &partial.requested)
+    }
+
+    /// The keyspaces that could not be read.
+    pub fn missing(&self) -> &[MissingKeyspace] {
+        self.partial.as_ref().map_or(&[], |partial| &partial.missing)
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = &Name> {
+        self.keyspaces.iter().map(|keyspace| &keyspace.definition.name)
+    }
+
+    pub(crate) fn first_backup(&self) -> &str {
+        self.origin.as_ref().map_or(&self.id, |origin| &origin.first_backup)
     }
 
     /// Whether exactly these keyspaces were asked for, in any order.
     pub(crate) fn has_selection(&self, keyspaces: &[Name]) -> bool {
-        BTreeSet::from_iter(keyspaces).into_iter().eq(&self.selection)
+        BTreeSet::from_iter(keyspaces).into_iter().eq(self.requested())
     }
 
     pub(crate) fn keyspace(&self, name: &Name) -> Option<&KeyspaceBackup> {

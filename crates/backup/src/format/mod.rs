@@ -7,5 +7,5 @@ mod key;
 
 pub(crate) use entry::{Entry, Part, State};
 pub use key::Key;
-pub use manifest::{KeyspaceBackup, Manifest};
-pub(crate) use manifest::{ObjectRef, Run, SegmentBackup, Totals};
+pub use manifest::{KeyspaceBackup, Manifest, MissingKeyspace, PartialBackup};
+pub(crate) use manifest::{ObjectRef, Origin, Run, SegmentBackup, Totals};

@@ -17,10 +17,10 @@ use serde::Serialize;
 
 use crate::error::{Error, ErrorKind};
 use crate::format::Manifest;
+use crate::history::{History, Summary};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::repository::{Folder, Repository, not_found};
+use crate::repository::{Folder, Repository, damage_marker, not_found};
 pub use retention::Retention;
-use retention::Selector;
 
 /// How long an unfinished backup can be resumed.
 const CHECKPOINT_TTL: Duration = Duration::from_hours(7 * 24);
@@ -55,6 +55,8 @@ pub enum PruneMode {
 pub struct PruneReport {
     /// The IDs of the remaining backups, newest first.
     pub kept: Vec<String>,
+    /// Those of them that are from an earlier cluster with the same name. New backups do not displace them.
+    pub of_former_clusters: Vec<String>,
     /// The IDs of the deleted backups, newest first.
     pub removed: Vec<String>,
     /// The number of deleted data objects.
@@ -85,68 +87,119 @@ pub fn prune<'a>(
     options: PruneOptions<'a>,
 ) -> BoxFuture<'a, Result<PruneReport, Error>> {
     Box::pin(async move {
-        let unneeded = repository.inventory().await?.0;
+        // Before the inventory, so that a marked object that it lacks is gone.
+        let damaged = repository.damaged().await?;
+        let inventory = repository.inventory().await?;
+        let mut history =
+            History::read(repository, |object| inventory.check_usable(object, &damaged).is_ok())
+                .await?;
+        if let Some((_, error)) = history.unreadable.pop_last() {
+            return Err(nothing_pruned(error));
+        }
+        if history.backups.is_empty() {
+            return Err(not_found("the repository has no backup"));
+        }
+        let gone = damaged.iter().filter(|name| !inventory.0.contains_key(*name));
+        let mut obsolete = Vec::from_iter(gone.filter_map(|name| damage_marker(name)));
         let mut job = Job {
             repository,
             options,
-            unneeded,
+            unneeded: inventory.0,
             seen: BTreeSet::new(),
             report: PruneReport::default(),
         };
-        let obsolete = job.select().await?;
+        obsolete.extend(job.select_backups(&history).await.map_err(nothing_pruned)?);
+        obsolete.extend(job.select_checkpoints(&history).await.map_err(nothing_pruned)?);
         job.delete(obsolete).await?;
         job.report.deferred = job.find_running_backup().await?;
         if job.report.deferred.is_none() {
-            (job.report.deleted_objects, job.report.freed_bytes) =
-                (job.unneeded.len(), job.unneeded.values().sum());
+            job.report.deleted_objects = job.unneeded.len();
+            job.report.freed_bytes = job.unneeded.values().sum();
             job.delete(job.unneeded.keys().cloned().collect()).await?;
         }
         Ok(job.report)
     })
 }
 
+/// Deletes the backups `ids`, even if they are damaged or the last copies. The next prune frees their data.
+///
+/// # Errors
+/// The store fails, or one of them does not exist. In the latter case nothing is deleted.
+pub async fn remove(repository: &Repository, ids: &[String]) -> Result<(), Error> {
+    for id in ids {
+        match repository.manifest(id).await {
+            Err(error) if error.kind != ErrorKind::Damaged => return Err(error),
+            Ok(_) | Err(_) => {}
+        }
+    }
+    for id in ids {
+        repository.delete(&Folder::Backups.name(id)).await?;
+    }
+    Ok(())
+}
+
+fn nothing_pruned(error: Error) -> Error {
+    match error.kind {
+        ErrorKind::Damaged => error.and_fix("nothing was pruned; replace that object from a copy, or delete it to give up its backup"),
+        _ => error,
+    }
+}
+
 impl Job<'_> {
-    /// Notes what the kept manifests need, and returns the names of the others.
-    async fn select(&mut self) -> Result<Vec<String>, Error> {
-        let (mut series, mut obsolete) = (BTreeMap::new(), Vec::new());
-        for folder in [Folder::Backups, Folder::Checkpoints] {
-            for (id, object) in self.repository.list(folder).await?.into_iter().rev() {
-                let manifest = self.repository.read_manifest(&object.name).await.map_err(|error| match error.kind {
-                    ErrorKind::Damaged => error.and_fix("nothing was pruned; replace that object from a copy, or delete it to give up its backup"),
-                    _ => error,
-                })?;
-                let Some(manifest) = manifest else { continue };
-                // The backups of a cluster that has lost everything must not displace those with its data.
-                let key =
-                    (manifest.cluster.clone(), manifest.selection.clone(), manifest.keys() == 0);
-                let is_kept = if folder == Folder::Backups {
-                    let (_, selector) = series.entry(key).or_insert_with(|| {
-                        (manifest.started, Selector::new(self.options.retention))
-                    });
-                    let is_kept = selector.keeps(manifest.started)
-                        || self
-                            .options
-                            .series_of
-                            .is_some_and(|own| own.id == id || own.series() != manifest.series());
-                    if is_kept { &mut self.report.kept } else { &mut self.report.removed }.push(id);
-                    is_kept
-                } else {
-                    series.get(&key).is_none_or(|(newest, _)| *newest < manifest.started)
-                        && self.repository.host.wall() < object.modified.after(CHECKPOINT_TTL)
-                };
-                match is_kept {
-                    true => {
-                        manifest.objects().for_each(|needed| _ = self.unneeded.remove(&needed.name))
-                    }
-                    false => obsolete.push(object.name.clone()),
-                }
-                self.seen.insert(object.name);
+    /// Notes what the kept backups need, and returns the names of the other manifests.
+    async fn select_backups(&mut self, history: &History) -> Result<Vec<String>, Error> {
+        let retained = self.options.retention.apply(history, self.repository.host.wall());
+        let own = self.options.series_of;
+        let own_cluster = own
+            .and_then(|own| history.backups.iter().find(|backup| backup.manifest.id == own.id))
+            .map(|own| own.cluster);
+        let mut current_clusters = BTreeMap::new();
+        let mut obsolete = Vec::new();
+        for Summary { manifest, cluster, .. } in &history.backups {
+            let id = &manifest.id;
+            let name = Folder::Backups.name(id);
+            self.seen.insert(name.clone());
+            let is_former =
+                *current_clusters.entry(&manifest.cluster).or_insert(cluster) != cluster;
+            let is_exempt = own.is_some_and(|own| {
+                own.id == *id || own.series() != manifest.series() || own_cluster != Some(*cluster)
+            });
+            if !is_exempt && !retained.contains(id.as_str()) {
+                self.report.removed.push(id.clone());
+                obsolete.push(name);
+            } else if let Some(manifest) = self.repository.read_manifest(&name).await? {
+                self.keep_objects(&manifest);
+                self.report.kept.push(id.clone());
+                self.report.of_former_clusters.extend(is_former.then(|| id.clone()));
             }
         }
-        if self.report.kept.is_empty() {
-            return Err(not_found("the repository has no backup"));
+        Ok(obsolete)
+    }
+
+    /// The same for checkpoints.
+    async fn select_checkpoints(&mut self, history: &History) -> Result<Vec<String>, Error> {
+        let now = self.repository.host.wall();
+        let mut obsolete = Vec::new();
+        for object in self.repository.list(Folder::Checkpoints).await?.into_values() {
+            let Some(checkpoint) = self.repository.read_manifest(&object.name).await? else {
+                continue;
+            };
+            let is_superseded = history.backups.iter().any(|Summary { manifest, .. }| {
+                manifest.series() == checkpoint.series()
+                    && manifest.started >= checkpoint.started
+                    && !manifest.is_in_future(now)
+            });
+            match is_superseded || now >= object.modified.after(CHECKPOINT_TTL) {
+                true => obsolete.push(object.name.clone()),
+                false => self.keep_objects(&checkpoint),
+            }
+            self.seen.insert(object.name);
         }
         Ok(obsolete)
+    }
+
+    fn keep_objects(&mut self, manifest: &Manifest) {
+        manifest.objects().for_each(|needed| _ = self.unneeded.remove(&needed.name));
     }
 
     /// Removes expired locks, and says why no data may be deleted now.

@@ -1,7 +1,15 @@
-//! Which backups of a series are kept.
+//! Which backups are kept.
+//!
+//! The rules are applied several times to each series, and a backup stays if any pass keeps it: to all backups, to the complete and
+//! intact ones, and to the intact copies of each keyspace.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use atoll_protocol::time::WallTime;
 use time::OffsetDateTime;
+
+use crate::history::{History, Summary};
+use crate::mutants::{Mutant, seeded_bug};
 
 /// A backup is kept if any rule keeps it, and the newest one always. Periods are in UTC, and only those with a backup count, so
 /// nothing ages out while backups fail.
@@ -20,14 +28,64 @@ pub struct Retention {
 }
 
 /// Applies a [`Retention`] to the backups of one series, newest first.
-pub(super) struct Selector {
+struct Selector {
     last: usize,
     /// For hours, days, weeks and months: how many more are kept, and the last one that was.
     periods: [(usize, Option<i64>); 4],
 }
 
+impl Retention {
+    /// The IDs of the backups that stay.
+    pub(super) fn apply(self, history: &History, now: WallTime) -> BTreeSet<&str> {
+        let mut all_series = BTreeMap::<_, Vec<&Summary>>::new();
+        for backup @ Summary { manifest, cluster, .. } in &history.backups {
+            // Backups without keys, and those with a future date, displace only their own kind.
+            let key =
+                (cluster, manifest.requested(), manifest.keys() == 0, manifest.is_in_future(now));
+            all_series.entry(key).or_default().push(backup);
+        }
+        let mut kept = Vec::new();
+        for series in all_series.values() {
+            kept.extend(self.select(series, |_| true));
+            if seeded_bug(Mutant::PartialBackupDisplaces) {
+                continue;
+            }
+            kept.extend(self.select(series, |backup| {
+                backup.manifest.partial.is_none() && backup.damaged.is_empty()
+            }));
+            for name in
+                BTreeSet::from_iter(series.iter().flat_map(|backup| backup.manifest.names()))
+            {
+                let has_it = |backup: &Summary| backup.manifest.keyspace(name).is_some();
+                // A complete backup without it counts too, so that a dropped keyspace ages out.
+                let counts = |backup: &Summary| has_it(backup) || backup.manifest.partial.is_none();
+                let intact =
+                    self.select(series, |backup| counts(backup) && !backup.damaged.contains(name));
+                // A damaged copy can still be salvaged.
+                let newest = series.iter().copied().find(|backup| counts(backup));
+                kept.extend(intact.into_iter().chain(newest).filter(|backup| has_it(backup)));
+            }
+        }
+        kept.into_iter().map(|backup| backup.manifest.id.as_str()).collect()
+    }
+
+    /// What the rules keep of the backups in `series` that `counts`.
+    fn select<'a>(
+        self,
+        series: &[&'a Summary],
+        counts: impl Fn(&Summary) -> bool,
+    ) -> Vec<&'a Summary> {
+        let mut selector = Selector::new(self);
+        series
+            .iter()
+            .copied()
+            .filter(|backup| counts(backup) && selector.keeps(backup.manifest.started))
+            .collect()
+    }
+}
+
 impl Selector {
-    pub(super) fn new(Retention { last, hourly, daily, weekly, monthly }: Retention) -> Self {
+    fn new(Retention { last, hourly, daily, weekly, monthly }: Retention) -> Self {
         Self {
             last: last.max(1),
             periods: [hourly, daily, weekly, monthly].map(|count| (count, None)),
@@ -35,7 +93,7 @@ impl Selector {
     }
 
     /// Whether the next older backup is kept.
-    pub(super) fn keeps(&mut self, started: WallTime) -> bool {
+    fn keeps(&mut self, started: WallTime) -> bool {
         let mut is_kept = self.last > 0;
         self.last = self.last.saturating_sub(1);
         for ((left, previous), period) in self.periods.iter_mut().zip(periods_of(started)) {

@@ -5,23 +5,28 @@
 //! 3. Put the values (`write.rs`), and count the keys that arrived.
 //! 4. Publish all keyspaces with their settings, grants and passwords in one decision.
 //!
+//! Alternatively, only missing keys are added to keyspaces in use (`missing.rs`).
+//!
 //! Values get new dots. With their old ones, a purge frontier could cover them, and replicas would acknowledge and drop them.
 
+mod missing;
 mod write;
+mod source;
 mod target;
+mod placement;
 
 use atoll_protocol::change::{Change, RestoreMarker, RestoreStep};
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
-use atoll_protocol::wire::Feature;
-use atoll_protocol::wire::{Reply, Request};
+use atoll_protocol::topology::StoredPassword;
+use atoll_protocol::wire::{Catalog, Feature, Reply, Request};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::cluster::Cluster;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::format::{KeyspaceBackup, Manifest};
 use crate::host::Event;
 use crate::rate::RateLimiter;
@@ -30,6 +35,7 @@ use target::Target;
 
 /// What is restored, and how.
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "`skips_passwords` is a released field")]
 pub struct RestoreOptions {
     /// The keyspaces; empty for all.
     pub keyspaces: Vec<Name>,
@@ -37,12 +43,42 @@ pub struct RestoreOptions {
     pub rename: Option<Name>,
     /// Only the keys that begin with this.
     pub prefix: Bytes,
-    /// Replication factors in place of the saved ones.
+    /// Replication factors in place of the saved ones. Other datacenters keep theirs.
     pub factors: Vec<(Name, u8)>,
-    /// Leave out the passwords. They are restored only with the whole backup.
+    /// Leave out the passwords. By default they are restored with the whole backup.
     pub skips_passwords: bool,
     /// A limit for the rate of puts.
     pub bytes_per_second: Option<u64>,
+    /// Restore the passwords even with a part of the backup.
+    pub adds_passwords: bool,
+    /// What happens to a keyspace that is in use.
+    pub on_existing: OnExisting,
+    /// What happens at a missing or damaged object.
+    pub on_damage: OnDamage,
+}
+
+/// What a restore does with a keyspace that is in use.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum OnExisting {
+    /// It restores nothing.
+    #[default]
+    Fail,
+    /// It restores the others.
+    Skip,
+    /// It adds the keys that have no value. All keyspaces must be in use, and nothing else is restored.
+    AddMissingKeys,
+}
+
+/// What a restore does at a missing or damaged object.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum OnDamage {
+    /// It stops.
+    #[default]
+    Fail,
+    /// It restores all other data, and reports each lost key.
+    Salvage,
 }
 
 /// What was restored.
@@ -52,6 +88,8 @@ pub struct RestoreReport {
     pub backup: String,
     /// The keyspaces.
     pub keyspaces: Vec<RestoredCounts>,
+    /// The keyspaces that were left alone because they are in use.
+    pub skipped: Vec<Name>,
     /// The number of passwords.
     pub passwords: usize,
     /// What differs from the backup.
@@ -71,12 +109,19 @@ pub struct RestoredCounts {
     pub truncated_keys: u64,
     /// Keys that were left out because all their values have expired.
     pub expired_keys: u64,
+    /// Keys that a salvage could not read.
+    pub lost_keys: u64,
+    /// Keys that were left alone because they have a value.
+    pub existing_keys: u64,
+    /// Missing keys that the keyspace in use did not accept.
+    pub refused_keys: u64,
 }
 
 /// A restore in progress.
 struct Job<'a> {
     cluster: &'a Cluster,
     repository: &'a Repository,
+    manifest: &'a Manifest,
     options: &'a RestoreOptions,
     marker: RestoreMarker,
     /// The cluster's time at the start. A wrong clock on this machine must not expire values.
@@ -97,43 +142,39 @@ pub fn restore<'a>(
     options: &'a RestoreOptions,
 ) -> BoxFuture<'a, Result<RestoreReport, Error>> {
     Box::pin(async move {
-        let (selected, inventory) = (select(manifest, options)?, repository.inventory().await?);
-        selected
-            .iter()
-            .flat_map(|keyspace| &keyspace.segments)
-            .flat_map(|segment| &segment.runs)
-            .flat_map(|run| &run.values)
-            .try_for_each(|object| inventory.check(object))?;
+        let selected = select(manifest, options)?;
         let catalog = cluster.catalog(None).await?;
         let limiter = RateLimiter::new(options.bytes_per_second.unwrap_or(u64::MAX));
         let job = Job {
             has_batches: cluster.supports(Feature::Bulk).await?,
             cluster,
             repository,
+            manifest,
             options,
             marker: marker_of(manifest, options),
             now: catalog.now,
             limiter,
         };
-        for backup in &selected {
-            job.check_unused(backup, &catalog).await?;
+        let mut report = RestoreReport { backup: manifest.id.clone(), ..RestoreReport::default() };
+        let result = if options.on_existing == OnExisting::AddMissingKeys {
+            Box::pin(job.add_missing_keys(&selected, &catalog))
+                .await
+                .map(|counts| report.keyspaces = counts)
+        } else {
+            Box::pin(job.create_keyspaces(&selected, &catalog, &mut report)).await
+        };
+        result.map_err(|error| match (error.kind, options.on_damage) {
+            (ErrorKind::Damaged, OnDamage::Fail) => {
+                error.and_fix("to restore all undamaged keys, repeat the command with --salvage")
+            }
+            _ => error,
+        })?;
+        if report.skipped.is_empty()
+            && report.keyspaces.iter().all(|counts| counts.keys + counts.existing_keys == 0)
+        {
+            report.warnings.push("no key was restored; check --prefix, and the number of keys in `atoll backup list`".to_owned());
         }
-        let mut targets = Vec::new();
-        for backup in selected {
-            targets.push(job.create_target(backup, &catalog).await?);
-        }
-        for target in &targets {
-            job.close(target).await?;
-        }
-        Box::pin(job.fill_and_publish(manifest, &targets)).await.map_err(|error| {
-            let resume = format!(
-                "the restore is not finished; to resume it, repeat the command with --backup {}",
-                manifest.id
-            );
-            targets.iter().fold(error.and_fix(resume), |error, target| {
-                error.and_fix(target::how_to_discard(&target.keyspace))
-            })
-        })
+        Ok(report)
     })
 }
 
@@ -160,19 +201,97 @@ fn select<'a>(
 /// Depends on everything that decides which records a target gets, and where they are placed.
 fn marker_of(manifest: &Manifest, options: &RestoreOptions) -> RestoreMarker {
     let renamed = options.rename.as_ref().map(|_| &options.keyspaces);
+    let borrowed =
+        manifest.keyspaces.iter().filter_map(|keyspace| keyspace.borrowed_from.as_deref());
+    let ids = String::from_iter(borrowed.chain([manifest.id.as_str()]));
     let inputs =
-        serde_json::json!([manifest.id, renamed, options.prefix, options.factors, write::BATCHING]);
+        serde_json::json!([ids, renamed, options.prefix, options.factors, write::BATCHING]);
     RestoreMarker((xxh3_64(inputs.to_string().as_bytes()) >> 32) as u32)
 }
 
+impl RestoreOptions {
+    fn is_whole(&self) -> bool {
+        self.keyspaces.is_empty() && self.rename.is_none() && self.prefix.is_empty()
+    }
+}
+
 impl Job<'_> {
+    async fn create_keyspaces(
+        &self,
+        selected: &[&KeyspaceBackup],
+        catalog: &Catalog,
+        report: &mut RestoreReport,
+    ) -> Result<(), Error> {
+        let mut admitted = Vec::new();
+        for backup in selected {
+            match self.admit(backup, catalog).await? {
+                true => admitted.push(*backup),
+                false => report.skipped.push(backup.definition.name.clone()),
+            }
+        }
+        if self.options.on_damage == OnDamage::Fail {
+            let inventory = self.repository.inventory().await?;
+            let runs = admitted
+                .iter()
+                .flat_map(|keyspace| &keyspace.segments)
+                .flat_map(|segment| &segment.runs);
+            runs.flat_map(|run| &run.values).try_for_each(|object| inventory.check(object))?;
+        }
+        let mut targets = Vec::new();
+        for backup in admitted {
+            let target = self.create_target(backup, catalog).await?;
+            report.warnings.extend(self.raise_versions(&target).await?);
+            targets.push(target);
+        }
+        for target in &targets {
+            self.close(target).await?;
+        }
+        let passwords = self.passwords(catalog, &mut report.warnings);
+        Box::pin(self.fill_and_publish(&targets, passwords, report)).await.map_err(|error| {
+            let resume = format!(
+                "the restore is not finished; to resume it, repeat the command with --backup {}",
+                self.manifest.id
+            );
+            targets.iter().fold(error.and_fix(resume), |error, target| {
+                error.and_fix(target::how_to_discard(&target.keyspace))
+            })
+        })
+    }
+
+    /// The passwords to restore. Warns of clients that are left without one.
+    fn passwords(&self, catalog: &Catalog, warnings: &mut Vec<String>) -> Vec<StoredPassword> {
+        let Self { options, manifest, .. } = self;
+        if options.skips_passwords {
+            return Vec::new();
+        }
+        if options.is_whole() || options.adds_passwords {
+            if !manifest.requested().is_empty() {
+                warnings.push(
+                    "this backup has no passwords, because it is not one of all keyspaces"
+                        .to_owned(),
+                );
+            }
+            return manifest.passwords.clone();
+        }
+        if manifest
+            .passwords
+            .iter()
+            .any(|saved| catalog.passwords.iter().all(|current| current.name != saved.name))
+        {
+            warnings.push("passwords were not restored; to add them, repeat the command with --skip-existing --passwords".to_owned());
+        }
+        Vec::new()
+    }
+
     async fn fill_and_publish(
         &self,
-        manifest: &Manifest,
         targets: &[Target<'_>],
-    ) -> Result<RestoreReport, Error> {
-        let Self { marker, options, .. } = *self;
-        let mut report = RestoreReport { backup: manifest.id.clone(), ..RestoreReport::default() };
+        passwords: Vec<StoredPassword>,
+        report: &mut RestoreReport,
+    ) -> Result<(), Error> {
+        if targets.is_empty() && passwords.is_empty() {
+            return Ok(());
+        }
         self.repository
             .host
             .report(Event::Begin(targets.iter().map(|target| target.backup.bytes()).sum()));
@@ -182,22 +301,17 @@ impl Job<'_> {
             report.warnings.extend(self.number(target).await?);
             report.warnings.extend(self.restore_settings(target).await?);
         }
-        if report.keyspaces.iter().all(|counts| counts.keys == 0) {
-            report.warnings.push("no key was restored; check --prefix, and the number of keys in `atoll backup list`".to_owned());
-        }
-        let is_whole =
-            options.keyspaces.is_empty() && options.rename.is_none() && options.prefix.is_empty();
-        let passwords = if is_whole && !options.skips_passwords {
-            manifest.passwords.clone()
-        } else {
-            Vec::new()
-        };
-        let (offered, keyspaces) =
-            (passwords.len(), targets.iter().map(Target::published).collect());
-        let skipped = self.decide(RestoreStep::Publish { marker, keyspaces, passwords }).await?;
+        let offered = passwords.len();
+        let keyspaces = targets.iter().map(Target::published).collect();
+        let skipped =
+            self.decide(RestoreStep::Publish { marker: self.marker, keyspaces, passwords }).await?;
         report.passwords = offered.saturating_sub(skipped.len());
         report.warnings.extend(skipped);
-        Ok(report)
+        Ok(())
+    }
+
+    fn notify(&self, notice: &str) {
+        self.repository.host.report(Event::Notice(notice));
     }
 
     /// Has the cluster decide `step`; returns its remarks on passwords that it left out.

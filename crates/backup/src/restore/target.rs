@@ -1,4 +1,4 @@
-//! The keyspace that a restore writes to: whether it may be used, its temporary name, and its replication factors.
+//! The keyspace that a restore writes to: whether it may be used, its temporary name, and its settings.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use atoll_protocol::keyspace::{Conflict, DEFAULT_KEYSPACE_ID, DEFAULT_KEYSPACE_N
 use atoll_protocol::limits::NAME_BYTES_MAX;
 use atoll_protocol::scan::Segment;
 use atoll_protocol::token::Grouping;
-use atoll_protocol::topology::{Database, DatabaseEdit, Right};
+use atoll_protocol::topology::{Database, DatabaseEdit, KeyspaceSettings, Right};
 use atoll_protocol::wire::methods::AlterKeyspace;
 use atoll_protocol::wire::{
     Catalog, Failure, KeyspaceReport, KeyspaceRequest, RecordDetail, Request, to_json,
@@ -16,10 +16,12 @@ use atoll_protocol::wire::{
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::Job;
-use crate::cluster::{Reader, SendError};
+use super::placement::describe;
+use super::{Job, OnExisting};
+use crate::cluster::SendError;
 use crate::error::{Error, ErrorKind};
 use crate::format::KeyspaceBackup;
+use crate::reader::Reader;
 
 /// A keyspace of the backup, and where it goes.
 pub(super) struct Target<'a> {
@@ -61,7 +63,32 @@ impl Job<'_> {
         &self,
         target: &Target<'_>,
     ) -> Result<Option<String>, Error> {
-        let settings = &target.backup.settings;
+        let mut settings = target.backup.settings.clone();
+        settings.version_floor = None;
+        self.alter(target, &settings).await
+    }
+
+    /// Makes the versions of a serial `target` exceed the saved ones. Without a saved bound, the backup's date is the best estimate.
+    pub(super) async fn raise_versions(
+        &self,
+        target: &Target<'_>,
+    ) -> Result<Option<String>, Error> {
+        let mut settings = KeyspaceSettings::default();
+        if target.keyspace.id.is_serial() {
+            let saved = target.backup.version_max.unwrap_or(self.manifest.finished.as_micros());
+            settings.version_floor = target.backup.settings.version_floor.max(Some(saved));
+        }
+        let warning = self.alter(target, &settings).await?;
+        Ok(warning.map(|warning| {
+            format!("{warning}. Until then, its fencing numbers depend on the clocks")
+        }))
+    }
+
+    async fn alter(
+        &self,
+        target: &Target<'_>,
+        settings: &KeyspaceSettings,
+    ) -> Result<Option<String>, Error> {
         if settings.is_empty() {
             return Ok(None);
         }
@@ -76,15 +103,44 @@ impl Job<'_> {
         }
     }
 
-    /// Checks that the final name is free, or is that of an empty `default`.
-    pub(super) async fn check_unused(
+    /// The keyspace in use that gets the missing keys of `backup`.
+    pub(super) fn live_target<'a>(
+        &self,
+        backup: &'a KeyspaceBackup,
+        catalog: &Catalog,
+    ) -> Result<Target<'a>, Error> {
+        let source = &backup.definition;
+        let name = self.final_name(backup);
+        let found = find(catalog, &name)
+            .filter(|found| RestoreMarker::in_grants(found.grants.as_ref()).is_none());
+        let Some(KeyspaceReport { definition: keyspace, grants, .. }) = found.cloned() else {
+            return Err(Error::invalid(
+                format!("the cluster has no keyspace `{name}` in use"),
+                "restore it without --only-missing",
+            ));
+        };
+        if (keyspace.conflict, keyspace.id.is_serial()) != (source.conflict, source.id.is_serial())
+        {
+            return Err(Error::invalid(
+                format!("keyspace `{name}` has another conflict mode than the saved one"),
+                "restore it under a new name with --as NAME, without --only-missing",
+            ));
+        }
+        self.check_placement(source, &keyspace)?;
+        Ok(Target { backup, name, keyspace, grants })
+    }
+
+    /// Checks that the final name is free, or is that of an empty `default`. Returns false if the keyspace is skipped.
+    pub(super) async fn admit(
         &self,
         backup: &KeyspaceBackup,
         catalog: &Catalog,
-    ) -> Result<(), Error> {
+    ) -> Result<bool, Error> {
+        const SKIP: &str = "or restore the other keyspaces and the passwords with --skip-existing";
+        let skips = self.options.on_existing == OnExisting::Skip;
         let (source, name) = (&backup.definition, self.final_name(backup));
         let Some(KeyspaceReport { definition: existing, grants, .. }) = find(catalog, &name) else {
-            return Ok(());
+            return self.factors(source, catalog).map(|_| true);
         };
         let refuse = |reason: &str| {
             Error::invalid(
@@ -92,8 +148,17 @@ impl Job<'_> {
                 format!("restore it under another name: --keyspace {} --as NAME", source.name),
             )
         };
+        let in_use = |reason| {
+            refuse(reason).and_fix(SKIP).and_fix(format!(
+                "or add only its missing keys: --keyspace {} --only-missing",
+                source.name
+            ))
+        };
         if existing.id != DEFAULT_KEYSPACE_ID {
-            return Err(refuse("already exists").and_fix(format!(
+            if skips {
+                return Ok(false);
+            }
+            return Err(in_use("already exists").and_fix(format!(
                 "or drop it first: atoll keyspace drop {name} --confirm {name}"
             )));
         }
@@ -101,7 +166,7 @@ impl Job<'_> {
             return Err(refuse("cannot have the conflict mode or the key groups of the backup"));
         }
         match RestoreMarker::in_grants(grants.as_ref()) {
-            Some(marker) if marker == self.marker => return Ok(()),
+            Some(marker) if marker == self.marker => return Ok(true),
             Some(_) => {
                 let resume =
                     "to resume that one, repeat its command with the same options and --backup ID";
@@ -111,11 +176,18 @@ impl Job<'_> {
             }
             None => {}
         }
-        if self.has_values(existing).await? {
-            return Err(refuse("is not empty")
-                .and_fix("or select only the other keyspaces with --keyspace"));
+        if !self.has_values(existing).await? {
+            if backup.keys() > 0 {
+                self.check_placement(source, existing)?;
+            }
+            return Ok(true);
         }
-        Ok(())
+        // Skipping loses nothing then.
+        let was_unused = backup.keys() == 0 && backup.grants.is_none() && backup.database.is_none();
+        if skips || (was_unused && self.options.is_whole()) {
+            return Ok(false);
+        }
+        Err(in_use("is not empty"))
     }
 
     /// Closes the target to clients. If one has written to it since the check, it gets its settings back.
@@ -178,7 +250,7 @@ impl Job<'_> {
         })?;
         let request = KeyspaceRequest {
             name: temporary.clone(),
-            replication_factor: self.factors(source, catalog),
+            replication_factor: self.factors(source, catalog)?,
             conflict: source.conflict,
             ttl: source.ttl,
             record_bytes_max: Some(source.record_bytes_max),
@@ -208,28 +280,6 @@ impl Job<'_> {
     fn final_name(&self, backup: &KeyspaceBackup) -> Name {
         self.options.rename.as_ref().unwrap_or(&backup.definition.name).clone()
     }
-
-    /// The given factors. Otherwise the saved ones, as far as the cluster has those datacenters and enough nodes: data does not spread
-    /// to a region that had none. If it has none of them, the cluster's defaults.
-    fn factors(&self, source: &Keyspace, catalog: &Catalog) -> Vec<(Name, u8)> {
-        let fitted = |(dc, nodes): &(Name, u16)| {
-            (
-                dc.clone(),
-                source
-                    .replication_factor
-                    .get(dc)
-                    .copied()
-                    .unwrap_or(0)
-                    .min(u8::try_from(*nodes).unwrap_or(u8::MAX)),
-            )
-        };
-        let saved = Vec::from_iter(catalog.datacenters.iter().map(fitted));
-        if self.options.factors.is_empty() && saved.iter().any(|(_, factor)| *factor > 0) {
-            saved
-        } else {
-            self.options.factors.clone()
-        }
-    }
 }
 
 impl Target<'_> {
@@ -251,12 +301,8 @@ impl Target<'_> {
 
     /// A warning, if the replication factors are not the saved ones.
     pub(super) fn changed_factors(&self) -> Option<String> {
-        let [saved, now] = [&self.backup.definition, &self.keyspace].map(|keyspace| {
-            Vec::from_iter(
-                keyspace.replication_factor.iter().map(|(dc, factor)| format!("{dc}={factor}")),
-            )
-            .join(",")
-        });
+        let [saved, now] = [&self.backup.definition, &self.keyspace]
+            .map(|keyspace| describe(&keyspace.replication_factor));
         (saved != now).then(|| {
             format!(
                 "keyspace `{}` has the replication factors {now}; in the backup it had {saved}",

@@ -6,8 +6,6 @@
 
 use std::collections::VecDeque;
 
-use atoll_protocol::limits::SIBLINGS_MAX;
-use atoll_protocol::record::PIECE_BYTES_MAX;
 use atoll_protocol::scan::Segment;
 use atoll_protocol::wire::{
     BatchRequest, BatchedPut, Failure, GetRequest, Invalid, PutBody, PutRequest, QuorumKind,
@@ -16,25 +14,17 @@ use atoll_protocol::wire::{
 use bytes::Bytes;
 use futures_util::stream::{self, FuturesUnordered, StreamExt, TryStreamExt};
 
+use super::source::{BATCH_BYTES, BATCH_ENTRIES, Source};
 use super::target::Target;
-use super::{Job, RestoredCounts};
-use crate::cluster::{SendError, Value};
+use super::{Job, OnDamage, RestoredCounts};
+use crate::cluster::SendError;
 use crate::error::{Error, ErrorKind};
-use crate::format::{Entry, Part, SegmentBackup, State, Totals};
+use crate::format::Entry;
 use crate::host::Event;
-use crate::runs::Merged;
+use crate::reader::Value;
 
 /// Batches in flight.
 const WINDOW: usize = 8;
-
-/// Entries at which a batch ends.
-const BATCH_ENTRIES: usize = 128;
-
-/// Size at which a batch ends. A full window stays below what a node accepts on one connection.
-const BATCH_BYTES: u64 = 1 << 20;
-
-/// An upper bound for what a sibling takes in a record beside its value.
-const SIBLING_BYTES: usize = 64;
 
 /// A restore can resume only with the same batches.
 pub(super) const BATCHING: (usize, usize, u64) = (WINDOW, BATCH_ENTRIES, BATCH_BYTES);
@@ -43,16 +33,10 @@ pub(super) const BATCHING: (usize, usize, u64) = (WINDOW, BATCH_ENTRIES, BATCH_B
 struct Batches<'a> {
     job: &'a Job<'a>,
     target: &'a Target<'a>,
-    segments: std::slice::Iter<'a, SegmentBackup>,
-    merged: Option<Merged<'a>>,
+    source: Source<'a>,
     /// The next batch, and up to [`WINDOW`] more while resuming.
     ahead: VecDeque<Vec<Entry>>,
     is_resuming: bool,
-    /// Of all entries that were read.
-    read: Totals,
-    /// Restored keys with a value that does not expire.
-    permanent_keys: u64,
-    counts: RestoredCounts,
 }
 
 impl Job<'_> {
@@ -61,13 +45,10 @@ impl Job<'_> {
         let mut batches = Batches {
             job: self,
             target,
-            segments: target.backup.segments.iter(),
-            merged: None,
+            source: Source::new(self, target),
             ahead: VecDeque::new(),
-            is_resuming: target.is_resumed(self.marker),
-            read: Totals::default(),
-            permanent_keys: 0,
-            counts: RestoredCounts { name: target.name.to_string(), ..RestoredCounts::default() },
+            // The batches of a salvage depend on the damage.
+            is_resuming: target.is_resumed(self.marker) && self.options.on_damage == OnDamage::Fail,
         };
         let writes = stream::try_unfold(&mut batches, |batches| async move {
             Ok(batches.next().await?.map(|batch| (self.write_batch(target, batch), batches)))
@@ -75,28 +56,17 @@ impl Job<'_> {
         .try_buffered(WINDOW)
         .boxed();
         writes.try_collect::<()>().await?;
-        let (name, expected) =
-            (&target.name, Totals { keys: target.backup.keys(), bytes: target.backup.bytes() });
-        if batches.read != expected {
-            let cause = format!(
-                "the objects of keyspace `{name}` have {:?}, and the manifest says {expected:?}",
-                batches.read
-            );
-            return Err(Error::new(
-                ErrorKind::Damaged,
-                cause,
-                "restore another backup, and report this as a defect",
-            ));
-        }
+        let name = &target.name;
+        let permanent_keys = batches.source.permanent_keys;
+        let counts = batches.source.finish()?;
         let (mut pages, mut found) =
             (self.reader(&target.keyspace).pages(Segment::default(), RecordDetail::Digests), 0);
         while let Some(page) = pages.next().await? {
             found += page.len() as u64;
         }
-        if found < batches.permanent_keys {
+        if found < permanent_keys {
             let cause = format!(
-                "{} keys without a TTL were restored to keyspace `{name}`, but the cluster has only {found}",
-                batches.permanent_keys
+                "{permanent_keys} keys without a TTL were restored to keyspace `{name}`, but the cluster has only {found}"
             );
             return Err(Error::new(
                 ErrorKind::Damaged,
@@ -104,15 +74,11 @@ impl Job<'_> {
                 "check `atoll status` for lost data; discard this restore, and start it again",
             ));
         }
-        Ok(batches.counts)
+        Ok(counts)
     }
 
     async fn write_batch(&self, target: &Target<'_>, batch: Vec<Entry>) -> Result<(), Error> {
-        let (host, bytes) = (&*self.repository.host, batch.iter().map(|entry| entry.size).sum());
-        if self.options.bytes_per_second.is_some() {
-            self.limiter.limit(host.mono());
-            self.limiter.spend(host, bytes, host.mono()).await;
-        }
+        let bytes = self.throttle(&batch).await;
         let (together, mut single) = batch
             .into_iter()
             .partition::<Vec<_>, _>(|entry| self.has_batches && entry.values.len() == 1);
@@ -120,7 +86,7 @@ impl Job<'_> {
         FuturesUnordered::from_iter(single.into_iter().map(|entry| self.write_key(target, entry)))
             .try_collect::<()>()
             .await?;
-        host.report(Event::Advance { units: 0, bytes });
+        self.repository.host.report(Event::Advance { units: 0, bytes });
         Ok(())
     }
 
@@ -166,17 +132,7 @@ impl Job<'_> {
             Err(SendError::Failed(Failure::Invalid(Invalid::TooManySiblings { .. }))) => {}
             result => return Ok(result?),
         }
-        let get = GetRequest {
-            keyspace: target.keyspace.name.clone(),
-            key: entry.key.clone(),
-            level: self.cluster.level,
-            at_least: None,
-        };
-        let (Reply::Get { context, .. }, ..) =
-            self.cluster.read(get, Request::Get, TypedRead::Get).await?
-        else {
-            return Err(Error::bad_reply());
-        };
+        let (context, _) = self.get(target, &entry.key).await?;
         Ok(self.put_values(target, &entry, Some(context)).await?)
     }
 
@@ -187,20 +143,72 @@ impl Job<'_> {
         entry: &Entry,
         mut context: Option<Bytes>,
     ) -> Result<(), SendError> {
+        // Redis shows the newest sibling, so each one must be dated after the previous one, whatever its coordinator's clock.
+        let mut at_least = None;
         for value in &entry.values {
             let put = PutRequest {
-                keyspace: target.keyspace.name.clone(),
-                key: entry.key.clone(),
-                level: self.cluster.level,
                 context: context.take(),
-                body: PutBody::value(value.value_type, value.expires_at),
-                ttl: None,
-                quorum: QuorumKind::Strict,
-                at_least: None,
+                at_least,
+                ..self.put_request(target, &entry.key, value)
             };
-            self.cluster.send(Request::Put(put), value.bytes.clone()).await?;
+            at_least = Some(self.put(put, value).await?);
         }
         Ok(())
+    }
+
+    pub(super) fn put_request(
+        &self,
+        target: &Target<'_>,
+        key: &Bytes,
+        value: &Value,
+    ) -> PutRequest {
+        PutRequest {
+            keyspace: target.keyspace.name.clone(),
+            key: key.clone(),
+            level: self.cluster.level,
+            context: None,
+            body: PutBody::value(value.value_type, value.expires_at),
+            ttl: None,
+            quorum: QuorumKind::Strict,
+            at_least: None,
+        }
+    }
+
+    /// Returns the context of the acknowledgement.
+    pub(super) async fn put(&self, put: PutRequest, value: &Value) -> Result<Bytes, SendError> {
+        match self.cluster.send(Request::Put(put), value.bytes.clone()).await? {
+            (Reply::Put(acknowledged), _) => Ok(acknowledged.context),
+            _ => Err(SendError::Permanent(Error::bad_reply())),
+        }
+    }
+
+    /// The context of a key, and its number of values.
+    pub(super) async fn get(
+        &self,
+        target: &Target<'_>,
+        key: &Bytes,
+    ) -> Result<(Bytes, usize), Error> {
+        let get = GetRequest {
+            keyspace: target.keyspace.name.clone(),
+            key: key.clone(),
+            level: self.cluster.level,
+            at_least: None,
+        };
+        match self.cluster.read(get, Request::Get, TypedRead::Get).await? {
+            (Reply::Get { context, cells, .. }, ..) => Ok((context, cells.len())),
+            _ => Err(Error::bad_reply()),
+        }
+    }
+
+    /// Waits until the rate limit allows `batch`, and returns its size.
+    pub(super) async fn throttle(&self, batch: &[Entry]) -> u64 {
+        let host = &*self.repository.host;
+        let bytes = batch.iter().map(|entry| entry.size).sum();
+        if self.options.bytes_per_second.is_some() {
+            self.limiter.limit(host.mono());
+            self.limiter.spend(host, bytes, host.mono()).await;
+        }
+        bytes
     }
 }
 
@@ -209,7 +217,7 @@ impl Batches<'_> {
     async fn next(&mut self) -> Result<Option<Vec<Entry>>, Error> {
         let lookahead = if self.is_resuming { WINDOW } else { 0 };
         while self.ahead.len() <= lookahead
-            && let Some(batch) = self.read_batch().await?
+            && let Some(batch) = self.source.next_batch().await?
         {
             self.ahead.push_back(batch);
         }
@@ -222,74 +230,10 @@ impl Batches<'_> {
                 .flat_map(|record| &record.values)
                 .any(|value| value.is_live(self.job.now));
             if self.is_resuming {
-                self.counts.resumed_keys += batch.len() as u64;
+                self.source.counts.resumed_keys += batch.len() as u64;
                 batch.clear();
             }
         }
         Ok(Some(batch))
     }
-
-    async fn read_batch(&mut self) -> Result<Option<Vec<Entry>>, Error> {
-        let (mut batch, mut entries, mut bytes) = (Vec::new(), 0, 0);
-        while entries < BATCH_ENTRIES
-            && bytes < BATCH_BYTES
-            && let Some(entry) = self.read_entry().await?
-        {
-            (entries, bytes) = (entries + 1, bytes + entry.size);
-            self.read.add(&entry);
-            batch.extend(self.admit(entry));
-        }
-        self.job.repository.host.report(Event::Advance { units: bytes, bytes: 0 });
-        Ok((entries > 0).then_some(batch))
-    }
-
-    async fn read_entry(&mut self) -> Result<Option<Entry>, Error> {
-        loop {
-            if let Some(merged) = &mut self.merged
-                && let Some((_, entry)) = merged.next().await?
-            {
-                return Ok(Some(entry));
-            }
-            let Some(segment) = self.segments.next() else { return Ok(None) };
-            self.merged = Some(Merged::new(
-                self.job.repository,
-                self.target.backup.definition.id,
-                &segment.runs,
-                Part::Values,
-            ));
-        }
-    }
-
-    /// Counts `entry`, and returns it with the values to put, if there are any.
-    fn admit(&mut self, mut entry: Entry) -> Option<Entry> {
-        if entry.state != State::Live || !entry.key.starts_with(&self.job.options.prefix) {
-            return None;
-        }
-        entry.values.retain(|value| value.is_live(self.job.now));
-        if entry.values.is_empty() {
-            self.counts.expired_keys += 1;
-            return None;
-        }
-        if let excess @ 1.. = excess_siblings(&entry.values) {
-            entry.values.drain(..excess);
-            self.counts.truncated_keys += 1;
-            let notice = format!(
-                "key `{}` exceeds the limit for siblings; its {excess} oldest values are not restored",
-                entry.key.escape_ascii()
-            );
-            self.job.repository.host.report(Event::Notice(&notice));
-        }
-        self.counts.keys += 1;
-        self.permanent_keys +=
-            u64::from(entry.values.iter().any(|value| value.expires_at.is_none()));
-        Some(entry)
-    }
-}
-
-/// How many of the oldest values cannot be put. Replicas that were apart can merge more siblings than puts can create.
-fn excess_siblings(values: &[Value]) -> usize {
-    let fitting = values.iter().rev().take(SIBLINGS_MAX).scan(PIECE_BYTES_MAX, |left, value| {
-        left.checked_sub(SIBLING_BYTES + value.bytes.len()).map(|rest| *left = rest)
-    });
-    values.len() - fitting.count()
 }

@@ -13,8 +13,8 @@ use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Token;
 use atoll_protocol::topology::Right;
 use atoll_protocol::wire::{
-    Catalog, ChangeReport, KeyspaceReport, RecordDetail, RecordItem, RecordSelection, RecordsReply,
-    Reply, Request,
+    Acknowledged, Catalog, ChangeReport, KeyspaceReport, RecordDetail, RecordItem, RecordSelection,
+    RecordsReply, Reply, Request,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -35,6 +35,7 @@ pub(super) struct Fake {
     /// What a client writes just before a restore closes the keyspace.
     pub(super) racing: Mutex<Data>,
     pub(super) marker: Mutex<Option<RestoreMarker>>,
+    pub(super) notices: Mutex<Vec<String>>,
     ticks: AtomicU64,
 }
 
@@ -147,6 +148,9 @@ impl Transport for Fake {
             Request::Put(put) => {
                 assert!(self.marker.lock().is_some(), "the keyspace is open to clients");
                 self.data.lock().insert(put.key, payload);
+                let acknowledged =
+                    Acknowledged { context: Bytes::new(), siblings: 1, acked: 1, held: 0 };
+                return Box::pin(async { Ok((Reply::Put(acknowledged), Bytes::new())) });
             }
             Request::Change(Change::Restore(RestoreStep::Begin { marker, .. })) => {
                 self.data.lock().append(&mut self.racing.lock());
@@ -178,5 +182,9 @@ impl Host for Fake {
         xxh3_64(&self.wall().as_micros().to_le_bytes())
     }
 
-    fn report(&self, _event: Event<'_>) {}
+    fn report(&self, event: Event<'_>) {
+        if let Event::Notice(notice) = event {
+            self.notices.lock().push(notice.to_owned());
+        }
+    }
 }

@@ -1,6 +1,8 @@
 //! Whole commands against a fake cluster, with a fault at every step of the store.
 
+mod damage;
 mod fake;
+mod history;
 
 use std::future::pending;
 use std::io;
@@ -174,7 +176,7 @@ async fn a_prune_that_pauses_anywhere_beside_a_backup_that_pauses_anywhere_remov
 {
     let mut deferred = [0, 0];
     for (create_at, prune_at) in
-        (0..30).flat_map(|first| (0..24).map(move |second| (first, second)))
+        (0..32).flat_map(|first| (0..28).map(move |second| (first, second)))
     {
         for (create_for, prune_for) in [(2, 4), (4, 2)] {
             let lab = Lab::new(5);
@@ -222,12 +224,9 @@ async fn every_damaged_or_missing_object_is_named_and_never_restored() {
                 .as_ref()
                 .map_or_else(|error| error.cause.contains(name), |data| *data == lab.data())
         );
-        // A backup lists all objects, but reads only key lists.
-        if is_missing || restored.is_ok() {
-            let next = lab.create().await;
-            assert!(next.warnings[0].contains(name));
-            assert_eq!(verify(&lab.repository, None, 100).await.unwrap().intact, [next.id]);
-        }
+        let next = lab.create().await;
+        assert!(next.warnings[0].contains(name));
+        assert_eq!(verify(&lab.repository, None, 100).await.unwrap().intact, [next.id]);
     }
 }
 

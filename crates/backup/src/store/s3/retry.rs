@@ -11,7 +11,10 @@ use tokio::time::{Instant, sleep};
 use super::transport::Transient;
 use crate::store::convert::{causes, flatten};
 
+/// The pause before the first retry; it doubles each time.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
+
+/// The longest pause between retries.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 pub(super) struct Retry {

@@ -1,0 +1,204 @@
+//! Decides which keyspaces a backup covers, and accounts for those that it could not read.
+//!
+//! Invariant: a backup without a requested keyspace is partial, unless the cluster has confirmed that the keyspace was dropped.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use atoll_protocol::change::RestoreMarker;
+use atoll_protocol::ids::Name;
+use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace};
+use atoll_protocol::quorum::Level;
+use atoll_protocol::time::WallTime;
+use atoll_protocol::wire::{Catalog, Feature, KeyspaceReport};
+
+use crate::cluster::Cluster;
+use crate::error::{Error, ErrorKind};
+use crate::format::{KeyspaceBackup, Manifest, MissingKeyspace, Origin, PartialBackup};
+use crate::history::CLOCK_TOLERANCE;
+use crate::mutants::{Mutant, seeded_bug};
+
+/// The definitions of the requested keyspaces.
+struct Catalogs {
+    found: Vec<Catalog>,
+    /// Requested names that the cluster does not have, or does not show to this client.
+    refused: Vec<(Name, Error)>,
+    /// Differs from the backup's level if only a local majority has answered.
+    level: Level,
+}
+
+/// A manifest with the definitions of `keyspaces`, and no segments yet.
+pub(super) async fn describe(
+    cluster: &Cluster,
+    keyspaces: &[Name],
+    id: String,
+    started: WallTime,
+) -> Result<Manifest, Error> {
+    let selection = Vec::from_iter(BTreeSet::from_iter(keyspaces.iter().cloned()));
+    let Catalogs { found, refused, level } = Catalogs::read(cluster, &selection).await?;
+    let Some(latest) = found.last() else {
+        return Err(refused.into_iter().next().map_or_else(Error::bad_reply, |(_, error)| error));
+    };
+    let warnings = Vec::from_iter(check_clock(cluster.host.wall(), latest.now));
+    let identity = cluster.identity().await?;
+    let mut manifest = Manifest {
+        origin: Some(Origin {
+            first_backup: id.clone(),
+            directories: identity.directories,
+            datacenters: latest.datacenters.iter().map(|(dc, _)| dc.clone()).collect(),
+            follows: BTreeSet::new(),
+        }),
+        id,
+        cluster: latest.cluster.clone(),
+        selection,
+        level: cluster.level.to_string(),
+        started,
+        finished: started,
+        added_bytes: 0,
+        warnings,
+        keyspaces: Vec::new(),
+        passwords: latest.passwords.clone(),
+        partial: None,
+    };
+    if level != cluster.level {
+        manifest.make_partial();
+        manifest.warnings.push("only a local majority of nodes answered, so the list of keyspaces, grants and passwords may be outdated".to_owned());
+    }
+    refused.into_iter().for_each(|(name, error)| manifest.add_missing(name, error.cause));
+    found.into_iter().for_each(|catalog| manifest.add_keyspaces(catalog));
+    if manifest.keyspaces.is_empty() {
+        return Err(Error::invalid(
+            "the restore of the selected keyspaces is not finished",
+            "finish or discard it first",
+        ));
+    }
+    let databases = cluster.databases().await?;
+    let settings = cluster.settings().await?;
+    for keyspace in &mut manifest.keyspaces {
+        let id = keyspace.definition.id;
+        keyspace.database = databases.iter().copied().find(|database| database.keyspace == id);
+        keyspace.settings = settings.get(&id).map(|all| all.extended()).unwrap_or_default();
+        keyspace.version_max =
+            (id.is_serial() && identity.features.has(Feature::Recovery)).then_some(0);
+    }
+    Ok(manifest)
+}
+
+/// Takes the keyspaces that have `failed`, by index, out of `manifest`. If none is left, returns the first error.
+pub(super) async fn remove_failed(
+    cluster: &Cluster,
+    manifest: &mut Manifest,
+    failed: BTreeMap<usize, Error>,
+) -> Result<(), Error> {
+    for (index, error) in failed.into_iter().rev() {
+        let keyspace = manifest.keyspaces.remove(index).definition;
+        if manifest.keyspaces.is_empty() {
+            return Err(error);
+        }
+        if error.kind == ErrorKind::Invalid
+            && is_dropped(cluster, &keyspace).await
+            && !seeded_bug(Mutant::DropFailsBackup)
+        {
+            manifest
+                .warnings
+                .push(format!("keyspace `{}` was dropped during the backup", keyspace.name));
+        } else {
+            manifest.add_missing(keyspace.name, error.cause);
+        }
+    }
+    if manifest.partial.is_some() {
+        manifest.selection = Vec::from_iter(BTreeSet::from_iter(manifest.names().cloned()));
+    }
+    Ok(())
+}
+
+/// A stale node and a revoked grant give the same error as a drop, so only the full catalog can tell.
+async fn is_dropped(cluster: &Cluster, keyspace: &Keyspace) -> bool {
+    let catalog = cluster.catalog(None).await;
+    catalog.is_ok_and(|catalog| {
+        catalog.keyspaces.iter().all(|other| other.definition.id != keyspace.id)
+    })
+}
+
+fn check_clock(own: WallTime, cluster: WallTime) -> Option<String> {
+    let difference = Duration::from_secs(own.as_micros().abs_diff(cluster.as_micros()) / 1_000_000);
+    let direction = if own > cluster { "ahead of" } else { "behind" };
+    (difference > CLOCK_TOLERANCE).then(|| {
+        format!("the clock of the backup's machine is {} {direction} the cluster's, so its date may be wrong", humantime::format_duration(difference))
+    })
+}
+
+impl Catalogs {
+    async fn read(cluster: &Cluster, selection: &[Name]) -> Result<Self, Error> {
+        let mut catalogs = Self { found: Vec::new(), refused: Vec::new(), level: cluster.level };
+        if selection.is_empty() {
+            catalogs.add(cluster, None).await?;
+        }
+        for name in selection {
+            match catalogs.add(cluster, Some(name)).await {
+                Err(error) if error.kind == ErrorKind::Invalid => {
+                    catalogs.refused.push((name.clone(), error))
+                }
+                result => result?,
+            }
+        }
+        Ok(catalogs)
+    }
+
+    /// Without a majority of all nodes, the keyspaces of the local datacenter can still be read.
+    async fn add(&mut self, cluster: &Cluster, keyspace: Option<&Name>) -> Result<(), Error> {
+        let catalog = match cluster.catalog_at(keyspace.cloned(), self.level).await {
+            Err(error) if error.kind == ErrorKind::Unavailable && !self.level.is_local() => {
+                self.level = Level::LocalQuorum;
+                cluster.catalog_at(keyspace.cloned(), self.level).await?
+            }
+            result => result?,
+        };
+        self.found.push(catalog);
+        Ok(())
+    }
+}
+
+impl Manifest {
+    fn add_keyspaces(&mut self, catalog: Catalog) {
+        for KeyspaceReport { definition, grants, .. } in catalog.keyspaces {
+            let name = &definition.name;
+            if RestoreMarker::in_grants(grants.as_ref()).is_some() {
+                match definition.id {
+                    DEFAULT_KEYSPACE_ID => {
+                        self.add_missing(name.clone(), "its restore is not finished".to_owned())
+                    }
+                    _ => self.warnings.push(format!(
+                        "keyspace `{name}` was left out, because its restore is not finished"
+                    )),
+                }
+                continue;
+            }
+            if catalog.hides_grants {
+                self.warnings.push(format!("this certificate may not see the grants of keyspace `{name}`; after a restore it is closed to all clients"));
+            }
+            self.keyspaces.push(KeyspaceBackup {
+                definition,
+                grants,
+                database: None,
+                settings: Default::default(),
+                version_max: None,
+                borrowed_from: None,
+                segments: Vec::new(),
+            });
+        }
+    }
+
+    /// Earlier releases show only the warning.
+    fn add_missing(&mut self, name: Name, reason: String) {
+        self.warnings.push(format!("the backup lacks keyspace `{name}`: {reason}"));
+        self.make_partial().missing.push(MissingKeyspace { name, reason });
+    }
+
+    fn make_partial(&mut self) -> &mut PartialBackup {
+        self.partial.get_or_insert_with(|| PartialBackup {
+            requested: self.selection.clone(),
+            missing: Vec::new(),
+        })
+    }
+}
