@@ -3,7 +3,10 @@
 //! 1. Under faults, each backup runs beside repeated prunes, and any command may be killed. One backup is restored.
 //! 2. Once everything has healed, a key is deleted and purged, the keyspace gets a TTL, and a last backup is taken.
 //! 3. The repository must verify, and every backup that it lists must restore correctly (I27).
+//!
+//! A second repository tests partial backups and retention (`schedule.rs`).
 
+mod schedule;
 mod writer;
 mod machine;
 
@@ -34,6 +37,7 @@ use crate::check::backups::{INVARIANT, judge};
 use crate::record::Recorder;
 use crate::world::World;
 use machine::{Machine, STORE_TIMEOUT};
+use schedule::Schedule;
 use writer::{LONG_TTL, Writer};
 
 /// The pause before a failed step is repeated.
@@ -97,14 +101,19 @@ pub(super) fn take_backups(world: &World, span: Duration) -> Backups {
         owner,
         "backups",
         Box::pin(async move {
-            running.create_keyspace().await;
-            join(
-                running.write(count * WRITES_PER_BACKUP, span),
-                Box::pin(running.under_faults(count, span)),
-            )
-            .await;
-            Box::pin(running.take_last_backup(purge_wait)).await;
-            if let Err(error) = Box::pin(running.check_repository()).await {
+            running.create_keyspace(&running.keyspace.name, Conflict::Siblings).await;
+            let archive = async {
+                join(
+                    running.write(count * WRITES_PER_BACKUP, span),
+                    Box::pin(running.under_faults(count, span)),
+                )
+                .await;
+                Box::pin(running.take_last_backup(purge_wait)).await;
+                Box::pin(running.check_repository()).await
+            };
+            let Some(schedule) = Schedule::new(&running) else { return };
+            let (archived, scheduled) = join(archive, Box::pin(schedule.run(count, span))).await;
+            if let Err(error) = archived.and(scheduled) {
                 running.recorder.find(INVARIANT, error.cause);
             }
             running.is_done.store(true, Ordering::Relaxed);
@@ -127,11 +136,12 @@ pub(super) fn check_backups(world: &mut World, backups: &Backups) {
 }
 
 impl Operator {
-    async fn create_keyspace(&self) {
-        let Keyspace { name, conflict, replication_factor, .. } = self.keyspace.clone();
-        let replication_factor = replication_factor.into_iter().collect();
+    async fn create_keyspace(&self, name: &Name, conflict: Conflict) {
+        // Later keyspaces take the defaults, because the datacenters may have changed.
+        let factors = self.keyspace.replication_factor.clone().into_iter();
+        let replication_factor = factors.filter(|_| *name == self.keyspace.name).collect();
         let request = Request::CreateKeyspace(KeyspaceRequest {
-            name,
+            name: name.clone(),
             replication_factor,
             conflict,
             ttl: None,
@@ -140,7 +150,7 @@ impl Operator {
         while !matches!(
             self.machine.ask(&request, Bytes::new()).await,
             Some((Reply::KeyspaceCreated { .. }, _))
-        ) && self.look(&self.keyspace.name).await.is_none()
+        ) && self.look(name).await.is_none()
         {
             self.pause().await;
         }
