@@ -157,6 +157,6 @@ mod tests {
         let runs = planned(&["--runs=1"]);
         assert!(runs.iter().all(|run| !run.engine.is_ceiling()
             || (run.scenario == Scenario::Durable && run.value_bytes == 1_024)));
-        assert_eq!(runs.len(), 3 * 5 + 5 + 7);
+        assert_eq!(runs.len(), 3 * 6 + 6 + 8);
     }
 }
