@@ -108,8 +108,13 @@ fn a_clean_rolling_restart_keeps_the_incarnations() {
 /// there all the time.
 #[test]
 fn a_rolling_restart_makes_no_node_say_that_too_few_are_alive() {
-    // Few seeds have a request in the moment after a start.
-    let scenario = Scenario::dcs(&[1, 1, 1]).levels(&["QUORUM"]).seeds(1..=24);
+    // With a long round trip and many clients, some request arrives before the node is connected.
+    let scenario = Scenario::dcs(&[1, 1, 1]).levels(&["QUORUM"]).seeds(1..=24).adjusted(|plan| {
+        plan.shape.rtt_ms = 150;
+        plan.workload.clients = 16;
+        plan.workload.operations = 600;
+        plan.workload.think_ms = 100;
+    });
     let runs = scenario.at(1_000, stop(0)).at(4_000, stop(1)).at(7_000, stop(2)).run();
     runs.all_had(&["clean stop"]).nothing_was_lost();
     for (seed, report) in &runs.reports {
