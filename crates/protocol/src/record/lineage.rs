@@ -19,6 +19,9 @@ pub(crate) const ORIGIN_BYTES: usize = 3 * 8;
 /// An encoded index into [`FieldOrigins::writes`].
 pub(crate) const INDEX_BYTES: usize = 4;
 
+/// The tag of [`ExpiryHistory::copy_of`] for an untyped write.
+const NATIVE_COPY: u8 = 2;
+
 /// The write that set a value or a field.
 pub(crate) type Origin = (Timestamp, Dot);
 
@@ -46,6 +49,9 @@ pub(crate) struct FieldOrigins {
 pub(crate) struct ExpiryHistory {
     /// Present if the cell changed only the expiry: the write whose value it copies.
     pub(crate) copy_of: Option<Origin>,
+    /// Whether that write was untyped, so that its deletion has no lineage. Encoded in the tag of `copy_of`.
+    #[serde(skip)]
+    pub(crate) is_native: bool,
     /// Fields that had expired when the cell was written, latest first. Another region may have renewed them.
     pub(crate) expired: Vec<ExpiredFields>,
 }
@@ -89,7 +95,13 @@ impl Lineage {
             out.put_u32_le(*index);
         }
         if self.history.copy_of.is_some() || !self.history.expired.is_empty() {
+            let start = out.len();
             out.put(codec::encode_payload(&self.history).unwrap_or_default());
+            if let Some(tag @ 1) = out.get_mut(start)
+                && self.history.is_native
+            {
+                *tag = NATIVE_COPY;
+            }
         }
         out.into()
     }
@@ -104,9 +116,13 @@ impl Lineage {
             let value = take_array(&mut bytes, 1)?;
             hidden.push((field, value, bytes.try_get_u32_le().ok()?));
         }
-        let history = match bytes.is_empty() {
-            true => ExpiryHistory::default(),
-            false => codec::decode_payload(&bytes).ok()?,
+        let history = match bytes.split_first() {
+            None => ExpiryHistory::default(),
+            Some((&NATIVE_COPY, rest)) => {
+                let plain = Bytes::from([&[1], rest].concat());
+                ExpiryHistory { is_native: true, ..codec::decode_payload(&plain).ok()? }
+            }
+            Some(_) => codec::decode_payload(&bytes).ok()?,
         };
         Some(Self { seen, fields: FieldOrigins { writes, indices, hidden }, history })
     }
@@ -146,14 +162,16 @@ impl Record {
         {
             return false;
         }
-        let Some(origin @ (timestamp, dot)) = cell.body.lineage().history.copy_of else {
+        let history = cell.body.lineage().history;
+        let Some(origin @ (timestamp, dot)) = history.copy_of else {
             return false;
         };
         let replaces = |sibling: &Cell| {
             let lineage = sibling.body.lineage();
             // A native deletion of a native value has no lineage.
-            let is_later_deletion =
-                sibling.body == super::CellBody::Tombstone && sibling.timestamp > timestamp;
+            let is_later_deletion = history.is_native
+                && sibling.body == super::CellBody::Tombstone
+                && sibling.timestamp > timestamp;
             is_later_deletion || (lineage.has_seen(dot) && lineage.history.copy_of != Some(origin))
         };
         self.cells().any(|(_, sibling)| replaces(sibling))

@@ -157,6 +157,9 @@ impl<'a> Merged<'a> {
         lineage.history.copy_of = self.origin.filter(|_| {
             *key.written() == Written::Nothing && !seeded_bug(Mutant::ExpiryCountsAsWrite)
         });
+        lineage.history.is_native = lineage.history.copy_of.is_some()
+            && (matches!(self.cell.body, CellBody::Value(_))
+                || self.cell.body.lineage().history.is_native);
         if version == LineageVersion::V1 {
             lineage.history = ExpiryHistory::default();
         }

@@ -38,6 +38,15 @@ fn a_change_of_expiry_does_not_undo_a_native_deletion() {
 }
 
 #[test]
+fn a_change_of_expiry_does_not_expose_a_value_to_a_deletion_that_has_not_seen_it() {
+    let mut replicas = Replicas::new();
+    replicas.run(1, "set k v");
+    replicas.run(1, "pexpireat k 50");
+    replicas.delete_natively(2);
+    replicas.assert_converges_to("string v");
+}
+
+#[test]
 fn the_latest_of_concurrent_expiries_applies() {
     let mut replicas = Replicas::after("set k v pxat 50");
     replicas.run(0, "pexpireat k 90");
