@@ -34,6 +34,7 @@ use bytes::Bytes;
 use quick_cache::sync::{Cache as Shards, DefaultLifecycle};
 use quick_cache::{OptionsBuilder, Weighter};
 
+use crate::entry::Payload;
 use crate::error::Error;
 use crate::files::ReadSource;
 use crate::fold::Join;
@@ -231,20 +232,14 @@ impl Cache {
     }
 
     /// The value of a key whose newest entry is the operand with this sequence number, after so many
-    /// [`losses`](crate::version::Version::losses), if it was joined before. `load` is asked for the operand's own bytes if
-    /// they are the value.
+    /// [`losses`](crate::version::Version::losses), if it was joined before.
     ///
     /// Cost: as [`get_or_read`](Cache::get_or_read), if it is here; not counted.
-    pub(crate) fn joined(
-        &self,
-        losses: u64,
-        sequence: u64,
-        load: impl FnOnce() -> Result<Bytes, Error>,
-    ) -> Result<Option<Bytes>, Error> {
-        match self.find(CacheKey::of_join(losses, sequence)) {
-            Some(Cached::NewestOperand) => load().map(Some),
-            Some(Cached::Bytes(value)) => Ok(Some(value)),
-            Some(Cached::Row(_)) | None => Ok(None),
+    pub(crate) fn joined(&self, losses: u64, sequence: u64, operand: &Payload) -> Option<Payload> {
+        match self.find(CacheKey::of_join(losses, sequence))? {
+            Cached::NewestOperand => Some(operand.clone()),
+            Cached::Bytes(value) => Some(Payload::Inline(value)),
+            Cached::Row(_) => None,
         }
     }
 

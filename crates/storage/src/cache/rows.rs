@@ -2,14 +2,17 @@
 //!
 //! Rows share the capacity of the block cache. A write does not remove a row: it stores its sequence number in the slot that its
 //! key hashes to, and a row that was read before that number is stale. Changes that bypass the log raise a generation instead.
+//! A row that was read for a comparison has only the digest of its value.
 //!
 //! Invariant: a slot is updated before its write becomes visible, and a reader takes its [`RowStamp`] before it takes the tree.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Buf, Bytes};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::entry::digest;
 use crate::mutants::{Mutant, seeded_bug};
 
 use super::{Cache, CacheKey, Cached};
@@ -19,6 +22,9 @@ const ROWS: u64 = u64::MAX;
 
 /// Cache bytes per slot of 8 bytes: about one slot per row.
 const BYTES_PER_SLOT: u64 = 1_024;
+
+/// Bytes of a row before its key: generation, sequence number, key length and digest.
+const HEAD_BYTES: usize = 4 * size_of::<u64>();
 
 /// Longer values are not copied into a row; the lookup is a small part of reading them.
 const VALUE_BYTES_MAX: usize = 16 << 10;
@@ -56,22 +62,34 @@ impl RowValidity {
 impl Cache {
     /// The current value of `key`, if it is cached.
     pub(crate) fn row(&self, key: &[u8]) -> Option<Bytes> {
+        let (row, _) = self.current_row(key)?;
+        let start = HEAD_BYTES + key.len();
+        if row.len() == start {
+            return None;
+        }
+        self.values.hits.fetch_add(1, Ordering::Relaxed);
+        let mut value = Bytes::from_owner(row);
+        value.advance(start);
+        Some(value)
+    }
+
+    /// The digest of the current value of `key`, if it is cached.
+    pub(crate) fn row_digest(&self, key: &[u8]) -> Option<u64> {
+        self.current_row(key).map(|(_, digest)| digest)
+    }
+
+    fn current_row(&self, key: &[u8]) -> Option<(Arc<[u8]>, u64)> {
         let hash = xxh3_64(key);
         let written = self.rows.slot(hash).load(Ordering::Acquire);
         let Cached::Row(row) = self.find(CacheKey { file_id: ROWS, offset: hash })? else {
             return None;
         };
-        let mut row = Bytes::from_owner(row);
-        let [generation, sequence, key_bytes] =
-            [row.get_u64_ne(), row.get_u64_ne(), row.get_u64_ne()];
+        let mut rest: &[u8] = &row;
+        let [generation, sequence, key_bytes, digest] = std::array::from_fn(|_| rest.get_u64_ne());
         let is_current = generation == self.rows.generation.load(Ordering::Acquire)
             && (sequence >= written || seeded_bug(Mutant::StaleRowServed));
-        if !is_current || key_bytes != key.len() as u64 || !row.starts_with(key) {
-            return None;
-        }
-        self.values.hits.fetch_add(1, Ordering::Relaxed);
-        row.advance(key.len());
-        Some(row)
+        (is_current && key_bytes == key.len() as u64 && rest.starts_with(key))
+            .then_some((row, digest))
     }
 
     /// The stamp of a read that begins while `sequence` is visible.
@@ -82,11 +100,22 @@ impl Cache {
     /// Keeps the result of a read, as [`offer`](Cache::offer) keeps a value.
     pub(crate) fn offer_row(&self, stamp: RowStamp, key: &[u8], value: &[u8]) {
         if value.len() <= VALUE_BYTES_MAX {
-            let head = [stamp.generation, stamp.sequence, key.len() as u64].map(u64::to_ne_bytes);
-            self.offer_cached(CacheKey { file_id: ROWS, offset: xxh3_64(key) }, || {
-                Cached::Row([head.as_flattened(), key, value].concat().into())
-            });
+            self.offer_parts(stamp, key, || digest(value), value);
         }
+    }
+
+    /// Keeps a row without a value.
+    pub(crate) fn offer_digest(&self, stamp: RowStamp, key: &[u8], digest: u64) {
+        self.offer_parts(stamp, key, || digest, &[]);
+    }
+
+    fn offer_parts(&self, stamp: RowStamp, key: &[u8], digest: impl FnOnce() -> u64, value: &[u8]) {
+        self.offer_cached(CacheKey { file_id: ROWS, offset: xxh3_64(key) }, || {
+            let head = [stamp.generation, stamp.sequence, key.len() as u64, digest()]
+                .map(u64::to_ne_bytes);
+            debug_assert_eq!(head.as_flattened().len(), HEAD_BYTES);
+            Cached::Row([head.as_flattened(), key, value].concat().into())
+        });
     }
 
     /// Invalidates the row of `key`. Called in the order of sequence numbers.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::{Cache, CacheClass, CacheUsage, OVERHEAD_BYTES};
+use crate::entry::Payload;
 use crate::error::Error;
 use crate::fold::Join;
 
@@ -104,11 +105,11 @@ fn a_full_cache_takes_values_at_their_second_miss_and_blocks_always() {
 fn an_empty_join_is_not_taken_for_the_newest_operand() {
     let cache = Cache::new(1 << 20);
     let operand = Bytes::from_static(b"operand");
-    let joined = |sequence| cache.joined(0, sequence, || Ok(operand.clone())).unwrap();
+    let joined = |sequence| cache.joined(0, sequence, &Payload::Inline(operand.clone()));
     let empty = Join { sequence: 7, value: Bytes::new(), is_newest: false };
     cache.offer_join(0, &empty);
     cache.offer_join(0, &Join { sequence: 8, value: operand.clone(), is_newest: true });
-    assert_eq!(joined(7), Some(Bytes::new()));
-    assert_eq!(joined(8), Some(operand.clone()));
+    assert_eq!(joined(7), Some(Payload::Inline(Bytes::new())));
+    assert_eq!(joined(8), Some(Payload::Inline(operand.clone())));
     assert_eq!(joined(9), None);
 }

@@ -48,6 +48,35 @@ impl Engine {
         self.find_in_memory(key, |_| {})
     }
 
+    /// The XXH3-64 digest of the value of `key`.
+    ///
+    /// Cost: as [`get`](Engine::get), but a separated value is read only if operands have to be joined.
+    ///
+    /// # Errors
+    /// As [`get`](Engine::get). Damage to a value that is not read is not detected.
+    pub fn digest(&self, key: &[u8]) -> Result<Option<u64>, Error> {
+        self.find_digest(key, CacheUse::Fill)
+    }
+
+    /// [`digest`](Engine::digest) without waiting for the disk.
+    ///
+    /// # Errors
+    /// As [`get_in_memory`](Engine::get_in_memory).
+    pub fn digest_in_memory(&self, key: &[u8]) -> Result<Option<u64>, Error> {
+        self.find_digest(key, CacheUse::MemoryOnly)
+    }
+
+    fn find_digest(&self, key: &[u8], usage: CacheUse) -> Result<Option<u64>, Error> {
+        self.store.health.check_readable()?;
+        if let Some(digest) = self.store.cache.row_digest(key) {
+            return Ok(Some(digest));
+        }
+        let stamp = self.store.cache.row_stamp(self.sequence());
+        let tree = self.store.tree.load();
+        let digest = self.store.view(&tree).find(key, usage)?.map(|payload| payload.digest());
+        Ok(digest.inspect(|digest| self.store.cache.offer_digest(stamp, key, *digest)))
+    }
+
     fn find_in_memory(
         &self,
         key: &[u8],

@@ -49,6 +49,16 @@ pub(super) struct View<'a> {
 impl View<'_> {
     pub(super) fn get(&self, key: &[u8], usage: CacheUse) -> Result<Option<Bytes>, Error> {
         let reading = Reading { version: &self.tree.version, cache: self.cache, usage };
+        match self.find(key, usage)? {
+            Some(Payload::Inline(bytes) | Payload::Logged { bytes, .. }) => Ok(Some(bytes)),
+            Some(Payload::Stored(pointer)) => reading.fetch(&pointer).map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// The value of `key`, or a pointer to it. Separated values are read only if they have to be joined.
+    pub(super) fn find(&self, key: &[u8], usage: CacheUse) -> Result<Option<Payload>, Error> {
+        let reading = Reading { version: &self.tree.version, cache: self.cache, usage };
         let mut lookup = Lookup::new(*self, key, reading);
         let forgets = !self.tree.sealed.is_empty() && seeded_bug(Mutant::SealedMemtableUnread);
         let memtables_max = if forgets { 1 } else { usize::MAX };
@@ -219,14 +229,13 @@ impl<'a> Lookup<'a> {
 
     /// Breaks with the answer if the entries so far settle it: down to a base, or because the cache has the join that begins
     /// with the newest one.
-    fn settle(&mut self) -> Result<ControlFlow<Option<Bytes>>, Error> {
+    fn settle(&mut self) -> Result<ControlFlow<Option<Payload>>, Error> {
         if self.join == CachedJoin::Unasked
             && let Some((sequence, operand)) = self.stack.newest_operand()
         {
             self.join = CachedJoin::Asked;
             let losses = self.view.tree.version.losses();
-            let load = || operand.load(&self.reading);
-            let joined = self.view.cache.joined(losses, sequence, load)?;
+            let joined = self.view.cache.joined(losses, sequence, operand);
             if joined.is_some() {
                 return Ok(ControlFlow::Break(joined));
             }
@@ -238,14 +247,17 @@ impl<'a> Lookup<'a> {
     }
 
     /// The value, given that all entries that matter were found; what had to be joined for it is offered to the cache.
-    fn resolve(&self) -> Result<Option<Bytes>, Error> {
+    fn resolve(&self) -> Result<Option<Payload>, Error> {
+        if let Some(payload) = self.stack.lone_payload() {
+            return Ok(Some(payload.clone()));
+        }
         let resolved = self.stack.resolve(self.key, self.view.merge, &self.reading)?;
         if let Resolved::Joined(join) = &resolved
             && self.reading.usage != CacheUse::Bypass
         {
             self.view.cache.offer_join(self.view.tree.version.losses(), join);
         }
-        Ok(resolved.into_value())
+        Ok(resolved.into_value().map(Payload::Inline))
     }
 }
 

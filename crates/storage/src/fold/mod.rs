@@ -129,6 +129,12 @@ impl Stack {
         }
     }
 
+    /// The value, if it needs no join.
+    pub(crate) fn lone_payload(&self) -> Option<&Payload> {
+        let Lone::Payload(payload) = self.lone() else { return None };
+        Some(payload)
+    }
+
     /// Where the value is, if it is separated and needs no join.
     pub(crate) fn lone_pointer(&self) -> Option<Pointer> {
         let Lone::Payload(Payload::Stored(pointer)) = self.lone() else { return None };

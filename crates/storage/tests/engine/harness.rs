@@ -100,6 +100,9 @@ pub(crate) fn ingest<'a>(engine: &Engine, operands: impl IntoIterator<Item = (&'
 pub(crate) fn get(engine: &Engine, key: &str) -> Option<String> {
     let at_once = engine.get_in_memory(key.as_bytes());
     let value = engine.get(key.as_bytes()).unwrap();
+    if let Ok(digest) = engine.digest_in_memory(key.as_bytes()) {
+        assert_eq!(digest, value.as_deref().map(xxhash_rust::xxh3::xxh3_64), "of {key}");
+    }
     match at_once {
         Ok(found) => assert_eq!(found, value, "of {key} in memory"),
         Err(error) => assert!(matches!(error, Error::NotInMemory), "{error}"),

@@ -67,6 +67,29 @@ fn what_memory_does_not_know_is_read_with_patience_only() {
 }
 
 #[test]
+fn a_digest_reads_no_value_and_follows_writes() {
+    let disk = MemDisk::default();
+    let engine = open(&disk);
+    let value = "a value that is kept apart";
+    put(&engine, "k", value).unwrap();
+    engine.close().unwrap();
+    drop(engine);
+
+    let engine = open(&disk);
+    let of = |value: &str| Some(xxhash_rust::xxh3::xxh3_64(value.as_bytes()));
+    assert!(matches!(engine.digest_in_memory(b"k"), Err(Error::NotInMemory)));
+    assert_eq!(engine.digest(b"k").unwrap(), of(value));
+    assert_eq!(engine.digest_in_memory(b"k").unwrap(), of(value));
+    assert_eq!(engine.statistics().cache.values.misses, 0);
+    assert_eq!(get(&engine, "k").as_deref(), Some(value));
+    assert_eq!(engine.statistics().cache.values.misses, 1);
+    merge(&engine, "k", "!").unwrap();
+    assert_eq!(engine.digest(b"k").unwrap(), of(&format!("{value}!")));
+    delete(&engine, "k").unwrap();
+    assert_eq!(engine.digest(b"k").unwrap(), None);
+}
+
+#[test]
 fn a_batch_applies_in_order() {
     let engine = open(&MemDisk::default());
     let mut batch = Batch::new();
