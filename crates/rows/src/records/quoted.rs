@@ -103,19 +103,23 @@ impl<R: BufRead> Quoted<R> {
         Ok(true)
     }
 
+    fn count_lines(&mut self, text: &[u8]) {
+        for index in memchr::memchr2_iter(b'\n', b'\r', text) {
+            let previous = index.checked_sub(1).map_or(self.last, |at| text.get(at).copied());
+            // `\r\n` is one newline.
+            self.line += u64::from(text.get(index) != Some(&b'\n') || previous != Some(b'\r'));
+        }
+        self.last = text.last().copied().or(self.last);
+    }
+
     /// Finds the line of `record`, and takes the newlines away that the parser skipped before it.
     fn place(&mut self, record: &mut Record) {
         let is_newline = |byte: &u8| matches!(*byte, b'\n' | b'\r');
         let skipped = record.raw.iter().take_while(|byte| is_newline(byte)).count();
-        for (index, byte) in record.raw.iter().enumerate() {
-            if index == skipped {
-                record.line = self.line;
-            }
-            // `\r\n` is one newline.
-            let is_second = *byte == b'\n' && self.last == Some(b'\r');
-            self.line += u64::from(is_newline(byte) && !is_second);
-            self.last = Some(*byte);
-        }
+        let (before, rest) = record.raw.split_at(skipped);
+        self.count_lines(before);
+        record.line = self.line;
+        self.count_lines(rest);
         record.raw.drain(..skipped);
         while record.raw.last().is_some_and(is_newline) {
             record.raw.pop();
