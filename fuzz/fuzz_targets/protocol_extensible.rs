@@ -5,6 +5,7 @@
 use atoll_protocol::codec;
 use atoll_protocol::feed::peer::{Answer, Query};
 use atoll_protocol::feed::{Cursor, FeedPage, ReadFeed, Scope};
+use atoll_protocol::get::batch;
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::{Edit, KeyspaceSettings, Topology};
@@ -92,9 +93,22 @@ fn payload<T: Serialize + DeserializeOwned + PartialEq>(data: &[u8]) {
     assert!(codec::decode_payload(&encoded) == Ok(first));
 }
 
+fn read_batch(data: &[u8]) {
+    if let Some((form, keys)) = batch::decode_request(data.to_vec().into()) {
+        assert_eq!(batch::encode_request(form, keys.iter().map(|key| &key[..])), data);
+    }
+    if data.len() <= batch::RECORD_BYTES_MAX
+        && let Some(answers) = batch::decode_reply(data.to_vec().into(), 3)
+    {
+        let mut encoded = Vec::new();
+        answers.iter().for_each(|answer| answer.encode(&mut encoded));
+        assert_eq!(encoded, data);
+    }
+}
+
 fuzz_target!(|data: &[u8]| {
     let Some((decoder, data)) = data.split_first() else { return };
-    match decoder % 17 {
+    match decoder % 18 {
         0 => message::<Request>(data),
         1 => message::<Reply>(data),
         2 => message::<PeerRequest>(data),
@@ -111,6 +125,7 @@ fuzz_target!(|data: &[u8]| {
         14 => page(data),
         15 => payload::<Query>(data),
         16 => payload::<Answer>(data),
+        17 => read_batch(data),
         _ => document(data),
     }
 });

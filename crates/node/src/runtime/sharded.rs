@@ -25,15 +25,20 @@ impl<T> Sharded<T> {
 
     /// Locks the instance of the calling thread. Threads beyond the number of instances share them.
     pub(crate) fn lock_own(&self) -> MutexGuard<'_, T> {
-        static THREADS: AtomicU64 = AtomicU64::new(0);
-        thread_local! {
-            static NUMBER: u64 = THREADS.fetch_add(1, Ordering::Relaxed);
-        }
-        self.lock(NUMBER.with(|number| *number))
+        self.lock(thread_number())
     }
 
     /// Locks each instance in turn.
     pub(crate) fn each(&self) -> impl Iterator<Item = MutexGuard<'_, T>> {
         self.0.iter().map(|shard| shard.0.lock())
     }
+}
+
+/// A number that identifies the calling thread.
+pub(crate) fn thread_number() -> u64 {
+    static THREADS: AtomicU64 = AtomicU64::new(0);
+    thread_local! {
+        static NUMBER: u64 = THREADS.fetch_add(1, Ordering::Relaxed);
+    }
+    NUMBER.with(|number| *number)
 }

@@ -10,6 +10,7 @@
 use std::any::Any;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
+use std::task::Poll;
 
 use futures_util::FutureExt;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
@@ -34,11 +35,12 @@ impl Tasks {
     /// Runs `task` to its end under `name`.
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         let env = self.env.clone();
-        let guarded = async move {
-            if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
+        // An async block would store the future twice, and requests spawn large ones.
+        let guarded = AssertUnwindSafe(task).catch_unwind().map(move |result| {
+            if let Err(panic) = result {
                 env.exit(&format!("task `{name}` panicked: {}", panic_text(&*panic)));
             }
-        };
+        });
         self.env.spawn(name, Box::pin(self.tracker.track_future(guarded)));
     }
 
@@ -49,6 +51,7 @@ impl Tasks {
         task: impl Future<Output = ()> + Send + 'static,
     ) {
         let cancelled = self.cancelled();
+        let task = Box::pin(task);
         self.spawn(name, async move {
             tokio::select! {
                 biased;
@@ -79,6 +82,19 @@ impl Tasks {
         self.tracker.close();
         self.tracker.wait().await;
     }
+}
+
+/// Lets the tasks that are ready run first. Unlike tokio's `yield_now`, it does not poll for I/O.
+pub(crate) async fn yield_to_ready() {
+    let mut has_yielded = false;
+    std::future::poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 /// What a panic said, if it said anything.

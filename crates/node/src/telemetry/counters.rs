@@ -52,6 +52,10 @@ counters! {
     HiddenSiblings = "hidden_siblings", Count, "atoll.redis.hidden_siblings" "{read}";
     /// Replicas that missed a put.
     ReplicasMissed = "replicas_missed", Count, "atoll.coordinator.replicas_missed" "{replica}";
+    /// Batches of gets that were sent to other replicas.
+    ReadBatches = "read_batches", Count, "atoll.coordinator.read_batches" "{batch}";
+    /// Gets that their batch completed, because all replicas agreed in time.
+    BatchedGets = "batched_gets", Count, "atoll.coordinator.batched_gets" "{request}";
     /// Puts and gets that began again because the topology had changed.
     Replanned = "requests_replanned", Count, "atoll.coordinator.replanned" "{request}";
     /// Pages of scans that it answered.

@@ -78,6 +78,11 @@ pub fn enough(spec: &QuorumSpec, replicas: &[Replica]) -> Result<Vec<NodeIndex>,
 }
 
 impl GetPlan {
+    /// When the replicas that were read at `began` are overdue.
+    pub fn overdue_at(&self, began: MonoTime) -> MonoTime {
+        began.after(self.hedge_after.min(self.deadline.since(began) / 3))
+    }
+
     /// True if every replica stands once and no datacenter has more than the spec counts.
     pub(super) fn is_consistent(&self) -> bool {
         let nodes: BTreeSet<NodeIndex> = self.replicas.iter().map(|replica| replica.node).collect();

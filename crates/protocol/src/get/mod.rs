@@ -31,6 +31,7 @@
 //! Source: DeCandia et al., "Dynamo", SOSP 2007, §4.5; Cassandra's blocking read repair; version-conditional reads in
 //! place of digests are Atoll's.
 
+pub mod batch;
 mod count;
 mod full;
 mod extend;

@@ -30,6 +30,7 @@ const REPLICAS: u16 = 7;
 const WAN: u16 = 8;
 const IMPAIRED: u16 = 9;
 const VERSION_BOUND: u16 = 10;
+const STORED_DIGEST: u16 = 11;
 const PURGE_AFTER: u16 = 13;
 
 /// The extensions of one message.
@@ -59,6 +60,8 @@ pub struct Extensions {
     pub version_max: Option<NonZeroU64>,
     /// On a purge cut: the sender's `repair.purge_after`, in milliseconds.
     pub purge_after_ms: Option<NonZeroU32>,
+    /// On a read between nodes: the [stored digest](crate::get::batch::digest) of the record that the sender knows.
+    pub stored_digest: Option<NonZeroU64>,
 }
 
 /// What a node announces about its traffic to other datacenters.
@@ -124,6 +127,7 @@ impl Extensions {
             is_impaired: false,
             version_max: None,
             purge_after_ms: None,
+            stored_digest: None,
         }
     }
 
@@ -145,6 +149,7 @@ impl Extensions {
             is_impaired,
             version_max,
             purge_after_ms,
+            stored_digest,
         } = self;
         if *accepts_extensions {
             fields.put(ACCEPTS_EXTENSIONS, &[]);
@@ -176,6 +181,9 @@ impl Extensions {
         if let Some(version) = version_max {
             fields.put(VERSION_BOUND, &version.get().to_le_bytes());
         }
+        if let Some(digest) = stored_digest {
+            fields.put(STORED_DIGEST, &digest.get().to_le_bytes());
+        }
         if let Some(millis) = purge_after_ms {
             fields.put(PURGE_AFTER, &millis.get().to_le_bytes());
         }
@@ -197,6 +205,7 @@ impl Extensions {
                 WAN => extensions.wan = Some(codec::decode(value)?),
                 IMPAIRED => extensions.is_impaired = true,
                 VERSION_BOUND => extensions.version_max = NonZeroU64::new(codec::decode(value)?),
+                STORED_DIGEST => extensions.stored_digest = NonZeroU64::new(codec::decode(value)?),
                 PURGE_AFTER => extensions.purge_after_ms = NonZeroU32::new(codec::decode(value)?),
                 unknown => tagged::skip(unknown)?,
             }

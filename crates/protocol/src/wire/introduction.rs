@@ -65,6 +65,8 @@ pub enum Feature {
     Policy = 24,
     /// Change feeds, and the retention of deletions for them.
     Feeds = 26,
+    /// Reads of several keys in one message, and comparisons by stored digest.
+    ReadBatches = 27,
 }
 
 /// A set of [features](Feature).
@@ -149,7 +151,8 @@ impl Features {
         .with(Feature::PubSub)
         .with(Feature::Recovery)
         .with(Feature::Policy)
-        .with(Feature::Feeds);
+        .with(Feature::Feeds)
+        .with(Feature::ReadBatches);
 
     /// These, and `feature`.
     #[must_use]
@@ -175,12 +178,12 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0x5ff_ffff));
+        assert_eq!(Features::OWN, Features(0xdff_ffff));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");
         // A later version knows more.
-        assert_eq!(Features(0xfff_ffff).common(Features::OWN), Features::OWN);
+        assert_eq!(Features(0x1fff_ffff).common(Features::OWN), Features::OWN);
         assert_eq!(Features(0x200_0000).common(Features::OWN), Features::NONE);
     }
 }

@@ -30,6 +30,18 @@ impl Coordinator {
         if candidates.len() == 1 || is_heard || seeded_bug(Mutant::ForwardedToSilent) {
             return Some(candidates.remove(0));
         }
+        // Boxed, because every forwarded write would otherwise carry this future.
+        Box::pin(self.probe_candidates(candidates, deadline)).await
+    }
+
+    async fn probe_candidates(
+        &self,
+        candidates: &mut Vec<NodeIndex>,
+        deadline: MonoTime,
+    ) -> Option<NodeIndex> {
+        let Inner { env, peers, cluster, .. } = &*self.inner;
+        let first = *candidates.first()?;
+        let now = env.mono();
         let probe = |node| async move {
             if node == cluster.own() {
                 return Some(node);

@@ -132,10 +132,20 @@ impl<O: Operation> Running<O> {
         run: &mut Run<O>,
         input: <O::Machine as Machine>::Input,
     ) {
+        self.handle_at(run, input, || self.coordinator.inner.env.mono());
+    }
+
+    /// [`handle`](Self::handle) with another clock, to replay what has already happened.
+    pub(super) fn handle_at(
+        self: &Arc<Self>,
+        run: &mut Run<O>,
+        input: <O::Machine as Machine>::Input,
+        clock: impl Fn() -> MonoTime,
+    ) {
         let mut effects = std::mem::take(&mut run.effects);
         let mut next = Some(input);
         while let Some(input) = next.filter(|_| !run.machine.is_closed()) {
-            let now = self.coordinator.inner.env.mono();
+            let now = clock();
             run.deadlines.drop_passed(now);
             run.timeline.now = now;
             if let Some((node, told)) = O::Machine::call_outcome(&input) {
@@ -157,10 +167,7 @@ impl<O: Operation> Running<O> {
     }
 
     fn timers(&self) -> &TimerQueue {
-        let queues = &self.coordinator.inner.timers;
-        queues
-            .get(self.operation.subject().target.partition.0 as usize % queues.len())
-            .expect("there is a queue")
+        self.coordinator.timer_queue(self.operation.subject().target.partition.0.into())
     }
 
     /// Sets the timer for the next deadline of `run`.

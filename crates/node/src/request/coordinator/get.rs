@@ -4,6 +4,7 @@ use atoll_protocol::get::{Extension, GetInput, GetMachine, GetPlan};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
 use atoll_protocol::serial::is_settled;
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::Failure;
 
 use super::failure::get_failure;
@@ -44,7 +45,7 @@ impl Coordinator {
         self.count_get();
         let session = get.at_least.as_ref();
         let Some(unpurged) = session.and_then(|session| self.unpurged(&get.target, session)) else {
-            return self.begin_get(slot, get, answer);
+            return self.read(slot, get, answer);
         };
         let coordinator = self.clone();
         self.inner.tasks.spawn("session-get", async move {
@@ -106,10 +107,14 @@ impl Coordinator {
         if get.ttl.is_some() {
             self.check_clock(&get.target)?;
         }
+        GetMachine::admit(self.plan_get(get, self.inner.env.mono())?)
+            .map_err(|error| get_failure(error, get))
+    }
+
+    pub(super) fn plan_get(&self, get: &Get, now: MonoTime) -> Result<GetPlan, Failure> {
         let spec = quorum_spec(&get.target, get.level, get.local)?;
-        let now = self.inner.env.mono();
         let replicas = self.nearest_first(&get.target, now);
-        let plan = GetPlan {
+        Ok(GetPlan {
             coordinator: self.inner.cluster.own(),
             hedge_after: self.hedge_after(&spec, &replicas, (now, get.deadline)),
             patience: self.patience(&replicas, &[], get.deadline.since(now)),
@@ -122,7 +127,6 @@ impl Coordinator {
                 let now = self.inner.env.wall();
                 Extension { now, until: now.after(ttl) }
             }),
-        };
-        GetMachine::admit(plan).map_err(|error| get_failure(error, get))
+        })
     }
 }

@@ -11,6 +11,7 @@
 //! 2. The machine admits it or fails it before anything is written.
 //! 3. One driver runs both machines until they are closed (`driver.rs`); `running_put.rs` and `running_get.rs` carry out
 //!    their effects. An operation is not a task: the thread that receives an answer moves it on.
+//! 4. Gets with the same replicas are read together, and need a machine only if their replicas differ or are late (`batch`).
 //!
 //! Invariants
 //! - An operation is owned here, not by the client's connection: a client that goes away loses only its
@@ -26,11 +27,13 @@ mod serial;
 mod scripts;
 mod candidates;
 mod get;
+mod batch;
 mod put;
 mod session;
 mod operations;
 mod speculate;
 mod touch;
+mod detached_get;
 mod running_get;
 mod copies;
 mod running_put;
@@ -118,6 +121,7 @@ struct Inner {
     counters: Counters,
     serial: serial::SerialKeys,
     scripts: Scripts,
+    waiting_gets: batch::WaitingGets,
     hedges: HedgeBudget,
     delta_backoff: DeltaBackoff,
     lag: Mutex<LagState>,
@@ -150,6 +154,7 @@ impl Coordinator {
             operations: Operations::new(first_id),
             counters,
             serial: serial::SerialKeys::default(),
+            waiting_gets: batch::WaitingGets::default(),
             hedges: HedgeBudget::new(),
             delta_backoff: DeltaBackoff::default(),
             lag: Mutex::default(),
@@ -174,6 +179,12 @@ impl Coordinator {
     /// The operations under way.
     pub fn operations(&self) -> &Operations {
         &self.inner.operations
+    }
+
+    /// The timer queue that `number` selects.
+    fn timer_queue(&self, number: u64) -> &TimerQueue {
+        let queues = &self.inner.timers;
+        queues.get(usize::try_from(number).unwrap_or(0) % queues.len()).expect("there is a queue")
     }
 
     /// Whether this node may use its own replica for an operation that has begun: the owners of the key may have changed since.

@@ -11,19 +11,23 @@
 //! [`Peers::begin_read`]: crate::cluster::net::Peers::begin_read
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
-use atoll_protocol::get::{GetEffect, GetError, GetInput, GetMachine, GetOutcome, ReadReason};
+use atoll_protocol::get::{
+    GetEffect, GetError, GetInput, GetMachine, GetOutcome, ReadReason, batch,
+};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::record::{PIECE_BYTES_MIN, Record};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wan::Class;
-use atoll_protocol::wire::{Failure, Known, PeerReply, PeerRequest};
+use atoll_protocol::wire::{Failure, Feature, Known, PeerReply, PeerRequest};
 use bytes::Bytes;
 use smallvec::SmallVec;
 
 use super::Coordinator;
+use super::detached_get::FromBatch;
 use super::driver::{Machine, Operation, Run, Running};
 use super::failure::get_failure;
 use super::replan::Attempt;
@@ -44,11 +48,15 @@ pub(super) type RunningGet = Running<Get>;
 /// What changes beside the machine.
 #[derive(Default)]
 pub(super) struct GetState {
-    reads: SmallVec<[PeerRead; 1]>,
+    pub(super) reads: SmallVec<[PeerRead; 1]>,
     /// What has come so far of records that are longer than a frame.
     pieces: BTreeMap<NodeIndex, Record>,
     /// How many replaced data directories the machine knows of; `None` until a peer is asked.
-    replacements: Option<u64>,
+    pub(super) replacements: Option<u64>,
+    /// What its batch has done, if it was detached from one.
+    pub(super) batch: Option<Box<FromBatch>>,
+    /// Whether the local record was not in memory. Peers then compare digests before they read a value.
+    is_cold: bool,
 }
 
 /// A read that was sent to a peer.
@@ -103,29 +111,21 @@ impl Operation for Get {
         match effect {
             GetEffect::Read { to, .. } if to == coordinator.inner.cluster.own() => {
                 run.timeline.ask(CallKind::Read, to, None);
-                run.push(get.read_own());
+                let own = run.state.batch.as_mut().and_then(|batch| batch.own.take());
+                let input = own
+                    .map(|record| GetInput::Record { from: to, record })
+                    .or_else(|| get.read_own());
+                run.state.is_cold |= input.is_none();
+                run.push(input);
             }
             GetEffect::Read { to, known, reason } => {
-                let joined = run.machine.joined();
-                let is_small =
-                    joined.incarnation_count() + joined.sibling_count() <= KNOWN_ENTRIES_MAX;
-                let known = known.filter(|_| is_small);
-                let known = known.map(|digest| Known { digest, version: joined.version() });
-                let what = match reason {
-                    ReadReason::Speculative => CallKind::Speculate,
-                    ReadReason::Late => {
-                        coordinator.inner.counters.increment(Counter::ReplacementReads);
-                        CallKind::Speculate
-                    }
-                    ReadReason::Needed | ReadReason::Session => CallKind::Read,
-                };
-                let input = get.read_peer(run, (to, what), known);
-                run.push(input);
+                get.execute_read(run, to, known, reason);
             }
             GetEffect::Speculate { overdue, reads } => {
                 run.push(coordinator.may_speculate(&overdue, &run.state.reads, reads));
             }
             GetEffect::Cancel { to } => {
+                run.state.take_batched(to);
                 let read = run.state.reads.iter_mut().rfind(|read| read.node == to);
                 if let Some(call) = read.and_then(|read| read.call.take()) {
                     call.call_off();
@@ -159,6 +159,7 @@ impl Operation for Get {
 
     fn on_closed(get: &RunningGet, run: &mut Run<Self>) {
         run.state.reads.clear();
+        run.state.batch = None;
         get.hint_missed_extension(&run.machine);
     }
 }
@@ -209,25 +210,65 @@ impl RunningGet {
         }
     }
 
-    /// Asks a peer for its record, unless that adds nothing to what is `known`. What the machine gets at once, if the request
-    /// cannot be sent.
-    fn read_peer(
+    /// Executes [`GetEffect::Read`] for a peer.
+    fn execute_read(
         self: &Arc<Self>,
         run: &mut Run<Get>,
-        (to, what): (NodeIndex, CallKind),
+        to: NodeIndex,
+        known: Option<u128>,
+        reason: ReadReason,
+    ) {
+        let joined = run.machine.joined();
+        let is_small = joined.incarnation_count() + joined.sibling_count() <= KNOWN_ENTRIES_MAX;
+        let known = known.filter(|_| is_small);
+        if run.state.batch.as_mut().is_some_and(|batch| batch.has_asked(to, known.map(|_| joined)))
+        {
+            run.timeline.ask(CallKind::Read, to, None);
+            return run.state.reads.push(PeerRead {
+                node: to,
+                since: run.timeline.now,
+                call: None,
+            });
+        }
+        let stored_digest = known.filter(|_| run.state.is_cold).and_then(|_| stored_digest(joined));
+        let known = known.map(|digest| Known { digest, version: joined.version() });
+        let what = match reason {
+            ReadReason::Speculative => CallKind::Speculate,
+            ReadReason::Late => {
+                self.coordinator.inner.counters.increment(Counter::ReplacementReads);
+                CallKind::Speculate
+            }
+            ReadReason::Needed | ReadReason::Session => CallKind::Read,
+        };
+        let input = self.read_peer(run, to, what, known, stored_digest);
+        run.push(input);
+    }
+
+    /// Asks a peer for its record, unless that adds nothing to what is `known`. What the machine gets at once, if the request
+    /// cannot be sent.
+    pub(super) fn read_peer(
+        self: &Arc<Self>,
+        run: &mut Run<Get>,
+        to: NodeIndex,
+        what: CallKind,
         known: Option<Known>,
+        stored_digest: Option<NonZeroU64>,
     ) -> Option<GetInput> {
         let inner = &self.coordinator.inner;
         let Get { target, deadline, .. } = &self.operation;
         let (keyspace, key) = (target.keyspace.id, target.key.clone());
         let trace = run.timeline.ask(what, to, None);
-        let request = self.coordinator.traced(PeerRequest::Read { keyspace, key, known }, trace);
+        let mut request =
+            self.coordinator.traced(PeerRequest::Read { keyspace, key, known }, trace);
+        request.extensions.stored_digest =
+            stored_digest.filter(|_| inner.cluster.all_know(Feature::ReadBatches));
         run.state.replacements.get_or_insert_with(|| inner.operations.replacements());
         let (this, since) = (self.clone(), run.timeline.now);
         let begun = inner.peers.begin_extended_read(
             to,
             target.planned(),
             request.as_ref(),
+            Bytes::new(),
             *deadline,
             move |answer| {
                 this.take_answer(to, answer);
@@ -260,7 +301,7 @@ impl RunningGet {
                 if is_long {
                     let known = Known { digest: joined.digest(), version: joined.version() };
                     run.state.pieces.insert(from, joined);
-                    self.read_peer(&mut run, (from, CallKind::Read), Some(known))
+                    self.read_peer(&mut run, from, CallKind::Read, Some(known), None)
                 } else {
                     Some(GetInput::Record { from, record: joined })
                 }
@@ -276,7 +317,7 @@ impl RunningGet {
     }
 
     /// Hands the machine an answer that may complete its level, after taking back those of data directories that were replaced since.
-    fn take_counted(self: &Arc<Self>, run: &mut Run<Get>, input: GetInput) {
+    pub(super) fn take_counted(self: &Arc<Self>, run: &mut Run<Get>, input: GetInput) {
         let operations = &self.coordinator.inner.operations;
         let now = operations.replacements();
         if let Some(known) = run.state.replacements.filter(|known| *known != now) {
@@ -294,7 +335,7 @@ impl RunningGet {
         let is_first = run.state.reads.iter().filter(|read| read.node == peer).count() == 1;
         is_first
             && self.coordinator.inner.peers.is_connected(peer)
-            && self.read_peer(&mut run, (peer, CallKind::Read), None).is_none()
+            && self.read_peer(&mut run, peer, CallKind::Read, None, None).is_none()
     }
 
     fn repair(
@@ -359,6 +400,10 @@ impl RunningGet {
         }
         GetInput::Repaired { from: to }
     }
+}
+
+pub(super) fn stored_digest(record: &Record) -> Option<NonZeroU64> {
+    NonZeroU64::new(batch::digest(&record.encode()))
 }
 
 /// What the answer of `from` says about its record.

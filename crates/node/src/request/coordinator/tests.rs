@@ -77,7 +77,10 @@ fn trace_of(frame: &Frame, features: Features) -> Option<TraceContext> {
         return notice.extensions.trace;
     }
     let request = read(frame, features);
-    assert!(matches!(request.message, PeerRequest::Read { .. }), "{request:?}");
+    assert!(
+        matches!(request.message, PeerRequest::Read { .. } | PeerRequest::Call(_)),
+        "{request:?}"
+    );
     request.extensions.trace
 }
 

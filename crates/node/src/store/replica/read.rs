@@ -75,6 +75,28 @@ impl Replica {
         self.memory_first(key.clone(), Inner::read_encoded).await
     }
 
+    /// The stored digest of a key's record, if memory has it. Errors are those of [`read`](Replica::read).
+    pub(crate) fn digest_in_memory(&self, key: &StoredKey) -> Result<Option<u64>, ReplicaError> {
+        self.check_standing(ReadSource::Memory)?;
+        self.inner.digest(key, ReadSource::Memory)
+    }
+
+    /// The same from memory or from the tables on disk. Errors are those of [`read_anywhere`](Replica::read_anywhere).
+    pub(crate) async fn digest_anywhere(
+        &self,
+        key: &StoredKey,
+        deadline: MonoTime,
+    ) -> Result<Option<u64>, ReplicaError> {
+        self.decided(deadline).await;
+        self.check_standing(ReadSource::Disk)?;
+        self.memory_first(key.clone(), Inner::digest).await
+    }
+
+    /// Decodes a stored record, and reports duplicate dots.
+    pub(crate) fn decode(&self, record: Bytes) -> Option<Record> {
+        self.inner.decode(Some(record)).ok()?
+    }
+
     async fn memory_first<T: Send + 'static>(
         &self,
         key: StoredKey,
@@ -177,10 +199,17 @@ impl Inner {
         self.check_read(stored)
     }
 
-    fn check_read(
+    fn digest(&self, key: &StoredKey, reach: ReadSource) -> Result<Option<u64>, ReplicaError> {
+        self.check_read(match reach {
+            ReadSource::Memory => self.engine.digest_in_memory(key.as_bytes()),
+            ReadSource::Disk => self.engine.digest(key.as_bytes()),
+        })
+    }
+
+    fn check_read<T>(
         &self,
-        stored: Result<Option<Bytes>, atoll_storage::Error>,
-    ) -> Result<Option<Bytes>, ReplicaError> {
+        stored: Result<Option<T>, atoll_storage::Error>,
+    ) -> Result<Option<T>, ReplicaError> {
         let stored = stored.or_else(|error| match error {
             atoll_storage::Error::Corrupt { .. } if seeded_bug(Mutant::CorruptReadsAsAbsent) => {
                 Ok(None)

@@ -30,6 +30,7 @@ const ALL: Extensions = Extensions {
     wan: None,
     is_impaired: false,
     version_max: None,
+    stored_digest: None,
     purge_after_ms: None,
 };
 

@@ -53,15 +53,16 @@ impl Peers {
         deadline: MonoTime,
         then: impl FnOnce(ReadAnswer) + Send + 'static,
     ) -> Result<ReadCall, SendFailure> {
-        self.begin_extended_read(to, planned, request.into(), deadline, then)
+        self.begin_extended_read(to, planned, request.into(), Bytes::new(), deadline, then)
     }
 
-    /// [`begin_read`](Peers::begin_read) with extensions.
+    /// [`begin_read`](Peers::begin_read) with extensions and a payload.
     pub(crate) fn begin_extended_read(
         self: &Arc<Self>,
         to: NodeIndex,
         planned: Epoch,
         request: Extended<&PeerRequest>,
+        payload: Bytes,
         deadline: MonoTime,
         then: impl FnOnce(ReadAnswer) + Send + 'static,
     ) -> Result<ReadCall, SendFailure> {
@@ -79,7 +80,7 @@ impl Peers {
             epoch: self.epoch_of(planned),
             budget: Some(deadline.since(began)),
         };
-        let frame = request.to_frame(Bytes::new(), envelope).map_err(|_| SendFailure::TooLarge)?;
+        let frame = request.to_frame(payload, envelope).map_err(|_| SendFailure::TooLarge)?;
         self.wan.send(
             to,
             open.id,

@@ -27,20 +27,31 @@ impl Coordinator {
         if get.ttl.is_some() {
             return self.read_at_proposer(get, answer);
         }
-        let slot = match self.enter() {
-            Ok(slot) => slot,
-            Err(failure) => return answer(Err(failure)),
-        };
-        let (this, again) = (self.clone(), get.clone());
-        let settle = move |read: Result<GetAnswer, Failure>| match read {
+        match self.enter() {
+            Ok(slot) => self.read(slot, get, answer),
+            Err(failure) => answer(Err(failure)),
+        }
+    }
+
+    /// The callback for the quorum read of `get`. For a linearizable get it passes only settled results to `answer`.
+    pub(in crate::request::coordinator) fn settling(
+        &self,
+        get: &Get,
+        answer: Answer<GetAnswer>,
+    ) -> Answer<GetAnswer> {
+        if !get.is_linearizable() {
+            return answer;
+        }
+        let this = self.clone();
+        let again = get.clone();
+        Box::new(move |read: Result<GetAnswer, Failure>| match read {
             Ok(found) if is_settled(&found.record, this.inner.env.wall()) => answer(Ok(found)),
             Ok(_) | Err(Failure::Unavailable { .. }) => this.read_at_proposer(again, answer),
             Err(failure) => {
                 this.report_refused(again.subject(), &failure);
                 answer(Err(failure));
             }
-        };
-        self.begin_get(slot, get, Box::new(settle));
+        })
     }
 
     fn read_at_proposer(&self, get: Get, answer: Answer<GetAnswer>) {

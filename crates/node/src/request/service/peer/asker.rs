@@ -6,6 +6,7 @@ use atoll_protocol::wire::{Envelope, Extended, PeerReply};
 use bytes::Bytes;
 
 use crate::cluster::net::{PeerLink, Peers, SendFailure};
+use crate::deps::Deps;
 
 /// A peer that waits for a reply.
 pub(super) struct Asker {
@@ -17,9 +18,30 @@ pub(super) struct Asker {
 impl Asker {
     /// Replies immediately. The outbox reserves space for replies (`net/backpressure.rs`).
     pub(super) fn tell(&self, peers: &Peers, reply: Extended<&PeerReply>, payload: Bytes) {
+        self.note(self.try_tell(peers, &reply, payload));
+    }
+
+    /// Replies immediately, or from a task if the outbox is full.
+    pub(super) fn tell_eventually(self, deps: &Deps, reply: PeerReply, payload: Bytes) {
+        match self.try_tell(&deps.peers, &(&reply).into(), payload.clone()) {
+            Err(SendFailure::Full) => {
+                let peers = deps.peers.clone();
+                deps.tasks.spawn("late-peer-reply", async move {
+                    self.tell_in_turn(&peers, (&reply).into(), payload).await;
+                });
+            }
+            sent => self.note(sent),
+        }
+    }
+
+    fn try_tell(
+        &self,
+        peers: &Peers,
+        reply: &Extended<&PeerReply>,
+        payload: Bytes,
+    ) -> Result<(), SendFailure> {
         let PeerLink { peer, id, link } = &self.from;
-        let frame = self.frame(peers, &reply, payload);
-        self.note(frame.and_then(|frame| peers.wan.send(*peer, *id, &**link, frame, self.traffic)));
+        peers.wan.send(*peer, *id, &**link, self.frame(peers, reply, payload)?, self.traffic)
     }
 
     /// Replies as soon as the outbox has space. The path to another datacenter has its own queues.

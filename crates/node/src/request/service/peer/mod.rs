@@ -2,6 +2,7 @@
 
 mod introductions;
 mod gossip;
+mod read;
 mod range;
 mod serial;
 mod delta;
@@ -9,21 +10,19 @@ mod apply;
 mod asker;
 mod cancelled;
 
-#[cfg(test)]
-mod tests;
-
 use std::sync::Arc;
 
 use atoll_protocol::ballot::BallotRequest;
 use atoll_protocol::codec::CodecError;
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::feed;
 use atoll_protocol::frame::Frame;
-use atoll_protocol::ids::{Epoch, KeyspaceId};
-use atoll_protocol::record::{PIECE_BYTES_MAX, Record};
+use atoll_protocol::get::batch;
+use atoll_protocol::ids::Epoch;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wan::{Class, Traffic};
 use atoll_protocol::wire::{
-    self, ErrorCode, Extended, Extensions, Failure, Feature, HandoffRequest, Invalid, Kind, Known,
+    self, ErrorCode, Extended, Extensions, Failure, Feature, HandoffRequest, Invalid, Kind,
     Message, PeerNotice, PeerReply, PeerRequest, PurgeReply, PutRequest,
 };
 use bytes::Bytes;
@@ -41,16 +40,15 @@ use crate::control::handover::{HANDOVER_METHOD, answer_handover};
 use crate::deps::Deps;
 use crate::healing::handoff::BARRIER_METHOD;
 use crate::healing::repair;
-use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::ScriptId;
 use crate::request::coordinator::{Answer, overloaded};
 use crate::request::delta::RecentRecords;
-use crate::store::replica::{ReadSource, ReplicaError};
-use crate::telemetry::SpanKind;
+use crate::store::replica::ReplicaError;
 
 use apply::Incoming;
 use asker::Asker;
 use cancelled::Cancelled;
+use read::answer_read;
 
 /// Serves other nodes.
 pub(super) struct PeerService {
@@ -99,7 +97,7 @@ impl PeerService {
         self.on_request(from, frame);
     }
 
-    /// Answers a request of a peer: a read from memory at once, everything else in a task of its own.
+    /// Answers a request of a peer: reads from memory and forwarded changes begin here, and everything else in a task of its own.
     fn on_request(self: &Arc<Self>, from: &PeerLink, frame: Frame) {
         let mut to =
             Asker { from: from.clone(), request: frame.request, traffic: Traffic::CONTROL };
@@ -123,16 +121,21 @@ impl PeerService {
         if extensions.is_asynchronous {
             to.traffic.class = Class::Replication;
         }
-        if let (PeerRequest::Read { keyspace, key, known }, None) = (&request, extensions.trace) {
-            match self.read_at_once(*keyspace, key, frame.epoch) {
-                Err(ReplicaError::NotInMemory) => {}
-                stored => {
-                    let (reply, payload) = answer_read(stored, known.as_ref());
-                    return to.tell(peers, (&reply).into(), payload);
-                }
-            }
+        if let Some((reply, payload)) = self.answer_from_memory(&request, &extensions, &frame) {
+            return to.tell(peers, (&reply).into(), payload);
         }
-
+        let request = match request {
+            PeerRequest::Propose { request, keyspace, hops } if self.is_ready_for(frame.epoch) => {
+                return self.propose_now(
+                    to,
+                    request,
+                    frame.payload,
+                    Forwarded { keyspace, hops },
+                    params,
+                );
+            }
+            request => request,
+        };
         let service = self.clone();
         self.parts.deps.tasks.spawn("peer-request", async move {
             let is_cancelled = || service.cancelled.take(to.from.id, to.request);
@@ -154,6 +157,35 @@ impl PeerService {
                 to.tell_in_turn(&service.parts.deps.peers, reply.as_ref(), payload).await;
             }
         });
+    }
+
+    fn answer_from_memory(
+        &self,
+        request: &PeerRequest,
+        extensions: &Extensions,
+        frame: &Frame,
+    ) -> Option<(PeerReply, Bytes)> {
+        match request {
+            PeerRequest::Call(call) if call.method == batch::METHOD => {
+                Some(self.read_batch(frame.payload.clone(), frame.epoch))
+            }
+            // With a stored digest, even an attempt to read the value would start a disk read.
+            PeerRequest::Read { keyspace, key, known }
+                if extensions.trace.is_none() && extensions.stored_digest.is_none() =>
+            {
+                match self.read_at_once(*keyspace, key, frame.epoch) {
+                    Err(ReplicaError::NotInMemory) => None,
+                    stored => Some(answer_read(stored, known.as_ref())),
+                }
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether this node has started, and knows the topology by which it was chosen.
+    fn is_ready_for(&self, planned: Epoch) -> bool {
+        let Deps { replica, cluster, .. } = &self.parts.deps;
+        replica.standing() != ServingState::Undecided && cluster.view().topology.epoch() >= planned
     }
 
     fn on_notice(
@@ -221,41 +253,6 @@ impl PeerService {
         }
     }
 
-    /// The record of a key, if it is in memory, unless this replica may lack what it once had.
-    fn read_at_once(
-        &self,
-        keyspace: KeyspaceId,
-        key: &Bytes,
-        planned: Epoch,
-    ) -> Result<Option<Bytes>, ReplicaError> {
-        let (key, request) = self.admitted_key(keyspace, key, planned)?;
-        self.parts.deps.replica.check_standing(ReadSource::Memory)?;
-        let read = self.parts.deps.replica.read_encoded(&key, ReadSource::Memory)?;
-        self.check_admitted(request).map(|()| read)
-    }
-
-    async fn read(
-        &self,
-        keyspace: KeyspaceId,
-        key: &Bytes,
-        planned: Epoch,
-        params: RequestParams,
-    ) -> Result<Option<Bytes>, ReplicaError> {
-        let Deps { tracer, replica, .. } = &self.parts.deps;
-        let span = params.arrival.trace.map(|trace| tracer.open_now(trace));
-        let read = async {
-            let (key, request) = self.admitted_key(keyspace, key, planned)?;
-            let read = replica.read_encoded_anywhere(&key, params.deadline).await?;
-            self.check_admitted(request).map(|()| read)
-        };
-        let stored = read.await;
-        if let Some(span) = span {
-            let error = stored.as_ref().err().map(ToString::to_string);
-            tracer.close(&span, |span| span.named("read").of_kind(SpanKind::Server).failed(error));
-        }
-        stored
-    }
-
     /// Handles the extensions of a request, and then the request.
     async fn answer_extended(
         self: &Arc<Self>,
@@ -265,6 +262,12 @@ impl PeerService {
         frame: Frame,
         params: RequestParams,
     ) -> (Extended<PeerReply>, Bytes) {
+        if let PeerRequest::Read { keyspace, key, known: Some(_) } = &request
+            && let Some(digest) = extensions.stored_digest.filter(|_| extensions.trace.is_none())
+            && self.has_digest(*keyspace, key, digest, frame.epoch, params.deadline).await
+        {
+            return (PeerReply::Same.into(), Bytes::new());
+        }
         let mut payload = frame.payload;
         if let PeerRequest::Extend { keyspace, key, .. } = &request
             && extensions.is_delta
@@ -477,56 +480,6 @@ fn decode<M: Message>(
     decoded = decoded.refuse_critical()?;
     decoded.extensions.is_delta = is_delta;
     Ok(decoded)
-}
-
-/// What to tell a peer that reads a record and knows `known`, given what is stored.
-fn answer_read(
-    stored: Result<Option<Bytes>, ReplicaError>,
-    known: Option<&Known>,
-) -> (PeerReply, Bytes) {
-    let answer = stored.and_then(|stored| match stored {
-        Some(record) => answer_with(record, known),
-        None => Ok((PeerReply::Absent, Bytes::new())),
-    });
-    answer.unwrap_or_else(|error| {
-        let is_expected = matches!(
-            error,
-            ReplicaError::Filling | ReplicaError::Moved | ReplicaError::Overloaded(_)
-        );
-        if !is_expected {
-            tracing::error!(%error, "replica cannot read");
-        }
-        (storage_failure(&error), Bytes::new())
-    })
-}
-
-/// The record, unless it adds nothing to what is known.
-///
-/// Cost: one pass over its bytes; it is decoded only if it differs from what is known.
-fn answer_with(record: Bytes, known: Option<&Known>) -> Result<(PeerReply, Bytes), ReplicaError> {
-    let Some(known) = known else { return Ok((PeerReply::Record, next_piece(record, None)?)) };
-    let digest = Record::digest_of(&record);
-    let is_alike = digest % 16 == known.digest % 16 && seeded_bug(Mutant::DigestTruncated);
-    if digest == known.digest || is_alike {
-        return Ok((PeerReply::Same, Bytes::new()));
-    }
-    let decoded = Record::decode(record.clone());
-    let decoded = decoded.map_err(|error| ReplicaError::Storage(error.to_string()))?;
-    if decoded.is_covered_by(&known.version) {
-        Ok((PeerReply::Older { digest }, Bytes::new()))
-    } else {
-        Ok((PeerReply::Record, next_piece(record, Some(known))?))
-    }
-}
-
-/// The record, or as much of it as fits a frame and is not known: the receiver of a long one asks again.
-fn next_piece(record: Bytes, known: Option<&Known>) -> Result<Bytes, ReplicaError> {
-    if record.len() <= PIECE_BYTES_MAX {
-        return Ok(record);
-    }
-    let record = Record::decode(record);
-    let record = record.map_err(|error| ReplicaError::Storage(error.to_string()))?;
-    Ok(record.piece(known.map(|known| &known.version)).encode())
 }
 
 pub(super) fn storage_failure(error: &ReplicaError) -> PeerReply {

@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 
 use super::PeerService;
 use super::apply::Incoming;
+use super::asker::Asker;
 use crate::cluster::net::PeerLink;
 use crate::request::coordinator::Decided;
 use crate::request::service::params::RequestParams;
@@ -80,15 +81,35 @@ impl PeerService {
             Some(by),
             Box::new(|result| drop(sender.send(result))),
         );
-        match decided.await.unwrap_or(Err(unknown)) {
-            Ok(Decided { reply, replies, .. }) if !replies.is_empty() => {
-                (PeerReply::Decided(reply), encode_replies(replies))
-            }
-            Ok(Decided { reply, record, .. }) => (
-                PeerReply::Decided(reply),
-                record.map(|record| record.encode()).unwrap_or_default(),
-            ),
-            Err(failure) => (PeerReply::Failed(failure), Bytes::new()),
+        reply_of(decided.await.unwrap_or(Err(unknown)))
+    }
+
+    /// The same without a task, on a node that has nothing to wait for.
+    pub(super) fn propose_now(
+        &self,
+        to: Asker,
+        request: SerialRequest,
+        value: Bytes,
+        by: Forwarded,
+        params: RequestParams,
+    ) {
+        let parts = self.parts.clone();
+        let answer = move |result| {
+            let (reply, payload) = reply_of(result);
+            to.tell_eventually(&parts.deps, reply, payload);
+        };
+        self.puts.change(request, value, params, Some(by), Box::new(answer));
+    }
+}
+
+fn reply_of(result: Result<Decided, Failure>) -> (PeerReply, Bytes) {
+    match result {
+        Ok(Decided { reply, replies, .. }) if !replies.is_empty() => {
+            (PeerReply::Decided(reply), encode_replies(replies))
         }
+        Ok(Decided { reply, record, .. }) => {
+            (PeerReply::Decided(reply), record.map(|record| record.encode()).unwrap_or_default())
+        }
+        Err(failure) => (PeerReply::Failed(failure), Bytes::new()),
     }
 }

@@ -1,0 +1,157 @@
+//! Reads for other coordinators, of one key or of a batch.
+//!
+//! Invariant: an answer counts only if this replica serves reads, and still owns the key after the read.
+
+#[cfg(test)]
+mod tests;
+
+use std::num::NonZeroU64;
+
+use atoll_protocol::get::batch::{self, Form, Held, RECORD_BYTES_MAX};
+use atoll_protocol::ids::{Epoch, KeyspaceId};
+use atoll_protocol::record::{PIECE_BYTES_MAX, Record};
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::{Invalid, Known, PeerReply};
+use bytes::Bytes;
+
+use super::apply::Planned;
+use super::{PeerService, storage_failure};
+use crate::deps::Deps;
+use crate::mutants::{Mutant, seeded_bug};
+use crate::request::service::params::RequestParams;
+use crate::store::replica::{ReadSource, ReplicaError, StoredKey};
+use crate::telemetry::SpanKind;
+
+impl PeerService {
+    /// Answers a batch from memory, so that a cold key does not delay the others.
+    pub(super) fn read_batch(&self, payload: Bytes, planned: Epoch) -> (PeerReply, Bytes) {
+        let Some((form, keys)) = batch::decode_request(payload) else {
+            let invalid = Invalid::Message { detail: "malformed read batch".to_owned() };
+            return (PeerReply::Failed(invalid.into()), Bytes::new());
+        };
+        let mut reply = Vec::with_capacity(keys.len() * (1 + size_of::<u64>()));
+        for key in keys {
+            let room = RECORD_BYTES_MAX.saturating_sub(reply.len());
+            self.held(key, form, planned, room).unwrap_or(Held::Unknown).encode(&mut reply);
+        }
+        (PeerReply::Noted, reply.into())
+    }
+
+    fn held(&self, key: Bytes, form: Form, epoch: Epoch, room: usize) -> Option<Held> {
+        let replica = &self.parts.deps.replica;
+        let keyspace = StoredKey::keyspace_in(&key)?;
+        let key = StoredKey::parse(key)?;
+        let request = Planned { keyspace, partition: key.partition(replica.partitions()), epoch };
+        self.check_admitted(request).ok()?;
+        let held = if form == Form::Digests {
+            replica.digest_in_memory(&key).ok()?.map(Held::Digest)
+        } else {
+            replica.check_standing(ReadSource::Memory).ok()?;
+            let record = replica.read_encoded(&key, ReadSource::Memory).ok()?;
+            record.map(
+                |record| if record.len() <= room { Held::Record(record) } else { Held::Unknown },
+            )
+        };
+        self.check_admitted(request).ok().map(|()| held.unwrap_or(Held::Absent))
+    }
+
+    /// Whether the record of a key has `digest`. Errors are left to the read that follows otherwise.
+    pub(super) async fn has_digest(
+        &self,
+        keyspace: KeyspaceId,
+        key: &Bytes,
+        digest: NonZeroU64,
+        planned: Epoch,
+        deadline: MonoTime,
+    ) -> bool {
+        let Ok((key, request)) = self.admitted_key(keyspace, key, planned) else { return false };
+        let stored = self.parts.deps.replica.digest_anywhere(&key, deadline).await;
+        stored.is_ok_and(|stored| stored == Some(digest.get()))
+            && self.check_admitted(request).is_ok()
+    }
+
+    /// The record of a key, if it is in memory, unless this replica may lack what it once had.
+    pub(super) fn read_at_once(
+        &self,
+        keyspace: KeyspaceId,
+        key: &Bytes,
+        planned: Epoch,
+    ) -> Result<Option<Bytes>, ReplicaError> {
+        let (key, request) = self.admitted_key(keyspace, key, planned)?;
+        self.parts.deps.replica.check_standing(ReadSource::Memory)?;
+        let read = self.parts.deps.replica.read_encoded(&key, ReadSource::Memory)?;
+        self.check_admitted(request).map(|()| read)
+    }
+
+    pub(super) async fn read(
+        &self,
+        keyspace: KeyspaceId,
+        key: &Bytes,
+        planned: Epoch,
+        params: RequestParams,
+    ) -> Result<Option<Bytes>, ReplicaError> {
+        let Deps { tracer, replica, .. } = &self.parts.deps;
+        let span = params.arrival.trace.map(|trace| tracer.open_now(trace));
+        let read = async {
+            let (key, request) = self.admitted_key(keyspace, key, planned)?;
+            let read = replica.read_encoded_anywhere(&key, params.deadline).await?;
+            self.check_admitted(request).map(|()| read)
+        };
+        let stored = read.await;
+        if let Some(span) = span {
+            let error = stored.as_ref().err().map(ToString::to_string);
+            tracer.close(&span, |span| span.named("read").of_kind(SpanKind::Server).failed(error));
+        }
+        stored
+    }
+}
+
+/// What to tell a peer that reads a record and knows `known`, given what is stored.
+pub(super) fn answer_read(
+    stored: Result<Option<Bytes>, ReplicaError>,
+    known: Option<&Known>,
+) -> (PeerReply, Bytes) {
+    let answer = stored.and_then(|stored| match stored {
+        Some(record) => answer_with(record, known),
+        None => Ok((PeerReply::Absent, Bytes::new())),
+    });
+    answer.unwrap_or_else(|error| {
+        let is_expected = matches!(
+            error,
+            ReplicaError::Filling | ReplicaError::Moved | ReplicaError::Overloaded(_)
+        );
+        if !is_expected {
+            tracing::error!(%error, "replica cannot read");
+        }
+        (storage_failure(&error), Bytes::new())
+    })
+}
+
+/// The record, unless it adds nothing to what is known.
+///
+/// Cost: one pass over its bytes; it is decoded only if it differs from what is known.
+fn answer_with(record: Bytes, known: Option<&Known>) -> Result<(PeerReply, Bytes), ReplicaError> {
+    let Some(known) = known else { return Ok((PeerReply::Record, next_piece(record, None)?)) };
+    let digest = Record::digest_of(&record);
+    let is_alike = digest % 16 == known.digest % 16 && seeded_bug(Mutant::DigestTruncated);
+    if digest == known.digest || is_alike {
+        return Ok((PeerReply::Same, Bytes::new()));
+    }
+    let decoded = Record::decode(record.clone());
+    let decoded = decoded.map_err(|error| ReplicaError::Storage(error.to_string()))?;
+    if decoded.is_covered_by(&known.version) {
+        Ok((PeerReply::Older { digest }, Bytes::new()))
+    } else {
+        Ok((PeerReply::Record, next_piece(record, Some(known))?))
+    }
+}
+
+/// The record, or as much of it as fits a frame and is not known: the receiver of a long one asks again.
+fn next_piece(record: Bytes, known: Option<&Known>) -> Result<Bytes, ReplicaError> {
+    if record.len() <= PIECE_BYTES_MAX {
+        return Ok(record);
+    }
+    let record = Record::decode(record);
+    let record = record.map_err(|error| ReplicaError::Storage(error.to_string()))?;
+    Ok(record.piece(known.map(|known| &known.version)).encode())
+}
