@@ -24,6 +24,7 @@ mod image;
 mod not_minted;
 mod overlap;
 mod purge;
+mod rounds;
 mod serial;
 mod space;
 mod write;
@@ -54,6 +55,7 @@ use hot::HotKeys;
 use image::Image;
 use not_minted::NotMinted;
 use overlap::Overlap;
+use rounds::RoundCache;
 
 pub use draft::Applied;
 pub(super) use draft::{Admission, Forget, Job, Resume, Then};
@@ -74,6 +76,7 @@ const UNWRITTEN_KEYS_MAX: usize = 1_024;
 pub(super) async fn run(worker: Worker, jobs: mpsc::Receiver<Job>, tasks: Tasks) {
     let Worker { inner, committer } = worker;
     let mut stripe = Stripe {
+        rounds: RoundCache::new(inner.env.parallelism().clamp(1, super::STRIPES_MAX)),
         inner,
         committer,
         jobs,
@@ -125,6 +128,7 @@ struct Stripe {
     /// What was minted during the last write.
     next: Draft,
     hot_keys: HotKeys,
+    rounds: RoundCache,
     /// Records that were minted and shipped, and that the engine refused.
     unwritten: BTreeMap<StoredKey, Record>,
     /// When each partition was last cut for a purge round.

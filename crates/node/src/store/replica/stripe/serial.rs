@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::keyspace::Conflict;
-use atoll_protocol::record::Record;
+use atoll_protocol::record::{Cell, CellBody, Record};
 use atoll_protocol::serial::{Acceptor, Proposal, Proposer, Vote};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::version::Dot;
@@ -118,7 +118,8 @@ impl Stripe {
     fn vote(&self, draft: &mut Draft, key: &StoredKey, job: &VoteJob) -> Ballot {
         let mut offer = Record::decode(job.record.clone())
             .map_err(|error| ReplicaError::Storage(error.to_string()))?;
-        let stored = match self.current(draft, key, Conflict::Lww) {
+        let cached = self.superseded(draft, key, &offer).filter(|_| job.sender == Sender::Proposer);
+        let stored = match cached.map_or_else(|| self.current(draft, key, Conflict::Lww), Ok) {
             Err(ReplicaError::Damaged(_)) => None,
             stored => Some(stored?),
         };
@@ -142,6 +143,14 @@ impl Stripe {
             vote == Vote::Granted && offer.accepted().is_none() && stored.accepted().is_some();
         self.join_offer(draft, key, &stored, Image::encoded(offer, job.record.clone()), purpose);
         Ok((vote, if is_wanted { stored.encode() } else { Bytes::new() }))
+    }
+
+    /// A placeholder for the stored record, if its round is cached and `offer` replaces it. Its value is then irrelevant.
+    fn superseded(&self, draft: &Draft, key: &StoredKey, offer: &Record) -> Option<Record> {
+        let round = self.rounds.get(key)?;
+        let is_current = !draft.writes.contains_key(key) && !self.unwritten.contains_key(key);
+        let cell = Cell { timestamp: round.term.time, expires_at: None, body: CellBody::Tombstone };
+        (is_current && offer.accepted()? > round).then(|| Record::proposing(round, cell, []))
     }
 
     /// Adds `offer` to the batch. A promise is a merge operand, so that the value is not written again.

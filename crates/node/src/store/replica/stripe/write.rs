@@ -84,6 +84,7 @@ impl Stripe {
             }
         }
         for paused in pauses {
+            self.rounds.clear();
             let (resume, resumed) = oneshot::channel();
             drop(paused.send(resume));
             _ = resumed.await;
@@ -99,7 +100,7 @@ impl Stripe {
 
     /// One batch of all writes, and those of their records that were shipped already, or contain one that was.
     fn encode(
-        &self,
+        &mut self,
         writes: BTreeMap<StoredKey, Write>,
         minted: &BTreeSet<StoredKey>,
     ) -> (Batch, Vec<(StoredKey, Record)>) {
@@ -112,7 +113,10 @@ impl Stripe {
                 batch.delete(key.as_bytes());
                 continue;
             };
-            self.inner.key_index.note(key.as_bytes());
+            self.inner.key_index.note(key.bytes());
+            if image.record().is_serial() {
+                self.rounds.on_write(&key, is_whole.then(|| image.record()));
+            }
             // Gets count stored serial records as votes, so copies are synced too.
             if image.record().is_serial() && !seeded_bug(Mutant::VoteBeforeSync) {
                 batch.require_sync();
