@@ -125,7 +125,7 @@ atoll_seeded_bug::mutants! {
 
     /// Purging goes on in partitions that move (`healing/purge`).
     /// Circumstance: a value that a new owner has copied, then deleted and purged before the last comparison.
-    PurgedWhileMoving = "purged-while-moving", "B1 scylla#8970", "P6", Cluster,
+    PurgedWhileMoving = "purged-while-moving", "B1 scylla#8970", "P6", Tests("atoll_node", "a_round_agrees_on_nothing_while"),
         "what was deleted and purged comes back from a new owner that had copied it before";
 
     /// Records that others own are dropped, and what says that they were seen stays (`control/rebalance/cleanup`).
@@ -140,7 +140,7 @@ atoll_seeded_bug::mutants! {
 
     /// What was planned for servers by an old topology is made to a later one (`control/topology/decide`).
     /// Circumstance: a server that one node has join while another one gives its request up.
-    OldPlanCounts = "old-plan-counts", "Atoll 2026-12", "P1", Cluster,
+    OldPlanCounts = "old-plan-counts", "Atoll 2026-12", "P1", Tests("atoll_node", "a_change_that_was_planned_in_an_earlier_epoch"),
         "a server joins whose request was given up, and its machine ends";
 
     /// A scan ends with the first page that has no items (`request/coordinator/scan`).
@@ -212,7 +212,7 @@ atoll_seeded_bug::mutants! {
 
     /// The limit of siblings is not asked (`store/replica/mint`).
     /// Circumstance: 65 puts without context on one key.
-    SiblingsUnbounded = "siblings-unbounded", "A7 riak_kv#1648", "P9", Cluster,
+    SiblingsUnbounded = "siblings-unbounded", "A7 riak_kv#1648", "P9", Tests("scenarios", "requests::blind_puts"),
         "puts without a context pile up siblings beyond the limit";
 
     /// Records are merged as `lww` merges cells: the one with the newest write stays (`store/replica/merge`).
@@ -223,7 +223,7 @@ atoll_seeded_bug::mutants! {
 
     /// An engine that reports damage is read as having nothing (`store/replica`).
     /// Circumstance: bit rot in a table, then a get or a put of a key in the damaged block.
-    CorruptReadsAsAbsent = "corrupt-reads-as-absent", "A1 riak_kv#679", "P8", Cluster,
+    CorruptReadsAsAbsent = "corrupt-reads-as-absent", "A1 riak_kv#679", "P8", Tests("scenarios", "requests::a_damaged_record"),
         "a damaged block is answered as not found, and put over";
 
     /// A put is minted although its deadline passed, and its client was told that nothing was written
@@ -254,12 +254,12 @@ atoll_seeded_bug::mutants! {
 
     /// Replicas compare four bits of a record's digest (`request/service/peer`).
     /// Circumstance: two replicas that differ, and whose digests agree by chance: one divergent read in sixteen.
-    DigestTruncated = "digest-truncated", "D6 scylla#19101", "P3", Cluster,
+    DigestTruncated = "digest-truncated", "D6 scylla#19101", "P3", Tests("scenarios", "requests::a_lagging_coordinator"),
         "a replica with another record answers Same when four bits of the digests agree";
 
     /// A forwarded put whose link broke is forwarded again, to the next replica (`request/service/put/forward`).
     /// Circumstance: a client at a node that does not replicate the key; the link breaks between request and reply.
-    ForwardRetried = "forward-retried", "D11 Aerospike retransmission", "P2", Cluster,
+    ForwardRetried = "forward-retried", "D11 Aerospike retransmission", "P2", Tests("scenarios", "requests::a_forwarded_put"),
         "a forwarded put that may have been applied is sent again and minted twice";
 
     /// An unclean stop keeps the incarnation, with counters from zero (`store/meta`).
@@ -274,7 +274,7 @@ atoll_seeded_bug::mutants! {
 
     /// A clean marker is written when stopping begins, not only when it ends (`server/node`).
     /// Circumstance: a crash during a graceful stop that drains puts.
-    CleanMarkerEarly = "clean-marker-early", "H14 etcd 3.5", "P2 (a dot is minted once)", Cluster,
+    CleanMarkerEarly = "clean-marker-early", "H14 etcd 3.5", "P2 (a dot is minted once)", Tests("atoll_node", "a_clean_marker_from_before_the_last_write"),
         "the clean marker is written before the drain: a crash there reuses its counters";
 
     /// Keyspaces are published and not stored (`cluster/state`).
@@ -329,12 +329,12 @@ atoll_seeded_bug::mutants! {
 
     /// The leader of a partition has its owners agree without repairing them (`healing/purge`).
     /// Circumstance: an owner that missed a deletion, and has not heard of it by the time that the others purge.
-    PurgeUnrepaired = "purge-unrepaired", "B1 scylla#8970", "P6", Cluster,
+    PurgeUnrepaired = "purge-unrepaired", "B1 scylla#8970", "P6", Tests("atoll_node", "a_round_agrees_only_after_repairing"),
         "deletions are purged before every owner has seen them";
 
     /// A round goes on without the nodes that are away, or cannot answer (`healing/purge`).
     /// Circumstance: an owner away for longer than `purge_after` while others delete.
-    PurgeWhileAway = "purge-while-away", "B4 CASSANDRA-6117", "P6", Cluster,
+    PurgeWhileAway = "purge-while-away", "B4 CASSANDRA-6117", "P6", Tests("atoll_node", "a_round_agrees_only_if_no_owner"),
         "deletions are purged while an owner is away";
 
     /// A round does not ask whether a node keeps hints (`healing/purge`).
@@ -366,7 +366,7 @@ atoll_seeded_bug::mutants! {
 
     /// A fallback acknowledges what it has not kept (`healing/handoff`).
     /// Circumstance: a sloppy put, and a fallback that dies, or has no room, before the record is written.
-    HeldBeforeWritten = "held-before-written", "D2 riak_kv sloppy", "P1", Cluster,
+    HeldBeforeWritten = "held-before-written", "D2 riak_kv sloppy", "P1", Tests("scenarios", "requests::a_fallback"),
         "a fallback acknowledges before the record that it keeps is durable";
 
     /// A suspect is marked down although other nodes hear it (`cluster/membership/detector`).
@@ -386,7 +386,7 @@ atoll_seeded_bug::mutants! {
 
     /// A generation that others know of this node is not outgrown (`cluster/membership/swim`).
     /// Circumstance: a restart after the wall clock was set back.
-    GenerationNotOutgrown = "generation-not-outgrown", "F4 CASSANDRA-10969", "P3", Cluster,
+    GenerationNotOutgrown = "generation-not-outgrown", "F4 CASSANDRA-10969", "P3", Tests("atoll_node", "a_clock_that_was_set_back_keeps_no_node_out"),
         "a node that starts with its clock set back never joins again";
 
     /// The context of an acknowledgement covers the whole record (`coordinator`).
@@ -421,7 +421,7 @@ atoll_seeded_bug::mutants! {
 
     /// A comparison counts although a keyspace changed its placement group during it (`healing/repair/scope`).
     /// Circumstance: a replication factor changes during a move, after a purge.
-    ChangedScopeCounts = "changed-scope-counts", "Atoll 2026-12", "P7", Cluster,
+    ChangedScopeCounts = "changed-scope-counts", "Atoll 2026-12", "P7", Tests("atoll_node", "a_stamp_is_invalid_once"),
         "a replica adopts a purge frontier without the records that it covers";
 
     /// A scan asks no other replica while one is silent (`request/coordinator/scan`).
@@ -444,10 +444,15 @@ atoll_seeded_bug::mutants! {
     PeerFeaturesAssumed = "peer-features-assumed", "upgrades Atoll design", "P11", Cluster,
         "a node sends an older peer a message that it cannot decode";
 
-    /// The features of the cluster ignore the peers (`healing/data_dir/memory`).
+    /// The features of the cluster ignore the peers (`healing/data_dir/features`).
     /// Circumstance: a request that uses a new feature in a cluster with an older release.
     ClusterFeaturesAssumed = "cluster-features-assumed", "upgrades Atoll design", "P11", Cluster,
         "a feature is used before all nodes are upgraded";
+
+    /// A node that has never started counts as an old release (`healing/data_dir/features`).
+    /// Circumstance: an `EXPIRE` beside a `SET` in another region, after a node was added.
+    AbsentNodeCountsAsOld = "absent-node-counts-as-old", "Atoll 2026-12", "P2", Tests("atoll_node", "neither_a_node_that_never_started"),
+        "features are switched off, and a replaced Redis value returns";
 
     /// Other nodes are not asked what an unmet node understands (`healing/data_dir/features`).
     /// Circumstance: a node is added or emptied while a founder is down.
@@ -501,7 +506,7 @@ atoll_seeded_bug::mutants! {
 
     /// A forwarded change is sent to the next replica when its connection breaks (`request/coordinator/serial`).
     /// Circumstance: a proposer that dies after its accept.
-    AddRepeatedByForwarder = "add-repeated-by-forwarder", "serial Atoll design", "P11", Cluster,
+    AddRepeatedByForwarder = "add-repeated-by-forwarder", "serial Atoll design", "P11", Tests("scenarios", "requests::a_forwarded_serial_write"),
         "an addition counts twice";
 
     /// Stripes keep running while an ingestion commits (`store/replica/ingest`).

@@ -57,6 +57,8 @@ pub struct Cluster {
     in_doubt: AtomicBool,
     /// What every node of the cluster understands.
     common: AtomicU64,
+    /// The features that some node is known to lack.
+    lacked: AtomicU64,
     seals: Seals,
     /// The epoch in which this node was removed, as another one said; 0 if none did.
     removed_in: AtomicU64,
@@ -88,6 +90,7 @@ impl Cluster {
             change,
             in_doubt,
             common,
+            lacked: AtomicU64::default(),
             seals,
             removed_in: AtomicU64::default(),
             health: OwnHealth::default(),
@@ -136,9 +139,20 @@ impl Cluster {
     }
 
     /// Whether every node of the cluster, those that are away included, understands `feature`. Until then nothing is stored or
-    /// sent that needs it.
+    /// sent that needs it. A node that was added but has never started does not count.
     pub fn all_know(&self, feature: Feature) -> bool {
         self.common_features().has(feature)
+    }
+
+    /// Whether some node runs a release without `feature`. If neither this nor [`all_know`](Self::all_know) holds, this node has
+    /// yet to learn the features of a peer.
+    pub(crate) fn is_known_to_lack(&self, feature: Feature) -> bool {
+        Features(self.lacked.load(Ordering::Relaxed)).has(feature)
+    }
+
+    /// Records the features that all nodes with a known release support.
+    pub(crate) fn set_announced(&self, announced: Features) {
+        self.lacked.store(!announced.0, Ordering::Relaxed);
     }
 
     /// The features that every node supports.

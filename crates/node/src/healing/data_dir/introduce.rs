@@ -13,6 +13,8 @@ use crate::telemetry::conditions::ConditionKind;
 impl Directory {
     /// Presents this node on a new connection, and takes the verdict.
     pub async fn introduce(&self, to: &PeerLink) {
+        // A peer that did not count until now may run an older release.
+        self.note_features();
         while !to.link.is_closed() {
             let request = PeerRequest::Introduce(self.introduction());
             let asked = self.inner.deps.env.mono();

@@ -16,7 +16,6 @@ use super::Directory;
 use crate::cluster::net::PeerLink;
 use crate::cluster::state::Cluster;
 use crate::deps::Deps;
-use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::per_node::PerNode;
 use crate::store::meta::{KnownNode, MetaError, OwnDirectory};
 
@@ -88,7 +87,9 @@ impl Others {
             Mutex::new(Other {
                 name,
                 known: known.unwrap_or(KnownNode { directory: None, features }),
-                reported: None,
+                reported: known
+                    .filter(|known| known.directory.is_none())
+                    .map(|known| known.features),
                 opinion: Opinion::Expected,
                 standing: ServingState::Serving,
                 has_met: false,
@@ -155,13 +156,20 @@ impl Others {
         self.nodes[node].lock().reported = Some(features);
     }
 
-    /// The subset of this node's `own` features that all other nodes support.
-    pub(super) fn common(&self, own: Features) -> Features {
-        if seeded_bug(Mutant::ClusterFeaturesAssumed) {
-            return own;
-        }
-        let features = self.others().map(|(node, _)| self.features(node));
-        features.fold(own, Features::common)
+    /// Stores the reported features of `node`, unless it has introduced itself.
+    pub(super) async fn store_reported(&self, deps: &Deps, node: NodeIndex) {
+        let _alone = self.judging[node].lock().await;
+        let entry = {
+            let mut other = self.nodes[node].lock();
+            let Some((name, features)) = other.name.clone().zip(other.reported) else { return };
+            if other.known.directory.is_some() || other.known.features == features {
+                return;
+            }
+            other.known.features = features;
+            (name, other.known)
+        };
+        let meta = deps.meta.clone();
+        store(deps, deps.env.blocking(move || meta.store_known_nodes(&[entry])).await);
     }
 
     /// Notes that `of` runs the first release, perhaps in place of a later one.

@@ -100,6 +100,8 @@ struct Inner {
     hold: Mutex<Hold>,
     own: Mutex<Own>,
     others: Others,
+    /// Held while the cluster's features are computed and published, so that an older result never replaces a newer one.
+    publishing: Mutex<()>,
     clocks: Clocks,
     anchor: Mutex<ClockAnchor>,
     /// Told when a verdict has come, or another node has changed.
@@ -174,8 +176,19 @@ impl Directory {
         let clocks = Clocks::default();
         let anchor = Mutex::new(ClockAnchor::new(base(deps.env.machine_wall(), started)));
         let hold = Mutex::new(Hold::at_start(&deps, directory.standing));
-        let inner =
-            Inner { deps, repair, boot, started, hold, own, others, clocks, anchor, changed };
+        let inner = Inner {
+            deps,
+            repair,
+            boot,
+            started,
+            hold,
+            own,
+            others,
+            publishing: Mutex::new(()),
+            clocks,
+            anchor,
+            changed,
+        };
         let this = Self { inner: Arc::new(inner) };
         this.inner.deps.replica.set_standing(standing);
         this.note_features();
@@ -196,6 +209,7 @@ impl Directory {
         workers.start(tasks, "data-directory", watcher);
         self.update_clock();
         tasks.spawn_until_stopped("clock", self.clone().watch_clock());
+        tasks.spawn_until_stopped("features", self.clone().watch_features());
     }
 
     /// What this node makes of another one's data directory, once that is stored. The other process is the only one that is
@@ -333,11 +347,6 @@ impl Directory {
             // The new one does as well.
             Err(error) => tracing::warn!(%error, "the last incarnation does not go on"),
         }
-    }
-
-    fn note_features(&self) {
-        let deps = &self.inner.deps;
-        deps.cluster.set_common(self.inner.others.common(deps.env.features()));
     }
 
     fn memory(&self) -> atoll_protocol::directory::Memory {

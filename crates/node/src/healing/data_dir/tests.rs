@@ -1,12 +1,23 @@
-//! A data directory for tests of the parts that need one.
+//! A data directory for tests of the parts that need one, and tests of feature negotiation.
 
 use atoll_protocol::directory::Memory;
 use atoll_protocol::ids::DirectoryId;
+use atoll_protocol::topology::{DirectoryVersion, Edit};
+use atoll_protocol::wire::{Feature, Features};
+use futures_util::FutureExt;
+use tempfile::TempDir;
 
 use super::*;
+use crate::cluster::net::fake_link::FakeLink;
+use crate::deps::tests::first_of_three;
 use crate::healing::repair::RepairPacing;
 
-/// One that serves, and remembers no other node.
+const ADDED: NodeIndex = NodeIndex(3);
+
+/// The features of `e788ebc1`.
+const OLDER: Features = Features(0xffff);
+
+/// One that serves, and remembers the nodes in the metadata.
 pub(crate) fn serving(deps: &Deps) -> Directory {
     let standing = ServingState::Serving;
     let (id, memory) = (DirectoryId(1), Memory::Complete);
@@ -16,7 +27,75 @@ pub(crate) fn serving(deps: &Deps) -> Directory {
         origin: Origin::Used,
         resumable: None,
         lost: None,
-        known_nodes: BTreeMap::new(),
+        known_nodes: deps.meta.known_nodes().unwrap(),
     };
     Directory::new(deps, Repair::new(deps, RepairPacing { cycle: Duration::MAX }), 1, opened)
+}
+
+fn change(deps: &Deps, edit: Edit) {
+    deps.cluster.change_topology(deps.cluster.view().topology.after(&[edit]).unwrap()).unwrap();
+}
+
+/// The first of three upgraded founders, in a cluster with an added node that has not started.
+async fn with_added_node(folder: &TempDir) -> (Deps, Directory) {
+    let deps = first_of_three(folder);
+    let name = |text: &str| text.parse().unwrap();
+    let address = "eu-4:1".to_owned();
+    change(
+        &deps,
+        Edit::Add { node: name("eu-4"), dc: name("eu"), rack: name("a"), address, capacity: 0 },
+    );
+    let directory = serving(&deps);
+    assert_eq!(deps.cluster.common_features(), Features::NONE, "the founders are unknown");
+    directory.take_reports([1, 2].map(|node| (NodeIndex(node), Features::OWN)).into()).await;
+    (deps, directory)
+}
+
+#[tokio::test]
+async fn neither_a_node_that_never_started_nor_a_restart_switches_features_off() {
+    let folder = TempDir::new().unwrap();
+    let (deps, _) = with_added_node(&folder).await;
+    assert_eq!(deps.cluster.common_features(), Features::OWN);
+
+    deps.cluster.set_common(Features::NONE);
+    let restarted = serving(&deps);
+    assert_eq!(deps.cluster.common_features(), Features::OWN);
+    assert_eq!(restarted.lacking(Feature::Feeds, &[]), []);
+}
+
+#[tokio::test]
+async fn a_joining_node_is_sent_no_newer_format_and_counts_with_its_release() {
+    for features in [OLDER, Features::OWN] {
+        let folder = TempDir::new().unwrap();
+        let (deps, directory) = with_added_node(&folder).await;
+        let link = FakeLink::create();
+        let from = PeerLink { peer: ADDED, id: deps.peers.adopt(ADDED, link.clone()), link };
+        assert!(directory.introduce(&from).now_or_never().is_none());
+        assert!(!deps.cluster.all_know(Feature::Extensions));
+        assert!(!deps.cluster.all_know(Feature::Wan));
+        assert!(deps.cluster.all_know(Feature::RedisExpiry));
+
+        directory.judge(&from, Introduction { features, ..directory.introduction() }).await;
+        assert_eq!(deps.cluster.common_features(), features);
+        assert_eq!(deps.cluster.is_known_to_lack(Feature::RedisExpiry), features == OLDER);
+        serving(&deps);
+        assert_eq!(deps.cluster.common_features(), features, "after a restart");
+    }
+}
+
+#[tokio::test]
+async fn a_node_that_only_others_have_met_is_neither_old_nor_new_until_they_report_it() {
+    let folder = TempDir::new().unwrap();
+    let (deps, directory) = with_added_node(&folder).await;
+    let version = DirectoryVersion { id: DirectoryId(4), generation: 0 };
+    change(&deps, Edit::Directories(vec![(ADDED, version)]));
+    directory.note_features();
+    assert!(!deps.cluster.all_know(Feature::RedisExpiry));
+    assert!(!deps.cluster.is_known_to_lack(Feature::RedisExpiry));
+
+    directory.take_reports(vec![(ADDED, OLDER)]).await;
+    assert!(deps.cluster.is_known_to_lack(Feature::RedisExpiry));
+    change(&deps, Edit::Remove { node: "eu-4".parse().unwrap() });
+    assert!(directory.watch_features().now_or_never().is_none());
+    assert_eq!(deps.cluster.common_features(), Features::OWN);
 }

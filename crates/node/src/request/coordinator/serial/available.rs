@@ -65,12 +65,24 @@ impl Coordinator {
                 &NoScripts,
             ));
         }
-        let version = match self.inner.cluster.all_know(Feature::RedisExpiry) {
-            true => LineageVersion::V2,
-            false => LineageVersion::V1,
-        };
-        let update = key.map_or(Update::None, |key| merged.update_as(&key, version));
+        let update = key.map_or(Ok(Update::None), |key| self.readable_update(&merged, &key))?;
         self.store(update, record.context(target.stored.binding()), &get).await.map(|()| replies)
+    }
+
+    /// The update for `key` in the newest format that all nodes read. The older format has weaker rules for expiry, so a node that
+    /// has not learned all features yet leaves such a change to another replica.
+    fn readable_update(&self, merged: &Merged<'_>, key: &Key) -> Result<Update, Failure> {
+        let cluster = &self.inner.cluster;
+        if cluster.all_know(Feature::RedisExpiry) {
+            return Ok(merged.update_as(key, LineageVersion::V2));
+        }
+        let older = merged.update_as(key, LineageVersion::V1);
+        if cluster.is_known_to_lack(Feature::RedisExpiry)
+            || older == merged.update_as(key, LineageVersion::V2)
+        {
+            return Ok(older);
+        }
+        Err(self.not_serving("it does not know the releases of all other nodes yet"))
     }
 
     async fn store(&self, update: Update, context: Context, get: &Get) -> Result<(), Failure> {
