@@ -96,13 +96,13 @@ atoll_seeded_bug::mutants! {
 
     /// A get answers before its answer stands on a quorum; stale replicas are repaired behind it (`protocol/quorum`).
     /// Circumstance: a put that reached a minority, then two gets that ask different majorities.
-    NoReadWriteBack = "no-read-write-back", "D2 scylla#20458", "P3", Cluster,
+    NoReadWriteBack = "no-read-write-back", "D2 scylla#20458", "P3", Tests("atoll_protocol", "get::tests::scenarios"),
         "a quorum get does not wait for its read repair: a later one returns less";
 
     /// A replica that failed a read is taken for one that has nothing (`protocol/get`).
     /// Circumstance: one replica holds the value, one missed it, one fails or loses its link during the read. At ONE a
     /// single failure is enough.
-    ReadFailureIsNotFound = "read-failure-is-not-found", "D4 riak_cs#170", "P3", Cluster,
+    ReadFailureIsNotFound = "read-failure-is-not-found", "D4 riak_cs#170", "P3", Tests("atoll_protocol", "get::tests::scenarios"),
         "a replica that fails a read counts as an answer of not found";
 
     /// Once further replicas were asked, all replicas that were asked count as having answered (`protocol/get`).
@@ -237,7 +237,7 @@ atoll_seeded_bug::mutants! {
 
     /// A directory is confirmed whatever is remembered of it (`protocol/directory`).
     /// Circumstance: a disk that was emptied or replaced by an older copy, and a replica that missed a write.
-    OutdatedDirectoryConfirmed = "outdated-directory-confirmed", "D7 scylla#12099", "P3", Cluster,
+    OutdatedDirectoryConfirmed = "outdated-directory-confirmed", "D7 scylla#12099", "P3", Tests("atoll_protocol", "directory::tests::what_lacks_something"),
         "an emptied or restored data directory answers reads at once";
 
     /// A new directory whose node reaches no other one answers reads (`protocol/directory`).
@@ -277,7 +277,7 @@ atoll_seeded_bug::mutants! {
 
     /// A get backs overdue replicas up only once (`protocol/get`).
     /// Circumstance: several replicas die at once, and are not marked down yet.
-    GetSpeculatesOnce = "get-speculates-once", "Atoll 2026-12", "P11", Cluster,
+    GetSpeculatesOnce = "get-speculates-once", "Atoll 2026-12", "P11", Tests("atoll_protocol", "get::tests::scenarios"),
         "a get reaches its deadline although enough replicas would answer";
 
     /// The answer of a data directory that is gone still counts (`protocol/get`).
@@ -544,4 +544,14 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a delayed reply.
     AgeFromReply = "age-from-reply", "feeds Atoll design", "P3", Tests("atoll_protocol", "mirror::"),
         "a mirror serves a value that is older than its bound";
+
+    /// Any digest confirms a record (`get/batch`).
+    /// Circumstance: a stale coordinator.
+    BatchIgnoresDigest = "batch-ignores-digest", "Atoll design", "P3", Cluster,
+        "a get misses an acknowledged write";
+
+    /// A replica that cannot answer counts as agreeing (`get/batch`).
+    /// Circumstance: a cold or moved key.
+    BatchCountsUnknown = "batch-counts-unknown", "Atoll design", "P3", Tests("atoll_protocol", "get::batch::"),
+        "a quorum get reads one replica";
 }

@@ -30,7 +30,7 @@ atoll_seeded_bug::mutants! {
         "after a full disk the log keeps half a record, and does not open after a crash";
 
     /// A sealed segment counts as durable before the removal of its padding is.
-    TrimNotSynced = "trim-not-synced", "Atoll 2026-12", "P1", Cluster,
+    TrimNotSynced = "trim-not-synced", "Atoll 2026-12", "P1", Tests("atoll_storage", "a_sealed_segment_is_synced_again"),
         "after a crash a sealed log segment has its padding again, and recovery takes that for damage";
 
     /// A segment gets its name before its content is synced (`storage/wal/segment`).
@@ -118,7 +118,7 @@ atoll_seeded_bug::mutants! {
 
     /// The digest of a value is not compared (`storage/value_log/file`).
     /// Circumstance: bit rot in a value file, then a read of that value.
-    ValueDigestSkipped = "value-digest-skipped", "H2 FAST'17 CORDS", "P8", Cluster,
+    ValueDigestSkipped = "value-digest-skipped", "H2 FAST'17 CORDS", "P8", Tests("engine", "values::a_damaged_value_fails_its_key_only"),
         "a damaged value is read as if it were sound";
 
     /// A relocation takes its table for the bottom (`storage/compaction/execute`).

@@ -2,6 +2,7 @@
 //!
 //! - `regressions`: what the simulator found once. Each test names the promise and the fix without which it fails.
 //! - `processes`, `network`, `clocks`, `detection`, `incidents`, `pubsub`, `upgrades`, `wan`: the promises themselves, one trouble at a time; to be read like documentation.
+//! - `requests`: situations on the request path that random plans rarely reach.
 //! - `builder`: how a scenario is written; `trouble`: names for the faults.
 //!
 //! A scenario is a plan (`atoll_sim::plan`), not a seed: what the seed adds is the schedule, latencies, and what a crash
@@ -15,6 +16,7 @@ mod network;
 mod processes;
 mod pubsub;
 mod regressions;
+mod requests;
 mod upgrades;
 mod wan;
 

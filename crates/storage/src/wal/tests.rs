@@ -288,3 +288,24 @@ const GOLDEN_RECORD: &str = "\
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
+
+/// Otherwise a crash could restore the padding, and recovery would take it for damage.
+#[test]
+fn a_sealed_segment_is_synced_again_after_its_padding_is_removed() {
+    for (padding_bytes, syncs) in [(0, 0), (4_096, 1)] {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = RealDisk::new(dir.path());
+        let segment = |file_id| {
+            Segment::draft(&disk, file_id, Origin::Fresh, 0).unwrap().publish(&disk).unwrap()
+        };
+        let mut first = segment(ID);
+        first.begin_after(BEFORE);
+        let mut log = Log::new(first).preallocating(padding_bytes);
+        let mut batch = Batch::new();
+        batch.put(b"key", b"value");
+        log.append(&mut [batch.into_encoded()], 1).unwrap();
+        assert_eq!(log.sync_all(), 1);
+        log.roll(segment(ID + 1)).unwrap();
+        assert_eq!(log.sync_all(), syncs, "{padding_bytes} bytes of padding");
+    }
+}

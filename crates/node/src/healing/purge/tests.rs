@@ -1,27 +1,122 @@
-//! What an owner answers to the leader of a round.
+//! When a round agrees on a frontier, and what an owner answers to its leader.
 
+use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_ID;
 use atoll_protocol::topology::{Edit, KeyspaceSettings};
+use atoll_protocol::wire::{self, Envelope, Failure};
 use atoll_storage::Options;
 
 use super::*;
+use crate::cluster::net::fake_link::FakeLink;
 use crate::deps::tests::{disk_of, first_of_three};
 use crate::healing::handoff::{HandoffLimits, HintStore};
 use crate::healing::repair::RepairPacing;
 
 const HOUR: Duration = Duration::from_hours(1);
 
+/// An owner of every partition, which the leader reaches over a fake link.
+struct Owner {
+    purge: Purge,
+    link: Arc<FakeLink>,
+    refuses: fn(&PeerRequest) -> bool,
+    _folder: tempfile::TempDir,
+}
+
+impl Owner {
+    fn new() -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let deps = first_of_three(&folder);
+        let repair = Repair::new(&deps, RepairPacing { cycle: HOUR });
+        let hints = HintStore::open(&disk_of(&folder, "hints"), &Options::default()).unwrap();
+        let limits = HandoffLimits { bytes_max: 1 << 20, age_max: HOUR };
+        let handoff = Handoff::start(&deps, repair.clone(), hints, limits);
+        let purge = Purge::start(&deps, repair, handoff, PurgePacing { after: HOUR });
+        Self { purge, link: FakeLink::create(), refuses: |_| false, _folder: folder }
+    }
+
+    async fn answer(&self, frame: Frame) -> Frame {
+        let Inner { repair, handoff, .. } = &*self.purge.inner;
+        let reply = match wire::from_frame::<PeerRequest>(&frame).unwrap() {
+            request if (self.refuses)(&request) => {
+                PeerReply::Failed(Failure::Storage { detail: "refused".to_owned() })
+            }
+            PeerRequest::Purge(request) => {
+                PeerReply::Purge(self.purge.answer(request, frame.epoch).await)
+            }
+            PeerRequest::Hints(command) => PeerReply::Hints(handoff.command(command).await),
+            PeerRequest::Tree(request) => PeerReply::Tree(
+                repair.answer(NodeIndex(1), request, frame.payload).await.unwrap().0,
+            ),
+            request => panic!("unexpected in a round: {request:?}"),
+        };
+        let envelope = Envelope { request: frame.request, epoch: frame.epoch, budget: None };
+        wire::to_frame(&reply, Bytes::new(), envelope).unwrap()
+    }
+}
+
+/// Runs a round that the first of `owners` leads, in a cluster of three. Returns the obstacle unless they agree.
+async fn run_round(owners: &[Owner]) -> Result<(), String> {
+    let leader = &owners[0].purge;
+    let peers = &leader.deps().peers;
+    for (index, owner) in (1..).zip(&owners[1..]) {
+        peers.adopt(NodeIndex(index), owner.link.clone());
+    }
+    let answering = async {
+        loop {
+            for owner in owners {
+                let frames = std::mem::take(&mut *owner.link.sent.lock());
+                for frame in frames {
+                    peers.complete(owner.answer(frame).await);
+                }
+            }
+            tokio::task::yield_now().await;
+        }
+    };
+    let view = leader.deps().cluster.view();
+    let family = &Family::all(&view, NodeIndex(0))[0];
+    let partitions = [*family.led.first().unwrap()];
+    tokio::select! {
+        biased;
+        () = leader.agree(&view, family, &partitions) => {}
+        never = answering => never,
+    }
+    let agreed = leader.ledger(family).agreed(&family.tree(partitions[0]).unwrap());
+    agreed.map(drop).ok_or_else(|| leader.status().obstacles[0].reason.clone())
+}
+
+#[tokio::test]
+async fn a_round_agrees_only_if_no_owner_is_away() {
+    assert_eq!(run_round(&[Owner::new(), Owner::new(), Owner::new()]).await, Ok(()));
+    assert_eq!(run_round(&[Owner::new(), Owner::new()]).await, Err("it is away".to_owned()));
+}
+
+#[tokio::test]
+async fn a_round_agrees_only_after_repairing_every_owner() {
+    let refusing =
+        Owner { refuses: |request| matches!(request, PeerRequest::Tree(_)), ..Owner::new() };
+    let obstacle = run_round(&[Owner::new(), Owner::new(), refusing]).await.unwrap_err();
+    assert!(obstacle.starts_with("it cannot be compared"), "{obstacle}");
+}
+
+#[tokio::test]
+async fn a_round_agrees_on_nothing_while_its_partition_moves() {
+    let owners = [Owner::new(), Owner::new(), Owner::new()];
+    for owner in &owners {
+        let cluster = &owner.purge.deps().cluster;
+        let factors = vec![("eu".parse().unwrap(), 2)];
+        let edit = Edit::Replicate { keyspace: DEFAULT_KEYSPACE_ID, factors };
+        cluster.change_topology(cluster.view().topology.after(&[edit]).unwrap()).unwrap();
+    }
+    assert_eq!(run_round(&owners).await, Err(MOVING.to_owned()));
+}
+
 /// The two may disagree on who owns the partitions, and on which keyspaces are compared together.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_with_another_topology_gets_no_cut() {
-    let folder = tempfile::tempdir().unwrap();
-    let deps = first_of_three(&folder);
-    let repair = Repair::new(&deps, RepairPacing { cycle: HOUR });
-    let hints = HintStore::open(&disk_of(&folder, "hints"), &Options::default()).unwrap();
-    let limits = HandoffLimits { bytes_max: 1 << 20, age_max: HOUR };
-    let handoff = Handoff::start(&deps, repair.clone(), hints, limits);
-    let purge = Purge::start(&deps, repair, handoff, PurgePacing { after: HOUR });
+    let owner = Owner::new();
+    let purge = &owner.purge;
+    let deps = purge.deps();
     let second = deps.cluster.view().topology.after(&[Edit::Pause]).unwrap();
     deps.cluster.change_topology(second).unwrap();
     for partitions in [vec![Partition(0)], Vec::new()] {

@@ -247,3 +247,36 @@ impl LocalReplica {
         self.frontiers.adopt(news, is_true).await.map_err(RepairError::Failed)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use atoll_protocol::ids::DEFAULT_KEYSPACE_ID;
+    use atoll_protocol::topology::Edit;
+
+    use super::*;
+    use crate::deps::tests::first_of_three;
+    use crate::healing::repair::{Repair, RepairPacing};
+
+    #[tokio::test]
+    async fn a_stamp_is_invalid_once_a_keyspace_has_changed_its_group() {
+        let folder = tempfile::tempdir().unwrap();
+        let deps = first_of_three(&folder);
+        let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
+        let local = &repair.initiator.local;
+        let change = |edit| {
+            let next = deps.cluster.view().topology.after(&[edit]).unwrap();
+            deps.cluster.change_topology(next).unwrap().topology.epoch()
+        };
+        let stamp = local.stamp();
+        assert!(local.is_valid(stamp, Partition(0)));
+
+        let keyspace = DEFAULT_KEYSPACE_ID;
+        change(Edit::Replicate { keyspace, factors: vec![("eu".parse().unwrap(), 2)] });
+        let since = change(Edit::JoinKeyspace(keyspace));
+        change(Edit::SettleKeyspace(keyspace, since));
+        assert!(!local.is_valid(stamp, Partition(0)));
+        assert!(local.is_valid(local.stamp(), Partition(0)));
+    }
+}

@@ -139,3 +139,18 @@ async fn the_outcome_of_a_proposal_is_known_several_epochs_later() {
     assert_eq!([outcome(&won).await, outcome(&lost).await], [Some(true), Some(false)]);
     assert!(Failure::from(contended()).may_have_applied());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_that_was_planned_in_an_earlier_epoch_is_not_proposed() {
+    let folder = tempfile::tempdir().unwrap();
+    let deps = first_of_three(&folder);
+    let earlier = deps.cluster.view().topology.clone();
+    let present = deps.cluster.change_topology(earlier.after(&[Edit::Pause]).unwrap()).unwrap();
+    let epochs = Epochs::start(&deps, serving(&deps));
+    let edit = KeyspaceEdit::Grant("app".parse().unwrap(), Right::Read);
+    let edits = vec![Edit::Keyspace { keyspace: DEFAULT_KEYSPACE_ID, edit }];
+    // No other voter is connected, so every proposal fails.
+    let proposed = epochs.change_planned(&present.topology, edits.clone(), deps.env.mono()).await;
+    assert!(matches!(proposed, Err(ChangeError::Undecided { .. })), "{proposed:?}");
+    epochs.change_planned(&earlier, edits, deps.env.mono()).await.unwrap();
+}

@@ -1,0 +1,96 @@
+//! Situations on the request path that random plans rarely reach. Each scenario repeats its situation many times, so that it does
+//! not depend on one schedule.
+
+use atoll_sim::plan::Mix;
+
+use crate::builder::Scenario;
+use crate::trouble::{bit_rot, disk_stall, kill};
+
+/// Four nodes that crash in turn. Slow disks keep forwarded writes in flight, and clients wait long enough for a second attempt.
+fn crashes_during_writes() -> Scenario {
+    let slow = (0..4)
+        .fold(Scenario::nodes(4), |scenario, node| scenario.during(0..8_000, disk_stall(node, 40)));
+    let crashing = (0..8).fold(slow, |scenario, turn: u16| {
+        let at_ms = 1_000 + 900 * u64::from(turn);
+        scenario.during(at_ms..at_ms + 150, kill(turn % 4))
+    });
+    crashing.adjusted(|plan| plan.workload.deadline_ms = 5_000).seeds(1..=12)
+}
+
+/// Eight clients that hardly pause.
+fn busy(scenario: Scenario, keys: u32) -> Scenario {
+    scenario.adjusted(|plan| {
+        plan.workload.clients = 8;
+        plan.workload.operations = 600;
+        plan.workload.think_ms = 50;
+        plan.workload.keys = keys;
+    })
+}
+
+#[test]
+fn a_forwarded_put_is_not_repeated_after_a_crash() {
+    busy(crashes_during_writes(), 20)
+        .replicas(2)
+        .run()
+        .all_had(&["kill", "put forwarded to a replica"]);
+}
+
+#[test]
+fn a_forwarded_serial_write_is_not_repeated_after_a_crash() {
+    crashes_during_writes()
+        .replicas(3)
+        .adjusted(|plan| {
+            plan.workload.operations = 8;
+            plan.workload.data.serial_clients = 8;
+        })
+        .run()
+        .all_had(&["kill", "disk stall"]);
+}
+
+#[test]
+fn a_lagging_coordinator_returns_the_newer_records_of_its_peers() {
+    busy(Scenario::nodes(3), 10)
+        .during(0..8_000, disk_stall(0, 1_500))
+        .adjusted(|plan| {
+            plan.workload.mix = Mix { get: 6, modify: 3, follow: 0, blind: 0, delete: 0 }
+        })
+        .seeds(1..=12)
+        .run()
+        .all_had(&["disk stall"]);
+}
+
+#[test]
+fn blind_puts_stop_at_the_sibling_limit() {
+    Scenario::nodes(3)
+        .adjusted(|plan| {
+            plan.workload.keys = 1;
+            plan.workload.operations = 100;
+            plan.workload.mix = Mix { get: 0, modify: 0, follow: 0, blind: 1, delete: 0 };
+        })
+        .seeds(1..=2)
+        .run()
+        .nothing_was_lost();
+}
+
+#[test]
+fn a_fallback_with_a_slow_disk_acknowledges_only_what_is_durable() {
+    (1..4)
+        .fold(Scenario::nodes(4), |scenario, node| scenario.during(0..8_000, disk_stall(node, 100)))
+        .during(0..8_000, kill(0))
+        .replicas(3)
+        .levels(&["ALL"])
+        .adjusted(|plan| plan.workload.sloppy_per_mille = 1_000)
+        .seeds(1..=3)
+        .run()
+        .all_had(&["kill", "disk stall"]);
+}
+
+#[test]
+fn a_damaged_record_is_not_reported_as_absent() {
+    Scenario::nodes(1)
+        .busy_storage()
+        .adjusted(|plan| plan.workload.keys = 25)
+        .at(3_000, bit_rot(0, 100))
+        .run()
+        .all_had(&["bit flip"]);
+}
