@@ -11,8 +11,9 @@ use bytes::Bytes;
 
 use crate::cache::CacheUse;
 use crate::dropped::floor_of;
+use crate::entry::digest;
 use crate::error::Error;
-use crate::fold::Stack;
+use crate::fold::{Resolved, Stack};
 use crate::run::{MergedRuns, Run};
 use crate::sstable::KeyHash;
 
@@ -151,29 +152,54 @@ impl View<'_> {
         Ok(page)
     }
 
+    /// Caches the key's join, because the feed reads the value next, and the join of the next write can start from it.
     fn revision(&self, key: &[u8]) -> Result<Option<Revision>, Error> {
+        let stack = self.entries_to_join(key)?;
+        if stack.payloads().count() > 1
+            && let Resolved::Joined(join) = stack.resolve(key, self.merge, &self.bypassing())?
+        {
+            self.cache.offer_join(self.tree.version.losses(), &join);
+            return Ok(Some(Revision { sequence: join.sequence, digest: digest(&join.value) }));
+        }
+        self.revision_of(key, &stack)
+    }
+
+    /// The entries of `key` down to its base, or to the cached join of its previous write.
+    fn entries_to_join(&self, key: &[u8]) -> Result<Stack, Error> {
         let mut stack = Stack::default();
         stack.begin(floor_of(self.tree.version.dropped(), key));
         for memtable in self.tree.memtables() {
             memtable.gather(key, self.sequence, &mut stack);
-            if stack.is_settled() {
-                return self.revision_of(key, &stack);
+            if self.settle_from_cache(&mut stack) {
+                return Ok(stack);
             }
         }
         let hash = KeyHash::of(key);
         for table in self.tree.version.tables_of(key) {
             table.gather(key, hash, &mut stack, CacheUse::Fill)?;
-            if stack.is_settled() {
+            if self.settle_from_cache(&mut stack) {
                 break;
             }
         }
-        self.revision_of(key, &stack)
+        Ok(stack)
+    }
+
+    /// Returns whether `stack` needs no older entries.
+    fn settle_from_cache(&self, stack: &mut Stack) -> bool {
+        if let Some((sequence, operand)) = stack.previous_operand()
+            && let Some(value) = self.cache.joined(self.tree.version.losses(), sequence, operand)
+        {
+            stack.rebase(sequence, value);
+        }
+        stack.is_settled()
     }
 
     fn revision_of(&self, key: &[u8], stack: &Stack) -> Result<Option<Revision>, Error> {
-        let fetch =
-            Reading { version: &self.tree.version, cache: self.cache, usage: CacheUse::Bypass };
-        let digest = stack.resolve_digest(key, self.merge, &fetch)?;
+        let digest = stack.resolve_digest(key, self.merge, &self.bypassing())?;
         Ok(stack.sequence().zip(digest).map(|(sequence, digest)| Revision { sequence, digest }))
+    }
+
+    fn bypassing(&self) -> Reading<'_> {
+        Reading { version: &self.tree.version, cache: self.cache, usage: CacheUse::Bypass }
     }
 }

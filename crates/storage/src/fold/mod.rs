@@ -135,6 +135,21 @@ impl Stack {
         Some(payload)
     }
 
+    /// The second newest entry, if it is an operand.
+    pub(crate) fn previous_operand(&self) -> Option<(u64, &Payload)> {
+        match self.entries.get(1) {
+            Some(Entry { sequence, value: Value::Merge(operand) }) => Some((*sequence, operand)),
+            _ => None,
+        }
+    }
+
+    /// Replaces all entries but the newest with `value`, which the key had at `sequence`.
+    pub(crate) fn rebase(&mut self, sequence: u64, value: Payload) {
+        debug_assert_eq!(self.previous_operand().map(|(previous, _)| previous), Some(sequence));
+        self.entries.truncate(1);
+        self.entries.push(Entry { sequence, value: Value::Put(value) });
+    }
+
     /// Where the value is, if it is separated and needs no join.
     pub(crate) fn lone_pointer(&self) -> Option<Pointer> {
         let Lone::Payload(Payload::Stored(pointer)) = self.lone() else { return None };

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use atoll_protocol::ids::Incarnation;
+use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::merkle::record_digest;
-use atoll_protocol::record::CellBody;
+use atoll_protocol::record::{CellBody, Record};
 use atoll_protocol::scan::KeyFilter;
 use atoll_protocol::token::Token;
 use futures_util::FutureExt;
@@ -102,4 +103,24 @@ async fn a_wait_ends_on_a_matching_write_an_ingestion_or_its_replacement() {
     ingest(&bench, "flag/1").await;
     replacement.await.unwrap();
     bench.replica.wait_for_change(selection("user/"), 0, 4, 0, deadline(&bench)).await.unwrap();
+}
+
+/// A listing caches the key's join, and the next one starts from it.
+#[tokio::test]
+async fn consecutive_listings_keep_all_siblings() {
+    let bench = Bench::new();
+    let mut expected = Record::empty(Conflict::Siblings);
+    for writer in 10..16 {
+        let other = Bench::new();
+        other.replica.begin_incarnation(Incarnation(writer));
+        let written = other.write(&key("k"), CellBody::Value("v".into()), blind(&key("k"))).await;
+        expected.join(&Record::decode(written.bytes.clone()).unwrap());
+        // Every other record covers all earlier ones.
+        let sent = if writer % 2 == 0 { expected.encode() } else { written.bytes };
+        let since = bench.replica.sequence();
+        bench.replica.apply(key("k"), sent).await.unwrap();
+        assert_eq!(changed(&bench, since).await.0, ["k"]);
+        let stored = bench.replica.inner.engine.get(key("k").as_bytes()).unwrap();
+        assert_eq!(stored, Some(expected.encode()));
+    }
 }
