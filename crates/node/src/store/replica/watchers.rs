@@ -6,9 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering, fence};
+use std::time::Duration;
 
 use atoll_protocol::feed::peer::Selection;
 use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::time::MonoTime;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -21,11 +23,22 @@ const WATCHERS_MAX: usize = 20_000;
 /// The batches that are still reported after the last watcher has left, because a consumer usually returns.
 const UNWATCHED_BATCHES: usize = 10_000;
 
+/// How much earlier a long poll may end in order to share its timeout.
+const TIMEOUT_SLACK: Duration = Duration::from_secs(1);
+
+/// Shorter polls keep their exact timeouts.
+const SHARED_WAIT_MIN: Duration = Duration::from_secs(10);
+
+/// The most polls with one timeout. Their passes delay other requests by a few milliseconds.
+const POLLS_PER_TIMEOUT: usize = 32;
+
 #[derive(Default)]
 pub(super) struct Watchers {
     /// Writers report their keys while this is positive. It counts down once there is no watcher.
     credit: AtomicUsize,
     table: Mutex<Table>,
+    /// The timeouts that more polls can share, with their number of polls.
+    timeouts: Mutex<BTreeMap<MonoTime, usize>>,
 }
 
 #[derive(Default)]
@@ -64,6 +77,26 @@ impl Watchers {
         self.credit.store(UNWATCHED_BATCHES, Ordering::Relaxed);
         fence(Ordering::SeqCst);
         Some(Watcher { watchers: self, id, woken })
+    }
+
+    /// When a long poll that may `wait` from `now` ends. Polls that end together share packets and wake-ups for their passes, their
+    /// replies and the next requests.
+    pub(super) fn timeout(&self, now: MonoTime, wait: Duration) -> MonoTime {
+        let latest = now.after(wait);
+        if wait < SHARED_WAIT_MIN {
+            return latest;
+        }
+        let mut timeouts = self.timeouts.lock();
+        while let Some(past) = timeouts.first_entry().filter(|first| *first.key() < now) {
+            past.remove();
+        }
+        let earliest = now.after(wait.saturating_sub(TIMEOUT_SLACK));
+        let timeout = timeouts.range(earliest..=latest).next().map_or(latest, |(at, _)| *at);
+        let polls = timeouts.remove(&timeout).unwrap_or(0) + 1;
+        if polls < POLLS_PER_TIMEOUT {
+            timeouts.insert(timeout, polls);
+        }
+        timeout
     }
 
     /// What a writer must pass to [`wake`](Self::wake) after it has written `keys`.
@@ -126,5 +159,27 @@ impl Table {
 impl Drop for Watcher<'_> {
     fn drop(&mut self) {
         self.watchers.table.lock().remove(self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_polls_share_timeouts_in_bounded_groups_and_never_end_late() {
+        let watchers = Watchers::default();
+        let timeout_ms = |now_ms: u64, wait_ms: u64| {
+            let now = MonoTime::from_nanos(now_ms * 1_000_000);
+            watchers.timeout(now, Duration::from_millis(wait_ms)).as_nanos() / 1_000_000
+        };
+        assert!((0..32).all(|now_ms| timeout_ms(now_ms, 30_000) == 30_000));
+        assert_eq!(timeout_ms(40, 30_000), 30_040, "the first group is full");
+        assert_eq!(timeout_ms(50, 20_000), 20_050);
+        assert_eq!(timeout_ms(1_040, 30_000), 30_040);
+        assert_eq!(timeout_ms(1_041, 30_000), 31_041, "at most a second early");
+        assert_eq!(timeout_ms(29_000, 1_500), 30_500, "a short poll is exact");
+        assert_eq!(timeout_ms(60_000, 30_000), 90_000);
+        assert_eq!(watchers.timeouts.lock().len(), 1);
     }
 }

@@ -69,7 +69,8 @@ impl ClientService {
         // A page that begins a feed or ends a long pass is returned at once, because the client waits for its mark.
         let may_wait = cursor.stamp().is_some() && cursor.place().is_none();
         let spare = params.deadline.since(params.arrival.at).saturating_sub(READ_TIME_MIN);
-        let until = params.arrival.at.after(request.wait.min(WAIT_MAX).min(spare));
+        let until =
+            deps.replica.poll_timeout(params.arrival.at, request.wait.min(WAIT_MAX).min(spare));
         let mut pause = Duration::ZERO;
         let page = loop {
             tokio::select! {

@@ -4,6 +4,7 @@
 mod tests;
 
 use std::cell::Cell;
+use std::time::Duration;
 
 use atoll_protocol::feed::peer::{KEYS_MAX, Revision, Selection};
 use atoll_protocol::limits::Limit;
@@ -95,6 +96,11 @@ impl Replica {
             })
         };
         self.on_list_thread(deadline, read).await
+    }
+
+    /// When a long poll that may `wait` from `now` ends: up to a second early, together with others.
+    pub(crate) fn poll_timeout(&self, now: MonoTime, wait: Duration) -> MonoTime {
+        self.inner.watchers.timeout(now, wait)
     }
 
     /// Waits until a key of `selection` may have been written after `since`, until another wait replaces `id`, or until `deadline`.
