@@ -14,9 +14,6 @@ use hdrhistogram::Histogram;
 
 use crate::Failure;
 
-/// Keys of a group.
-const GROUP_KEYS: u64 = 100;
-
 /// What is asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Asked {
@@ -24,10 +21,6 @@ pub enum Asked {
     Get,
     /// Each asker has keys of its own, whose last version it supersedes.
     Put,
-    /// The same where keys lie in groups.
-    PutInGroup,
-    /// All keys of any group, with their values.
-    Scan,
 }
 
 /// A client with one request under way at a time.
@@ -101,27 +94,12 @@ impl Loop {
         value(number, 0, self.value_bytes)
     }
 
-    /// Checks that a get or scan for the key `number` has found as many keys as it should.
-    ///
-    /// # Errors
-    /// It has not.
-    pub fn check_found(&self, number: u64, found: usize) -> Result<(), Failure> {
-        let in_group = GROUP_KEYS.min(self.keys - number / GROUP_KEYS * GROUP_KEYS);
-        let written = if self.asked == Asked::Scan { in_group } else { 1 };
-        if found as u64 == written {
-            Ok(())
-        } else {
-            Err(format!("{found} keys were found of {written}").into())
-        }
-    }
-
     /// Writes every key once, each by the asker whose it is.
     ///
     /// # Errors
     /// The first put that fails; the askers are gone then.
     pub async fn fill<A: Asker>(&self, askers: &mut Vec<A>) -> Result<(), Failure> {
-        let asked = if self.asked == Asked::Scan { Asked::PutInGroup } else { Asked::Put };
-        let lap = Self { asked, ..self.clone() };
+        let lap = Self { asked: Asked::Put, ..self.clone() };
         let filling: Vec<_> = (0..)
             .zip(askers.drain(..))
             .map(|(asker, one)| tokio::spawn(lap.clone().fill_own(one, asker)))
@@ -195,10 +173,8 @@ impl Loop {
                 next += at.pace;
             }
             let number = match self.asked {
-                Asked::Get | Asked::Scan => prng.below(self.keys),
-                Asked::Put | Asked::PutInGroup => {
-                    (prng.below(own) * self.askers + asker) % self.keys
-                }
+                Asked::Get => prng.below(self.keys),
+                Asked::Put => (prng.below(own) * self.askers + asker) % self.keys,
             };
             let since = Instant::now();
             match one.ask(&self, number).await {
@@ -224,9 +200,4 @@ pub fn value(number: u64, version: u32, bytes: usize) -> Vec<u8> {
     let mut value = vec![0; bytes];
     value.as_chunks_mut().0.fill_with(|| prng.bits().to_le_bytes());
     value
-}
-
-/// What the [`key`] with this number shares with the others of its group.
-pub fn group(number: u64) -> String {
-    format!("key-{:06}", number / GROUP_KEYS)
 }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use atoll_client::{Client, ProfileFile, Role};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Pid;
 use serde_json::Value;
 use tokio::process::Command;
 
@@ -154,19 +154,6 @@ impl DevCluster {
         let mut command = Command::new(&self.atoll);
         command.args(["dev", verb, nodes, "--dir"]).arg(self.cluster.dir());
         output_of(command).await.map(drop)
-    }
-
-    /// For `span`, lets the process of `node` run for one millisecond in a hundred.
-    pub async fn slow_down(&self, node: &str, span: Duration) -> Result<(), Failure> {
-        let pid = self.pid(node)?;
-        let since = Instant::now();
-        while since.elapsed() < span {
-            kill_process(pid, Signal::STOP)?;
-            pause(Duration::from_millis(99)).await;
-            kill_process(pid, Signal::CONT)?;
-            pause(Duration::from_millis(1)).await;
-        }
-        Ok(())
     }
 
     /// `atoll fault WORDS`; whether every node took it.

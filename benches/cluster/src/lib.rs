@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
 pub use asker::AtollAsker;
-pub use closed::{Asked, Asker, Loop, Run, group, key, value};
+pub use closed::{Asked, Asker, Loop, Run, key, value};
 pub use cluster::{DevCluster, NODE_MEMORY, Seat, Wan, one_datacenter};
 pub use processor::{ProcessorTime, median};
 

@@ -157,7 +157,6 @@ fn second_lane(scope: Scope) -> Vec<Step> {
             Step::Simulator(&["run", "--with", "feeds", "--seeds", "100"]),
             Step::Simulator(&["enumerate", "--images", "30000"]),
             Step::Script("terraform/tests/run quick"),
-            // `services` has no tests, and its drivers take minutes to build.
             Step::Beside("benches/rivals", &["test", "-p", "engines"]),
         ]);
     }

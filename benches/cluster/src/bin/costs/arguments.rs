@@ -19,15 +19,12 @@ pub(crate) struct RunArguments {
     /// Folder of the clusters; must not exist
     #[arg(long, default_value = "costs-clusters")]
     pub(crate) dir: PathBuf,
-    /// Seconds of each measurement of `nodes`, `wan`, `growth`, `cores` and `cold`
+    /// Seconds of each measurement of `nodes`, `growth`, `cores` and `cold`
     #[arg(long, default_value_t = 8)]
     pub(crate) seconds: u64,
     /// Rounds of `nodes`, `cores` and `cold`
     #[arg(long, default_value_t = 3)]
     pub(crate) rounds: usize,
-    /// Puts per second of `wan`
-    #[arg(long, default_value_t = 400)]
-    pub(crate) rate: u64,
     /// Requests per second of 9 nodes in `nodes`
     #[arg(long, default_value_t = 400)]
     pub(crate) nodes_rate: u64,
@@ -46,8 +43,6 @@ pub(crate) struct RunArguments {
 pub(crate) enum Scene {
     /// Processor time of a request to 9 nodes and to 27
     Nodes,
-    /// Bytes between datacenters per put
-    Wan,
     /// Memory of a node with a million records
     Memory,
     /// Memory of a node per idle client
@@ -65,12 +60,13 @@ impl RunArguments {
     pub(crate) async fn start(
         &self,
         name: &str,
-        (topology, wan): (String, Wan),
+        topology: String,
         settings: &str,
     ) -> Result<DevCluster, Failure> {
         let file = self.dir.join(format!("{name}.toml"));
         std::fs::write(&file, topology)?;
-        let cluster = DevCluster::start(&self.atoll, (&file, wan), &self.folder(name)).await?;
+        let cluster =
+            DevCluster::start(&self.atoll, (&file, Wan::None), &self.folder(name)).await?;
         cluster.configure("storage", settings).await?;
         Ok(cluster)
     }
@@ -83,7 +79,7 @@ impl RunArguments {
         scene: impl AsyncFnOnce(&Self, &DevCluster) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let settings = format!("durability = \"periodic\"\n{NODE_MEMORY}");
-        let cluster = self.start(name, (rig::one_datacenter(1), Wan::None), &settings).await?;
+        let cluster = self.start(name, rig::one_datacenter(1), &settings).await?;
         let measured = scene(self, &cluster).await;
         self.end(name, cluster).await?;
         measured

@@ -128,7 +128,7 @@ impl Asker for NewKeys {
     async fn ask(&mut self, lap: &Loop, number: u64) -> Result<(), Failure> {
         if lap.asked == Asked::Get {
             let found = self.keyspace.get(key(number)).level(lap.level).await?;
-            return lap.check_found(number, usize::from(!found.is_none()));
+            return if found.is_none() { Err("a key is missing".into()) } else { Ok(()) };
         }
         let number = self.first + number;
         let put = self.keyspace.put(key(number), lap.value(number)).level(lap.level);

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use atoll_client::{Client, ProfileFile, Role};
-use rig::{DevCluster, Failure, Wan, pause};
+use rig::{DevCluster, Failure, pause};
 use rustix::process::Pid;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
@@ -39,8 +39,7 @@ struct Crowd {
 }
 
 pub(crate) async fn measure(arguments: &RunArguments) -> Result<(), Failure> {
-    let planned =
-        (topology::of(&[Dc { name: "eu", nodes: 1, replication_factor: 1 }], ""), Wan::None);
+    let planned = topology::of(Dc { name: "eu", nodes: 1, replication_factor: 1 });
     let cluster = arguments.start(NAME, planned, "durability = \"periodic\"").await?;
     let profile = arguments.folder(NAME).join("client.toml");
     let measured = measure_node(arguments, &cluster, &profile).await;

@@ -1,4 +1,4 @@
-//! Measures what things cost that should cost little: a larger cluster per request, other datacenters per put, a million
+//! Measures what things cost that should cost little: a larger cluster per request, a million
 //! records and a thousand idle clients in memory. Each scene prints its figures, their ratio and its target.
 
 mod arguments;
@@ -11,7 +11,6 @@ mod nodes;
 mod resident;
 mod topology;
 mod verdict;
-mod wan;
 
 use std::path::PathBuf;
 
@@ -45,11 +44,10 @@ async fn main() -> Result<(), Failure> {
 
 async fn run(arguments: &RunArguments) -> Result<(), Failure> {
     std::fs::create_dir(&arguments.dir)?;
-    let all = [Scene::Nodes, Scene::Wan, Scene::Memory, Scene::Idle];
+    let all = [Scene::Nodes, Scene::Memory, Scene::Idle];
     for scene in if arguments.scenes.is_empty() { &all[..] } else { &arguments.scenes } {
         match scene {
             Scene::Nodes => nodes::measure(arguments).await?,
-            Scene::Wan => wan::measure(arguments).await?,
             Scene::Memory => memory::measure(arguments).await?,
             Scene::Growth => growth::measure(arguments).await?,
             Scene::Cores => cores::measure(arguments).await?,

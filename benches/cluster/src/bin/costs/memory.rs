@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 use atoll_client::{Client, Level};
-use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, Wan, pause};
+use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, pause};
 use rustix::process::Pid;
 
 use crate::arguments::RunArguments;
@@ -42,8 +42,7 @@ const SETTLE: Duration = Duration::from_secs(10);
 const NAME: &str = "memory";
 
 pub(crate) async fn measure(arguments: &RunArguments) -> Result<(), Failure> {
-    let planned =
-        (topology::of(&[Dc { name: "eu", nodes: 1, replication_factor: 1 }], ""), Wan::None);
+    let planned = topology::of(Dc { name: "eu", nodes: 1, replication_factor: 1 });
     let settings = format!(
         "durability = \"periodic\"\ncache_bytes = {CACHE_BYTES}\nmemtable_bytes_max = {MEMTABLE_BYTES}"
     );

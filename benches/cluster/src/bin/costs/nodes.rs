@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use atoll_client::Level;
-use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, ProcessorTime, Wan, median, pause};
+use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, ProcessorTime, median, pause};
 use rustix::process::Pid;
 
 use crate::arguments::RunArguments;
@@ -131,8 +131,7 @@ fn lap(arguments: &RunArguments, asked: Asked, span: Duration) -> Loop {
 impl Load {
     fn name(self) -> &'static str {
         match self.asked {
-            Asked::Put | Asked::PutInGroup => "put",
-            Asked::Scan => "scan",
+            Asked::Put => "put",
             Asked::Get => "get",
         }
     }
@@ -141,7 +140,7 @@ impl Load {
 impl Tested {
     async fn start(arguments: &RunArguments, name: &str, nodes: usize) -> Result<Self, Failure> {
         let dc = Dc { name: "eu", nodes, replication_factor: 3 };
-        let planned = (topology::of(&[dc], ""), Wan::None);
+        let planned = topology::of(dc);
         let cluster = arguments.start(name, planned, "durability = \"periodic\"").await?;
         let client = cluster.client().await?;
         let mut pids = Vec::new();

@@ -20,14 +20,14 @@ const PUTS_IN_FLIGHT: u64 = 1_024;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs commands in the benchmark's folder.
-pub(crate) struct Shell {
+struct Shell {
     atoll: PathBuf,
     dir: PathBuf,
 }
 
 /// A finished command.
-pub(crate) struct Timed {
-    pub(crate) seconds: f64,
+struct Timed {
+    seconds: f64,
     /// Peak resident memory in MiB after half of the time, and at the end.
     peak_mib: [u64; 2],
 }
@@ -127,7 +127,7 @@ async fn beside_requests(
 }
 
 impl Shell {
-    pub(crate) fn new(arguments: &RunArguments) -> Result<Self, Failure> {
+    fn new(arguments: &RunArguments) -> Result<Self, Failure> {
         Ok(Self { atoll: arguments.atoll.canonicalize()?, dir: arguments.dir.clone() })
     }
 
@@ -146,7 +146,7 @@ impl Shell {
         Ok((timed, report["backup"]["uploaded_bytes"].as_f64().ok_or("the report has no size")?))
     }
 
-    pub(crate) async fn run(&self, line: &str) -> Result<Timed, Failure> {
+    async fn run(&self, line: &str) -> Result<Timed, Failure> {
         let mut command = Command::new(&self.atoll);
         command
             .args(line.split(' '))

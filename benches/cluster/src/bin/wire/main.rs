@@ -7,7 +7,6 @@ mod backups;
 mod calls;
 mod clients;
 mod scans;
-mod light;
 mod transfers;
 mod ceiling;
 mod commit;
@@ -93,10 +92,6 @@ enum Scene {
     Backups,
     /// A fourth node joins, idle and under load; only if it is named
     Joins,
-    /// Three nodes, RF 3, `load` and restore against the disk; only if it is named
-    Imports,
-    /// Three nodes, RF 3, one request at a time; only if it is named
-    Light,
 }
 
 /// One request, and how much of which ceiling it is to reach.
@@ -171,12 +166,7 @@ impl Scene {
     fn requests(self) -> Vec<Request> {
         let (put, get) = (Asked::Put, Asked::Get);
         match self {
-            Self::Scans
-            | Self::Clients
-            | Self::Backups
-            | Self::Joins
-            | Self::Imports
-            | Self::Light => Vec::new(),
+            Self::Scans | Self::Clients | Self::Backups | Self::Joins => Vec::new(),
             Self::Node => vec![Request {
                 name: "get ONE, 1 node",
                 asked: get,
@@ -219,12 +209,8 @@ async fn start_cluster(
     let (topology, dir) = (arguments.dir.join("topology.toml"), arguments.dir.join(folder));
     std::fs::write(&topology, scene.topology())?;
     let cluster = DevCluster::start(&arguments.atoll, (&topology, Wan::None), &dir).await?;
-    let durability = if matches!(scene, Scene::Fsync | Scene::Joins | Scene::Imports | Scene::Light)
-    {
-        "fsync"
-    } else {
-        "periodic"
-    };
+    let durability =
+        if matches!(scene, Scene::Fsync | Scene::Joins) { "fsync" } else { "periodic" };
     let settings = format!("durability = \"{durability}\"\n{NODE_MEMORY}");
     cluster.configure("storage", &settings).await?;
     Ok(cluster)
@@ -236,8 +222,6 @@ async fn measure(arguments: &RunArguments, scene: Scene) -> Result<(), Failure> 
         Scene::Scans => scans::measure(arguments, &cluster).await,
         Scene::Backups => backups::measure(arguments, &cluster).await,
         Scene::Joins => transfers::joins(arguments, &cluster).await,
-        Scene::Imports => transfers::imports(arguments, &cluster).await,
-        Scene::Light => light::measure(arguments, &cluster).await,
         Scene::Clients => clients::measure(arguments, &cluster).await,
         _ => measure_cluster(arguments, scene, &cluster).await,
     };
@@ -297,8 +281,8 @@ async fn ceiling_of(arguments: &RunArguments, request: Request) -> Result<Measur
     match request.against {
         Against::Echo => {
             let exchange = match request.asked {
-                Asked::Get | Asked::Scan => Exchange { request: FRAME_BYTES, reply: long },
-                Asked::Put | Asked::PutInGroup => Exchange { request: long, reply: FRAME_BYTES },
+                Asked::Get => Exchange { request: FRAME_BYTES, reply: long },
+                Asked::Put => Exchange { request: long, reply: FRAME_BYTES },
             };
             let echo = Echo::start().await?;
             let ceiling = echo.measure(exchange, (arguments.under_way, LANES), span).await?;

@@ -1,4 +1,4 @@
-//! Joins, loads and restores against the disk and bare QUIC.
+//! Joins against the disk and bare QUIC.
 
 use std::cell::Cell;
 use std::path::Path;
@@ -8,7 +8,6 @@ use atoll_client::Client;
 use rig::{DevCluster, Failure, Loop, NODE_MEMORY, median, pause};
 use tokio::process::Command;
 
-use crate::backups::Shell;
 use crate::ceiling::{Echo, Exchange};
 use crate::scans::{self, medians, p99};
 use crate::{FRAME_BYTES, RunArguments};
@@ -59,40 +58,6 @@ pub(crate) async fn joins(arguments: &RunArguments, cluster: &DevCluster) -> Res
     report("join, at a quarter of the highest rate of gets", &busy);
     let (beside, calm, ratio) = medians(&tails);
     println!("p99 during these joins: {beside:.0} us, calm {calm:.0} us, ratio {ratio:.2}");
-    Ok(())
-}
-
-/// Loads an export and restores a backup, each into a new keyspace.
-pub(crate) async fn imports(arguments: &RunArguments, cluster: &DevCluster) -> Result<(), Failure> {
-    scans::fill(arguments, cluster).await?;
-    let shell = Shell::new(arguments)?;
-    for line in [
-        "export --fast --file rows.jsonl",
-        "backup keygen key",
-        "backup create repository --key-file key",
-    ] {
-        shell.run(line).await?;
-    }
-    let megabytes = 3.0 * arguments.keys as f64 * arguments.value_bytes as f64 / 1e6;
-    let (mut loads, mut restores) = (Vec::new(), Vec::new());
-    for round in 0..arguments.rounds {
-        let disk = disk_rate(&arguments.dir).await?;
-        shell.run(&format!("keyspace create loaded{round}")).await?;
-        loads.push((
-            megabytes / shell.run(&format!("load rows.jsonl -k loaded{round}")).await?.seconds,
-            disk,
-        ));
-        restores.push((
-            megabytes
-                / shell
-                    .run(&format!("backup restore repository --key-file key --as restored{round}"))
-                    .await?
-                    .seconds,
-            disk,
-        ));
-    }
-    report("load, values of all replicas", &loads);
-    report("restore, values of all replicas", &restores);
     Ok(())
 }
 
