@@ -1,0 +1,119 @@
+"""Formats results as Markdown tables, and replaces the tables of a page."""
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import astuple, dataclass, field
+from itertools import compress
+from math import isnan
+from pathlib import Path
+from statistics import median
+
+from harness import Rounds, Sample
+
+# The names of the builds in a round.
+ATOLL = "Atoll"
+PACKAGED = "packaged"
+BASELINE = "baseline"
+
+
+@dataclass
+class Table:
+    """A table, which a page has between `<!-- NAME -->` and `<!-- end -->`."""
+
+    name: str
+    header: str
+    rows: list[Sequence[str]] = field(default_factory=list)
+
+    def add(self, *cells: str) -> None:
+        """Appends a row."""
+        self.rows.append(cells)
+
+    def without(self, title: str) -> "Table":
+        """A copy without the column whose title starts with `title`."""
+        titles = self.header.split(" | ")
+        kept = [not one.startswith(title) for one in titles]
+        header = " | ".join(compress(titles, kept))
+        return Table(self.name, header, [list(compress(row, kept)) for row in self.rows])
+
+    def markdown(self, caption: str) -> str:
+        """The table, followed by its caption."""
+        lines = [f"| {self.header} |", "|---" * len(self.header.split("|")) + "|"]
+        lines += [f"| {' | '.join(cells)} |" for cells in self.rows]
+        return "\n".join([*lines, "", caption])
+
+    def write(self, page: Path, caption: str) -> None:
+        """Replaces the table of this name."""
+        place = rf"(?s)<!-- {self.name} -->.*?<!-- end -->"
+        new = f"<!-- {self.name} -->\n{self.markdown(caption)}\n<!-- end -->"
+        text, count = re.subn(place, lambda _: new, page.read_text())
+        if count != 1:
+            raise SystemExit(f"{page} must have one <!-- {self.name} --> before an <!-- end -->")
+        page.write_text(text)
+
+
+def typical(samples: Sequence[Sample]) -> Sample:
+    """The median of each figure."""
+    return Sample(*map(median, zip(*map(astuple, samples), strict=True)))
+
+
+def number(value: float) -> str:
+    """At least two significant digits."""
+    if isnan(value):
+        return "–"
+    return f"{value:.{0 if value >= 20 else 1 if value >= 2 else 2 if value >= 0.1 else 3}f}"
+
+
+def rate(sample: Sample) -> str:
+    """Thousands per second."""
+    return f"{number(sample.rate / 1000)} k/s"
+
+
+def latency(sample: Sample) -> str:
+    """The median and the 99th percentile."""
+    return f"{number(sample.p50)}, {number(sample.p99)} ms"
+
+
+def cpu(*samples: Sample) -> str:
+    """The servers' CPU time per request."""
+    return f"{', '.join(number(sample.cpu * 1e6) for sample in samples)} µs"
+
+
+def ratio(ours: Sequence[Sample], theirs: Sequence[Sample], member: str = "rate") -> str:
+    """The median and the range of the ratios within a round."""
+    ratios = [getattr(a, member) / getattr(b, member) for a, b in zip(ours, theirs, strict=True)]
+    if any(map(isnan, ratios)):
+        return "–"
+    return f"{number(median(ratios))} ({number(min(ratios))} to {number(max(ratios))})"
+
+
+def rival_table(name: str) -> Table:
+    """An empty table for `add_rivals`."""
+    both = "p99: Atoll, other | CPU: Atoll, other"
+    return Table(name, f"request | other store | Atoll | other | ratio (range) | {both}")
+
+
+def add_rivals(table: Table, label: str, rounds: Rounds) -> None:
+    """Appends a row for each other store."""
+    ours = typical(rounds[ATOLL])
+    for name, samples in rounds.items():
+        if name not in (ATOLL, PACKAGED, BASELINE):
+            theirs = typical(samples)
+            rates = (rate(ours), rate(theirs), ratio(rounds[ATOLL], samples))
+            tails = f"{number(ours.p99)}, {number(theirs.p99)} ms"
+            table.add(label, name, *rates, tails, cpu(ours, theirs))
+
+
+def build_table(results: dict[str, Rounds]) -> Table:
+    """Compares the builds with each other and with the other stores."""
+    table = Table("builds", "work | ratio of | rate | median latency | CPU per request")
+    for label, rounds in results.items():
+        for ours, theirs in _pairs(rounds):
+            ratios = (ratio(rounds[ours], rounds[theirs], of) for of in ("rate", "p50", "cpu"))
+            table.add(label, f"{ours} ÷ {theirs}", *ratios)
+    return table
+
+
+def _pairs(rounds: Rounds) -> Iterator[tuple[str, str]]:
+    for ours in (ATOLL, PACKAGED):
+        if ours in rounds:
+            yield from ((ours, theirs) for theirs in rounds if theirs not in (ours, PACKAGED))
