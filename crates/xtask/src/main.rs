@@ -38,6 +38,7 @@ usage: cargo xtask COMMAND
                          Terraform deployments, the upgrade test, all seeded bugs and Porcupine on a cluster
   compat [--record]      compare the public interfaces with those of the last release; see --help
   dist [--out DIR]       build the Debian package, the archive and the container file, in target/dist
+  dist --pgo             the same with profile-guided optimization; needs llvm-profdata and builds twice
   dist --binary PATH     the same from a program that is built, and those beside it
   lint-scripts           ruff, mypy and shellcheck
   monitoring             rebuild monitoring/ from the figures

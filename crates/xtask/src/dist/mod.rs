@@ -8,13 +8,13 @@
 //! SHA256SUMS                   checksums of all that
 //! ```
 //!
-//! 1. Build the programs, or take those that `--binary` names.
+//! 1. Build the programs, or take those that `--binary` names. `--pgo` builds them twice (`pgo.rs`).
 //! 2. Read from them for which processor they are and which C library they need (`program.rs`).
 //! 3. Check that Debian 12 can run them (`glibc.rs`), and collect the licence notices (`notices.rs`).
 //! 4. Write the files. What is packed is in `packaging/` and in `contents.rs`.
 //!
 //! Invariants
-//! - Nothing but Rust and a C compiler is needed, and a sysroot where glibc is newer than Debian 12's.
+//! - Without `--pgo`, nothing but Rust and a C compiler is needed, and a sysroot where glibc is newer than Debian 12's.
 //! - What an earlier run has made goes, so that the folder has one release.
 //! - Equal programs of one commit make equal files: times are the commit's, orders are fixed.
 
@@ -25,13 +25,14 @@ use std::process::{Command, ExitCode};
 
 use sha2::{Digest, Sha256};
 
-use crate::{say, target_dir};
+use crate::{process, say, target_dir};
 
 mod archive;
 mod contents;
 mod debian;
 mod glibc;
 pub(crate) mod notices;
+mod pgo;
 mod program;
 mod release;
 
@@ -60,6 +61,8 @@ struct Options {
     binary: Option<PathBuf>,
     /// Where the files go instead of [`OUT`].
     out: Option<PathBuf>,
+    /// Whether to build with profile-guided optimization.
+    pgo: bool,
 }
 
 /// The command; `None` if `arguments` are not understood.
@@ -79,21 +82,24 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Option<ExitCode> {
 
 fn parse(arguments: &[&str]) -> Option<Options> {
     let mut options = Options::default();
-    for pair in arguments.chunks(2) {
-        match pair {
-            ["--binary", path] => options.binary = Some(PathBuf::from(path)),
-            ["--out", path] => options.out = Some(PathBuf::from(path)),
+    let mut arguments = arguments.iter();
+    while let Some(&argument) = arguments.next() {
+        match argument {
+            "--binary" => options.binary = Some(arguments.next()?.into()),
+            "--out" => options.out = Some(arguments.next()?.into()),
+            "--pgo" => options.pgo = true,
             _ => return None,
         }
     }
-    Some(options)
+    (!options.pgo || options.binary.is_none()).then_some(options)
 }
 
 /// Makes all files and returns their paths.
 fn make(root: &Path, options: &Options) -> io::Result<Vec<PathBuf>> {
     let atoll = match &options.binary {
         Some(path) => path.clone(),
-        None => build(root)?,
+        None if options.pgo => pgo::build(root, |wrapper| build(root, Some(wrapper)))?,
+        None => build(root, None)?,
     };
     let programs = read_programs(&atoll)?;
     for program in &programs {
@@ -139,21 +145,27 @@ fn remove_earlier(out: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Builds the programs for release and returns the path of the node's.
-fn build(root: &Path) -> io::Result<PathBuf> {
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.current_dir(root).args(["build", "--profile", "shipped", "--locked", "--bins"]);
-    cargo.args(PACKAGES);
-    let mut built = target_dir(root);
+/// Builds the programs for release and returns the path of the node's. A `wrapper` of rustc compiles the workspace's crates anew.
+fn build(root: &Path, wrapper: Option<&Path>) -> io::Result<PathBuf> {
+    let mut cargo = process::cargo(root);
+    cargo.args(["build", "--profile", "shipped", "--locked", "--bins"]).args(PACKAGES);
+    let mut target: Option<String> = None;
     match std::env::var_os(glibc::SYSROOT).filter(|path| !path.is_empty()) {
-        Some(sysroot) => built.push(glibc::use_sysroot(&mut cargo, Path::new(&sysroot))?),
+        Some(sysroot) => target = Some(glibc::use_sysroot(&mut cargo, Path::new(&sysroot))?),
         None => glibc::check("this machine has", glibc::of_host())?,
+    }
+    if let Some(wrapper) = wrapper {
+        // Cargo does not notice that a wrapper has changed.
+        let mut clean = process::cargo(root);
+        clean.args(["clean", "--workspace", "--profile", "shipped"]);
+        stdout_of(clean.args(target.iter().flat_map(|target| ["--target", target])))?;
+        cargo.env("RUSTC_WORKSPACE_WRAPPER", wrapper);
     }
     let status = cargo.status().map_err(|error| failed(format!("cannot start cargo: {error}")))?;
     if !status.success() {
         return Err(failed("the programs cannot be built: see above".to_owned()));
     }
-    Ok(built.join("shipped/atoll"))
+    Ok(target_dir(root).join(target.unwrap_or_default()).join("shipped/atoll"))
 }
 
 /// Reads `atoll` and the programs that lie beside it.

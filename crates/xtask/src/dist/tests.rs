@@ -9,7 +9,9 @@ use flate2::read::GzDecoder;
 use super::contents::{Entry, FILE};
 use super::program::{Processor, Program};
 use super::release::Release;
-use super::{Options, archive, debian, glibc, notices, parse, remove_earlier, sha256, stdout_of};
+use super::{
+    Options, archive, debian, glibc, notices, parse, pgo, remove_earlier, sha256, stdout_of,
+};
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -118,9 +120,22 @@ fn a_program_says_where_it_runs() {
 #[test]
 fn arguments_come_in_pairs() {
     assert_eq!(parse(&[]), Some(Options::default()));
-    let options = Options { binary: Some("a".into()), out: Some("b".into()) };
+    let options = Options { binary: Some("a".into()), out: Some("b".into()), pgo: false };
     assert_eq!(parse(&["--out", "b", "--binary", "a"]), Some(options));
     assert_eq!((parse(&["--binary"]), parse(&["x", "y"])), (None, None));
+}
+
+#[test]
+fn pgo_needs_a_build() {
+    assert!(parse(&["--pgo", "--out", "b"]).unwrap().pgo);
+    assert_eq!(parse(&["--pgo", "--binary", "a"]), None);
+}
+
+#[test]
+fn llvm_versions_are_read_from_rustc_and_profdata() {
+    assert_eq!(pgo::llvm_major("release: 1.95.0\nLLVM version: 22.1.2\n"), Some(22));
+    assert_eq!(pgo::llvm_major("LLVM:\n  LLVM version 19.1.7-rust\n"), Some(19));
+    assert_eq!(pgo::llvm_major("unknown command"), None);
 }
 
 #[test]
