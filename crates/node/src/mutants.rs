@@ -578,4 +578,34 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: the target reaches only a replica that has missed writes.
     SyncAsksOneSource = "sync-asks-one-source", "feeds Atoll design", "P1", Tests("scenarios", "barrier::a_minority_of_the_source"),
         "an evacuation loses acknowledged writes";
+
+    /// All gets of a batch take the answer for its first key (`request/coordinator/batch`).
+    /// Circumstance: pipelined gets.
+    BatchMixesKeys = "batch-mixes-keys", "Atoll design", "P3", Cluster,
+        "a get returns the value of another key";
+
+    /// A batch waits for its replicas until the deadline (`request/coordinator/batch`).
+    /// Circumstance: a silent replica.
+    BatchNeverOverdue = "batch-never-overdue", "Atoll design", "P3", Tests("atoll_node", "overdue_gets_speculate"),
+        "gets time out although their level can be met";
+
+    /// A batch counts an answer from a replaced data directory (`request/coordinator/batch`).
+    /// Circumstance: a wipe between two replies.
+    BatchCountsReplaced = "batch-counts-replaced", "Atoll design", "P3", Tests("atoll_node", "a_replaced_directory_confirms"),
+        "a later get returns older data";
+
+    /// A batch returns a serial record that is not settled (`request/coordinator/batch`).
+    /// Circumstance: replicas agree on a cell behind a promise.
+    BatchIgnoresPromise = "batch-ignores-promise", "Atoll design", "P3", Tests("atoll_node", "an_unsettled_serial_record"),
+        "a get returns a value that is never decided";
+
+    /// A merge operand leaves the cached round of its key (`store/replica/stripe/rounds`).
+    /// Circumstance: an accept of an old term follows a prepare.
+    CachedRoundHidesPromise = "cached-round-hides-promise", "Atoll design", "P3", Tests("atoll_node", "a_cached_round_hides"),
+        "a replica breaks its promise";
+
+    /// An ingestion leaves the cached rounds (`store/replica/stripe/write`).
+    /// Circumstance: a bulk transfer contains a later term.
+    CachedRoundSurvivesIngest = "cached-round-survives-ingest", "Atoll design", "P3", Tests("atoll_node", "a_cached_round_hides"),
+        "a replica votes for an outvoted term";
 }

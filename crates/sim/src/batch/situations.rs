@@ -80,6 +80,8 @@ pub const KNOWN: &[&str] = &[
     "bulk transfer in several pieces",
     "power loss of all nodes at the end",
     "put forwarded to a replica",
+    "read batch of several keys",
+    "read batch without a local replica",
     "read beside a silent replica",
     "read cancelled",
     "read repair sent",

@@ -6,7 +6,7 @@ use std::time::Duration;
 use atoll_node::cluster::net::Link;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::trace::{TraceContext, TraceId};
-use atoll_protocol::wire::{self, Envelope, Reply, Request};
+use atoll_protocol::wire::{self, Envelope, GetRequest, Reply, Request};
 use bytes::Bytes;
 
 use super::Client;
@@ -63,6 +63,20 @@ impl Client {
         Some(link)
     }
 
+    /// Sends gets of other keys, which the node reads in one batch with `get`. Their replies are ignored.
+    fn send_other_gets(&mut self, link: &dyn Link, get: &GetRequest) {
+        for _ in 0..self.prng.between(1, self.pipelined_gets.into()) {
+            let other =
+                self.prng.pick(&self.recorder.state().history.keys).map(|of| of.key.clone());
+            let Some(key) = other else { return };
+            self.requests += 1;
+            let envelope =
+                Envelope { request: self.requests, epoch: Epoch(1), budget: Some(self.deadline) };
+            let request = Request::Get(GetRequest { key, at_least: None, ..get.clone() });
+            _ = wire::to_frame(&request, Bytes::new(), envelope).map(|frame| link.send(frame));
+        }
+    }
+
     /// Asks and waits; `None` if no answer came. A request that could not be sent has no answer either.
     pub(super) async fn ask(
         &mut self,
@@ -71,6 +85,11 @@ impl Client {
         payload: Bytes,
     ) -> Option<(Reply, Bytes)> {
         let link = self.connect(node).await?;
+        if let Request::Get(get) = request
+            && self.pipelined_gets > 0
+        {
+            self.send_other_gets(&*link, get);
+        }
         self.requests += 1;
         let trace = TraceContext::begin(TraceId(self.requests.into()));
         let request = match request {

@@ -98,6 +98,8 @@ pub struct Client {
     pub sloppy_per_mille: u32,
     /// Whether its gets and puts carry a trace context.
     pub(crate) is_traced: bool,
+    /// The maximum number of unchecked gets that precede each get.
+    pub(crate) pipelined_gets: u32,
     link: Option<(usize, Arc<dyn Link>)>,
     requests: u64,
     /// The context of its last answer for each key.
@@ -174,6 +176,7 @@ impl Client {
             connect_patience: CONNECT_PATIENCE,
             sloppy_per_mille: 0,
             is_traced: false,
+            pipelined_gets: 0,
             link: None,
             requests: 0,
             seen: BTreeMap::new(),

@@ -53,9 +53,11 @@ impl Net {
             Delivery::Lost => pair.lose(end.side),
             Delivery::Arrives(delays) => {
                 let copies = if may_arrive_twice(&frame) { delays.len() } else { 1 };
-                for (copy, delay) in delays.into_iter().take(copies).enumerate() {
+                for (copy, mut delay) in delays.into_iter().take(copies).enumerate() {
                     if copy > 0 {
                         here_flies(pair, end.side);
+                    } else if frame.kind == Kind::Request.as_byte() {
+                        delay = pair.ends_from(end.side).0.delay_of_request(now, delay);
                     }
                     let (net, frame) = (self.clone(), frame.clone());
                     self.shared.exec.after(delay, None, move || {

@@ -59,9 +59,17 @@ pub(super) struct End {
     pub(super) slot_waker: Option<Waker>,
     /// Frames that wait for a cut to end.
     held: VecDeque<Frame>,
+    /// When the last client request was sent, in nanoseconds, and its delay.
+    last_request: Option<(u64, Duration)>,
 }
 
 impl End {
+    /// The delay of a client request. Those of one instant share a packet, and so the delay of the first.
+    pub(super) fn delay_of_request(&mut self, now: u64, drawn: Duration) -> Duration {
+        self.last_request.take_if(|(sent, _)| *sent != now);
+        self.last_request.get_or_insert((now, drawn)).1
+    }
+
     pub(super) fn new(owner: Owner, now: MonoTime) -> Self {
         Self {
             owner,
@@ -73,6 +81,7 @@ impl End {
             is_gone: false,
             heard: now,
             flying: 0,
+            last_request: None,
             slot_waker: None,
             held: VecDeque::new(),
         }

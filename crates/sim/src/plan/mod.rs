@@ -238,6 +238,8 @@ pub struct DataFeatures {
     pub publish_burst: u32,
     /// Consumers of change feeds. With any, the run also has replication barriers, and backups follow a feed.
     pub feeds: u32,
+    /// The maximum number of other gets that a client sends in one packet with each checked get.
+    pub pipelined_gets: u32,
 }
 
 /// Weights of the kinds of operation.

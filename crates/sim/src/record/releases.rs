@@ -9,7 +9,7 @@ use atoll_protocol::wire::Kind;
 
 use super::Recorder;
 use crate::check::releases::{
-    DECODABLE, SDK_REQUEST_IDS, describe, is_probe, needs_pubsub, needs_wan, required_by,
+    DECODABLE, SDK_REQUEST_IDS, describe, is_after_fifth, is_probe, needs_wan, required_by,
 };
 use crate::plan::Release;
 
@@ -23,8 +23,8 @@ impl Recorder {
         let is_erased = frame.meta.is_empty();
         let is_known = match release {
             Release::Current => true,
-            Release::Fifth => !needs_pubsub(frame),
-            Release::Fourth => !needs_wan(frame) && !needs_pubsub(frame),
+            Release::Fifth => !is_after_fifth(frame),
+            Release::Fourth => !needs_wan(frame) && !is_after_fifth(frame),
             _ => false,
         };
         if is_known || is_erased || required_by(frame) <= release {

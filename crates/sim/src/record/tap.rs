@@ -9,6 +9,7 @@ use atoll_node::cluster::net::{
 };
 use atoll_node::runtime::env::BoxFuture;
 use atoll_protocol::frame::Frame;
+use atoll_protocol::get::batch;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::serial::Vote;
@@ -163,6 +164,17 @@ impl TapLink {
                 ) => {
                     self.recorder.sight_bytes(keyspace, &key, &frame.payload);
                     self.recorder.reach("read repair sent");
+                }
+                Ok(PeerRequest::Call(call)) if call.method == batch::METHOD => {
+                    let Some((form, keys)) = batch::decode_request(frame.payload.clone()) else {
+                        return;
+                    };
+                    if keys.len() > 1 {
+                        self.recorder.reach("read batch of several keys");
+                    }
+                    if form == batch::Form::Records {
+                        self.recorder.reach("read batch without a local replica");
+                    }
                 }
                 Ok(PeerRequest::Purge(request)) => {
                     self.recorder.on_purge_request(self.node, &request);

@@ -196,6 +196,7 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     for number in 0..workload.clients {
         let Some((mut client, _)) = new_client(world, deadline) else { continue };
         client.sloppy_per_mille = workload.sloppy_per_mille;
+        client.pipelined_gets = workload.data.pipelined_gets;
         client.is_traced = number.is_multiple_of(2) && !world.plan().knobs.old_nodes.is_empty();
         if number < workload.sessions {
             client.begin_session();

@@ -73,6 +73,7 @@ fn quiet(seed: u64) -> Plan {
                 redis_clients: 0,
                 publish_burst: 0,
                 feeds: 0,
+                pipelined_gets: 2,
             },
         },
         faults: Vec::new(),

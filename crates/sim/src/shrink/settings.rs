@@ -28,7 +28,7 @@ type Simplification = fn(&mut Plan);
 
 /// Whatever can be usual becomes usual.
 pub(super) fn simplify(search: &mut impl Attempts) {
-    let changes: [(&str, Simplification); 21] = [
+    let changes: [(&str, Simplification); 22] = [
         ("no incident", |plan| plan.workload.incident = None),
         ("no sessions", |plan| plan.workload.sessions = 0),
         ("no hot key", |plan| plan.workload.hot_per_mille = 0),
@@ -37,6 +37,7 @@ pub(super) fn simplify(search: &mut impl Attempts) {
         ("no expiry", |plan| plan.workload.ttl_per_mille = 0),
         ("no new keyspaces", |plan| plan.workload.keyspaces = 0),
         ("no scans", |plan| plan.workload.data.scans = 0),
+        ("no pipelined gets", |plan| plan.workload.data.pipelined_gets = 0),
         ("no touches", |plan| plan.workload.data.touch_per_mille = 0),
         ("no backups", |plan| plan.workload.data.backups = 0),
         ("no changes of keyspaces", |plan| plan.workload.data.keyspace_changes = 0),

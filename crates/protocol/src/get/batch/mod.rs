@@ -18,6 +18,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{GetPlan, enough};
 use crate::ids::{DcIndex, NodeIndex};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::wire::Call;
 
 /// The method of the call. It needs [`Feature::ReadBatches`](crate::wire::Feature::ReadBatches).
@@ -58,7 +59,10 @@ impl Held {
     pub fn confirms(&self, first: &Self) -> bool {
         match (self, first) {
             (Self::Absent, Self::Absent) => true,
-            (Self::Digest(own), Self::Record(record)) => *own == digest(record),
+            (Self::Digest(own), Self::Record(record)) => {
+                *own == digest(record) || seeded_bug(Mutant::BatchIgnoresDigest)
+            }
+            (Self::Unknown, _) => seeded_bug(Mutant::BatchCountsUnknown),
             _ => false,
         }
     }

@@ -143,3 +143,11 @@ fn golden_json_of_keyspace_commands() {
     assert_eq!(to_json(&alter), json);
     assert_eq!(from_json(json), Ok(alter));
 }
+
+#[test]
+fn golden_bytes_of_a_stored_digest() {
+    let extensions = Extensions { stored_digest: 7.try_into().ok(), ..Extensions::NONE };
+    let field = [11, 0, 8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0];
+    assert!(Request::Status.encode_meta(&extensions).unwrap().ends_with(&field));
+    assert_eq!(status_with(&field), Some(extensions));
+}

@@ -67,8 +67,10 @@ pub(crate) fn needs_wan(frame: &Frame) -> bool {
 }
 
 /// Whether `frame` is a call that [`Release::Fifth`] lacks.
-pub(crate) fn needs_pubsub(frame: &Frame) -> bool {
-    method_of(frame).is_some_and(|method| method.starts_with("pubsub."))
+pub(crate) fn is_after_fifth(frame: &Frame) -> bool {
+    method_of(frame).is_some_and(|method| {
+        method.starts_with("pubsub.") || method == atoll_protocol::get::batch::METHOD
+    })
 }
 
 /// The method of a call between nodes.

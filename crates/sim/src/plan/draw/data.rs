@@ -75,6 +75,11 @@ impl Plan {
             self.workload.data.scans = small(&mut prng, 4, 24);
             self.workload.data.groups = small(&mut prng, 0, 2);
         }
+        // Their read repairs would hide other bugs if every plan had them.
+        let mut prng = Prng::stream(self.seed, "plan/pipelines");
+        if prng.below(4) == 0 {
+            self.workload.data.pipelined_gets = small(&mut prng, 2, 5);
+        }
         // A touch that fails may have reached some replicas, and leaves no hint for the others.
         let has_repair = self.knobs.healers != Healers::Hints;
         let mut prng = Prng::stream(self.seed, "plan/touches");

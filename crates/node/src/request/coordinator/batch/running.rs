@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 use super::{Group, Member};
 use crate::cluster::net::ReadAnswer;
 use crate::cluster::state::PerReplica;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::detached_get::SharedCall;
 use crate::request::coordinator::failure::get_failure;
 use crate::request::coordinator::running_get::RunningGet;
@@ -66,7 +67,7 @@ struct Source {
 
 impl Source {
     fn answer(&self, position: usize) -> Option<&Held> {
-        self.answers.as_ref()?.get(position)
+        self.answers.as_ref()?.get(if seeded_bug(Mutant::BatchMixesKeys) { 0 } else { position })
     }
 }
 
@@ -101,7 +102,12 @@ impl Batch {
             state.sources.push(Source { node, call, answers });
         }
         state.members = members;
-        state.deadlines.add(this.plan.overdue_at(began));
+        let is_patient = seeded_bug(Mutant::BatchNeverOverdue);
+        state.deadlines.add(if is_patient {
+            this.plan.deadline
+        } else {
+            this.plan.overdue_at(began)
+        });
         state.deadlines.set_timer(this.timers(), &this);
         this.advance(&mut state);
     }
@@ -166,6 +172,7 @@ impl Batch {
             let is_slow = slow_after.is_some_and(|slow| now.since(member.get.arrival.at) >= slow);
             let is_final = |record: &Record| {
                 !member.get.is_linearizable()
+                    || seeded_bug(Mutant::BatchIgnoresPromise)
                     || is_settled(record, *wall.get_or_insert_with(|| inner.env.wall()))
             };
             match self.agreed(&state.sources, position, |_| true).filter(is_final) {
@@ -189,7 +196,8 @@ impl Batch {
         let (first, others) = sources.split_first()?;
         let held = first.answer(position)?;
         // An answer from a data directory that was replaced since must not count.
-        let is_current = self.coordinator.inner.operations.replacements() == self.replacements;
+        let is_current = self.coordinator.inner.operations.replacements() == self.replacements
+            || seeded_bug(Mutant::BatchCountsReplaced);
         let confirms =
             |other: &Source| other.answer(position).is_some_and(|theirs| theirs.confirms(held));
         (is_current && others.iter().filter(|of| is_needed(of.node)).all(confirms))

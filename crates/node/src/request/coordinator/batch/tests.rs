@@ -7,7 +7,7 @@ use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Incarnation;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::record::{Cell, CellBody, Record};
+use atoll_protocol::record::{Cell, CellBody, Record, Term};
 use atoll_protocol::version::{Context, Dot, Timestamp};
 use atoll_protocol::wire::{
     self, Envelope, Extended, Features, PeerNotice, PeerReply, PeerRequest,
@@ -21,6 +21,7 @@ use crate::cluster::net::fake_link::FakeLink;
 use crate::deps::Deps;
 use crate::deps::tests::first_of_three;
 use crate::request::coordinator::tests::{coordinator, requests};
+use crate::store::replica::StoredKey;
 
 struct Fixture {
     deps: Deps,
@@ -164,6 +165,24 @@ async fn a_replaced_directory_confirms_nothing() {
     node.answer(&second, &[same("a")]);
     assert!(!matches!(a.try_recv(), Ok(Some(_))));
     node.deps.tasks.stop().await;
+}
+
+#[tokio::test]
+async fn an_unsettled_serial_record_is_no_answer() {
+    let node = Fixture::new(1).await;
+    let mut get = Get { level: Level::Quorum, ..requests(&node.deps, None).0 };
+    let keyspace = Arc::make_mut(&mut get.target.keyspace);
+    keyspace.id = keyspace.id.to_serial();
+    keyspace.conflict = Conflict::Lww;
+    get.target.stored = StoredKey::new(keyspace.id, b"k");
+    let promise =
+        Record::promising(Term { time: Timestamp(5), incarnation: Incarnation(9) }).encode();
+    node.deps.replica.apply(get.target.stored.clone(), promise.clone()).await.unwrap();
+    let (sender, mut found) = oneshot::channel();
+    node.coordinator.get(get, |got| drop(sender.send(got)));
+    let [request] = node.sent().await;
+    node.answer(&request, &[Held::Digest(batch::digest(&promise))]);
+    assert!(found.try_recv().is_err(), "the proposer decides");
 }
 
 #[tokio::test]

@@ -50,7 +50,7 @@ impl RecordIngest {
         self.files
             .add_unpacked(key.as_bytes(), &unpacked)
             .map_err(|error| self.inner.ingest_failed(&error))?;
-        self.inner.key_index.note(key.bytes());
+        self.inner.key_index.note(key.as_bytes());
         let (partitions, contents) = (self.inner.partitions, &mut self.contents);
         let (partition, leaf) = (key.partition(partitions), Leaf::of(key.token(), partitions));
         contents.records += 1;

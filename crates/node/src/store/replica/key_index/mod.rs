@@ -10,7 +10,7 @@
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
+use std::ops::{Bound, Range};
 
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::token::{Partition, Partitions, Token};
@@ -39,15 +39,12 @@ pub(super) struct KeyIndex {
     parts: Box<[Mutex<PartitionKeys>]>,
 }
 
-/// A key with its first eight bytes, which decide most comparisons without a cache miss.
-type Indexed = (Token, Bytes);
-
 #[derive(Default)]
 struct PartitionKeys {
     /// Whether the startup pass has read all of the partition.
     is_complete: bool,
     /// The keys and their memory; `None` for a keyspace that is too large.
-    keyspaces: BTreeMap<KeyspaceId, Option<(BTreeSet<Indexed>, usize)>>,
+    keyspaces: BTreeMap<KeyspaceId, Option<(BTreeSet<Bytes>, usize)>>,
     bytes: usize,
 }
 
@@ -64,18 +61,16 @@ impl KeyIndex {
     }
 
     /// Adds a stored key.
-    pub(super) fn note(&self, key: &Bytes) {
+    pub(super) fn note(&self, key: &[u8]) {
         let (Some(part), Some(keyspace)) = (self.part_of(key), StoredKey::keyspace_in(key)) else {
             return;
         };
         let PartitionKeys { keyspaces, bytes: total, .. } = &mut *part.lock();
         let indexed = keyspaces.entry(keyspace).or_insert_with(|| Some(Default::default()));
-        let Some((keys, bytes)) =
-            indexed.as_mut().filter(|(keys, _)| !keys.contains(&indexed_key(key.clone())))
-        else {
+        let Some((keys, bytes)) = indexed.as_mut().filter(|(keys, _)| !keys.contains(key)) else {
             return;
         };
-        keys.insert(indexed_key(Bytes::copy_from_slice(key)));
+        keys.insert(Bytes::copy_from_slice(key));
         *bytes += ENTRY_BYTES + key.len();
         *total += ENTRY_BYTES + key.len();
         if *bytes > KEYSPACE_BYTES_MAX / self.parts.len() || *total > BYTES_MAX / self.parts.len() {
@@ -99,18 +94,13 @@ impl KeyIndex {
             return None;
         }
         let Some(indexed) = part.keyspaces.get(&keyspace) else { return Some(Vec::new()) };
-        let bounds = indexed_key(Bytes::copy_from_slice(range.start))..;
-        let keys = indexed.as_ref()?.0.range(bounds).map(|(_, key)| key);
-        Some(keys.take_while(|key| **key < range.end).take(limit).cloned().collect())
+        let bounds = (Bound::Included(range.start), Bound::Excluded(range.end));
+        Some(indexed.as_ref()?.0.range::<[u8], _>(bounds).take(limit).cloned().collect())
     }
 
     fn part_of(&self, key: &[u8]) -> Option<&Mutex<PartitionKeys>> {
         self.parts.get(self.partitions.partition_of(StoredKey::head(key)?).0 as usize)
     }
-}
-
-fn indexed_key(key: Bytes) -> Indexed {
-    (StoredKey::head(&key).unwrap_or(Token(0)), key)
 }
 
 impl KeyIndexer {

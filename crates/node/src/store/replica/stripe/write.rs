@@ -84,7 +84,9 @@ impl Stripe {
             }
         }
         for paused in pauses {
-            self.rounds.clear();
+            if !seeded_bug(Mutant::CachedRoundSurvivesIngest) {
+                self.rounds.clear();
+            }
             let (resume, resumed) = oneshot::channel();
             drop(paused.send(resume));
             _ = resumed.await;
@@ -113,7 +115,7 @@ impl Stripe {
                 batch.delete(key.as_bytes());
                 continue;
             };
-            self.inner.key_index.note(key.bytes());
+            self.inner.key_index.note(key.as_bytes());
             if image.record().is_serial() {
                 self.rounds.on_write(&key, is_whole.then(|| image.record()));
             }

@@ -12,6 +12,7 @@ use atoll_protocol::record::{Record, RoundId};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::super::StoredKey;
+use crate::mutants::{Mutant, seeded_bug};
 
 /// Slots for all stripes of a node, of 48 bytes each: 12 MiB.
 const NODE_SLOTS_MAX: usize = 1 << 18;
@@ -49,7 +50,9 @@ impl RoundCache {
             }
         }
         let round = whole.filter(|record| record.promise().is_none()).and_then(Record::accepted);
-        self.set(hash_of(key), round);
+        if round.is_some() || !seeded_bug(Mutant::CachedRoundHidesPromise) {
+            self.set(hash_of(key), round);
+        }
     }
 
     pub(super) fn clear(&mut self) {
