@@ -270,6 +270,9 @@ pub(super) struct SweepArgs {
         help_heading = "Load"
     )]
     pub(super) resolution: f64,
+    /// Repeat a step that misses the SLO up to this many times; the last run decides
+    #[arg(long, value_name = "N", default_value_t = 1, help_heading = "Load")]
+    pub(super) retries: u8,
     #[command(flatten)]
     pub(super) measured: MeasuredArgs,
     #[command(flatten)]

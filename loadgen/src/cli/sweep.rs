@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::interrupt;
 use crate::plan::{Pace, Plan};
 use crate::report::{self, Report, SCHEMA, Sweep, SweepStep};
-use crate::search::{Judgement, knee};
+use crate::search::{Judgement, decided, knee};
 use crate::slo::Objective;
 use crate::units::{grouped, percentage, share};
 
@@ -40,7 +40,8 @@ pub(super) async fn sweep(args: SweepArgs) -> Result<(), Error> {
         steps: Vec::new(),
         knee: None,
     };
-    while let Some(rate) = args.rates.next(&judgements(&sweep.steps), args.resolution) {
+    while let Some(rate) = args.rates.next(&judgements(&sweep.steps, args.retries), args.resolution)
+    {
         let plan = Plan { pace: Pace::Open { rate: rate as f64, spacing }, ..(*plan).clone() };
         let report = step(plan, control.clone(), rate).await?;
         if interrupt::is_asked() {
@@ -52,7 +53,7 @@ pub(super) async fn sweep(args: SweepArgs) -> Result<(), Error> {
         let met = if step.missed.is_empty() { "met".to_owned() } else { step.missed.join("; ") };
         talk(&format!("{}/s: {met}", grouped(rate)));
         sweep.steps.push(step);
-        sweep.knee = knee(&judgements(&sweep.steps));
+        sweep.knee = knee(&judgements(&sweep.steps, args.retries));
         report::write_sweep(&sweep, &folder)?;
     }
     match args.output.output {
@@ -73,8 +74,10 @@ async fn step(plan: Plan, control: Option<Client>, rate: u64) -> Result<Report, 
     run_plan(Orders { plan, control, events: Vec::new(), nodes: Vec::new(), title }).await
 }
 
-fn judgements(steps: &[SweepStep]) -> Vec<(u64, Judgement)> {
-    steps.iter().map(|step| (step.rate, step.judgement)).collect()
+fn judgements(steps: &[SweepStep], retries: u8) -> Vec<(u64, Judgement)> {
+    let runs: Vec<(u64, Judgement)> =
+        steps.iter().map(|step| (step.rate, step.judgement)).collect();
+    decided(&runs, retries)
 }
 
 /// An invalid step misses, too: what the cluster would have done is unknown.

@@ -86,6 +86,17 @@ impl Range {
     }
 }
 
+/// The final judgement of each rate in `runs`. A missed rate with retries left is omitted, so [`Range::next`] returns it again.
+pub(crate) fn decided(runs: &[(u64, Judgement)], retries: u8) -> Vec<(u64, Judgement)> {
+    runs.chunk_by(|a, b| a.0 == b.0)
+        .filter_map(|same| {
+            let &(rate, judgement) = same.last()?;
+            (judgement == Judgement::Met || same.len() > usize::from(retries))
+                .then_some((rate, judgement))
+        })
+        .collect()
+}
+
 /// The highest rate that met, below every one that missed.
 pub(crate) fn knee(measured: &[(u64, Judgement)]) -> Option<u64> {
     let of = |wanted| {

@@ -2,7 +2,7 @@
 
 use proptest::prelude::{prop_assert, proptest};
 
-use super::{Judgement, Range, knee};
+use super::{Judgement, Range, decided, knee};
 
 /// Runs a search where rates up to `limit` meet.
 fn search(range: &Range, limit: u64) -> Vec<(u64, Judgement)> {
@@ -30,6 +30,26 @@ fn a_range_without_a_knee_ends() {
     assert_eq!(knee(&search(&range, 10_000)), Some(2_000));
     let all_missed = search(&range, 10);
     assert_eq!((all_missed.len(), knee(&all_missed)), (1, None));
+}
+
+#[test]
+fn a_rate_is_missed_only_when_its_retries_miss_too() {
+    let range: Range = "10..80:x2".parse().unwrap();
+    for (retries, rates, found) in [
+        (0, &[10, 20][..], 10),
+        (1, &[10, 20, 20, 40, 80, 80], 40),
+        (2, &[10, 20, 20, 40, 80, 80, 80], 40),
+    ] {
+        let mut runs: Vec<(u64, Judgement)> = Vec::new();
+        while let Some(rate) = range.next(&decided(&runs, retries), 1.0) {
+            // The second run is disturbed.
+            let is_met: bool = rate <= 40 && runs.len() != 1;
+            runs.push((rate, if is_met { Judgement::Met } else { Judgement::Missed }));
+            assert!(runs.len() <= rates.len(), "{runs:?}");
+        }
+        assert_eq!(runs.iter().map(|(rate, _)| *rate).collect::<Vec<u64>>(), rates);
+        assert_eq!(knee(&decided(&runs, retries)), Some(found));
+    }
 }
 
 proptest! {

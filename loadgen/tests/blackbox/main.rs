@@ -268,7 +268,8 @@ fn sweep(cluster: &Cluster) {
     // No cluster answers within a microsecond.
     let sweep = sweep.expect(8).json();
     assert_eq!(sweep["knee"], Value::Null);
-    assert_eq!(sweep["steps"].as_array().map(Vec::len), Some(1), "{sweep}");
+    assert_eq!(sweep["steps"].as_array().map(Vec::len), Some(2), "one retry: {sweep}");
     assert!(!cluster.read("sweep/sweep.html").is_empty());
     assert!(!cluster.read("sweep/step-01-50/report.json").is_empty());
+    assert!(!cluster.read("sweep/step-02-50/report.json").is_empty());
 }
