@@ -128,6 +128,11 @@ impl Versions {
         mut payload: Bytes,
     ) -> Option<Self> {
         let context = Context::new(context);
+        if let &[meta] = cells {
+            let is_whole: bool = usize::try_from(meta.length) == Ok(payload.len());
+            let value = Value { bytes: payload, meta, value_type: ValueType::PLAIN };
+            return is_whole.then_some(Self::One { value, context });
+        }
         let mut values = SmallVec::<[_; 1]>::with_capacity(cells.len());
         for meta in cells {
             let length = usize::try_from(meta.length).ok()?;

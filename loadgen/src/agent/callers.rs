@@ -23,10 +23,13 @@ pub(crate) async fn run(executor: &Arc<Executor>, plan: &Plan, agent: u64, calle
     for _ in 0..callers {
         let (executor, draws, left) = (Arc::clone(executor), Arc::clone(&draws), Arc::clone(&left));
         let call = async move {
-            while may_send(&executor, &left) {
+            loop {
+                let now: u64 = executor.timeline.now();
+                if !may_send(&executor, &left, now) {
+                    break;
+                }
                 let request = draws.lock().next(executor.insertions.ended());
-                let due = executor.timeline.now();
-                executor.run(request, (due, Wait::Unasked)).await;
+                executor.run(request, (now, Wait::Unasked), now).await;
             }
         };
         tasks.spawn(call);
@@ -36,8 +39,7 @@ pub(crate) async fn run(executor: &Arc<Executor>, plan: &Plan, agent: u64, calle
 }
 
 /// True if another request belongs to the run; takes it from those that are left.
-fn may_send(executor: &Executor, left: &AtomicU64) -> bool {
-    let now = executor.timeline.now();
+fn may_send(executor: &Executor, left: &AtomicU64, now: u64) -> bool {
     if interrupt::is_asked() || executor.timeline.end().is_some_and(|end| now >= end) {
         return false;
     }

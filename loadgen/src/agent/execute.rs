@@ -91,14 +91,19 @@ impl Executor {
         }
     }
 
-    /// Sends `request`, which was due at `due` nanoseconds.
-    pub(crate) async fn run(self: &Arc<Self>, request: Request, (due, wait): (u64, Wait)) {
+    /// Sends `request`, which was due at `due` nanoseconds. `begun` is the current time.
+    pub(crate) async fn run(
+        self: &Arc<Self>,
+        request: Request,
+        (due, wait): (u64, Wait),
+        begun: u64,
+    ) {
         let phase = self.timeline.phase(due);
-        let begun = self.timeline.now();
         let waited = begun.saturating_sub(due);
         self.shards.begun(phase, (waited, wait), TOLERANCE_NS);
         let mut state =
             RequestState { request, key: keys::text(request.key), begun, facts: Facts::default() };
+        // Large futures are boxed, so that gets and puts do not copy them.
         let outcome = match (self.spaces.get(usize::from(request.client)), request.op) {
             (None, _) if self.answers == Answers::Generator => {
                 self.dry_run(&mut state).await;
@@ -107,9 +112,9 @@ impl Executor {
             (None, _) => Err(Error::Closed),
             (Some(space), Op::Get) => self.get(space, &mut state).await,
             (Some(space), Op::Put | Op::Insert) => self.put(space, &mut state).await,
-            (Some(space), Op::Scan) => scan(space, self.check, &mut state).await,
-            (Some(space), Op::Update) => self.update(space, &mut state).await,
-            (Some(space), Op::Delete) => self.delete(space, &mut state).await,
+            (Some(space), Op::Scan) => Box::pin(scan(space, self.check, &mut state)).await,
+            (Some(space), Op::Update) => Box::pin(self.update(space, &mut state)).await,
+            (Some(space), Op::Delete) => Box::pin(self.delete(space, &mut state)).await,
         };
         let service = self.timeline.now().saturating_sub(state.begun);
         if let Some(insertion) = request.insertion {

@@ -137,7 +137,7 @@ impl Pacer {
     fn begin(&self, request: Request, due: (u64, Wait), slot: Slot) -> Option<Begun> {
         let executor = Arc::clone(&self.executor);
         let mut begun: Begun = Box::pin(async move {
-            executor.run(request, due).await;
+            executor.run(request, due, executor.timeline.now()).await;
             drop(slot);
         });
         // The runtime polls it again at once, and then it has a task to wake.

@@ -1,32 +1,33 @@
-//! A single attempt: sends a request to one node and waits for the reply or a timeout.
+//! A single attempt: sends a request to one node and decodes its reply.
 //!
 //! Invariants
 //! - The node's time budget expires before the client's, so that its timeout error arrives in time.
 //! - `NotSent` means that the node has not received the request and never will.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use atoll_protocol::dispatch::{Silence, budget_for};
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::wire::{self, Envelope, Extended, Failure, Feature, Features, Kind, Reply};
+use tokio::sync::SemaphorePermit;
 
 use super::{Answer, Job};
-use crate::error::Error;
-use crate::link::{CallError, Link};
+use crate::error::{Error, Operation};
+use crate::link::{Link, Ticket};
 use crate::runtime;
 
-/// The result of an attempt.
+/// A request in flight. Dropping it abandons the request.
+pub(super) struct Sent<'a> {
+    pub(super) ticket: Ticket<'a>,
+    _long_poll: Option<SemaphorePermit<'a>>,
+}
+
+/// Why an attempt has no answer.
 #[derive(Debug)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "the large one is the usual one; a box would be an allocation"
-)]
-pub(super) enum Attempt {
-    /// An answer.
-    Answered(Answer, Epoch),
+pub(super) enum Unanswered {
     /// The node says that it failed.
-    Failed { failure: Failure, epoch: Epoch, is_impaired: bool },
+    Failed { failure: Failure, is_impaired: bool },
     /// It was not sent, and why.
     NotSent(String),
     /// The connection broke after it was sent.
@@ -37,59 +38,68 @@ pub(super) enum Attempt {
     Hopeless(Error),
 }
 
-/// Asks the node of `link` and waits until `until`.
-pub(super) async fn attempt(
+/// Makes one attempt on `link`, without routing or retries.
+pub(super) async fn once(
     link: &Link,
     job: &Job,
     epoch: Epoch,
-    mut now: Instant,
     until: Instant,
-) -> Attempt {
-    let mut features = link.features();
+) -> Result<Answer, Unanswered> {
+    let left = || until.saturating_duration_since(runtime::now());
+    let mut features: Option<Features> = link.features();
     if features.is_none() && job.depends_on_features() {
-        // The request itself needs the other half.
-        let patience = until.saturating_duration_since(now) / 2;
-        features = Box::pin(link.wait_for_features(patience)).await;
-        now = runtime::now();
+        features = link.wait_for_features(left() / 2).await;
     }
-    if job.needs_extensions() {
-        match features {
-            Some(features) if features.has(Feature::Extensions) => {}
-            Some(_) => {
-                let detail = "the node's release does not support this request";
-                return Attempt::Failed {
-                    failure: Failure::unsupported(detail),
-                    epoch,
-                    is_impaired: false,
-                };
-            }
-            None => return Attempt::NotSent("the node has not reported its features".to_owned()),
-        }
-    }
-    let _long_poll = match job.limits.is_long_poll.then(|| link.long_poll()).transpose() {
-        Ok(permit) => permit,
-        Err(reason) => return Attempt::NotSent(reason),
-    };
-    let left = until.saturating_duration_since(now);
-    let budget = Some(budget_for(left, link.rtt()));
-    let envelope = Envelope { request: 0, epoch, budget };
-    let frame = match job.to_frame(features.unwrap_or(Features::NONE), envelope) {
-        Ok(frame) => frame,
-        Err(error) => return Attempt::Hopeless(Error::message(&error)),
-    };
-    match tokio::time::timeout_at(until.into(), link.call(frame)).await {
-        Ok(Ok(frame)) => read(link, job, frame),
-        Ok(Err(CallError::NotSent(reason))) => Attempt::NotSent(reason),
-        Ok(Err(CallError::Lost(reason))) => Attempt::Lost(reason),
-        Err(_) => Attempt::TimedOut(link.on_timeout()),
+    let mut sent: Sent<'_> = send(link, job, features, epoch, left()).map_err(|boxed| *boxed)?;
+    match tokio::time::timeout_at(until.into(), sent.ticket.reply()).await {
+        Ok(Some(frame)) => read(link, job, frame).map_err(|boxed| *boxed),
+        Ok(None) => Err(Unanswered::Lost(link.end_reason())),
+        Err(_) => Err(Unanswered::TimedOut(link.on_timeout())),
     }
 }
 
-fn read(link: &Link, job: &Job, frame: Frame) -> Attempt {
-    let (node, operation, epoch) = (link.node().clone(), job.operation, frame.epoch);
+/// Sends `job` to the node of `link`, which has `timeout` to reply.
+pub(super) fn send<'a>(
+    link: &'a Link,
+    job: &Job,
+    features: Option<Features>,
+    epoch: Epoch,
+    timeout: Duration,
+) -> Result<Sent<'a>, Box<Unanswered>> {
+    if job.needs_extensions() {
+        let features: Features = features.ok_or_else(|| {
+            Unanswered::NotSent("the node has not reported its features".to_owned())
+        })?;
+        if !features.has(Feature::Extensions) {
+            let failure = Failure::unsupported("the node's release does not support this request");
+            return Err(Unanswered::Failed { failure, is_impaired: false }.into());
+        }
+    }
+    let long_poll: Option<SemaphorePermit<'a>> = job
+        .limits
+        .is_long_poll
+        .then(|| link.long_poll())
+        .transpose()
+        .map_err(Unanswered::NotSent)?;
+    let envelope = Envelope { request: 0, epoch, budget: Some(budget_for(timeout, link.rtt())) };
+    let frame: Frame = job
+        .to_frame(features.unwrap_or(Features::NONE), envelope)
+        .map_err(|error| Unanswered::Hopeless(Error::message(&error)))?;
+    Ok(Sent { ticket: link.send(frame).map_err(Unanswered::NotSent)?, _long_poll: long_poll })
+}
+
+/// Decodes the reply to `job`.
+pub(super) fn read(link: &Link, job: &Job, frame: Frame) -> Result<Answer, Box<Unanswered>> {
+    let operation: Operation = job.operation;
+    let malformed = |detail: String| {
+        Box::new(Unanswered::Hopeless(Error::Malformed {
+            node: link.node().clone(),
+            operation,
+            detail,
+        }))
+    };
     if Kind::from_byte(frame.kind) != Some(Kind::Reply) {
-        let detail = format!("frame kind {}", frame.kind);
-        return Attempt::Hopeless(Error::Malformed { node, operation, detail });
+        return Err(malformed(format!("frame kind {}", frame.kind)));
     }
     match wire::from_extended_frame(&frame).and_then(Extended::refuse_critical) {
         Ok(Extended { message: Reply::Failed(failure), extensions, .. }) => {
@@ -98,19 +108,19 @@ fn read(link: &Link, job: &Job, frame: Frame) -> Attempt {
                 Some(code) => failure.with_code(code),
                 None => failure,
             };
-            Attempt::Failed { failure, epoch, is_impaired: extensions.is_impaired }
+            let is_impaired: bool = extensions.is_impaired;
+            Err(Unanswered::Failed { failure, is_impaired }.into())
         }
-        Ok(Extended { message: reply, extensions, .. }) => {
-            link.on_reply(&extensions, None);
-            let version_max = extensions.version_max;
-            Attempt::Answered(
-                Answer { node, operation, reply, payload: frame.payload, version_max },
-                epoch,
-            )
+        Ok(Extended { message: reply, ref extensions, .. }) => {
+            link.on_reply(extensions, None);
+            Ok(Answer {
+                node: link.node().clone(),
+                operation,
+                reply,
+                payload: frame.payload,
+                version_max: extensions.version_max,
+            })
         }
-        Err(error) => {
-            let detail = error.to_string();
-            Attempt::Hopeless(Error::Malformed { node, operation, detail })
-        }
+        Err(error) => Err(malformed(error.to_string())),
     }
 }

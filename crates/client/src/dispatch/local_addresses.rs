@@ -9,7 +9,7 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wire::methods::GetNetwork;
 use atoll_protocol::wire::{Call, Feature, Request};
 
-use super::attempt::{Attempt, attempt};
+use super::attempt;
 use super::{Dispatcher, Job};
 use crate::error::Operation;
 use crate::link::{Link, LocalAddresses};
@@ -46,8 +46,7 @@ impl Dispatcher {
         let request = Request::Call(Call::new(&GetNetwork::default()));
         let job = Job::control(request, Operation::Read, &Profile::new());
         let now = runtime::now();
-        if let Attempt::Answered(answer, _) =
-            attempt(&link, &job, snapshot.epoch(), now, now + ROUND_TRIP_MAX).await
+        if let Ok(answer) = attempt::once(&link, &job, snapshot.epoch(), now + ROUND_TRIP_MAX).await
             && let Ok(network) = answer.result_of::<GetNetwork>()
         {
             let mut by_node = network.local_addresses;

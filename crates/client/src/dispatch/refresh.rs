@@ -17,7 +17,7 @@ use atoll_protocol::topology::Topology;
 use atoll_protocol::wire::{ClusterView, Reply, Request};
 use tokio::sync::Notify;
 
-use super::attempt::{Attempt, attempt};
+use super::attempt::{self, Unanswered};
 use super::seeds::{self, Choice};
 use super::{Answer, Dispatcher, Job};
 use crate::cluster::Snapshot;
@@ -128,17 +128,19 @@ pub(super) async fn first_view(
     let mut last = Error::from_dials(Vec::new(), None);
     for link in links {
         let until = job.limits.deadline;
-        last = match attempt(link, &job, Epoch(0), runtime::now(), until).await {
-            Attempt::Answered(answer, _) => return view_in(answer),
-            Attempt::Hopeless(error) => error,
-            Attempt::Failed { failure, .. } => {
+        last = match attempt::once(link, &job, Epoch(0), until).await {
+            Ok(answer) => return view_in(answer),
+            Err(Unanswered::Hopeless(error)) => error,
+            Err(Unanswered::Failed { failure, .. }) => {
                 let (node, operation) = (link.node().clone(), Operation::Read);
                 Error::Failed { node, operation, failure }
             }
-            Attempt::NotSent(reason) | Attempt::Lost(reason) => {
+            Err(Unanswered::NotSent(reason) | Unanswered::Lost(reason)) => {
                 Error::unreachable(link.node().as_str(), &reason)
             }
-            Attempt::TimedOut(_) => Error::unreachable(link.node().as_str(), &"no answer in time"),
+            Err(Unanswered::TimedOut(_)) => {
+                Error::unreachable(link.node().as_str(), &"no answer in time")
+            }
         };
     }
     Err(last)

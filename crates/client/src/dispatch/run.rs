@@ -3,25 +3,27 @@
 //! [`Dispatch`] chooses each node and decides on retries. This module dials, waits and builds the
 //! errors. A failed dial sends nothing, so it is not an attempt.
 //!
-//! Rare branches are boxed, because every request allocates and copies a future as large as its
-//! largest branch.
+//! The usual path is a single future, because each nested one copies its arguments and its result.
+//! Rare branches are boxed, because a future is as large as its largest branch.
 //!
 //! # Cancellation
 //! Dropping the future abandons the request. A node that has received it still executes it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use atoll_protocol::dispatch::{AttemptError, Dispatch, Reach, shows_old_view};
-use atoll_protocol::ids::Epoch;
+use atoll_protocol::dispatch::{Access, AttemptError, Dispatch, NodeHealth, Reach, shows_old_view};
+use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::wire::Features;
+use tokio::time::timeout_at;
 
-use super::attempt::{Attempt, attempt};
+use super::attempt::{self, Unanswered};
 use super::view::View;
 use super::{Aim, Answer, Dispatcher, Job, Limits};
 use crate::cluster::Snapshot;
 use crate::error::{Error, Operation, Outcome};
-use crate::link::{Link, Peer};
+use crate::link::{Link, Peer, RequestSlot};
 use crate::runtime;
 
 /// The state of a running job.
@@ -31,109 +33,154 @@ struct Run<'a> {
     dispatch: Dispatch,
     /// Dials that failed in this pass.
     dials: Vec<Error>,
-    last: Option<Error>,
+    last: Option<Box<Error>>,
 }
 
 impl Dispatcher {
     /// Runs `job` to its answer.
     pub(crate) async fn run(&self, job: &Job) -> Result<Answer, Error> {
-        self.budget.earn();
-        self.counts.requests.fetch_add(1, Ordering::Relaxed);
-        let Limits { allowed, attempt_timeout, attempts_max, .. } = job.limits;
-        let dispatch = Dispatch::new(job.access(), allowed, attempt_timeout, attempts_max);
-        let mut run = Run { dispatcher: self, job, dispatch, dials: Vec::new(), last: None };
+        let mut run = Run::new(self, job);
         loop {
             if self.is_closed() {
                 return Err(Error::Closed);
             }
-            if let Some(end) = run.step().await {
-                return end;
+            let mut now: Instant = runtime::now();
+            if now >= job.limits.deadline {
+                return Err(run.late(Outcome::NotApplied));
             }
+            let snapshot: Arc<Snapshot> = self.snapshot();
+            let Some(node) = run.choose(&snapshot, now) else {
+                Box::pin(run.next_pass()).await?;
+                continue;
+            };
+            let Some(peer) = snapshot.peer(node) else { continue };
+            let mut link: Option<Arc<Link>> = peer.usable_link(now);
+            if link.is_none() {
+                link = Box::pin(run.dial(peer)).await;
+                now = runtime::now();
+            }
+            let Some(link) = &link else { continue };
+            link.add_to_burst(now);
+            let mut slot: Option<RequestSlot<'_>> = link.try_slot(job.payload.len());
+            if slot.is_none() {
+                slot = Box::pin(link.slot(job.payload.len(), job.limits.deadline)).await;
+                now = runtime::now();
+            }
+            if slot.is_none() {
+                return Err(run.late(Outcome::NotApplied));
+            }
+            if let Some(timeout) = run.probe_timeout(&snapshot, link, now) {
+                if !Box::pin(link.probe(timeout)).await {
+                    run.dispatch.on_probe_failed();
+                    continue;
+                }
+                now = runtime::now();
+            }
+            let mut timeout: Duration = run.begin_attempt(now);
+            let until: Instant = now + timeout;
+            let mut features: Option<Features> = link.features();
+            if features.is_none() && job.depends_on_features() {
+                // The request itself needs the other half.
+                features = Box::pin(link.wait_for_features(timeout / 2)).await;
+                timeout = until.saturating_duration_since(runtime::now());
+            }
+            let unanswered: Unanswered =
+                match attempt::send(link, job, features, snapshot.epoch(), timeout) {
+                    Ok(ref mut sent) => match timeout_at(until.into(), sent.ticket.reply()).await {
+                        Ok(Some(frame)) => {
+                            run.compare(&snapshot, frame.epoch);
+                            match attempt::read(link, job, frame) {
+                                Ok(answer) => return Ok(answer),
+                                Err(unanswered) => *unanswered,
+                            }
+                        }
+                        Ok(None) => Unanswered::Lost(link.end_reason()),
+                        Err(_) => Unanswered::TimedOut(link.on_timeout()),
+                    },
+                    Err(unanswered) => *unanswered,
+                };
+            run.prepare_retry(unanswered, &snapshot, link)?;
         }
     }
 }
 
 impl<'a> Run<'a> {
-    /// Asks one more node; `None` to go on.
-    async fn step(&mut self) -> Option<Result<Answer, Error>> {
-        let (job, mut now) = (self.job, runtime::now());
-        if now >= job.limits.deadline {
-            return Some(Err(self.late(Outcome::NotApplied)));
-        }
-        let snapshot = self.dispatcher.snapshot();
-        let view = self.view(&snapshot, now);
-        let Some(node) = self.dispatch.choose(&view, self.dispatcher.prng.bits()) else {
-            return Box::pin(self.next_pass()).await;
-        };
-        let peer = snapshot.peer(node)?;
-
-        let link = match peer.usable_link(now) {
-            Some(link) => link,
-            None => Box::pin(self.dial(peer)).await.inspect(|_| now = runtime::now())?,
-        };
-        link.add_to_burst(now);
-        let Some(_slot) = link.slot(job.payload.len(), &mut now, job.limits.deadline).await else {
-            return Some(Err(self.late(Outcome::NotApplied)));
-        };
-        let left = |now| job.limits.deadline.saturating_duration_since(now);
-        let health = *link.health();
-        if let Some(timeout) = self.dispatch.probe_timeout(&view, &health, link.age(now), left(now))
-        {
-            if !Box::pin(link.probe(timeout)).await {
-                self.dispatch.on_probe_failed();
-                return None;
-            }
-            now = runtime::now();
-        }
-        let until = now + self.dispatch.begin_attempt(&self.dispatcher.budget, left(now));
-        if self.dispatch.attempts() > 1 {
-            self.dispatcher.counts.retries.fetch_add(1, Ordering::Relaxed);
-        }
-        let result = attempt(&link, job, snapshot.epoch(), now, until).await;
-        self.conclude(result, &snapshot, &link)
+    fn new(dispatcher: &'a Dispatcher, job: &'a Job) -> Self {
+        dispatcher.budget.earn();
+        dispatcher.counts.requests.fetch_add(1, Ordering::Relaxed);
+        let Limits { allowed, attempt_timeout, attempts_max, .. } = job.limits;
+        let dispatch = Dispatch::new(job.access(), allowed, attempt_timeout, attempts_max);
+        Self { dispatcher, job, dispatch, dials: Vec::new(), last: None }
     }
 
-    /// Ends the job with `result`, or returns `None` to retry it.
-    fn conclude(
+    fn choose(&mut self, snapshot: &Snapshot, now: Instant) -> Option<NodeIndex> {
+        self.dispatch.choose(&self.view(snapshot, now), self.dispatcher.prng.bits())
+    }
+
+    /// The timeout of the probe that must precede a write, if any.
+    fn probe_timeout(&self, snapshot: &Snapshot, link: &Link, now: Instant) -> Option<Duration> {
+        if self.job.access() == Access::Read {
+            return None;
+        }
+        // A copy, because the view takes the same lock.
+        let health: NodeHealth = *link.health();
+        self.dispatch.probe_timeout(
+            &self.view(snapshot, now),
+            &health,
+            link.age(now),
+            self.left(now),
+        )
+    }
+
+    /// Counts an attempt and returns its timeout.
+    fn begin_attempt(&mut self, now: Instant) -> Duration {
+        if self.dispatch.attempts() > 0 {
+            self.dispatcher.counts.retries.fetch_add(1, Ordering::Relaxed);
+        }
+        self.dispatch.begin_attempt(&self.dispatcher.budget, self.left(now))
+    }
+
+    fn left(&self, now: Instant) -> Duration {
+        self.job.limits.deadline.saturating_duration_since(now)
+    }
+
+    /// Records a failed attempt. Returns the job's error if it is not retried.
+    #[cold]
+    fn prepare_retry(
         &mut self,
-        result: Attempt,
+        unanswered: Unanswered,
         snapshot: &Snapshot,
         link: &Link,
-    ) -> Option<Result<Answer, Error>> {
+    ) -> Result<(), Error> {
         let operation = self.job.operation;
         let node = || link.node().clone();
-        let (is_retried, error) = match result {
-            Attempt::Answered(answer, epoch) => {
-                self.compare(snapshot, epoch);
-                return Some(Ok(answer));
-            }
-            Attempt::Hopeless(error) => return Some(Err(error)),
-            Attempt::TimedOut(silence) => {
+        let (is_retried, error) = match unanswered {
+            Unanswered::Hopeless(error) => return Err(error),
+            Unanswered::TimedOut(silence) => {
                 let mut outcome = Outcome::Unknown;
                 if operation == Operation::Read {
                     outcome = Outcome::NotApplied;
-                    self.last = Some(Error::Lost {
+                    self.last = Some(Box::new(Error::Lost {
                         node: node(),
                         operation,
                         reason: "it took too long".to_owned(),
-                    });
+                    }));
                 }
                 let is_retried = self.should_retry(snapshot, AttemptError::TimedOut(silence));
-                return (!is_retried).then(|| Err(self.late(outcome)));
+                return if is_retried { Ok(()) } else { Err(self.late(outcome)) };
             }
-            Attempt::NotSent(reason) => (
+            Unanswered::NotSent(reason) => (
                 self.should_retry(snapshot, AttemptError::NotSent),
                 Error::Backlog { node: node(), reason },
             ),
-            Attempt::Lost(reason) => {
+            Unanswered::Lost(reason) => {
                 let reason = format!("the connection broke, {reason}");
                 (
                     self.should_retry(snapshot, AttemptError::Lost),
                     Error::Lost { node: node(), operation, reason },
                 )
             }
-            Attempt::Failed { failure, epoch, is_impaired } => {
-                self.compare(snapshot, epoch);
+            Unanswered::Failed { failure, is_impaired } => {
                 if shows_old_view(&failure) {
                     self.dispatcher.stale.notify_one();
                 }
@@ -149,11 +196,11 @@ impl<'a> Run<'a> {
             }
         };
         if !is_retried {
-            return Some(Err(error));
+            return Err(error);
         }
         tracing::debug!(%error, attempts = self.dispatch.attempts(), "asking another node");
-        self.last = Some(error);
-        None
+        self.last = Some(Box::new(error));
+        Ok(())
     }
 
     fn should_retry(&mut self, snapshot: &Snapshot, error: AttemptError<'_>) -> bool {
@@ -178,8 +225,7 @@ impl<'a> Run<'a> {
                 limits.deadline.min(runtime::now() + limits.dial_timeout)
             }
         };
-        let dialed =
-            tokio::time::timeout_at(until.into(), peer.link(&self.dispatcher.dialer)).await;
+        let dialed = timeout_at(until.into(), peer.link(&self.dispatcher.dialer)).await;
         let error = match dialed {
             Ok(Ok(link)) => return Some(link),
             Ok(Err(error)) => error,
@@ -190,20 +236,21 @@ impl<'a> Run<'a> {
     }
 
     /// Every node was asked: ends, or pauses and begins anew.
-    async fn next_pass(&mut self) -> Option<Result<Answer, Error>> {
-        let Some(wanted) = self.dispatch.next_pass(self.last.as_ref().and_then(Error::retry_after))
+    async fn next_pass(&mut self) -> Result<(), Error> {
+        let Some(wanted) =
+            self.dispatch.next_pass(self.last.as_deref().and_then(Error::retry_after))
         else {
             let last = self.last.take();
-            return Some(Err(last.unwrap_or_else(|| self.unreachable())));
+            return Err(last.map_or_else(|| self.unreachable(), |last| *last));
         };
         if wanted >= self.job.limits.left() {
             let last = self.last.take();
-            return Some(Err(last.unwrap_or_else(|| self.late(Outcome::NotApplied))));
+            return Err(last.map_or_else(|| self.late(Outcome::NotApplied), |last| *last));
         }
         tokio::time::sleep(wanted).await;
 
         self.dials.clear();
-        None
+        Ok(())
     }
 
     /// Asks for a refresh when a node is ahead of `snapshot`.
@@ -216,13 +263,15 @@ impl<'a> Run<'a> {
     /// The error for an expired deadline. A node's error or a dial failure is preferred as more
     /// specific.
     fn late(&mut self, outcome: Outcome) -> Error {
-        if outcome == Outcome::NotApplied && matches!(self.last, Some(Error::Failed { .. })) {
-            return self.last.take().unwrap_or(Error::Closed);
+        if outcome == Outcome::NotApplied
+            && let Some(last) = self.last.take_if(|last| matches!(**last, Error::Failed { .. }))
+        {
+            return *last;
         }
         if self.dispatch.attempts() == 0 && !self.dials.is_empty() {
             return self.unreachable();
         }
-        let last = self.last.take().map(Box::new);
+        let last = self.last.take();
         let allowed = self.job.limits.allowed;
         let attempts = self.dispatch.attempts();
         Error::Deadline { allowed, attempts, outcome, last }

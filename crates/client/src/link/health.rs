@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use atoll_protocol::dispatch::{Condition, NodeHealth, Silence};
 use atoll_protocol::ids::Epoch;
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{
     self, Envelope, Extended, Extensions, Failure, Feature, Reply, Request,
 };
@@ -19,11 +20,12 @@ impl Link {
     }
 
     pub(super) fn condition(&self, now: Instant) -> Condition {
-        let degraded = self.health().degraded(self.age(now));
+        let age: MonoTime = self.age(now);
+        let degraded = self.health().degraded(age);
         degraded.unwrap_or_else(|| Condition::Up {
             rtt: self.rtt(),
             inflight: self.inflight(),
-            burst: self.burst(now),
+            burst: self.burst.lock().open_requests(age),
         })
     }
 
@@ -46,7 +48,7 @@ impl Link {
             self.features().is_some_and(|features| features.has(Feature::Extensions));
         let envelope = Envelope { request: 0, epoch: Epoch(0), budget: None };
         let frame = request.to_frame(Bytes::new(), envelope).expect("the message has ten bytes");
-        let Ok(Ok(reply)) = tokio::time::timeout(timeout, self.call(frame)).await else {
+        let Ok(Some(reply)) = tokio::time::timeout(timeout, self.call(frame)).await else {
             self.on_timeout();
             return false;
         };

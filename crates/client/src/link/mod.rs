@@ -5,12 +5,12 @@
 //!
 //! 1. [`Link::slot`] waits for capacity, so that a burst queues in the client instead of being
 //!    rejected by the node.
-//! 2. [`Link::call`] registers the request, queues its frame and waits for the reply.
+//! 2. [`Link::send`] registers the request and queues its frame. Its [`Ticket`] waits for the reply.
 //! 3. One reader task per link delivers replies, and fails pending requests when the connection
 //!    closes.
 //!
 //! Invariants
-//! - `NotSent` means that no byte of the request has left or will leave this process.
+//! - If [`Link::send`] fails, no byte of the request has left or will leave this process.
 //! - Dropping the last handle of a link closes its connection, which stops its reader.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -45,6 +45,7 @@ mod renewal;
 
 pub(crate) use dial::{Dialer, LocalAddresses, QuicDialer, Target};
 pub(crate) use peer::Peer;
+pub(crate) use pending::Ticket;
 pub(crate) use renewal::Renewal;
 
 /// Replies that the reader takes at once: one wake-up for a burst, and less than a millisecond of work.
@@ -105,15 +106,6 @@ struct Shared {
     is_stopping: AtomicBool,
 }
 
-/// Why a call has no reply.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum CallError {
-    /// The request was not and will not be sent.
-    NotSent(String),
-    /// The connection ended after the request was queued.
-    Lost(String),
-}
-
 impl Link {
     /// Starts reading from `connection`. The certificate names the node; `None` if it is no node.
     pub(crate) fn start(connection: impl Connection) -> Option<Arc<Self>> {
@@ -153,42 +145,27 @@ impl Link {
     }
 
     /// Reserves capacity for a request with `length` value bytes, or returns `None` at `until`.
-    /// Updates `now` after waiting.
     ///
     /// # Cancellation
     /// Dropping the future reserves nothing.
-    pub(crate) async fn slot(
-        &self,
-        length: usize,
-        now: &mut Instant,
-        until: Instant,
-    ) -> Option<RequestSlot<'_>> {
-        let wanted = u32::try_from(length).unwrap_or(u32::MAX).min(REQUEST_BYTES_MAX);
-        match self.free_slot(wanted) {
-            None => {
-                Box::pin(self.wait_for_slot(wanted, until)).await.inspect(|_| *now = runtime::now())
-            }
-            free => free,
-        }
-    }
-
-    /// Reserves without waiting. The semaphores are fair, so this cannot overtake a waiter.
-    fn free_slot(&self, wanted: u32) -> Option<RequestSlot<'_>> {
-        let request = self.requests.try_acquire().ok()?;
-        let bytes = (wanted > 0).then(|| self.bytes.try_acquire_many(wanted)).transpose().ok()?;
-        Some(RequestSlot { _request: request, _bytes: bytes })
-    }
-
-    async fn wait_for_slot(&self, wanted: u32, until: Instant) -> Option<RequestSlot<'_>> {
+    pub(crate) async fn slot(&self, length: usize, until: Instant) -> Option<RequestSlot<'_>> {
         let slot = async {
             let request = self.requests.acquire().await.ok()?;
-            let bytes = match wanted {
+            let bytes = match byte_permits(length) {
                 0 => None,
                 wanted => Some(self.bytes.acquire_many(wanted).await.ok()?),
             };
             Some(RequestSlot { _request: request, _bytes: bytes })
         };
         tokio::time::timeout_at(until.into(), slot).await.ok().flatten()
+    }
+
+    /// Reserves without waiting. The semaphores are fair, so this cannot overtake a waiter.
+    pub(crate) fn try_slot(&self, length: usize) -> Option<RequestSlot<'_>> {
+        let wanted: u32 = byte_permits(length);
+        let request = self.requests.try_acquire().ok()?;
+        let bytes = (wanted > 0).then(|| self.bytes.try_acquire_many(wanted)).transpose().ok()?;
+        Some(RequestSlot { _request: request, _bytes: bytes })
     }
 
     /// Counts a request as a long poll while the permit is held.
@@ -198,24 +175,24 @@ impl Link {
         })
     }
 
-    /// Sends `frame` under an id of this link and waits for its reply.
-    ///
-    /// # Cancellation
-    /// Dropping the future forgets the request; the node may still carry it out.
-    pub(crate) async fn call(&self, mut frame: Frame) -> Result<Frame, CallError> {
+    /// Queues `frame` under an id of this link, or returns why it cannot. Dropping the ticket forgets the request; the node may
+    /// still execute it.
+    pub(crate) fn send(&self, mut frame: Frame) -> Result<Ticket<'_>, String> {
         if self.is_stopping() {
-            return Err(CallError::NotSent(STOPPING.to_owned()));
+            return Err(STOPPING.to_owned());
         }
-        let Some(mut ticket) = self.shared.pending.register() else {
-            return Err(CallError::NotSent(self.end_reason()));
-        };
+        let ticket: Ticket<'_> = self.shared.pending.register().ok_or_else(|| self.end_reason())?;
         frame.request = ticket.id();
         match self.connection.send(frame) {
-            Ok(()) => {}
-            Err(SendError::Closed) => return Err(CallError::NotSent(self.end_reason())),
-            Err(full) => return Err(CallError::NotSent(full.to_string())),
+            Ok(()) => Ok(ticket),
+            Err(SendError::Closed) => Err(self.end_reason()),
+            Err(full) => Err(full.to_string()),
         }
-        ticket.reply().await.ok_or_else(|| CallError::Lost(self.end_reason()))
+    }
+
+    /// Sends `frame` and waits for its reply.
+    async fn call(&self, frame: Frame) -> Option<Frame> {
+        self.send(frame).ok()?.reply().await
     }
 
     /// The node at the other end.
@@ -237,7 +214,7 @@ impl Link {
     pub(crate) async fn wait_for_features(&self, timeout: Duration) -> Option<Features> {
         let features = async {
             match self.shared.features.wait().await {
-                None => features::read(&self.call(features::request()).await.ok()?),
+                None => features::read(&self.call(features::request()).await?),
                 known => known,
             }
         };
@@ -255,11 +232,6 @@ impl Link {
             .pending
             .count()
             .saturating_sub(LONG_POLLS_MAX - self.long_polls.available_permits())
-    }
-
-    /// Requests of the burst that another one would join at `now`.
-    pub(super) fn burst(&self, now: Instant) -> usize {
-        self.burst.lock().open_requests(self.age(now))
     }
 
     /// Notes that routing has chosen this link at `now`.
@@ -300,7 +272,8 @@ impl Link {
         self.shared.age(now)
     }
 
-    fn end_reason(&self) -> String {
+    /// Why the connection has ended.
+    pub(crate) fn end_reason(&self) -> String {
         self.shared.ended.get().cloned().unwrap_or_else(|| "the connection is closed".to_owned())
     }
 }
@@ -315,6 +288,10 @@ impl Drop for Link {
     fn drop(&mut self) {
         self.connection.close();
     }
+}
+
+fn byte_permits(length: usize) -> u32 {
+    u32::try_from(length).unwrap_or(u32::MAX).min(REQUEST_BYTES_MAX)
 }
 
 fn says_stopping(notice: &Frame) -> bool {

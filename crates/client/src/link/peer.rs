@@ -165,6 +165,14 @@ impl Slot {
 
     /// Applies the state transitions caused by timers and closed connections.
     fn settle(&mut self, now: Instant) {
+        let is_usable = |link: &Link| !(link.is_stopping() || link.is_closed() || link.is_due(now));
+        if !matches!(&self.phase, Phase::Up(link) if is_usable(link)) {
+            self.change_phase(now);
+        }
+    }
+
+    #[cold]
+    fn change_phase(&mut self, now: Instant) {
         match &self.phase {
             // Requests in flight keep the link until they complete.
             Phase::Up(link) if link.is_stopping() => {

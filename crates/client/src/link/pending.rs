@@ -39,7 +39,7 @@ struct Slot {
 
 /// A slot in [`Pending`].
 #[derive(Debug)]
-pub(super) struct Ticket<'a> {
+pub(crate) struct Ticket<'a> {
     id: u64,
     pending: &'a Pending,
 }
@@ -97,7 +97,7 @@ impl Ticket<'_> {
     }
 
     /// The reply; `None` when the connection ended first.
-    pub(super) fn reply(&mut self) -> impl Future<Output = Option<Frame>> {
+    pub(crate) fn reply(&mut self) -> impl Future<Output = Option<Frame>> {
         poll_fn(|context| {
             let mut table = self.pending.table.lock();
             let has_ended = table.has_ended;

@@ -20,9 +20,11 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::serial::{Change, Precondition};
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::wire::{
-    Extensions, GetRequest, Invalid, PutBody, PutRequest, QuorumKind, Reply, Request, TypedRead,
+    Acknowledged, Extensions, GetRequest, Invalid, PutBody, PutRequest, QuorumKind, Reply, Request,
+    TypedRead,
 };
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use crate::context::Context;
 use crate::dispatch::{Aim, Answer, Dispatcher, Job, Limits};
@@ -208,7 +210,9 @@ impl Keyspace {
     }
 
     fn target(&self, key: &[u8], level: Level) -> Target {
-        let (key, deadline) = (Bytes::copy_from_slice(key), self.profile.deadline);
+        // One allocation holds a short key and the reference count that its clones need.
+        let key = Bytes::from_owner(SmallVec::<[u8; 48]>::from_slice(key));
+        let deadline: Duration = self.profile.deadline;
         let trace = self.dispatcher.sample();
         Target { keyspace: self.clone(), key, level, deadline, trace }
     }
@@ -259,8 +263,8 @@ impl Target {
     }
 
     /// Runs one get at `level`.
-    async fn get(&self, level: Level, limits: Limits) -> Result<Versions, Error> {
-        self.find(level, limits, Request::Get).await
+    fn get(&self, level: Level, limits: Limits) -> impl Future<Output = Result<Versions, Error>> {
+        self.find(level, limits, Request::Get)
     }
 
     /// A get of values with their types.
@@ -308,7 +312,9 @@ impl Target {
         let Some(found) = found else {
             return Err(answer.malformed("the values do not fill the payload"));
         };
-        self.note(found.context(), &answer, &limits).await?;
+        if self.keyspace.past.is_some() {
+            self.note(found.context(), &answer, &job.limits).await?;
+        }
         Ok(found)
     }
 
@@ -322,7 +328,7 @@ impl Target {
                 ));
             }
             let change = Change { condition, action: body.action(ttl) };
-            return Ok(self.change(change, value, limits).await?.0);
+            return Ok(Box::pin(self.change(change, value, limits)).await?.0);
         }
         let (keyspace, key, level) = (self.name()?, self.key.clone(), self.level);
         let context = context.as_ref().map(Context::to_bytes);
@@ -330,10 +336,13 @@ impl Target {
         let put = PutRequest { keyspace, key, level, context, body, ttl, quorum, at_least };
         let request = Request::Put(put);
         let job = self.job(request, value, (Operation::Write, level), limits)?;
-        let answer = self.keyspace.dispatcher.run(&job).await?;
-        let Reply::Put(acknowledged) = &answer.reply else { return Err(answer.unexpected()) };
-        let written = Written::new(acknowledged.clone());
-        self.note(written.context(), &answer, &limits).await?;
+        let mut answer = self.keyspace.dispatcher.run(&job).await?;
+        let Reply::Put(acknowledged) = &mut answer.reply else { return Err(answer.unexpected()) };
+        let context: Bytes = std::mem::take(&mut acknowledged.context);
+        let written = Written::new(Acknowledged { context, ..*acknowledged });
+        if self.keyspace.past.is_some() {
+            self.note(written.context(), &answer, &job.limits).await?;
+        }
         Ok(written)
     }
 

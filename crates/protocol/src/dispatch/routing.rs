@@ -172,6 +172,9 @@ impl Condition {
 
 /// Chooses a candidate; `random` is a random number.
 pub(super) fn choose(candidates: &[Candidate], random: u64) -> Option<NodeIndex> {
+    if let [only] = candidates {
+        return Some(only.node);
+    }
     let best = candidates.iter().map(class).min()?;
     let class_members: SmallVec<[&Candidate; 3]> =
         candidates.iter().filter(|c| class(c) == best).collect();

@@ -50,9 +50,12 @@ impl Assembler {
         match std::mem::take(&mut self.state) {
             State::Header(begun) => self.advance_header(begun, chunk),
             State::Announced(header) if header.body_length() <= chunk.len() => {
-                let mut frame = Frame::from_parts(header, chunk.split_to(header.body_length()));
-                frame.payload = Bytes::copy_from_slice(&frame.payload);
-                Ok(Assembled::Complete(frame))
+                let FrameHeader { kind, budget, request, epoch, .. } = header;
+                let meta: Bytes = chunk.split_to(header.meta_length as usize);
+                let payload =
+                    Bytes::copy_from_slice(chunk.split_at(header.payload_length as usize).0);
+                chunk.advance(payload.len());
+                Ok(Assembled::Complete(Frame { kind, budget, request, epoch, meta, payload }))
             }
             State::Announced(header) => {
                 let body = Vec::with_capacity(header.body_length());

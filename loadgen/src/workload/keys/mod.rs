@@ -115,7 +115,11 @@ pub(crate) fn share(count: u64, (agent, agents): (u64, u64)) -> u64 {
 
 /// The text of a key: 16 bytes, as long as YCSB's shortest.
 pub(crate) fn text(key: u64) -> String {
-    format!("user{key:012}")
+    // `format!` pads one character at a time, which takes 2% of the CPU time of a get.
+    const ZERO: &str = "user000000000000";
+    let digits: String = key.to_string();
+    let (prefix, _) = ZERO.split_at(ZERO.len().saturating_sub(digits.len()).max("user".len()));
+    [prefix, &digits].concat()
 }
 
 /// The key whose [`text`] this is.

@@ -101,4 +101,7 @@ fn texts_are_read_back_and_mistakes_are_named() {
         assert!(error.contains("0.99"), "{text}: {error}");
     }
     assert_eq!(text(42), "user000000000042");
+    for key in [0, 999_999_999_999, 1_000_000_000_000, u64::MAX] {
+        assert_eq!(text(key), format!("user{key:012}"));
+    }
 }
