@@ -16,8 +16,8 @@ use std::time::Duration;
 use crate::time::MonoTime;
 
 /// Most requests of one burst. With longer ones, sender and receiver work in turns instead of at the same time
-/// (`docs/decisions/0031`).
-pub const BURST_REQUESTS_MAX: usize = 16;
+/// (`docs/decisions/0067`).
+pub const BURST_REQUESTS_MAX: usize = 32;
 
 /// Longest pause within a burst: about one round trip in a datacenter. A request that comes later shares no packet.
 pub const BURST_PAUSE_MAX: Duration = Duration::from_micros(100);
@@ -50,7 +50,7 @@ mod tests {
     #[test]
     fn a_burst_ends_with_a_pause_or_when_it_is_full() {
         let (mut burst, mut now) = (Burst::default(), MonoTime::ZERO);
-        for sent in (0..BURST_REQUESTS_MAX).cycle().take(40) {
+        for sent in (0..BURST_REQUESTS_MAX).cycle().take(BURST_REQUESTS_MAX * 5 / 2) {
             assert_eq!(burst.open_requests(now), sent);
             burst.add(now);
             now = now.after(BURST_PAUSE_MAX);

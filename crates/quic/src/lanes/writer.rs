@@ -1,6 +1,6 @@
 //! The writing half: one task for small frames, and one each for large ones and for every channel, once they are used.
 //!
-//! 1. Once a frame waits in the outbox, let whatever else is ready run once, unless a whole burst waits. Take everything that
+//! 1. Once a frame waits in the outbox, let whatever else is ready run once, unless half a burst waits. Take everything that
 //!    waits then.
 //! 2. Encode it into as few chunks as possible: small payloads are copied together, large ones go as they are.
 //! 3. Write the chunks to one lane in one call, give their room back, and look again: the next burst takes the next lane.
@@ -50,15 +50,14 @@ pub(crate) async fn write_lanes(
             taken = outbox.recv_many(&mut frames, usize::MAX) => if taken == 0 { return },
             _ = &mut closed => break,
         }
-        // Other tasks that are ready may have a frame, too: one packet and one system call for all of them. A whole burst
-        // leaves at once, so that the peer works on it while this side makes the next one.
-        if frames.len() < BURST_REQUESTS_MAX {
+        // Other tasks that are ready may have a frame, too: one packet and one system call for all of them. Half a burst
+        // leaves at once, so that the peer works on it while this side makes more.
+        if frames.len() < BURST_REQUESTS_MAX / 2 {
             tokio::task::yield_now().await;
         }
-        while frames.len() < outbox.max_capacity()
-            && let Ok(frame) = outbox.try_recv()
-        {
-            frames.push(frame);
+        if !outbox.is_empty() {
+            let limit: usize = outbox.max_capacity().saturating_sub(frames.len());
+            outbox.recv_many(&mut frames, limit).await;
         }
         link.drained.wake();
         let room: usize = frames.iter().map(|frame| room_of(frame.encoded_len())).sum();
