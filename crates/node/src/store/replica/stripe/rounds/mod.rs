@@ -17,6 +17,7 @@ use crate::mutants::{Mutant, seeded_bug};
 /// Slots for all stripes of a node, of 48 bytes each: 12 MiB.
 const NODE_SLOTS_MAX: usize = 1 << 18;
 
+/// Slots of a stripe after its first serial write, of 48 bytes each: 3 KiB.
 const SLOTS_MIN: usize = 64;
 
 /// A 128-bit hash, as for the comparison of records.
