@@ -83,8 +83,8 @@ fn a_digest_reads_no_value_and_follows_writes() {
     assert_eq!(engine.statistics().cache.values.misses, 0);
     assert_eq!(get(&engine, "k").as_deref(), Some(value));
     assert_eq!(engine.statistics().cache.values.misses, 1);
-    merge(&engine, "k", "!").unwrap();
-    assert_eq!(engine.digest(b"k").unwrap(), of(&format!("{value}!")));
+    merge(&engine, "k", "?").unwrap();
+    assert_eq!(engine.digest(b"k").unwrap(), of(&format!("{value}?")));
     delete(&engine, "k").unwrap();
     assert_eq!(engine.digest(b"k").unwrap(), None);
 }
