@@ -34,7 +34,7 @@ impl<T> Sharded<T> {
     }
 }
 
-/// A number that identifies the calling thread.
+/// A number that identifies the calling thread. It must not affect the order of events: a simulation can run on any thread.
 pub(crate) fn thread_number() -> u64 {
     static THREADS: AtomicU64 = AtomicU64::new(0);
     thread_local! {

@@ -94,3 +94,18 @@ fn a_damaged_record_is_not_reported_as_absent() {
         .run()
         .all_had(&["bit flip"]);
 }
+
+/// Batches are collected per thread, and tests run on any thread.
+#[test]
+fn a_run_with_read_batches_does_not_depend_on_its_thread() {
+    let trace_hash = || {
+        let scenario = busy(Scenario::nodes(3), 20)
+            .adjusted(|plan| plan.workload.data.pipelined_gets = 4)
+            .during(1_000..2_000, kill(1));
+        let runs = scenario.seeds(1..=1).run();
+        runs.all_had(&["read batch of several keys"]);
+        runs.reports[0].1.trace_hash
+    };
+    let hashes = [(); 4].map(|()| std::thread::spawn(trace_hash).join().unwrap());
+    assert_eq!(hashes, [hashes[0]; 4]);
+}

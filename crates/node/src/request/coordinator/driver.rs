@@ -167,7 +167,7 @@ impl<O: Operation> Running<O> {
     }
 
     fn timers(&self) -> &TimerQueue {
-        self.coordinator.timer_queue(self.operation.subject().target.partition.0.into())
+        self.coordinator.timer_queue(self.operation.subject().target.partition)
     }
 
     /// Sets the timer for the next deadline of `run`.

@@ -63,6 +63,7 @@ use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::put::{Liveness, Replica as ReplicaSlot};
 use atoll_protocol::quorum::{Level, Membership, QuorumSpec};
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::token::Partition;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::wire::{Extended, Extensions, Failure, Invalid, Message};
 use parking_lot::Mutex;
@@ -181,10 +182,10 @@ impl Coordinator {
         &self.inner.operations
     }
 
-    /// The timer queue that `number` selects.
-    fn timer_queue(&self, number: u64) -> &TimerQueue {
+    /// The timer queue for the operations of `partition`.
+    fn timer_queue(&self, partition: Partition) -> &TimerQueue {
         let queues = &self.inner.timers;
-        queues.get(usize::try_from(number).unwrap_or(0) % queues.len()).expect("there is a queue")
+        queues.get(partition.0 as usize % queues.len()).expect("there is a queue")
     }
 
     /// Whether this node may use its own replica for an operation that has begun: the owners of the key may have changed since.

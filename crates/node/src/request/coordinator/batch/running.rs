@@ -17,6 +17,7 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::record::Record;
 use atoll_protocol::serial::is_settled;
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{PeerReply, PeerRequest};
 use parking_lot::Mutex;
 
@@ -29,7 +30,6 @@ use crate::request::coordinator::failure::get_failure;
 use crate::request::coordinator::running_get::RunningGet;
 use crate::request::coordinator::timers::{Deadlines, OnTimer, TimerQueue};
 use crate::request::coordinator::{Coordinator, GetAnswer};
-use crate::runtime::sharded::thread_number;
 use crate::telemetry::counters::Counter;
 
 pub(super) struct Batch {
@@ -40,8 +40,8 @@ pub(super) struct Batch {
     keys: usize,
     /// The number of replaced data directories when it began.
     replacements: u64,
-    /// Selects its timer queue.
-    thread: u64,
+    /// That of its first key. It selects the timer queue.
+    partition: Partition,
     state: Mutex<State>,
 }
 
@@ -81,14 +81,12 @@ impl Batch {
         members: Group,
         mut own: Option<Vec<Held>>,
     ) {
-        if members.is_empty() {
-            return;
-        }
+        let Some(first) = members.first() else { return };
         coordinator.inner.counters.increment(Counter::ReadBatches);
         let this = Arc::new(Self {
             replacements: coordinator.inner.operations.replacements(),
             keys: members.len(),
-            thread: thread_number(),
+            partition: first.get.target.partition,
             state: Mutex::default(),
             coordinator,
             plan,
@@ -132,7 +130,7 @@ impl Batch {
     }
 
     fn timers(&self) -> &TimerQueue {
-        self.coordinator.timer_queue(self.thread)
+        self.coordinator.timer_queue(self.partition)
     }
 
     fn on_reply(&self, from: NodeIndex, reply: ReadAnswer) {
