@@ -163,6 +163,11 @@ atoll_seeded_bug::mutants! {
     StaleScanUnavailable = "stale-scan-unavailable", "Atoll 2026-12", "P11", Tests("scenarios", "a_node_that_missed_a_move_redirects"),
         "a scan fails although any other node could answer it";
 
+    /// A scan counts a new owner as down before the first attempt to connect has ended (`request/coordinator/scan`).
+    /// Circumstance: a node catches up on a topology in which nodes have joined.
+    ScanFailsBeforeDial = "scan-fails-before-dial", "Atoll 2026-12", "P11", Tests("scenarios", "a_node_that_missed_a_move_redirects"),
+        "a scan fails although its replicas are up";
+
     /// A replica lists a partition that it has handed over (`request/service/peer/range`).
     /// Circumstance: a scan at a node that has missed a move, after a write to the new owners.
     GivenAwayIsEmpty = "given-away-is-empty", "Riak riak#305", "P3", Tests("scenarios", "a_scan_at_a_node_that_missed_a_move"),

@@ -117,8 +117,10 @@ impl Coordinator {
         limit: PageBudget,
     ) -> Result<(Target, Vec<ReplicaList>), Failure> {
         let env = &self.inner.env;
+        let mut dials_until: Option<MonoTime> = None;
         loop {
             let target = self.target_at(scan, &range.start);
+            let is_dialling = self.has_undialled_replica(&target);
             let failure = match self.list_planned(scan, &target, range, limit).await {
                 Ok(lists) => return Ok((target, lists)),
                 Err(failure) => failure,
@@ -127,18 +129,30 @@ impl Coordinator {
                 return Err(failure);
             }
             env.sleep(env.jitter(RETRY_DELAY)).await;
+            let now = env.mono();
+            let until = scan.deadline.min(now.after(TOPOLOGY_WAIT_MAX));
+            if is_dialling && now < *dials_until.get_or_insert(until) {
+                continue;
+            }
             // A replica that refused may know a later topology, which this node is fetching.
-            if self.inner.peers.latest_epoch() <= target.planned() || env.mono() >= scan.deadline {
+            if self.inner.peers.latest_epoch() <= target.planned() || now >= scan.deadline {
                 return Err(failure);
             }
-            let until = scan.deadline.min(env.mono().after(TOPOLOGY_WAIT_MAX));
             env.until(until, self.inner.cluster.later_epoch(target.planned()))
                 .await
                 .ok_or(failure)?;
         }
     }
 
-    /// The same by the topology of `target`.
+    /// Whether the first connection attempt to a replica is still pending, as for a node that this one has just learned of.
+    fn has_undialled_replica(&self, target: &Target) -> bool {
+        let inner = &self.inner;
+        let is_undialled = |node| node != inner.cluster.own() && !inner.peers.was_tried(node);
+        target.replicas.nodes.iter().any(|(node, _)| is_undialled(*node))
+            && !seeded_bug(Mutant::ScanFailsBeforeDial)
+    }
+
+    /// One attempt of [`list_everywhere`](Self::list_everywhere), by the topology of `target`.
     async fn list_planned(
         &self,
         scan: &Scan,
