@@ -43,6 +43,7 @@ fn a_forwarded_serial_write_is_not_repeated_after_a_crash() {
             plan.workload.operations = 8;
             plan.workload.data.serial_clients = 8;
         })
+        .seeds(1..=24)
         .run()
         .all_had(&["kill", "disk stall"]);
 }
