@@ -1,4 +1,4 @@
-//! [`Counted`]: the file under redb, with a count of its syncs.
+//! [`Counted`]: the file under redb, with a count of the syncs of its header.
 //!
 //! redb reports that a commit failed, but not how far it had come. With commits in two phases that follows from the syncs:
 //!
@@ -7,25 +7,29 @@
 //!                                        nothing has changed │ the change may be found when the file is opened again
 //! ```
 //!
-//! Invariant: only a sync that succeeded is counted.
+//! Invariant: a sync is counted only if it succeeded and followed a write of the header. redb also syncs when it grows the file.
 
 use std::io;
 use std::ops::Bound;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use redb::{BackendError, StorageBackend};
 
-/// A backend of redb whose syncs are counted.
+/// The position of redb's header in the file.
+const HEADER_OFFSET: u64 = 0;
+
+/// A backend of redb whose syncs of the header are counted.
 #[derive(Debug)]
 pub(super) struct Counted<B> {
     inner: B,
     syncs: Arc<AtomicU64>,
+    is_header_unsynced: AtomicBool,
 }
 
 impl<B> Counted<B> {
     pub(super) fn new(inner: B, syncs: Arc<AtomicU64>) -> Self {
-        Self { inner, syncs }
+        Self { inner, syncs, is_header_unsynced: AtomicBool::new(false) }
     }
 }
 
@@ -44,11 +48,14 @@ impl<B: StorageBackend> StorageBackend for Counted<B> {
 
     fn sync_data(&self) -> io::Result<()> {
         self.inner.sync_data()?;
-        self.syncs.fetch_add(1, Ordering::Relaxed);
+        if self.is_header_unsynced.swap(false, Ordering::Relaxed) {
+            self.syncs.fetch_add(1, Ordering::Relaxed);
+        }
         Ok(())
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.is_header_unsynced.fetch_or(offset == HEADER_OFFSET, Ordering::Relaxed);
         self.inner.write(offset, data)
     }
 

@@ -132,7 +132,7 @@ pub struct Meta {
     open: Open,
     /// `None` only while it could not be opened again.
     database: Mutex<Option<Database>>,
-    /// Syncs of the file that succeeded.
+    /// Successful syncs of the file's header.
     syncs: Arc<AtomicU64>,
     on_failure: OnceLock<OnFailure>,
     on_full: OnceLock<OnFailure>,
@@ -353,7 +353,7 @@ impl Meta {
         self.change(|table| table.remove(fact).map(|_| ()))
     }
 
-    /// One durable transaction: redb syncs before `commit` returns. Until its first sync has succeeded nothing is changed.
+    /// One durable transaction: redb syncs before `commit` returns. Nothing is changed until the header has been synced once.
     fn change(
         &self,
         edit: impl FnOnce(

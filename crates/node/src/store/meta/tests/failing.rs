@@ -29,6 +29,8 @@ struct State {
     /// What a power loss leaves.
     synced: Vec<u8>,
     failing: Option<Failing>,
+    /// Every write fails, as on a full disk. The file can still be extended and synced.
+    refuses_writes: bool,
 }
 
 /// Which call fails, and how.
@@ -52,7 +54,7 @@ pub(crate) enum How {
 
 impl File {
     fn holding(bytes: &[u8]) -> Self {
-        let state = State { cached: bytes.to_vec(), synced: bytes.to_vec(), failing: None };
+        let state = State { cached: bytes.to_vec(), synced: bytes.to_vec(), ..State::default() };
         Self(Arc::new(Mutex::new(state)))
     }
 
@@ -126,6 +128,9 @@ impl StorageBackend for File {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        if self.0.lock().refuses_writes {
+            return Err(Errno::DQUOT.into());
+        }
         let offset = offset as usize;
         self.call(data.len(), |state, done| {
             state.cached[offset..offset + done].copy_from_slice(&data[..done]);
@@ -213,6 +218,25 @@ fn what_a_failed_change_says_is_what_a_reopened_file_holds() {
             assert!((4..CALLS_MAX).contains(&calls), "{calls} calls");
         }
     }
+}
+
+/// redb syncs when it grows the file, which can happen during a commit.
+#[test]
+fn a_change_that_only_grew_the_file_is_not_in_doubt() {
+    let file = File::default();
+    let mut grown = 0;
+    for step in 0..60 {
+        let fact = "x".repeat(step * 700);
+        file.open().unwrap().store_revoked(&fact).unwrap();
+        let copy = File::holding(&file.0.lock().synced);
+        let meta = copy.open().unwrap();
+        let length = copy.len().unwrap();
+        copy.0.lock().refuses_writes = true;
+        let error = meta.store_revoked(&format!("{fact}y")).unwrap_err();
+        assert!(error.is_full() && !error.may_have_applied(), "step {step}: {error}");
+        grown += usize::from(copy.len().unwrap() > length);
+    }
+    assert!(grown > 0);
 }
 
 #[test]
