@@ -205,7 +205,7 @@ fn a_scan_at_a_node_that_missed_a_move_leaves_no_key_out() {
 /// The SDK retries `NotServing` at another node, whereas `Unavailable` ends a scan in a single datacenter.
 #[test]
 fn a_node_that_missed_a_move_redirects_scans() {
-    let runs = node_3_misses_a_move().seeds(1..=3).run();
+    let runs = node_3_misses_a_move().seeds(1..=6).run();
     let pages = runs.reports.iter().flat_map(|(_, report)| &report.history.failed_pages);
     let outcomes: Vec<_> =
         pages.filter(|page| page.node == NodeIndex(3)).map(|page| &page.outcome).collect();

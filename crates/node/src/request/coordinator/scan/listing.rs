@@ -125,17 +125,21 @@ impl Coordinator {
                 Ok(lists) => return Ok((target, lists)),
                 Err(failure) => failure,
             };
-            if !matches!(failure, Failure::Unavailable { .. }) {
+            let Failure::Unavailable { level, ref dc, needed, .. } = failure else {
                 return Err(failure);
-            }
-            env.sleep(env.jitter(RETRY_DELAY)).await;
+            };
+            env.sleep(env.jitter(RETRY_DELAY).min(scan.deadline.since(env.mono()))).await;
             let now = env.mono();
             let until = scan.deadline.min(now.after(TOPOLOGY_WAIT_MAX));
+            // A replica that refused may know a later topology, which this node is fetching.
+            let is_outdated = self.inner.peers.latest_epoch() > target.planned();
+            if now >= scan.deadline && (is_dialling || is_outdated) {
+                return Err(Failure::Deadline { level, dc: dc.clone(), needed, answered: 0 });
+            }
             if is_dialling && now < *dials_until.get_or_insert(until) {
                 continue;
             }
-            // A replica that refused may know a later topology, which this node is fetching.
-            if self.inner.peers.latest_epoch() <= target.planned() || now >= scan.deadline {
+            if !is_outdated {
                 return Err(failure);
             }
             env.until(until, self.inner.cluster.later_epoch(target.planned()))
