@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
 
 use super::{THREE_NODES, healthy, join};
-use crate::harness::{DevCluster, PATIENCE, Seats, counter};
+use crate::harness::{DevCluster, PATIENCE, Seats, counter, until};
 
 const KEYS: usize = 2_000;
 
@@ -89,7 +89,16 @@ async fn catching_up_on_one_percent_examines_at_most_ten() {
     // Each restart flushes the memtables, and empties the ring of recent keys.
     let cluster: DevCluster = cluster.start_again().await;
     healthy(&cluster.cli()).await;
-    let keyspace = cluster.client("eu").await.keyspace("default");
+    let client = cluster.client("eu").await;
+    // Level 0 is compacted as a whole, which would mix these keys with the later changes.
+    until("level 0 is empty", async || {
+        let reports = client.storage().await.unwrap();
+        let mut nodes = reports.iter().map(|report| report.told.as_ref());
+        let is_empty = nodes.all(|told| told.is_ok_and(|status| status.levels[0].files == 0));
+        if is_empty { Ok(()) } else { Err(format!("{reports:?}")) }
+    })
+    .await;
+    let keyspace = client.keyspace("default");
     let start = keyspace.changes().level(Level::All).next_page().await.unwrap();
     let changed: BTreeSet<Bytes> = write(&keyspace, KEYS / 100).await;
 
