@@ -34,7 +34,7 @@ use super::new_features::try_new_features;
 use super::pubsub::{check_pubsub, settle_pubsub, start_pubsub};
 use super::rest::{
     check_belief, check_belief_stands, check_hints, check_repair, check_rest, check_written,
-    heal_without_reads,
+    heal_without_reads, settle_audit,
 };
 use super::scaling::{begin_scaling, check_scaling};
 use super::scans::check_scans;
@@ -280,6 +280,7 @@ fn liveness(
     let settled = world.exec.now().after(SETTLE).max(stalled);
     world.run_until(settled, |_| false);
     settle_pubsub(world, healed);
+    settle_audit(world, healed);
     if !world.all_up() {
         world
             .recorder

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use atoll_protocol::time::MonoTime;
+
 use crate::history::KeyId;
 use crate::world::{REPAIR_CYCLE, World};
 
@@ -71,6 +73,15 @@ fn do_owners_agree(world: &World, key: KeyId) -> bool {
     });
     let Some(Some(first)) = held.next() else { return false };
     held.all(|other| other.as_ref() == Some(&first))
+}
+
+/// The audit log retries a failed write after 10 s (`docs/audit.md`). One more second covers the write.
+const AUDIT_RETRY: Duration = Duration::from_secs(11);
+
+/// Waits for the retry of audit writes that failed before `healed`. One that fails again leaves a task for [`check_rest`].
+pub(super) fn settle_audit(world: &mut World, healed: MonoTime) {
+    let is_pending = |tasks: &BTreeMap<&str, usize>| tasks.get("audit-flush") > Some(&0);
+    world.run_until(healed.after(AUDIT_RETRY), |world| !world.tasks().iter().any(is_pending));
 }
 
 /// Every node rests as it did before the first operation (I13): no task is left over.

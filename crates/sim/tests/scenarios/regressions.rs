@@ -143,3 +143,11 @@ fn a_node_that_was_briefly_an_owner_drops_its_records() {
 fn an_interrupted_change_is_not_repeated_after_its_reversal() {
     Scenario::drawn(include_str!("reverted_change.json")).run().all_had(&["topology changed"]);
 }
+
+/// An audit write failed just before a full disk recovered, and the check for leftover tasks ran before its retry was due.
+/// Promise: I13; the retry succeeds, and its task ends.
+/// Fix: `crates/sim/src/run/rest.rs` waits for one retry interval.
+#[test]
+fn an_audit_write_that_failed_on_a_full_disk_is_retried() {
+    Scenario::drawn(include_str!("late_audit.json")).run().all_had(&["disk full"]);
+}
