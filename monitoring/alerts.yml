@@ -1,4 +1,4 @@
-# Alerts of Atoll, for `rule_files` of Prometheus. What to do about each: docs/monitoring.md.
+# Alerts of Atoll, for `rule_files` of Prometheus. What to do about each: docs/recover/alerts.md.
 # Made by `cargo xtask monitoring`: edit crates/xtask/src/monitoring/figures.rs.
 groups:
   - name: 'Atoll: Requests'
@@ -10,7 +10,7 @@ groups:
           severity: critical
         annotations:
           summary: '{{ $value | humanizePercentage }} of the requests fail'
-          runbook_url: docs/monitoring.md#atollrequestsfail
+          runbook_url: docs/recover/alerts.md#atollrequestsfail
   - name: 'Atoll: Clients and audit'
     rules:
       - alert: AtollAuditLogFails
@@ -20,7 +20,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.node }} cannot write its audit log'
-          runbook_url: docs/monitoring.md#atollauditlogfails
+          runbook_url: docs/recover/alerts.md#atollauditlogfails
   - name: 'Atoll: Nodes'
     rules:
       - alert: AtollNodeDown
@@ -30,7 +30,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $value }} node(s) of {{ $labels.peer_dc }} are down'
-          runbook_url: docs/monitoring.md#atollnodedown
+          runbook_url: docs/recover/alerts.md#atollnodedown
       - alert: AtollQuorumLost
         expr: '(max by (peer_dc) (atoll_cluster_partitions{state="no_quorum"})) > 0'
         for: 1m
@@ -38,7 +38,7 @@ groups:
           severity: critical
         annotations:
           summary: '{{ $value }} partitions have no majority of their replicas in {{ $labels.peer_dc }}'
-          runbook_url: docs/monitoring.md#atollquorumlost
+          runbook_url: docs/recover/alerts.md#atollquorumlost
       - alert: AtollNoMetrics
         expr: '((count(atoll_build_info) or vector(0))) < 1'
         for: 5m
@@ -46,7 +46,7 @@ groups:
           severity: critical
         annotations:
           summary: 'no node answers Prometheus'
-          runbook_url: docs/monitoring.md#atollnometrics
+          runbook_url: docs/recover/alerts.md#atollnometrics
       - alert: AtollNodeNotReady
         expr: '(1 - atoll_node_ready) > 0'
         for: 10m
@@ -54,7 +54,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.node }} runs, but does not serve'
-          runbook_url: docs/monitoring.md#atollnodenotready
+          runbook_url: docs/recover/alerts.md#atollnodenotready
       - alert: AtollNodeDegraded
         expr: '(sum by (node, code) (atoll_node_condition{severity="degraded"}) or vector(0)) > 0'
         for: 5m
@@ -62,7 +62,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.node }} reports {{ $labels.code }}'
-          runbook_url: docs/monitoring.md#atollnodedegraded
+          runbook_url: docs/recover/alerts.md#atollnodedegraded
       - alert: AtollDataAtRisk
         expr: '(sum by (code) (atoll_node_condition{code=~"replicas-differ|data-lost"}) or vector(0)) > 0'
         for: 1m
@@ -70,7 +70,7 @@ groups:
           severity: critical
         annotations:
           summary: 'nodes report {{ $labels.code }}'
-          runbook_url: docs/monitoring.md#atolldataatrisk
+          runbook_url: docs/recover/alerts.md#atolldataatrisk
       - alert: AtollCertificateExpires
         expr: '(min by (node) (atoll_tls_certificate_remaining_seconds)) < 1209600'
         for: 1m
@@ -78,7 +78,7 @@ groups:
           severity: warning
         annotations:
           summary: 'the certificate of {{ $labels.node }} expires in {{ $value | humanizeDuration }}'
-          runbook_url: docs/monitoring.md#atollcertificateexpires
+          runbook_url: docs/recover/alerts.md#atollcertificateexpires
       - alert: AtollGatewayCertificateExpires
         expr: '(min by (node) (atoll_tls_gateway_certificate_remaining_seconds)) < 1209600'
         for: 1m
@@ -86,7 +86,7 @@ groups:
           severity: warning
         annotations:
           summary: 'the gateway certificate of {{ $labels.node }} expires in {{ $value | humanizeDuration }}'
-          runbook_url: docs/monitoring.md#atollgatewaycertificateexpires
+          runbook_url: docs/recover/alerts.md#atollgatewaycertificateexpires
       - alert: AtollClientCertificateExpires
         expr: '(min by (node) (atoll_tls_client_certificate_remaining_seconds)) < 1209600'
         for: 1m
@@ -94,7 +94,7 @@ groups:
           severity: warning
         annotations:
           summary: 'the certificate of a client of {{ $labels.node }} expires in {{ $value | humanizeDuration }}'
-          runbook_url: docs/monitoring.md#atollclientcertificateexpires
+          runbook_url: docs/recover/alerts.md#atollclientcertificateexpires
       - alert: AtollCaExpires
         expr: '(min(atoll_tls_ca_remaining_seconds)) < 7776000'
         for: 1m
@@ -102,7 +102,7 @@ groups:
           severity: warning
         annotations:
           summary: 'the cluster CA expires in {{ $value | humanizeDuration }}'
-          runbook_url: docs/monitoring.md#atollcaexpires
+          runbook_url: docs/recover/alerts.md#atollcaexpires
       - alert: AtollClockWrong
         expr: '(abs(atoll_clock_difference_seconds)) > 1'
         for: 5m
@@ -110,7 +110,7 @@ groups:
           severity: warning
         annotations:
           summary: 'the clock of {{ $labels.node }} is {{ $value | humanizeDuration }} off'
-          runbook_url: docs/monitoring.md#atollclockwrong
+          runbook_url: docs/recover/alerts.md#atollclockwrong
   - name: 'Atoll: Datacenters'
     rules:
       - alert: AtollReplicationLag
@@ -120,7 +120,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.peer_dc }} is {{ $value | humanizeDuration }} behind {{ $labels.dc }}'
-          runbook_url: docs/monitoring.md#atollreplicationlag
+          runbook_url: docs/recover/alerts.md#atollreplicationlag
   - name: 'Atoll: Hints, repair and purging'
     rules:
       - alert: AtollHintsNearlyFull
@@ -130,7 +130,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.node }} has little room left for what nodes of {{ $labels.peer_dc }} miss'
-          runbook_url: docs/monitoring.md#atollhintsnearlyfull
+          runbook_url: docs/recover/alerts.md#atollhintsnearlyfull
       - alert: AtollRepairBehind
         expr: '(max by (node) (atoll_repair_last_round_seconds / atoll_repair_cycle_seconds)) > 3'
         for: 10m
@@ -138,7 +138,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.node }} has not compared its data with every replica for {{ $value }} cycles'
-          runbook_url: docs/monitoring.md#atollrepairbehind
+          runbook_url: docs/recover/alerts.md#atollrepairbehind
       - alert: AtollPurgeBlocked
         expr: '(max by (node) (atoll_purge_blocked_seconds)) > 86400'
         for: 1m
@@ -146,7 +146,7 @@ groups:
           severity: warning
         annotations:
           summary: 'another node has kept {{ $labels.node }} from purging deletions for {{ $value | humanizeDuration }}'
-          runbook_url: docs/monitoring.md#atollpurgeblocked
+          runbook_url: docs/recover/alerts.md#atollpurgeblocked
   - name: 'Atoll: Storage'
     rules:
       - alert: AtollDiskFilling
@@ -156,7 +156,7 @@ groups:
           severity: warning
         annotations:
           summary: 'the disk of {{ $labels.node }} has {{ $value | humanizePercentage }} left'
-          runbook_url: docs/monitoring.md#atolldiskfilling
+          runbook_url: docs/recover/alerts.md#atolldiskfilling
       - alert: AtollDiskStalled
         expr: '(atoll_disk_stalled) > 0'
         for: 1m
@@ -164,7 +164,7 @@ groups:
           severity: warning
         annotations:
           summary: 'the disk of {{ $labels.node }} does not complete writes'
-          runbook_url: docs/monitoring.md#atolldiskstalled
+          runbook_url: docs/recover/alerts.md#atolldiskstalled
       - alert: AtollSlowSyncs
         expr: '(max by (node) (atoll_storage_sync_p99_seconds)) > 0.5'
         for: 5m
@@ -172,7 +172,7 @@ groups:
           severity: warning
         annotations:
           summary: 'syncs of the log take {{ $value | humanizeDuration }} on {{ $labels.node }}'
-          runbook_url: docs/monitoring.md#atollslowsyncs
+          runbook_url: docs/recover/alerts.md#atollslowsyncs
       - alert: AtollWritesStall
         expr: '(sum by (node) (rate(atoll_storage_stalls_total[5m]))) > 0'
         for: 10m
@@ -180,7 +180,7 @@ groups:
           severity: warning
         annotations:
           summary: 'writes wait for flushes and compactions on {{ $labels.node }}'
-          runbook_url: docs/monitoring.md#atollwritesstall
+          runbook_url: docs/recover/alerts.md#atollwritesstall
       - alert: AtollFilesDamaged
         expr: '(max by (node) (atoll_storage_damaged_files)) > 0'
         for: 10m
@@ -188,4 +188,4 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $value }} file(s) of {{ $labels.node }} are damaged and not repaired'
-          runbook_url: docs/monitoring.md#atollfilesdamaged
+          runbook_url: docs/recover/alerts.md#atollfilesdamaged

@@ -1,4 +1,4 @@
-# Alerts for `atoll backup create --every`, scraped as the job `atoll-backup`. Runbooks: docs/monitoring.md.
+# Alerts for `atoll backup create --every`, scraped as the job `atoll-backup`. Runbooks: docs/recover/alerts.md.
 # Unlike alerts.yml, this file is not generated.
 groups:
   - name: 'Atoll: Backups'
@@ -15,7 +15,7 @@ groups:
           severity: critical
         annotations:
           summary: '{{ $labels.instance }} reports no complete backup for {{ $value | humanizeDuration }}'
-          runbook_url: docs/monitoring.md#atollbackupoverdue
+          runbook_url: docs/recover/alerts.md#atollbackupoverdue
       - alert: AtollBackupPartial
         expr: atoll_backup_missing_keyspaces > 0
         for: 5m
@@ -23,7 +23,7 @@ groups:
           severity: warning
         annotations:
           summary: 'the last backup on {{ $labels.instance }} lacks {{ $value }} keyspaces'
-          runbook_url: docs/monitoring.md#atollbackuppartial
+          runbook_url: docs/recover/alerts.md#atollbackuppartial
       # Only with --follow. It fires before a cursor expires, which takes ten minutes by default.
       - alert: AtollBackupChangesBehind
         expr: |
@@ -34,7 +34,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.instance }} cannot restore the writes of the last {{ $value | humanizeDuration }}'
-          runbook_url: docs/monitoring.md#atollbackupchangesbehind
+          runbook_url: docs/recover/alerts.md#atollbackupchangesbehind
       # The long window catches a failing prune, which is retried only once per interval.
       - alert: AtollBackupsFail
         expr: round(increase(atoll_backup_failures_total[3d])) >= 3 and increase(atoll_backup_failures_total[90m]) > 0
@@ -43,7 +43,7 @@ groups:
           severity: warning
         annotations:
           summary: 'backups or prunes fail repeatedly on {{ $labels.instance }}'
-          runbook_url: docs/monitoring.md#atollbackupsfail
+          runbook_url: docs/recover/alerts.md#atollbackupsfail
       - alert: AtollBackupJobDown
         expr: up{job="atoll-backup"} == 0 or absent(up{job="atoll-backup"})
         for: 10m
@@ -51,4 +51,4 @@ groups:
           severity: critical
         annotations:
           summary: 'Prometheus cannot scrape the backup job'
-          runbook_url: docs/monitoring.md#atollbackupjobdown
+          runbook_url: docs/recover/alerts.md#atollbackupjobdown

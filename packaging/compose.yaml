@@ -1,4 +1,4 @@
-# Three Atoll nodes for development (docs/containers.md). Build the image first.
+# Three Atoll nodes for development (docs/deploy/containers.md). Build the image first.
 name: atoll
 
 x-container: &container

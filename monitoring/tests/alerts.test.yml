@@ -16,7 +16,7 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: 1% of the requests fail
-              runbook_url: docs/monitoring.md#atollrequestsfail
+              runbook_url: docs/recover/alerts.md#atollrequestsfail
       - { alertname: AtollRequestsFail, eval_time: 80m }
   - name: AtollNodeDown
     interval: 1m
@@ -31,7 +31,7 @@ tests:
           - exp_labels: { severity: warning, peer_dc: us }
             exp_annotations:
               summary: 2 node(s) of us are down
-              runbook_url: docs/monitoring.md#atollnodedown
+              runbook_url: docs/recover/alerts.md#atollnodedown
       - { alertname: AtollNodeDown, eval_time: 80m }
   - name: AtollQuorumLost
     interval: 1m
@@ -45,7 +45,7 @@ tests:
           - exp_labels: { severity: critical, peer_dc: us }
             exp_annotations:
               summary: 7 partitions have no majority of their replicas in us
-              runbook_url: docs/monitoring.md#atollquorumlost
+              runbook_url: docs/recover/alerts.md#atollquorumlost
       - { alertname: AtollQuorumLost, eval_time: 80m }
   - name: AtollNoMetrics
     interval: 1m
@@ -59,7 +59,7 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: no node answers Prometheus
-              runbook_url: docs/monitoring.md#atollnometrics
+              runbook_url: docs/recover/alerts.md#atollnometrics
       - { alertname: AtollNoMetrics, eval_time: 80m }
   - name: AtollNodeNotReady
     interval: 1m
@@ -73,7 +73,7 @@ tests:
           - exp_labels: { severity: warning, node: eu-1 }
             exp_annotations:
               summary: eu-1 runs, but does not serve
-              runbook_url: docs/monitoring.md#atollnodenotready
+              runbook_url: docs/recover/alerts.md#atollnodenotready
       - { alertname: AtollNodeNotReady, eval_time: 80m }
   - name: AtollNodeDegraded
     interval: 1m
@@ -87,7 +87,7 @@ tests:
           - exp_labels: { severity: warning, node: eu-1, code: disk-full }
             exp_annotations:
               summary: eu-1 reports disk-full
-              runbook_url: docs/monitoring.md#atollnodedegraded
+              runbook_url: docs/recover/alerts.md#atollnodedegraded
       - { alertname: AtollNodeDegraded, eval_time: 80m }
   - name: AtollDataAtRisk
     interval: 1m
@@ -102,7 +102,7 @@ tests:
           - exp_labels: { severity: critical, code: replicas-differ }
             exp_annotations:
               summary: nodes report replicas-differ
-              runbook_url: docs/monitoring.md#atolldataatrisk
+              runbook_url: docs/recover/alerts.md#atolldataatrisk
       - { alertname: AtollDataAtRisk, eval_time: 80m }
   - name: AtollCertificateExpires
     interval: 1m
@@ -116,7 +116,7 @@ tests:
           - exp_labels: { severity: warning, node: eu-1 }
             exp_annotations:
               summary: the certificate of eu-1 expires in 1d 0h 0m 0s
-              runbook_url: docs/monitoring.md#atollcertificateexpires
+              runbook_url: docs/recover/alerts.md#atollcertificateexpires
       - { alertname: AtollCertificateExpires, eval_time: 80m }
   - name: AtollGatewayCertificateExpires
     interval: 1m
@@ -130,7 +130,7 @@ tests:
           - exp_labels: { severity: warning, node: eu-1 }
             exp_annotations:
               summary: the gateway certificate of eu-1 expires in 1d 0h 0m 0s
-              runbook_url: docs/monitoring.md#atollgatewaycertificateexpires
+              runbook_url: docs/recover/alerts.md#atollgatewaycertificateexpires
       - { alertname: AtollGatewayCertificateExpires, eval_time: 80m }
   - name: AtollClientCertificateExpires
     interval: 1m
@@ -144,7 +144,7 @@ tests:
           - exp_labels: { severity: warning, node: eu-1 }
             exp_annotations:
               summary: the certificate of a client of eu-1 expires in 1d 0h 0m 0s
-              runbook_url: docs/monitoring.md#atollclientcertificateexpires
+              runbook_url: docs/recover/alerts.md#atollclientcertificateexpires
       - { alertname: AtollClientCertificateExpires, eval_time: 80m }
   - name: AtollCaExpires
     interval: 1m
@@ -158,7 +158,7 @@ tests:
           - exp_labels: { severity: warning }
             exp_annotations:
               summary: the cluster CA expires in 60d 0h 0m 0s
-              runbook_url: docs/monitoring.md#atollcaexpires
+              runbook_url: docs/recover/alerts.md#atollcaexpires
       - { alertname: AtollCaExpires, eval_time: 80m }
   - name: AtollAuditLogFails
     interval: 1m
@@ -173,7 +173,7 @@ tests:
           - exp_labels: { severity: warning, node: eu-1 }
             exp_annotations:
               summary: eu-1 cannot write its audit log
-              runbook_url: docs/monitoring.md#atollauditlogfails
+              runbook_url: docs/recover/alerts.md#atollauditlogfails
       - { alertname: AtollAuditLogFails, eval_time: 80m }
   - name: AtollClockWrong
     interval: 1m
@@ -187,7 +187,7 @@ tests:
           - exp_labels: { severity: warning, node: eu-1 }
             exp_annotations:
               summary: the clock of eu-1 is 3s off
-              runbook_url: docs/monitoring.md#atollclockwrong
+              runbook_url: docs/recover/alerts.md#atollclockwrong
       - { alertname: AtollClockWrong, eval_time: 80m }
   - name: AtollReplicationLag
     interval: 1m
@@ -201,7 +201,7 @@ tests:
           - exp_labels: { severity: warning, dc: eu, peer_dc: us }
             exp_annotations:
               summary: us is 20s behind eu
-              runbook_url: docs/monitoring.md#atollreplicationlag
+              runbook_url: docs/recover/alerts.md#atollreplicationlag
       - { alertname: AtollReplicationLag, eval_time: 80m }
   - name: AtollHintsNearlyFull
     interval: 1m
@@ -215,7 +215,7 @@ tests:
           - exp_labels: { severity: warning, node: eu-1, peer_dc: us }
             exp_annotations:
               summary: eu-1 has little room left for what nodes of us miss
-              runbook_url: docs/monitoring.md#atollhintsnearlyfull
+              runbook_url: docs/recover/alerts.md#atollhintsnearlyfull
       - { alertname: AtollHintsNearlyFull, eval_time: 80m }
   - name: AtollRepairBehind
     interval: 1m
@@ -230,7 +230,7 @@ tests:
           - exp_labels: { severity: warning, node: eu-1 }
             exp_annotations:
               summary: eu-1 has not compared its data with every replica for 4 cycles
-              runbook_url: docs/monitoring.md#atollrepairbehind
+              runbook_url: docs/recover/alerts.md#atollrepairbehind
       - { alertname: AtollRepairBehind, eval_time: 80m }
   - name: AtollPurgeBlocked
     interval: 1m
@@ -244,7 +244,7 @@ tests:
           - exp_labels: { severity: warning, node: eu-1 }
             exp_annotations:
               summary: another node has kept eu-1 from purging deletions for 2d 0h 0m 0s
-              runbook_url: docs/monitoring.md#atollpurgeblocked
+              runbook_url: docs/recover/alerts.md#atollpurgeblocked
       - { alertname: AtollPurgeBlocked, eval_time: 80m }
   - name: AtollDiskFilling
     interval: 1m
@@ -259,7 +259,7 @@ tests:
           - exp_labels: { severity: warning, node: eu-1 }
             exp_annotations:
               summary: the disk of eu-1 has 10% left
-              runbook_url: docs/monitoring.md#atolldiskfilling
+              runbook_url: docs/recover/alerts.md#atolldiskfilling
       - { alertname: AtollDiskFilling, eval_time: 80m }
   - name: AtollDiskStalled
     interval: 1m
@@ -274,7 +274,7 @@ tests:
           - exp_labels: { severity: warning, node: eu-1 }
             exp_annotations:
               summary: the disk of eu-1 does not complete writes
-              runbook_url: docs/monitoring.md#atolldiskstalled
+              runbook_url: docs/recover/alerts.md#atolldiskstalled
       - { alertname: AtollDiskStalled, eval_time: 80m }
   - name: AtollSlowSyncs
     interval: 1m
@@ -288,7 +288,7 @@ tests:
           - exp_labels: { severity: warning, node: eu-1 }
             exp_annotations:
               summary: syncs of the log take 2s on eu-1
-              runbook_url: docs/monitoring.md#atollslowsyncs
+              runbook_url: docs/recover/alerts.md#atollslowsyncs
       - { alertname: AtollSlowSyncs, eval_time: 80m }
   - name: AtollWritesStall
     interval: 1m
@@ -302,7 +302,7 @@ tests:
           - exp_labels: { severity: warning, node: eu-1 }
             exp_annotations:
               summary: writes wait for flushes and compactions on eu-1
-              runbook_url: docs/monitoring.md#atollwritesstall
+              runbook_url: docs/recover/alerts.md#atollwritesstall
       - { alertname: AtollWritesStall, eval_time: 80m }
   - name: AtollFilesDamaged
     interval: 1m
@@ -316,5 +316,5 @@ tests:
           - exp_labels: { severity: warning, node: eu-1 }
             exp_annotations:
               summary: 1 file(s) of eu-1 are damaged and not repaired
-              runbook_url: docs/monitoring.md#atollfilesdamaged
+              runbook_url: docs/recover/alerts.md#atollfilesdamaged
       - { alertname: AtollFilesDamaged, eval_time: 80m }

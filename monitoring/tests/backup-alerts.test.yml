@@ -16,7 +16,7 @@ tests:
           - exp_labels: { severity: critical, job: atoll-backup, instance: ops }
             exp_annotations:
               summary: ops reports no complete backup for 30m 0s
-              runbook_url: docs/monitoring.md#atollbackupoverdue
+              runbook_url: docs/recover/alerts.md#atollbackupoverdue
       - { alertname: AtollBackupOverdue, eval_time: 41m }
   - name: the same age is not overdue with a longer interval
     interval: 1m
@@ -40,7 +40,7 @@ tests:
           - exp_labels: { severity: critical, job: atoll-backup, instance: ops }
             exp_annotations:
               summary: ops reports no complete backup for 30m 0s
-              runbook_url: docs/monitoring.md#atollbackupoverdue
+              runbook_url: docs/recover/alerts.md#atollbackupoverdue
       - { alertname: AtollBackupOverdue, eval_time: 71m }
   - name: retries fail for ten minutes
     interval: 1m
@@ -54,7 +54,7 @@ tests:
           - exp_labels: { severity: warning, job: atoll-backup, instance: ops }
             exp_annotations:
               summary: backups or prunes fail repeatedly on ops
-              runbook_url: docs/monitoring.md#atollbackupsfail
+              runbook_url: docs/recover/alerts.md#atollbackupsfail
       - { alertname: AtollBackupsFail, eval_time: 135m }
   - name: an hourly prune fails three times
     interval: 1m
@@ -68,14 +68,14 @@ tests:
           - exp_labels: { severity: warning, job: atoll-backup, instance: ops }
             exp_annotations:
               summary: backups or prunes fail repeatedly on ops
-              runbook_url: docs/monitoring.md#atollbackupsfail
+              runbook_url: docs/recover/alerts.md#atollbackupsfail
       - alertname: AtollBackupsFail
         eval_time: 239m
         exp_alerts:
           - exp_labels: { severity: warning, job: atoll-backup, instance: ops }
             exp_annotations:
               summary: backups or prunes fail repeatedly on ops
-              runbook_url: docs/monitoring.md#atollbackupsfail
+              runbook_url: docs/recover/alerts.md#atollbackupsfail
   - name: the job stops and returns
     interval: 1m
     input_series:
@@ -88,7 +88,7 @@ tests:
           - exp_labels: { severity: critical, job: atoll-backup, instance: ops }
             exp_annotations:
               summary: Prometheus cannot scrape the backup job
-              runbook_url: docs/monitoring.md#atollbackupjobdown
+              runbook_url: docs/recover/alerts.md#atollbackupjobdown
       - { alertname: AtollBackupJobDown, eval_time: 61m }
   - name: the job has no scrape target
     interval: 1m
@@ -100,7 +100,7 @@ tests:
           - exp_labels: { severity: critical, job: atoll-backup }
             exp_annotations:
               summary: Prometheus cannot scrape the backup job
-              runbook_url: docs/monitoring.md#atollbackupjobdown
+              runbook_url: docs/recover/alerts.md#atollbackupjobdown
   - name: backups are partial after one with a future date
     interval: 1m
     input_series:
@@ -116,14 +116,14 @@ tests:
           - exp_labels: { severity: warning, job: atoll-backup, instance: ops }
             exp_annotations:
               summary: the last backup on ops lacks 2 keyspaces
-              runbook_url: docs/monitoring.md#atollbackuppartial
+              runbook_url: docs/recover/alerts.md#atollbackuppartial
       - alertname: AtollBackupOverdue
         eval_time: 30m
         exp_alerts:
           - exp_labels: { severity: critical, job: atoll-backup, instance: ops }
             exp_annotations:
               summary: ops reports no complete backup for 30m 0s
-              runbook_url: docs/monitoring.md#atollbackupoverdue
+              runbook_url: docs/recover/alerts.md#atollbackupoverdue
   - name: changes that are behind, never recorded, or not followed
     interval: 1m
     input_series:
@@ -140,9 +140,9 @@ tests:
           - exp_labels: { severity: warning, instance: ops }
             exp_annotations:
               summary: ops cannot restore the writes of the last 5m 0s
-              runbook_url: docs/monitoring.md#atollbackupchangesbehind
+              runbook_url: docs/recover/alerts.md#atollbackupchangesbehind
           - exp_labels: { severity: warning, instance: new }
             exp_annotations:
               summary: new cannot restore the writes of the last 5m 0s
-              runbook_url: docs/monitoring.md#atollbackupchangesbehind
+              runbook_url: docs/recover/alerts.md#atollbackupchangesbehind
       - { alertname: AtollBackupChangesBehind, eval_time: 31m }

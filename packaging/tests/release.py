@@ -1,4 +1,4 @@
-"""A Helm release in its own namespace, prepared with the commands of docs/kubernetes.md."""
+"""A Helm release in its own namespace, prepared as in docs/deploy/kubernetes.md."""
 
 import contextlib
 import json
@@ -16,7 +16,7 @@ class Release:
         self.env = kubelet.api.environment(kubelet.namespace)
         self.env["PATH"] = f"{self.directory}:{self.env['PATH']}"
         (self.directory / "atoll").symlink_to(f"{kubelet.image['layers'][0]}/usr/bin/atoll")
-        self.shell(code_blocks("kubernetes.md", "sh")[0])
+        self.shell(code_blocks("deploy/kubernetes.md", "sh")[0])
 
     def attempt(self, *command):
         return attempt(*command, cwd=self.directory, env=self.env)

@@ -51,7 +51,7 @@ def wait_for(what, condition):
 
 def require(*tools):
     if missing := [tool for tool in tools if not shutil.which(tool)]:
-        pytest.skip(f"not installed: {', '.join(missing)} (see docs/deployment.md)")
+        pytest.skip(f"not installed: {', '.join(missing)} (see docs/deploy/packages.md)")
 
 
 def code_blocks(page, language):

@@ -7,7 +7,7 @@ from support import CHART, attempt, code_blocks, require, run
 
 VALUES = {
     "defaults": "",
-    "manual": code_blocks("kubernetes.md", "yaml")[0],
+    "manual": code_blocks("deploy/kubernetes.md", "yaml")[0],
     "smallest": """{replicas: 1, seeds: 1, replicationFactor: 1, onePodPerHost: false,
         gateway: {enabled: false}, admin: {enabled: false}}""",
     "scheduling": """{zones: ["1", "2", "3"], replicas: 7, nodeSelector: {disk: ssd},
@@ -15,9 +15,9 @@ VALUES = {
         podAnnotations: {a: b}, imagePullSecrets: [{name: pull}], storage: {className: fast},
         envFrom: [{secretRef: {name: otel}}], gateway: {allowPlaintext: true}}""",
     "protocols": "{gateway: {enabled: false}, redis: {enabled: true}, memcached: {enabled: true}}",
-    "named networks": code_blocks("kubernetes.md", "yaml")[1],
-    "backups to S3": code_blocks("kubernetes.md", "yaml")[2],
-    "external": code_blocks("kubernetes.md", "yaml")[3],
+    "named networks": code_blocks("deploy/kubernetes.md", "yaml")[1],
+    "backups to S3": code_blocks("deploy/kubernetes.md", "yaml")[2],
+    "external": code_blocks("deploy/kubernetes.md", "yaml")[3],
     "backups to a volume": """backup: {enabled: true, existingClaim: vault, noEncryption: true,
         keep: {hourly: 0, last: 3}, extraArgs: [--level=ALL], env: [{name: A, value: b}],
         podLabels: {team: db}, podAnnotations: {a: b}}""",

@@ -205,7 +205,10 @@ async fn remove(dir: &Path, node: Name, console: &mut Console) -> Result<(), Err
 async fn provide(dir: &Path, console: &mut Console) -> Result<(), Error> {
     let orders = io::read_to_string(io::stdin()).map_err(Error::io("read stdin"))?;
     let orders = serde_json::from_str(&orders).map_err(|error| {
-        Error::usage(format!("stdin has no orders: {error}"), "docs/scaling.md says what they are")
+        Error::usage(
+            format!("stdin has no orders: {error}"),
+            "docs/reference/autoscaling.md says what they are",
+        )
     })?;
     console.json(&dev::provide(dir, &orders).await.map_err(Error::Dev)?)
 }

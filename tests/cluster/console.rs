@@ -279,7 +279,7 @@ async fn a_reader_changes_nothing_and_sees_no_hidden_keyspace() {
     let reader = Browser(admin.0.with_password(Some(password.text().trim()))).log_in().await;
     let anonymous = Browser(admin.0.with_password(None));
     let routes = [admin.routes("/v1/admin").await, admin.routes("/v1/dev").await].concat();
-    let [types, manual] = ["crates/console/web/src/api.ts", "docs/http.md"]
+    let [types, manual] = ["crates/console/web/src/api.ts", "docs/reference/http-api.md"]
         .map(|file| std::fs::read_to_string(format!("{ROOT}/{file}")).unwrap());
     assert_eq!(
         routes.len(),

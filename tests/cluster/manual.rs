@@ -10,16 +10,16 @@ use crate::harness::{Cli, HAS_PYTHON_PACKAGE, ROOT, Seats, is_available, shell};
 
 const PAGES: [&str; 11] = [
     "README.md",
-    "docs/first-steps.md",
-    "docs/keyspaces.md",
-    "docs/scans.md",
-    "docs/batches.md",
-    "docs/http.md",
-    "docs/data-modelling.md",
-    "docs/python.md",
-    "docs/serial.md",
-    "docs/feeds.md",
-    "docs/backups.md",
+    "docs/start/quick-start.md",
+    "docs/develop/keyspaces.md",
+    "docs/develop/scans.md",
+    "docs/develop/batches.md",
+    "docs/clients/http.md",
+    "docs/develop/data-modelling.md",
+    "docs/clients/python.md",
+    "docs/develop/serial.md",
+    "docs/develop/feeds.md",
+    "docs/operate/backups.md",
 ];
 
 const INSTALLERS: [&str; 7] =
@@ -102,6 +102,6 @@ async fn the_tutorials_work_as_written() {
 #[tokio::test]
 async fn the_command_reference_is_current() {
     let generated = Cli::new(ROOT.as_ref()).ok(&["man", "--markdown"]).await;
-    let page = fs::read_to_string(format!("{ROOT}/docs/commands.md")).unwrap();
-    assert!(generated.text() == page, "run `atoll man --markdown > docs/commands.md`");
+    let page = fs::read_to_string(format!("{ROOT}/docs/reference/commands.md")).unwrap();
+    assert!(generated.text() == page, "run `atoll man --markdown > docs/reference/commands.md`");
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Follows docs/cluster.md: installs the package on bare machines and runs every `sh` block of the page as it stands.
+# Follows docs/deploy/machines.md: installs the package on bare machines and runs every `sh` block of the page as it stands.
 #
 # The machines are systemd containers, each with its own network namespace; their network leads nowhere else. They start
 # from one Debian system, which is made once and kept in ~/.cache/atoll.
@@ -7,7 +7,7 @@
 # usage: tests/packages/ten-steps.sh [PACKAGE]      needs root; PACKAGE is the one in target/dist unless given
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-page=docs/cluster.md
+page=docs/deploy/machines.md
 machines=(desk:10.0.0.100 eu-1:10.0.0.1 eu-2:10.0.0.2 eu-3:10.0.0.3)
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/atoll
 

@@ -1,4 +1,4 @@
-//! Incremental, encrypted backups of an Atoll cluster. `docs/backups.md` is the manual, and `docs/formats.md` has the format.
+//! Incremental, encrypted backups of an Atoll cluster. `docs/operate/backups.md` is the manual, and `docs/internals/formats.md` has the format.
 //!
 //! A backup is a scan by a client. It compares record digests with those of the previous backup, and stores what differs. A restore
 //! sends ordinary puts to a closed keyspace. Nodes keep no state for either, and never see the key or the store's credentials.

@@ -55,7 +55,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     }
     if breaks > 0 {
         let commit = release::commit()?;
-        let fix = "docs/compatibility.md lists compatible alternatives";
+        let fix = "docs/internals/compatibility.md lists compatible alternatives";
         return Err(format!("these changes break users of release {commit:.8}; {fix}").into());
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Compatibility with the last release (`docs/compatibility.md`). `cargo xtask` builds the programs and runs this one in the
+//! Compatibility with the last release (`docs/internals/compatibility.md`). `cargo xtask` builds the programs and runs this one in the
 //! repository's root.
 //!
 //! Modules are in layer order: a module uses only modules listed below itself.

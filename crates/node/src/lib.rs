@@ -1,4 +1,4 @@
-//! The Atoll node. `docs/ARCHITECTURE.md` has the overview.
+//! The Atoll node. `docs/internals/architecture.md` has the overview.
 //!
 //! The groups are listed in layer order, and so are the modules within a group: code uses only what is listed below it. A lower layer
 //! reaches a higher one through return values, or through a trait that the lower layer defines.

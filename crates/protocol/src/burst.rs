@@ -16,7 +16,7 @@ use std::time::Duration;
 use crate::time::MonoTime;
 
 /// Most requests of one burst. With longer ones, sender and receiver work in turns instead of at the same time
-/// (`docs/decisions/0067`).
+/// (`docs/internals/decisions/0067`).
 pub const BURST_REQUESTS_MAX: usize = 32;
 
 /// Longest pause within a burst: about one round trip in a datacenter. A request that comes later shares no packet.

@@ -1,4 +1,4 @@
-//! Deterministic simulation: the shipped node on a seeded executor, clock, network and disk. See `docs/simulation.md`.
+//! Deterministic simulation: the shipped node on a seeded executor, clock, network and disk. See `docs/internals/simulation.md`.
 //!
 //! Modules are in layer order: a module uses only modules listed below itself.
 

@@ -2,7 +2,7 @@
 //!
 //! Built by the caller; becomes a log record, which the memtable keeps slices of.
 //!
-//! 1. Each operation is appended to one buffer in the log's entry format (`docs/formats-storage.md`), behind room for the
+//! 1. Each operation is appended to one buffer in the log's entry format (`docs/internals/formats-storage.md`), behind room for the
 //!    header of a record: a long batch that is a record of its own is never copied.
 //! 2. The log writes the buffer; replay, the memtable and checks of value files read it back with [`operations`].
 //!

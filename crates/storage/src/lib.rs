@@ -20,7 +20,7 @@
 //! - The engine starts no thread, reads no clock, runs no timer, knows no async.
 //!
 //! Modules are listed in layer order: each uses only modules listed below itself.
-//! Formats are drawn in `docs/formats-storage.md`.
+//! Formats are drawn in `docs/internals/formats-storage.md`.
 //!
 //! Source: O'Neil et al., "The Log-Structured Merge-Tree", 1996; LevelDB and RocksDB for words and file roles;
 //! Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020, for the fail-stop rule.

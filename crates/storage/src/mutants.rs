@@ -1,4 +1,4 @@
-//! Seeded bugs of the storage engine, for testing the simulator (`docs/seeded-bugs.md`). Shipped builds contain none.
+//! Seeded bugs of the storage engine, for testing the simulator (`docs/internals/seeded-bugs.md`). Shipped builds contain none.
 
 pub(crate) use atoll_seeded_bug::seeded_bug;
 

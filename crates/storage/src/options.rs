@@ -37,7 +37,7 @@ pub struct Options {
     pub wal_segment_bytes_max: u64,
     /// Tables point to values of at least this many bytes: first in the log, later in a sorted and compressed
     /// file. Smaller ones lie in tables. 512: a pointer takes about 20 bytes, a read of a separated value one read more
-    /// than an inline one, and an inline value is written again by every compaction (docs/decisions/0005).
+    /// than an inline one, and an inline value is written again by every compaction (docs/internals/decisions/0005).
     pub value_separation_bytes: u64,
     /// Bytes of blocks and values kept in memory for reads; 0 caches nothing.
     pub cache_bytes: u64,

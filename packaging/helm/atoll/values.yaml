@@ -1,4 +1,4 @@
-# See docs/kubernetes.md.
+# See docs/deploy/kubernetes.md.
 
 # Build the image from the Containerfile, and push it to your registry.
 image: localhost/atoll:latest
@@ -80,7 +80,7 @@ memcached:
     memcached:
       type: ClusterIP
 
-# Node settings by section, such as {storage: {cache_bytes: 1GiB}}. See docs/configuration.md.
+# Node settings by section, such as {storage: {cache_bytes: 1GiB}}. See docs/reference/configuration.md.
 settings: {}
 # Environment of the nodes, such as the OTEL_* variables.
 env: []

@@ -227,7 +227,7 @@ variable "memcached" {
 }
 
 variable "settings" {
-  description = "Node settings by section and key, as in docs/configuration.md. They are visible in the user data: use `secret_files` for secrets."
+  description = "Node settings by section and key, as in docs/reference/configuration.md. They are visible in the user data: use `secret_files` for secrets."
   type        = any
   default     = {}
   nullable    = false

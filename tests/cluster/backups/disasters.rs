@@ -55,7 +55,7 @@ async fn the_disaster_recovery_of_the_manual_ends_with_a_login() {
     .await;
     run(&cli, "backup restore").await.expect_code(2).expect_words(&[id, "another cluster"]);
 
-    let page = std::fs::read_to_string(format!("{ROOT}/docs/disaster-recovery.md")).unwrap();
+    let page = std::fs::read_to_string(format!("{ROOT}/docs/recover/cluster.md")).unwrap();
     for (_, command) in commands(&page) {
         run_all(&cli, &[&command.strip_prefix("atoll ").unwrap().replace("$ID", id)]).await;
     }

@@ -17,7 +17,7 @@ use quinn::ConnectionError;
 use crate::harness::raw::{self, Shows};
 use crate::harness::{Cluster, PATIENCE, name};
 
-/// First byte of every lane, as `docs/formats.md` says.
+/// First byte of every lane, as `docs/internals/formats.md` says.
 const LANE_VERSION: u8 = 1;
 
 /// A header that says something untrue.

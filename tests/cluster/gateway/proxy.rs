@@ -1,4 +1,4 @@
-//! The nginx configuration of `docs/proxy.md`, in front of three nodes.
+//! The nginx configuration of `docs/deploy/proxy.md`, in front of three nodes.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,8 @@ const HOST: &str = "db.example.com";
 
 /// Starts nginx with the manual's example, in which only addresses and paths are replaced. Returns its address.
 async fn start_nginx(cluster: &Cluster, nodes: &[Gateway]) -> (Process, String) {
-    let (_, example) = include_str!("../../../docs/proxy.md").split_once("```nginx\n").unwrap();
+    let (_, example) =
+        include_str!("../../../docs/deploy/proxy.md").split_once("```nginx\n").unwrap();
     let mut site = example.split_once("```").unwrap().0.replace("/etc/nginx/atoll/", "certs/");
     for (number, node) in (1..).zip(nodes) {
         site = site.replace(&format!("10.0.0.{number}:7480"), &node.address);

@@ -1,4 +1,4 @@
-//! Follows `docs/cluster.md` from installed packages on. Shell functions stand in for SSH and systemd, which `tests/packages` runs.
+//! Follows `docs/deploy/machines.md` from installed packages on. Shell functions stand in for SSH and systemd, which `tests/packages` runs.
 
 use std::fs;
 use std::process::{Command, ExitStatus, Stdio};
@@ -35,7 +35,7 @@ fn blocks(page: &str, from: &str, to: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_set_up_page_leads_to_a_first_write_over_tls() {
-    let mut steps: String = blocks("cluster.md", "## 2.", "## 5.");
+    let mut steps: String = blocks("deploy/machines.md", "## 2.", "## 5.");
     let commands: Vec<&str> =
         steps.lines().filter(|line| !line.starts_with("for node") && *line != "done").collect();
     let per_node: usize = commands.iter().filter(|line| line.contains("$node")).count();
@@ -51,8 +51,8 @@ async fn the_set_up_page_leads_to_a_first_write_over_tls() {
     assert!(!steps.contains("10.0."), "{steps}");
     steps = steps.replace("http,redis", "http=0,redis=0 --partitions 16");
     steps += "echo 'deadline = \"20s\"' >>shop/client.toml\n";
-    steps += &blocks("cluster.md", "## 5.", "## 6.");
-    steps += &blocks("certificates.md", "## Renew", "## Revoke");
+    steps += &blocks("deploy/machines.md", "## 5.", "## 6.");
+    steps += &blocks("operate/certificates.md", "## Renew", "## Revoke");
     let desk: Desk = Desk::empty();
     let mut bash: Command = shell(&format!("{MACHINES}{steps}"));
     bash.current_dir(&desk.dir).env("HOME", desk.dir.path()).stdin(Stdio::piped());

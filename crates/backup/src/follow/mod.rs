@@ -7,7 +7,7 @@
 //! - An object is written only after its predecessor.
 //! - No page is requested while the buffer is full, so a stalled store costs bounded memory.
 //!
-//! Source: `docs/decisions/0063-point-in-time-restore.md`.
+//! Source: `docs/internals/decisions/0063-point-in-time-restore.md`.
 
 mod page;
 mod log;

@@ -1,4 +1,4 @@
-//! Backup format 1 (`docs/formats.md`). Every later release must read it.
+//! Backup format 1 (`docs/internals/formats.md`). Every later release must read it.
 
 pub(crate) mod changes;
 mod manifest;

@@ -1,4 +1,4 @@
-// Makes docs/console.png from a live `atoll dev --wan`. Usage: node screenshot.js PATH_TO_ATOLL
+// Makes docs/images/console.png from a live `atoll dev --wan`. Usage: node screenshot.js PATH_TO_ATOLL
 
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -21,7 +21,7 @@ try {
   const clip = await page
     .locator(".halves")
     .evaluate((below) => ({ x: 0, y: 0, width: innerWidth, height: below.getBoundingClientRect().top - 1 }));
-  await page.screenshot({ path: join(import.meta.dirname, "../../../../docs/console.png"), clip });
+  await page.screenshot({ path: join(import.meta.dirname, "../../../../docs/images/console.png"), clip });
 } finally {
   await browser.close();
   await cluster.stop();

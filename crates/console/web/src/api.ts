@@ -1,4 +1,4 @@
-// The part of the HTTP API (docs/http.md) that the console uses. Types only.
+// The part of the HTTP API (docs/clients/http.md) that the console uses. Types only.
 //
 // Files: /console/ (index.html), /console/app.js, /console/app.css and /console/NOTICES.txt. Pages are routed by the URL fragment.
 // Their content security policy allows scripts, styles and requests of the same origin, `data:` images, and nothing inline.
@@ -138,7 +138,7 @@ export interface Overview {
 
 /** Commands in `detail` and `remedy` are in backticks. */
 export interface ClusterProblem {
-  /** Such as `node-down` or `disk-full`; docs/status.md lists them. */
+  /** Such as `node-down` or `disk-full`; docs/reference/status.md lists them. */
   code: string;
   severity: "degraded" | "notice";
   /** The node, datacenter, link or cluster. */

@@ -1,4 +1,4 @@
-//! The HTTP API (`docs/http.md`).
+//! The HTTP API (`docs/clients/http.md`).
 //!
 //! The table in `endpoints.rs` drives the routes, the accepted parameters and the OpenAPI document, so they cannot disagree.
 //!

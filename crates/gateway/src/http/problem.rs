@@ -265,9 +265,11 @@ mod tests {
 
     #[test]
     fn the_manual_names_every_code() {
-        let page =
-            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/http.md"))
-                .unwrap();
+        let page = std::fs::read_to_string(concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../docs/reference/http-api.md"
+        ))
+        .unwrap();
         for code in Code::ALL {
             assert!(page.contains(&format!("`{}`", code.name())), "{code:?}");
         }

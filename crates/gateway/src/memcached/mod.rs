@@ -1,4 +1,4 @@
-//! The memcached gateway (`docs/memcached.md`): three codecs over the functions of `protocol::redis::cache`. One port is one database.
+//! The memcached gateway (`docs/clients/memcached.md`): three codecs over the functions of `protocol::redis::cache`. One port is one database.
 
 mod stats;
 pub(crate) mod codec;

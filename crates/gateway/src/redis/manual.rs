@@ -1,4 +1,4 @@
-//! Generates the command table of `docs/redis.md`.
+//! Generates the command table of `docs/reference/redis-commands.md`.
 
 use atoll_protocol::redis::{COMMANDS, Requirement};
 
@@ -96,9 +96,11 @@ mod tests {
 
     #[test]
     fn the_manual_has_the_current_table() {
-        let manual =
-            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/redis.md"))
-                .unwrap();
+        let manual = std::fs::read_to_string(concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../docs/reference/redis-commands.md"
+        ))
+        .unwrap();
         assert!(manual.contains(&super::command_table()), "update it from `atoll redis commands`");
     }
 }

@@ -1,4 +1,4 @@
-//! The Redis gateway (`docs/redis.md`). Commands on keys are functions in `protocol::redis`; all others are in `table.rs`.
+//! The Redis gateway (`docs/clients/redis.md`). Commands on keys are functions in `protocol::redis`; all others are in `table.rs`.
 //!
 //! Invariant: no command but `QUIT` closes the connection, unless it breaks the protocol.
 

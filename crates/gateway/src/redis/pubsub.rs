@@ -1,4 +1,4 @@
-//! Publish and subscribe (`docs/pubsub.md`). The node routes and queues messages; this module holds one connection's side.
+//! Publish and subscribe (`docs/clients/pubsub.md`). The node routes and queues messages; this module holds one connection's side.
 //!
 //! Invariant: a topic's messages are sent only between the confirmations of its subscription and of its unsubscription.
 

@@ -10,7 +10,7 @@
 //! - Only states that a quorum holds are delivered, so the states of a key never go back.
 //! - A page is refused once a deletion that the consumer lacks may have been purged.
 //!
-//! Source: `docs/decisions/0062-change-feeds.md`.
+//! Source: `docs/internals/decisions/0062-change-feeds.md`.
 
 mod candidate;
 mod cursor;

@@ -1,4 +1,4 @@
-//! The lineage of a typed cell: what the merge of siblings needs to know about it. `docs/formats.md` has the layout.
+//! The lineage of a typed cell: what the merge of siblings needs to know about it. `docs/internals/formats.md` has the layout.
 //!
 //! Version 2 appends [`ExpiryHistory`] to version 1, unless that is empty. The arrays with an item per field stay encoded, so that
 //! decoding takes constant time.

@@ -12,7 +12,7 @@
 //! - The operations of one key are linearizable (I23), and a change takes effect at most once (I25).
 //! - Every copy of a record is joined. Only votes have conditions.
 //!
-//! Source: Rystsov, "CASPaxos", 2018; `docs/decisions/0043`.
+//! Source: Rystsov, "CASPaxos", 2018; `docs/internals/decisions/0043`.
 
 pub mod lease;
 mod proposal;

@@ -1,4 +1,4 @@
-//! Version 2 of the session token, which stores each key relative to the keys before it. `docs/formats.md` has the layout.
+//! Version 2 of the session token, which stores each key relative to the keys before it. `docs/internals/formats.md` has the layout.
 //!
 //! Invariant: a short token cannot decode to an arbitrarily large session, because shared prefixes and keys are bounded.
 

@@ -1,4 +1,4 @@
-//! The bundle: a frame that carries several frames, or a fragment of one, to another datacenter (`docs/formats.md`).
+//! The bundle: a frame that carries several frames, or a fragment of one, to another datacenter (`docs/internals/formats.md`).
 //!
 //! Invariant: the decoder never panics, and buffers at most [`PARTIAL_BYTES_MAX`].
 

@@ -1,6 +1,6 @@
 //! I33: documented commands bring any cluster back to health.
 //!
-//! [`Operator`] knows only what `docs/topology.md` says, and follows the typed reason of each rejection. It gives each command until it is
+//! [`Operator`] knows only what `docs/operate/nodes.md` says, and follows the typed reason of each rejection. It gives each command until it is
 //! accepted once: the nodes must finish the rest. [`check_health`] runs in every run, after everything else has ended.
 
 use std::sync::Arc;

@@ -75,7 +75,7 @@ fn do_owners_agree(world: &World, key: KeyId) -> bool {
     held.all(|other| other.as_ref() == Some(&first))
 }
 
-/// The audit log retries a failed write after 10 s (`docs/audit.md`). One more second covers the write.
+/// The audit log retries a failed write after 10 s (`docs/reference/audit.md`). One more second covers the write.
 const AUDIT_RETRY: Duration = Duration::from_secs(11);
 
 /// Waits for the retry of audit writes that failed before `healed`. One that fails again leaves a task for [`check_rest`].

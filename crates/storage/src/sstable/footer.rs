@@ -16,7 +16,7 @@ const MAGIC: [u8; 8] = *b"ATOLLSST";
 
 const VERSION: u8 = 2;
 
-/// Size of the footer, in bytes; see the layout in `docs/formats-storage.md`.
+/// Size of the footer, in bytes; see the layout in `docs/internals/formats-storage.md`.
 pub(super) const FOOTER_BYTES: usize = 96;
 
 /// Size of the footer of version 1, in bytes; recognised, to say why such a table is not read.

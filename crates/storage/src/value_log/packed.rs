@@ -1,6 +1,6 @@
 //! Packed values: carries compressed values to another store, which keeps them without compressing them again.
 //!
-//! The receiver's request lists the dictionaries that it has, and the sender's header adds those that it lacks. `docs/formats.md`
+//! The receiver's request lists the dictionaries that it has, and the sender's header adds those that it lacks. `docs/internals/formats.md`
 //! has the bytes.
 //!
 //! Invariant: the receiver decompresses every value and checks its digest. The sender does neither.

@@ -1,4 +1,4 @@
-//! The bytes of a log segment: header and records (drawn in `docs/formats-storage.md`).
+//! The bytes of a log segment: header and records (drawn in `docs/internals/formats-storage.md`).
 //!
 //! Encoded by `segment.rs`, decoded by `replay.rs`; pure.
 //!

@@ -27,7 +27,7 @@ pub(super) fn check(subject: &str, minor: Option<u32>) -> io::Result<()> {
     let Some(minor) = minor.filter(|minor| *minor > MINOR_MAX) else { return Ok(()) };
     Err(failed(format!(
         "{subject} glibc 2.{minor}, so the package would not install on Debian 12 (2.{MINOR_MAX}): build on Debian 12, or set \
-         {SYSROOT} to the sysroot of an older glibc (docs/deployment.md has the commands)"
+         {SYSROOT} to the sysroot of an older glibc (docs/deploy/packages.md has the commands)"
     )))
 }
 

@@ -99,9 +99,14 @@ fn the_archive_has_one_folder_with_programs_and_pages() {
     assert_eq!(name, "atoll-0.1.0-x86_64.tar.gz");
     let files = entries(&bytes);
     assert!(files.iter().all(|(path, ..)| path.starts_with("atoll-0.1.0-x86_64/")));
-    for path in
-        ["atoll", "loadgen", "NOTICES", "README.md", "docs/cluster.md", "packaging/atoll.service"]
-    {
+    for path in [
+        "atoll",
+        "loadgen",
+        "NOTICES",
+        "README.md",
+        "docs/deploy/machines.md",
+        "packaging/atoll.service",
+    ] {
         let path = format!("atoll-0.1.0-x86_64/{path}");
         assert!(files.iter().any(|file| file.0 == path && !file.2.is_empty()), "{path}");
     }

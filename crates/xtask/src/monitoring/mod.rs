@@ -8,7 +8,7 @@
 //! A [`Figure`] is a query with a title. Each is a panel, and an alert compares it with a limit. The panel draws the limit.
 //!
 //! Invariants
-//! - `cargo xtask tidy` fails if the files are not those that the figures give, or if `docs/monitoring.md` does not say what to do
+//! - `cargo xtask tidy` fails if the files are not those that the figures give, or if `docs/recover/alerts.md` does not say what to do
 //!   about an alert.
 
 mod figures;

@@ -5,13 +5,13 @@ use std::time::Duration;
 use super::{Alert, Figure, Limit, Section, Severity, Spans};
 
 const HEAD: &str = "\
-# Alerts of Atoll, for `rule_files` of Prometheus. What to do about each: docs/monitoring.md.
+# Alerts of Atoll, for `rule_files` of Prometheus. What to do about each: docs/recover/alerts.md.
 # Made by `cargo xtask monitoring`: edit crates/xtask/src/monitoring/figures.rs.
 groups:
 ";
 
 /// Where the paragraph about an alert is, relative to the release archive.
-const RUNBOOK: &str = "docs/monitoring.md#";
+const RUNBOOK: &str = "docs/recover/alerts.md#";
 
 /// The file.
 pub(super) fn rules(sections: &[Section], spans: Spans) -> String {

@@ -1,4 +1,4 @@
-//! Every format with a golden-bytes test is described in `docs/formats.md`.
+//! Every format with a golden-bytes test is described in `docs/internals/formats.md`.
 //!
 //! The test carries the comment `// format: NAME`; NAME must occur in the page, as a word of its own.
 
@@ -7,7 +7,7 @@ use crate::repository::Repository;
 use crate::source::{Source, find_word, is_identifier};
 
 /// The page that describes all formats.
-const PAGE: &str = "docs/formats.md";
+const PAGE: &str = "docs/internals/formats.md";
 
 const MARKER: &str = "// format:";
 

@@ -3,7 +3,7 @@
 //! 1. In every Markdown file each relative link names a file or folder of the repository, and its anchor a heading of that page.
 //!    Code blocks and code spans are not read.
 //! 2. In the manual (`docs/`, but for decisions), code spans such as `src/a.rs`, `src/b` or the end of a path, `b/c.rs`, name what is there.
-//! 3. Comments and messages in Rust files name pages as `docs/PAGE.md` or `docs/PAGE.md#anchor`; `docs/decisions/0012` will do.
+//! 3. Comments and messages in Rust files name pages as `docs/PAGE.md` or `docs/PAGE.md#anchor`; `docs/internals/decisions/0012` will do.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use crate::repository::{File, Repository};
 const PAGES: &str = "docs/";
 
 /// Records of decisions name the files of their time.
-const DECISIONS: &str = "docs/decisions/";
+const DECISIONS: &str = "docs/internals/decisions/";
 
 /// How paths of the repository begin in code spans.
 const FOLDERS: [&str; 5] = ["src/", "crates/", "benches/", "loadgen/", "tests/"];

@@ -1,11 +1,11 @@
-//! The files in `monitoring/` are those that `cargo xtask monitoring` writes, and `docs/monitoring.md` has a section for each alert.
+//! The files in `monitoring/` are those that `cargo xtask monitoring` writes, and `docs/recover/alerts.md` has a section for each alert.
 
 use super::Problem;
 use crate::monitoring::{Spans, alert_names, files};
 use crate::repository::Repository;
 
 /// What to do about each alert.
-const PAGE: &str = "docs/monitoring.md";
+const PAGE: &str = "docs/recover/alerts.md";
 
 pub(super) fn check(repository: &Repository) -> Vec<Problem> {
     // Repositories of tests have neither.

@@ -252,7 +252,7 @@ fn the_manual_names_files_that_exist() {
     let text = "# A\n`src/a.rs` `src/b` `b/c.rs` `src/*.rs` `gone.rs`\n`src/gone`\n```\n`src/gone.rs`\n```\n";
     let files = [
         ("docs/a.md", text),
-        ("docs/decisions/a.md", text),
+        ("docs/internals/decisions/a.md", text),
         ("a.md", text),
         ("src/a.rs", ""),
         ("src/b/c.rs", ""),
@@ -271,15 +271,18 @@ fn headings_have_the_anchors_that_github_gives_them() {
 
 #[test]
 fn sources_name_pages_that_exist() {
-    let pages = [("docs/a.md", "# A\n## What it is\n"), ("docs/decisions/0001-b.md", "# B\n")];
+    let pages =
+        [("docs/a.md", "# A\n## What it is\n"), ("docs/internals/decisions/0001-b.md", "# B\n")];
     let found = |text: &str| {
         let [a, b] = pages;
         places(super::links::check, &[a, b, ("src/a.rs", text)])
     };
-    for text in ["see docs/a.md.", "docs/a.md#what-it-is", "(docs/decisions/0001)", "x/docs/gone"] {
+    for text in
+        ["see docs/a.md.", "docs/a.md#what-it-is", "(docs/internals/decisions/0001)", "x/docs/gone"]
+    {
         assert_eq!(found(text), [] as [&str; 0], "{text}");
     }
-    for text in ["// docs/gone.md", "\"docs/a.md#gone\"", "docs/decisions/0002"] {
+    for text in ["// docs/gone.md", "\"docs/a.md#gone\"", "docs/internals/decisions/0002"] {
         assert_eq!(found(text), ["src/a.rs:1"], "{text}");
     }
 }
@@ -327,8 +330,11 @@ fn formats_are_described() {
     let test = ("crates/protocol/src/frame/tests.rs", "// format: frame\nfn golden() {}\n");
     let problem = ["crates/protocol/src/frame/tests.rs:1"];
     assert_eq!(places(check, &[test]), problem);
-    assert_eq!(places(check, &[test, ("docs/formats.md", "# F\n## frame\n")]), [] as [&str; 0]);
-    assert_eq!(places(check, &[test, ("docs/formats.md", "# F\nframework\n")]), problem);
+    assert_eq!(
+        places(check, &[test, ("docs/internals/formats.md", "# F\n## frame\n")]),
+        [] as [&str; 0]
+    );
+    assert_eq!(places(check, &[test, ("docs/internals/formats.md", "# F\nframework\n")]), problem);
 }
 
 #[test]
@@ -339,7 +345,7 @@ fn alerts_are_explained_and_files_are_made() {
     let page = sections.collect::<String>();
     let places = |page: &str, rules: &(String, String)| {
         let files =
-            [("docs/monitoring.md", page), (&rules.0, &rules.1), (&dashboard.0, &dashboard.1)];
+            [("docs/recover/alerts.md", page), (&rules.0, &rules.1), (&dashboard.0, &dashboard.1)];
         places(check, &files)
     };
     assert_eq!(places(&page, &rules), [] as [&str; 0]);
@@ -347,7 +353,7 @@ fn alerts_are_explained_and_files_are_made() {
     assert_eq!(places(&page, &edited), ["monitoring/alerts.yml:1"]);
     assert_eq!(
         places(&page.replacen("### AtollRequestsFail", "### AtollOther", 1), &rules),
-        ["docs/monitoring.md:1", "docs/monitoring.md:1"]
+        ["docs/recover/alerts.md:1", "docs/recover/alerts.md:1"]
     );
 }
 

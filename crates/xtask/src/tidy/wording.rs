@@ -51,7 +51,7 @@ pub(super) fn check(repository: &Repository) -> Vec<Problem> {
 
 fn is_checked(path: &str) -> bool {
     let is_text = [".rs", ".md"].iter().any(|ending| path.ends_with(ending));
-    is_text && !path.starts_with("docs/decisions/")
+    is_text && !path.starts_with("docs/internals/decisions/")
 }
 
 fn check_line(path: &str, number: usize, line: &str) -> Vec<Problem> {

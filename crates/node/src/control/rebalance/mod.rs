@@ -18,7 +18,7 @@
 //! - A new owner counts, and an old owner drops data, only under a topology epoch that says so.
 //! - The mover has no persistent state: it reads the topology and polls the nodes. Two concurrent movers are harmless.
 //!
-//! Source: `docs/decisions/0022`.
+//! Source: `docs/internals/decisions/0022`.
 
 mod erase;
 mod factors;

@@ -24,7 +24,7 @@
 //! - Hints for one target are bounded in bytes and age.
 //!
 //! Source: DeCandia et al., "Dynamo", SOSP 2007, §4.6; hints without values follow from every coordinator being a replica
-//! (docs/decisions/0010).
+//! (docs/internals/decisions/0010).
 
 mod barrier;
 mod checkpoint;

@@ -2,7 +2,7 @@
 //!
 //! ```toml
 //! [scale]
-//! command = ["/usr/local/bin/servers", "--pool", "eu"]  # a program and its arguments; docs/scaling.md says what it reads and writes
+//! command = ["/usr/local/bin/servers", "--pool", "eu"]  # a program and its arguments; docs/reference/autoscaling.md says what it reads and writes
 //! requests_per_second_max = 5000                       # beyond, clients are told to come back; for trials with a small cluster
 //! ```
 

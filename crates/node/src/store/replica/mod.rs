@@ -96,7 +96,7 @@ pub use stripe::Applied;
 use stripe::Forget;
 pub use suspects::Suspects;
 
-/// Most stripes of one node. With four, puts stopped growing at eight cores (`docs/decisions/0032`).
+/// Most stripes of one node. With four, puts stopped growing at eight cores (`docs/internals/decisions/0032`).
 ///
 /// A node has no more of them than can work at the same moment: others would only take from each other's batches. Measured
 /// with three nodes of one thread each on two processors, one stripe instead of four: puts at QUORUM cost 93 instead of 103 us of

@@ -1,4 +1,4 @@
-//! The audit log: administrative actions, flushes and refusals (`docs/audit.md`).
+//! The audit log: administrative actions, flushes and refusals (`docs/reference/audit.md`).
 //!
 //! 1. An action is recorded when it starts, so that a crash cannot hide it, and again with its outcome.
 //! 2. Records are queued. Their callers take turns writing the queue, so concurrent actions share a sync.

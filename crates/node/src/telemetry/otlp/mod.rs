@@ -5,7 +5,7 @@
 //! span queue ─▶ traces/export.rs ────────────┘
 //! ```
 //!
-//! It is off unless `[telemetry]` or the environment names a collector. Source: `docs/decisions/0042`.
+//! It is off unless `[telemetry]` or the environment names a collector. Source: `docs/internals/decisions/0042`.
 
 mod compat;
 pub(crate) mod metrics;

@@ -38,7 +38,7 @@ pub struct AuditFilter {
     pub outcome: Option<String>,
 }
 
-/// A line of the audit log. `docs/audit.md` lists the values.
+/// A line of the audit log. `docs/reference/audit.md` lists the values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AuditRecord {

@@ -14,7 +14,7 @@
 //!   accept a request from the plan's epoch. Moves then preserve the result as they preserve a put.
 //! - A leader that forgets its results only repeats work.
 //!
-//! Source: `docs/decisions/0064-repair-sync.md`.
+//! Source: `docs/internals/decisions/0064-repair-sync.md`.
 
 mod poll;
 mod lead;
