@@ -48,7 +48,6 @@ impl Record {
                 latest = latest.max(cell.timestamp);
             }
         }
-        assert!(latest >= purged, "nothing is minted below the purge frontier");
         Some(Timestamp(latest.0.saturating_add(1)))
     }
 

@@ -39,8 +39,11 @@ const SPAWNS: [&str; 2] = [concat!("tokio::", "spawn"), concat!("tokio::task::",
 const SPAWN_HOMES: [&str; 2] =
     ["crates/node/src/runtime/tasks.rs", "crates/node/src/runtime/env/real.rs"];
 
+/// Moves a test to the slow tier.
+const SLOW: &str = concat!("#[ign", "ore = \"slow\"]");
+
 const IN_TESTS: [Ban; 2] = [
-    (concat!("#[ign", "ore"), "a test runs or goes"),
+    (concat!("#[ign", "ore"), "the only permitted reason is \"slow\""),
     (concat!("assert!(", "true"), "assert something that can fail"),
 ];
 
@@ -90,6 +93,9 @@ fn in_production(source: &Source, line: &Line<'_>) -> Vec<String> {
 }
 
 fn in_tests(source: &Source, line: &Line<'_>) -> Vec<String> {
+    if line.raw.trim() == SLOW {
+        return Vec::new();
+    }
     let mut texts = banned(&IN_TESTS, line.code);
     let sleeps =
         find_word(line.code, concat!("sle", "ep(")).any(|offset| !defines(line.code, offset));

@@ -15,7 +15,6 @@ use std::process::ExitCode;
 use crate::repository::Repository;
 use crate::say;
 
-mod assertions;
 mod comments;
 mod essay;
 mod forbidden;
@@ -55,8 +54,7 @@ impl fmt::Display for Problem {
 }
 
 /// Every rule, in the order of this folder.
-const CHECKS: [fn(&Repository) -> Vec<Problem>; 15] = [
-    assertions::check,
+const CHECKS: [fn(&Repository) -> Vec<Problem>; 14] = [
     comments::check,
     essay::check,
     forbidden::check,

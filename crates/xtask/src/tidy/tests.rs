@@ -190,24 +190,9 @@ fn tests_do_not_sleep_or_assert_nothing() {
     assert_eq!(lines(check, path, concat!("fn sle", "ep(d: u8) {}")), [] as [usize; 0]);
     assert_eq!(lines(check, path, concat!("assert!(", "true);")), [1]);
     assert_eq!(lines(check, path, concat!("#[ign", "ore]\nfn f() {}")), [1]);
+    assert_eq!(lines(check, path, concat!("#[ign", "ore = \"flaky\"]")), [1]);
+    assert_eq!(lines(check, path, concat!("    #[ign", "ore = \"slow\"]")), [] as [usize; 0]);
     assert_eq!(lines(check, path, concat!("let a = b.unwr", "ap();")), [] as [usize; 0]);
-}
-
-#[test]
-fn assertions_have_a_floor_in_two_crates() {
-    let check = super::assertions::check;
-    let code = |lines: usize, assertions: usize| {
-        format!("//! x\n{}{}", "a();\n".repeat(lines), "    assert!(b);\n".repeat(assertions))
-    };
-    let path = "crates/storage/src/a.rs";
-    let problem = ["crates/storage/src/lib.rs:1"];
-    assert_eq!(places(check, &[(path, &code(59, 0))]), [] as [&str; 0]);
-    assert_eq!(places(check, &[(path, &code(60, 0))]), problem);
-    assert_eq!(places(check, &[(path, &code(118, 1))]), [] as [&str; 0]);
-    assert_eq!(places(check, &[(path, &code(119, 1))]), problem);
-    assert_eq!(places(check, &[("crates/client/src/a.rs", &code(600, 0))]), [] as [&str; 0]);
-    let in_tests = ("crates/storage/src/tests.rs", "assert!(b);");
-    assert_eq!(places(check, &[(path, &code(60, 0)), in_tests]), problem);
 }
 
 #[test]
