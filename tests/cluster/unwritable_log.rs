@@ -7,14 +7,15 @@ use atoll_launcher::until;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
 
-use crate::harness::Cluster;
+use crate::harness::{Cluster, is_available};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_that_cannot_be_written_holds_up_nothing() {
     let mut cluster = Cluster::single().await;
     assert!(cluster.stop(0).await.success());
     let full = || OpenOptions::new().write(true).open("/dev/full").unwrap();
-    for log in ["stalled", "closed", "full"] {
+    let has_full = is_available("test -w /dev/full", "the test of a log on a full disk");
+    for log in ["stalled", "closed"].into_iter().chain(has_full.then_some("full")) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_atoll"));
         command.args(["node", "--log", "trace", "--config"]).arg(cluster.config("eu-0"));
         command.env_remove("RUST_LOG").stdin(Stdio::null()).kill_on_drop(true);

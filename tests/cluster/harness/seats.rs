@@ -2,12 +2,24 @@
 //!
 //! Most tests wait for timers, and take one seat. A test that compares latencies or saturates the CPU takes all seats.
 
+use std::sync::LazyLock;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// Small clusters that may run at the same time.
 const SEATS: u32 = 4;
 
-static FREE: Semaphore = Semaphore::const_new(SEATS as usize);
+/// Enough file descriptors for the tests on all seats. One test holds 200 sockets, and the default on macOS is 256.
+const OPEN_FILES: u64 = 4096;
+
+static FREE: LazyLock<Semaphore> = LazyLock::new(|| {
+    let limit = getrlimit(Resource::Nofile);
+    let wanted = OPEN_FILES.min(limit.maximum.unwrap_or(u64::MAX));
+    let current = limit.current.map(|current| current.max(wanted));
+    setrlimit(Resource::Nofile, Rlimit { current, ..limit }).unwrap();
+    Semaphore::new(SEATS as usize)
+});
 
 /// Held as long as a cluster runs.
 #[derive(Debug)]

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use atoll_client::Level;
 use rig::{Asked, AtollAsker, DevCluster, Failure, Loop, median};
-use rustix::fs::{Advice, fadvise};
 
 use crate::arguments::RunArguments;
 
@@ -75,5 +74,8 @@ fn preload(mut file: File) -> Result<(), Failure> {
 /// Pages that are not written back would stay.
 fn evict(file: File) -> Result<(), Failure> {
     file.sync_data()?;
-    Ok(fadvise(&file, 0, None, Advice::DontNeed)?)
+    cfg_select! {
+        target_os = "linux" => Ok(rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?),
+        _ => Err("this benchmark needs Linux, to evict files from the page cache".into()),
+    }
 }

@@ -11,7 +11,6 @@ use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use rig::Failure;
-use rustix::fs::fdatasync;
 
 const LOGS: usize = 3;
 
@@ -96,7 +95,7 @@ impl Bench {
                 continue;
             }
             file.write_all(&record.repeat(group.len()))?;
-            fdatasync(&file)?;
+            file.sync_data()?;
             for place in group {
                 let (slot, number) =
                     self.slots.get(place).zip(given.get_mut(place)).ok_or("no such put")?;
