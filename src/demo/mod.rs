@@ -46,6 +46,9 @@ use cluster::DemoCluster;
 use ledger::Ledger;
 use reporter::Reporter;
 
+const DEBUG_BUILD: &str =
+    "These times come from a debug build. For real ones, use `cargo run --release -- demo`.";
+
 /// What is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Show {
@@ -64,6 +67,9 @@ pub async fn run(show: Show, out: &mut dyn Write) -> Result<Summary, DemoError> 
     let mut interrupts = Interrupts::listen()?;
     let folder = tempfile::Builder::new().prefix("atoll-demo-").tempdir();
     let folder = folder.map_err(DemoError::Folder)?;
+    if cfg!(debug_assertions) {
+        writeln!(out, "{DEBUG_BUILD}\n")?;
+    }
     let mut reporter = Reporter::new(env.clone(), out);
     let (title, options) = match show {
         Show::Tour => ("Start three datacenters of three nodes", cluster::options(folder.path())),
