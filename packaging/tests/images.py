@@ -5,8 +5,7 @@ import os
 import shutil
 from pathlib import Path
 
-import pytest
-from support import DIST, PACKAGE, ROOT, attempt, run, scratch
+from support import DIST, PACKAGE, ROOT, attempt, run, scratch, skip
 
 IMAGES = Path(os.environ["ATOLL_IMAGES"])
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "atoll"
@@ -78,7 +77,7 @@ def released_context():
 
 def load(name):
     if name == "released" and not (IMAGES / name).exists():
-        pytest.skip(f"commit {RELEASED} is not in this checkout")
+        skip(f"commit {RELEASED} is not in this checkout")
     return json.loads((IMAGES / name / "image.json").read_text())
 
 

@@ -49,9 +49,14 @@ def wait_for(what, condition):
     return value
 
 
+def skip(reason):
+    subprocess.run([ROOT / ".ci/skip", "a packaging test", reason], check=True)
+    pytest.skip(reason)
+
+
 def require(*tools):
     if missing := [tool for tool in tools if not shutil.which(tool)]:
-        pytest.skip(f"not installed: {', '.join(missing)} (see docs/deploy/packages.md)")
+        skip(f"not installed: {', '.join(missing)} (see docs/deploy/packages.md)")
 
 
 def code_blocks(page, language):

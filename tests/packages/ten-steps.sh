@@ -15,8 +15,8 @@ missing=()
 for tool in systemd-nspawn:systemd-container mmdebstrap:mmdebstrap ip:iproute2 nsenter:util-linux ssh-keygen:openssh-client; do
   command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
 done
-if [ "$(id -u)" != 0 ]; then echo "ten-steps: skipped, because only root can start containers"; exit 0; fi
-if ((${#missing[@]})); then echo "ten-steps: skipped; it needs \`apt-get install ${missing[*]}\`"; exit 0; fi
+if [ "$(id -u)" != 0 ]; then exec .ci/skip ten-steps "only root can start containers"; fi
+if ((${#missing[@]})); then exec .ci/skip ten-steps "it needs \`apt-get install ${missing[*]}\`"; fi
 
 shopt -s nullglob
 packages=("${1:-}" target/dist/atoll_*.deb)

@@ -6,7 +6,7 @@
 //! - `lint-scripts` lints Python and shell scripts.
 //! - `monitoring` makes the alerts and the dashboard.
 //! - `sim …` runs the deterministic simulator.
-//! - `test [FILTER]` runs the tests of what has changed.
+//! - `test [FILTER]` runs the quick tests of what has changed, and `test --slow` the slow tier.
 //! - `tidy` checks the rules of the project that compilers and linters do not know.
 //! - `timezones SOURCE_DIR` rebuilds `data/time-zones.tsv` from a time zone database.
 //! - `wheel-notices` collects the third-party licences of the Python wheel.
@@ -21,6 +21,7 @@ mod compat;
 mod dist;
 mod scripts;
 mod sim;
+mod slow;
 mod timezones;
 
 mod tidy;
@@ -47,7 +48,8 @@ usage: cargo xtask COMMAND
   sim --seed S [--trace]                     simulate one seed
   sim replay FILE | sim shrink FILE          run a failure again, or make it small
   sim enumerate | sim mutants                crash images; seeded bugs that must be found
-  test [FILTER]          unit tests of the changed crates, and scenarios; with FILTER also black-box tests
+  test [FILTER]          quick unit tests of the changed crates; with FILTER also slow ones, and black-box tests
+  test --slow [FILTER]   the tests that `cargo test --workspace` leaves out, with an optimized node
   tidy                   check the project's own rules
   timezones SOURCE_DIR   rebuild data/time-zones.tsv (SOURCE_DIR: usually /usr/share/zoneinfo)
   upgrade-test           upgrade a cluster of the last release under load; see --help
@@ -71,8 +73,9 @@ fn main() -> ExitCode {
         ["compat" | "upgrade-test", ..] => ExitCode::from(compat::run(&root, &arguments)),
         ["dist", arguments @ ..] => dist::run(&root, arguments).unwrap_or_else(refuse),
         ["monitoring", arguments @ ..] => monitoring::run(&root, arguments).unwrap_or_else(refuse),
-        ["sim", arguments @ ..] => sim::run(arguments).unwrap_or_else(refuse),
+        ["sim", arguments @ ..] => sim::run(&root, arguments).unwrap_or_else(refuse),
         ["test"] => test::run(&root, None),
+        ["test", "--slow", filters @ ..] => slow::run(&root, filters),
         ["test", filter] => test::run(&root, Some(filter)),
         ["lint-scripts"] => ExitCode::from(scripts::lint(&root)),
         ["tidy"] => tidy::run(&root),

@@ -3,6 +3,11 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+/// The option of cargo that optimizes the node and the simulator.
+pub(crate) fn optimized(root: &Path) -> String {
+    format!("--config={}", root.join(".cargo/optimized.toml").display())
+}
+
 /// Cargo, in the folder `root`.
 pub(crate) fn cargo(root: &Path) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
@@ -25,4 +30,9 @@ pub(crate) fn exit_code(command: &mut Command) -> u8 {
 pub(crate) fn is_installed(command: &mut Command) -> bool {
     let version = command.arg("--version").stdout(Stdio::null()).stderr(Stdio::null());
     version.status().is_ok_and(|status| status.success())
+}
+
+/// Reports that `check` cannot run on this machine. Returns a failing exit code if the skip is not permitted, as in CI.
+pub(crate) fn skip(root: &Path, check: &str, reason: &str) -> u8 {
+    exit_code(Command::new(root.join(".ci/skip")).args([check, reason]))
 }

@@ -1,20 +1,15 @@
 //! `cargo xtask lint-scripts`: ruff on Python files, `mypy --strict` on those that are not tests, and shellcheck on shell scripts.
 //!
-//! Scripts are recognized by their extension or their `#!` line. A linter that is not installed is skipped with a message, unless
-//! [`REQUIRED`] is set.
+//! Scripts are recognized by their extension or their `#!` line.
 
 use std::path::Path;
 use std::process::Command;
 
-use crate::process::{exit_code, is_installed};
+use crate::process::{exit_code, is_installed, skip};
 use crate::repository::{File, Repository};
-use crate::say;
 
 /// Lists the scripts that are exempt.
 const EXEMPT: &str = ".ci/unlinted-scripts.txt";
-
-/// The environment variable that makes a missing linter an error.
-const REQUIRED: &str = "ATOLL_LINTERS_REQUIRED";
 
 /// Runs all linters, and returns the highest exit code.
 pub(crate) fn lint(root: &Path) -> u8 {
@@ -26,9 +21,8 @@ pub(crate) fn lint(root: &Path) -> u8 {
         }
     };
     let run = |(linter, arguments): (&str, Vec<&str>)| {
-        if !is_installed(&mut Command::new(linter)) && std::env::var_os(REQUIRED).is_none() {
-            say(&format!("lint-scripts: {linter} is not installed, so its checks are skipped"));
-            return 0;
+        if !is_installed(&mut Command::new(linter)) {
+            return skip(root, linter, "it is not installed");
         }
         exit_code(Command::new(linter).args(arguments).current_dir(root))
     };

@@ -1,25 +1,21 @@
-//! `cargo xtask sim …`: builds the simulator and hands the arguments on.
+//! `cargo xtask sim …`: builds the optimized simulator and hands the arguments on.
 //!
 //! `--seeds`, `--seed` and whatever else begins with a dash is `run`; the other commands have names. Files are named
 //! from the folder where the command is typed.
 
+use std::path::Path;
 use std::process::{Command, ExitCode};
+
+use crate::process::{exit_code, optimized};
 
 /// Commands of the simulator that are written out.
 const COMMANDS: [&str; 6] = ["run", "replay", "shrink", "enumerate", "mutants", "scale"];
 
 /// Runs the simulator; its exit code is ours. `None` if the arguments name no command.
-pub(crate) fn run(arguments: &[&str]) -> Option<ExitCode> {
+pub(crate) fn run(root: &Path, arguments: &[&str]) -> Option<ExitCode> {
     let arguments = cargo_arguments(arguments)?;
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    let code = match cargo.args(arguments).status() {
-        Ok(status) => status.code().map_or(1, |code| u8::try_from(code).unwrap_or(1)),
-        Err(error) => {
-            eprintln!("sim: cannot start cargo: {error}");
-            1
-        }
-    };
-    Some(ExitCode::from(code))
+    Some(ExitCode::from(exit_code(cargo.arg(optimized(root)).args(arguments))))
 }
 
 /// The arguments of cargo for those of `cargo xtask sim`.

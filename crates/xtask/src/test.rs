@@ -1,7 +1,7 @@
 //! `cargo xtask test [FILTER]`: the tests to run after an edit.
 //!
-//! Runs the unit tests of the crates that differ from the last commit, and the simulator's scenarios if the node changed. With a
-//! filter it runs the matching tests of those crates, and the matching black-box tests. Without a change it runs all unit tests.
+//! Runs the quick unit tests of the crates that differ from the last commit, or of all crates if none does. With a filter it runs
+//! the matching unit and black-box tests of both tiers. Nothing is optimized.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -10,39 +10,30 @@ use std::process::{Command, ExitCode};
 use crate::process::{cargo, exit_code};
 use crate::say;
 
-/// Folders with their packages, and whether the simulator runs their code.
-const PACKAGES: [(&str, &str, Simulated); 21] = [
-    ("src/", "atolldb", Simulated::No),
-    ("crates/node/", "atoll-node", Simulated::Yes),
-    ("crates/admin/", "atoll-admin", Simulated::No),
-    ("crates/compat/", "atoll-compat", Simulated::No),
-    ("crates/lua/", "atoll-lua", Simulated::No),
-    ("crates/gateway/", "atoll-gateway", Simulated::No),
-    ("crates/console/", "atoll-console", Simulated::No),
-    ("crates/backup/", "atoll-backup", Simulated::Yes),
-    ("crates/format/", "atoll-format", Simulated::No),
-    ("crates/protocol/", "atoll-protocol", Simulated::Yes),
-    ("crates/storage/", "atoll-storage", Simulated::Yes),
-    ("crates/sim/", "atoll-sim", Simulated::Yes),
-    ("crates/quic/", "atoll-quic", Simulated::No),
-    ("crates/client/", "atoll-client", Simulated::No),
-    ("crates/launcher/", "atoll-launcher", Simulated::No),
-    ("crates/platform/", "atoll-platform", Simulated::No),
-    ("crates/prng/", "atoll-prng", Simulated::No),
-    ("crates/rows/", "atoll-rows", Simulated::No),
-    ("crates/seeded-bug/", "atoll-seeded-bug", Simulated::No),
-    ("crates/xtask/", "xtask", Simulated::No),
-    ("loadgen/", "atoll-loadgen", Simulated::No),
+/// Folders with their packages.
+const PACKAGES: [(&str, &str); 21] = [
+    ("src/", "atolldb"),
+    ("crates/node/", "atoll-node"),
+    ("crates/admin/", "atoll-admin"),
+    ("crates/compat/", "atoll-compat"),
+    ("crates/lua/", "atoll-lua"),
+    ("crates/gateway/", "atoll-gateway"),
+    ("crates/console/", "atoll-console"),
+    ("crates/backup/", "atoll-backup"),
+    ("crates/format/", "atoll-format"),
+    ("crates/protocol/", "atoll-protocol"),
+    ("crates/storage/", "atoll-storage"),
+    ("crates/sim/", "atoll-sim"),
+    ("crates/quic/", "atoll-quic"),
+    ("crates/client/", "atoll-client"),
+    ("crates/launcher/", "atoll-launcher"),
+    ("crates/platform/", "atoll-platform"),
+    ("crates/prng/", "atoll-prng"),
+    ("crates/rows/", "atoll-rows"),
+    ("crates/seeded-bug/", "atoll-seeded-bug"),
+    ("crates/xtask/", "xtask"),
+    ("loadgen/", "atoll-loadgen"),
 ];
-
-/// Some crates are optimized for the simulator. Unit tests do not need that, and compile faster without.
-const UNOPTIMIZED: &str = "--config=.cargo/fast.toml";
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Simulated {
-    Yes,
-    No,
-}
 
 /// Runs the tests, and stops at the first failure.
 pub(crate) fn run(root: &Path, filter: Option<&str>) -> ExitCode {
@@ -66,27 +57,22 @@ fn commands<'a>(changed: &[&str], filter: Option<&'a str>) -> Vec<Vec<&'a str>> 
     let package_of = |path: &str| PACKAGES.iter().find(|(folder, ..)| path.starts_with(folder));
     let packages: BTreeSet<&str> =
         changed.iter().filter_map(|path| Some(package_of(path)?.1)).collect();
-    let is_simulated =
-        |path: &&str| package_of(path).is_some_and(|(.., simulated)| *simulated == Simulated::Yes);
     let mut commands: Vec<Vec<&str>> = packages
         .iter()
         .map(|package| match *package {
             "xtask" | "atoll-compat" | "atoll-loadgen" => {
-                vec!["test", "-p", package, "--bins", UNOPTIMIZED]
+                vec!["test", "-p", package, "--bins"]
             }
-            _ => vec!["test", "-p", package, "--lib", UNOPTIMIZED],
+            _ => vec!["test", "-p", package, "--lib"],
         })
         .collect();
     if packages.is_empty() {
-        commands.push(vec!["test", "--workspace", "--lib", UNOPTIMIZED]);
+        commands.push(vec!["test", "--workspace", "--lib"]);
     }
-    if packages.is_empty() || changed.iter().any(is_simulated) {
-        commands.push(vec!["test", "-p", "atoll-sim", "--test", "scenarios"]);
-    }
-    if filter.is_some() {
+    if let Some(filter) = filter {
         commands.push(vec!["test", "-p", "atolldb", "--test", "cluster"]);
+        commands.iter_mut().for_each(|command| command.extend([filter, "--", "--include-ignored"]));
     }
-    commands.iter_mut().for_each(|command| command.extend(filter));
     commands
 }
 
@@ -98,17 +84,8 @@ mod tests {
 
     #[test]
     fn only_the_changed_crates_are_tested() {
-        assert_eq!(
-            lines(&["src/cli/ring.rs", "README.md"], None),
-            ["test -p atolldb --lib --config=.cargo/fast.toml"]
-        );
-        assert_eq!(
-            lines(&["crates/storage/src/wal.rs"], None),
-            [
-                "test -p atoll-storage --lib --config=.cargo/fast.toml",
-                "test -p atoll-sim --test scenarios"
-            ]
-        );
+        assert_eq!(lines(&["src/cli/ring.rs", "README.md"], None), ["test -p atolldb --lib"]);
+        assert_eq!(lines(&["crates/storage/src/wal.rs"], None), ["test -p atoll-storage --lib"]);
     }
 
     #[test]
@@ -117,8 +94,8 @@ mod tests {
         assert_eq!(
             lines(&["crates/client/src/lib.rs"], Some("grants")),
             [
-                "test -p atoll-client --lib --config=.cargo/fast.toml grants",
-                "test -p atolldb --test cluster grants"
+                "test -p atoll-client --lib grants -- --include-ignored",
+                "test -p atolldb --test cluster grants -- --include-ignored"
             ]
         );
     }

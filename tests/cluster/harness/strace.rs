@@ -1,7 +1,7 @@
 //! Failing system calls of a node that runs: strace puts errors of our choice in the place of the kernel's answers.
 //!
 //! The files, the node and its threads are real; only what a call returns is not. Where strace is not installed, or may
-//! not trace, these tests cannot run: they say so, and pass. `.ci/run` installs it, and sets `ATOLL_TEST_STRACE=required`.
+//! not trace, these tests are skipped.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{Process, until};
+use super::{Process, is_available, until};
 
 /// An strace that works.
 #[derive(Debug)]
@@ -27,18 +27,8 @@ pub(crate) struct FailingCalls {
 impl Strace {
     /// `None`, with a word on stderr, if there is none.
     pub(crate) fn find() -> Option<Strace> {
-        let tried = Command::new("strace").args(["-o", "/dev/null", "true"]).status();
-        let is_required = std::env::var("ATOLL_TEST_STRACE").is_ok_and(|value| value == "required");
-        match tried {
-            Ok(status) if status.success() => Some(Strace { files: Vec::new() }),
-            failed => {
-                assert!(!is_required, "strace is required and does not work: {failed:?}");
-                eprintln!(
-                    "not tested: strace does not work here (apt-get install strace): {failed:?}"
-                );
-                None
-            }
-        }
+        is_available("strace -o /dev/null true", "a test of a failing disk")
+            .then(|| Strace { files: Vec::new() })
     }
 
     /// Restricts failures to the write-ahead log in the folder `storage`, so that background work on other files succeeds.

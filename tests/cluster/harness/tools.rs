@@ -1,6 +1,5 @@
 //! Programs other than Atoll, which a machine may lack.
 
-use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -22,12 +21,13 @@ pub(crate) fn shell(script: &str) -> Command {
     command
 }
 
-/// Whether `probe` succeeds. If not, says that `what` is skipped, bypassing the capture of test output.
+/// Whether `probe` succeeds. If not, reports that `what` is skipped, which fails the test in CI (see `.ci/skip`).
 pub(crate) fn is_available(probe: &str, what: &str) -> bool {
     let succeeds = shell(probe).output().is_ok_and(|output| output.status.success());
     if !succeeds {
-        let mut stderr = std::io::stderr();
-        writeln!(stderr, "skipped {what}, because this fails: {probe}").unwrap();
+        let reason = format!("`{probe}` fails");
+        let skip = Command::new(format!("{ROOT}/.ci/skip")).args([what, &reason]).status();
+        assert!(skip.unwrap().success(), "cannot run {what}: {reason}");
     }
     succeeds
 }

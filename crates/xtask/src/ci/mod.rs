@@ -1,10 +1,11 @@
 //! `cargo xtask ci`: everything that CI checks. It needs a C compiler, and a registry for cargo.
 //!
-//! 1. The quick checks run first, and then the tests are built. Checks that start real clusters follow, at normal priority.
-//! 2. `cargo test --workspace` runs in one lane. Its black-box tests mostly wait for timers.
-//! 3. All other checks run in a second lane at the lowest CPU priority, and stop at their first failure.
+//! 1. Formatting and the project's rules are checked, and the tests are built.
+//! 2. The quick tier runs: `cargo test --workspace`.
+//! 3. The slow tier runs: `cargo xtask test --slow`. A test that ran in neither tier is a failure.
 //!
-//! The output of the tests is printed last.
+//! Black-box tests mostly wait, so the other checks run beside each tier at the lowest CPU priority. The output of a tier is
+//! printed when it ends.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -13,8 +14,10 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::time::Instant;
 
-use crate::process::{cargo, exit_code, is_installed};
-use crate::{compat, say, scripts, target_dir, tidy};
+use crate::process::{cargo, exit_code, is_installed, skip};
+use crate::{compat, say, scripts, slow, target_dir, tidy};
+
+mod tiers;
 
 /// How much of the plan to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,15 +45,17 @@ enum Step {
     LintScripts,
     /// `cargo` in another workspace: its folder, and the arguments. Its default features need a C++ compiler, and are off.
     Beside(&'static str, &'static [&'static str]),
-    /// The simulator that was built with the tests, with these arguments.
+    /// Builds the slow tier, including the optimized `atoll` and simulator.
+    BuildSlowTier,
+    /// The optimized simulator, with these arguments.
     Simulator(&'static [&'static str]),
     /// The compatibility checker, with these arguments.
     Compat(&'static [&'static str]),
-    /// A script of the repository, and its arguments. It says itself what it lacks, and succeeds then.
+    /// A script of the repository, and its arguments.
     Script(&'static str),
     /// Porcupine on a cluster of the `atoll` that was built with the tests.
     Porcupine,
-    /// cargo-deny with these arguments; it is installed first where it is missing.
+    /// cargo-deny with these arguments.
     Deny(&'static [&'static str]),
 }
 
@@ -59,23 +64,43 @@ enum Step {
 const RUSTDOCFLAGS: &str =
     "-D warnings -A rustdoc::private_intra_doc_links -A rustdoc::invalid_html_tags";
 
-/// The command of the first lane.
-const TESTS: [&str; 3] = ["test", "--workspace", "--no-fail-fast"];
+/// One tier of tests, and the checks around it.
+#[derive(Debug)]
+struct Stage {
+    /// Steps that run first, alone.
+    before: Vec<Step>,
+    /// The arguments of cargo that run the tier.
+    tests: &'static [&'static str],
+    /// Steps that run beside the tests. The first ones must not take cargo's build lock, which the tests need to start.
+    beside: Vec<Step>,
+}
+
+/// Checks that compile nothing.
+const SOURCE_CHECKS: [Step; 4] =
+    [Step::Cargo(&["fmt", "--all", "--check"]), Step::Tidy, Step::Features, Step::LintScripts];
+
+const LINTS: [Step; 8] = [
+    Step::Cargo(&["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]),
+    Step::Docs(&["doc", "--workspace", "--no-deps", "--keep-going"]),
+    Step::Beside("benches/rivals", &["clippy", "--all-targets"]),
+    Step::Beside("fuzz", &["clippy", "--all-targets"]),
+    Step::Beside("bindings/python", &["clippy"]),
+    Step::Script("monitoring/tests/run quick"),
+    Step::Script("tests/linearizability/run quick"),
+    Step::Deny(&["deny", "check", "--hide-inclusion-graph", "bans", "licenses", "sources"]),
+];
 
 const PORCUPINE: &str = "tests/linearizability/run";
 
-/// The niceness of the second lane.
+/// The niceness of the steps beside the tests.
 const LOWEST_PRIORITY: i32 = 19;
 
 /// Runs the checks of `scope`.
 pub(crate) fn run(root: &Path, scope: Scope) -> ExitCode {
-    let result = run_steps(root, &first_steps(scope)).and_then(|()| match scope {
-        Scope::WithoutTests => run_steps(root, &second_lane(scope)),
-        Scope::Full | Scope::All => run_lanes(root, scope).unwrap_or_else(|error| {
-            eprintln!("ci: cannot run the tests: {error}");
-            Err(1)
-        }),
-    });
+    let result = match scope {
+        Scope::WithoutTests => run_steps(root, &[SOURCE_CHECKS.as_slice(), &LINTS].concat()),
+        Scope::Full | Scope::All => run_tiers(root, scope),
+    };
     result.map_or_else(ExitCode::from, |()| ExitCode::SUCCESS)
 }
 
@@ -94,33 +119,22 @@ fn run_steps(root: &Path, steps: &[Step]) -> Result<(), u8> {
     Ok(())
 }
 
-fn run_lanes(root: &Path, scope: Scope) -> io::Result<Result<(), u8>> {
-    let path = target_dir(root).join("ci-tests.log");
-    let log = File::create(&path)?;
-    let mut tests = cargo(root).args(TESTS).stdout(log.try_clone()?).stderr(log).spawn()?;
-    say(&format!("==> cargo {}: in the background, into {}", TESTS.join(" "), path.display()));
-    if let Err(error) = rustix::process::nice(LOWEST_PRIORITY) {
-        say(&format!("ci: the other checks run at normal priority: {error}"));
+fn run_tiers(root: &Path, scope: Scope) -> Result<(), u8> {
+    let quick = quick_stage(scope).run(root)?;
+    let slow = slow_stage(scope).run(root)?;
+    let not_run = tiers::not_run(&quick, &slow);
+    for test in &not_run {
+        say(&format!("ci: {test} ran in neither tier"));
     }
-    let checked = run_steps(root, &second_lane(scope));
-    let passed = tests.wait()?.success();
-    // The output of passed tests would bury the failure of a check.
-    if checked.is_ok() || !passed {
-        io::copy(&mut File::open(path)?, &mut io::stdout())?;
-    }
-    Ok(if passed { checked } else { Err(1) })
+    let count = tiers::results(&quick).count();
+    say(&format!("ci: {} passed, {} failed", count - not_run.len(), not_run.len()));
+    if count > 0 && not_run.is_empty() { Ok(()) } else { Err(1) }
 }
 
-/// The steps that run alone.
-fn first_steps(scope: Scope) -> Vec<Step> {
-    let mut steps = vec![
-        Step::Cargo(&["fmt", "--all", "--check"]),
-        Step::Tidy,
-        Step::Features,
-        Step::LintScripts,
-    ];
+fn quick_stage(scope: Scope) -> Stage {
+    let mut before = SOURCE_CHECKS.to_vec();
     if scope == Scope::All {
-        steps.extend([
+        before.extend([
             Step::Cargo(&["xtask", "dist"]),
             Step::Script("tests/packages/ten-steps.sh"),
             Step::Script("packaging/tests/run"),
@@ -128,49 +142,69 @@ fn first_steps(scope: Scope) -> Vec<Step> {
             Step::Script("monitoring/tests/run full"),
         ]);
     }
-    if scope != Scope::WithoutTests {
-        steps.push(Step::Cargo(&["test", "--workspace", "--no-run"]));
-        steps.push(Step::Script("bindings/python/tests/install"));
-        steps.push(Step::Compat(&["compat"]));
-    }
+    before.extend([
+        Step::Cargo(&["test", "--workspace", "--no-run"]),
+        Step::Script("bindings/python/tests/install"),
+        Step::Compat(&["compat"]),
+    ]);
     if scope == Scope::All {
-        steps.extend([
-            Step::Compat(&["upgrade-test"]),
-            Step::Porcupine,
-            Step::Simulator(&["mutants"]),
-        ]);
+        before.push(Step::Compat(&["upgrade-test"]));
     }
-    steps
+    let beside = vec![
+        Step::Script("terraform/tests/run quick"),
+        Step::Beside("benches/rivals", &["test", "-p", "engines"]),
+    ];
+    Stage { before, tests: &["test", "--workspace", "--no-fail-fast"], beside }
 }
 
-/// The steps that run beside the tests. The simulator is first: it does not take cargo's build lock, which the tests need to start.
-fn second_lane(scope: Scope) -> Vec<Step> {
-    let mut steps = Vec::new();
-    if scope != Scope::WithoutTests {
-        steps.extend([
-            Step::Simulator(&["run", "--seeds", "1000"]),
-            Step::Simulator(&["run", "--tier", "quic", "--seeds", "100"]),
-            Step::Simulator(&["run", "--with", "serial", "--seeds", "200"]),
-            Step::Simulator(&["run", "--with", "redis,serial", "--seeds", "100"]),
-            Step::Simulator(&["run", "--with", "mixed", "--seeds", "200"]),
-            Step::Simulator(&["run", "--with", "sick", "--seeds", "100"]),
-            Step::Simulator(&["run", "--with", "feeds", "--seeds", "100"]),
-            Step::Simulator(&["enumerate", "--images", "30000"]),
-            Step::Script("terraform/tests/run quick"),
-            Step::Beside("benches/rivals", &["test", "-p", "engines"]),
-        ]);
+fn slow_stage(scope: Scope) -> Stage {
+    let mut before = vec![Step::BuildSlowTier];
+    if scope == Scope::All {
+        before.extend([Step::Porcupine, Step::Simulator(&["mutants"])]);
     }
-    steps.extend([
-        Step::Cargo(&["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]),
-        Step::Docs(&["doc", "--workspace", "--no-deps", "--keep-going"]),
-        Step::Beside("benches/rivals", &["clippy", "--all-targets"]),
-        Step::Beside("fuzz", &["clippy", "--all-targets"]),
-        Step::Beside("bindings/python", &["clippy"]),
-        Step::Script("monitoring/tests/run quick"),
-        Step::Script("tests/linearizability/run quick"),
-        Step::Deny(&["deny", "check", "--hide-inclusion-graph", "bans", "licenses", "sources"]),
-    ]);
-    steps
+    let mut beside = vec![
+        Step::Simulator(&["run", "--seeds", "1000"]),
+        Step::Simulator(&["run", "--tier", "quic", "--seeds", "100"]),
+        Step::Simulator(&["run", "--with", "serial", "--seeds", "200"]),
+        Step::Simulator(&["run", "--with", "redis,serial", "--seeds", "100"]),
+        Step::Simulator(&["run", "--with", "mixed", "--seeds", "200"]),
+        Step::Simulator(&["run", "--with", "sick", "--seeds", "100"]),
+        Step::Simulator(&["run", "--with", "feeds", "--seeds", "100"]),
+        Step::Simulator(&["enumerate", "--images", "30000"]),
+    ];
+    beside.extend(LINTS);
+    Stage { before, tests: &["xtask", "test", "--slow"], beside }
+}
+
+impl Stage {
+    /// Returns the output of the tests, or the exit code of a failure.
+    fn run(&self, root: &Path) -> Result<String, u8> {
+        run_steps(root, &self.before)?;
+        let (tested, checked) = std::thread::scope(|scope| {
+            let checks = scope.spawn(|| {
+                atoll_platform::lower_thread_priority(LOWEST_PRIORITY);
+                run_steps(root, &self.beside)
+            });
+            (self.run_tests(root), checks.join().unwrap_or(Err(1)))
+        });
+        let (passed, output) =
+            tested.unwrap_or_else(|error| (false, format!("ci: cannot run the tests: {error}")));
+        // The output of passed tests would bury the failure of a check.
+        if checked.is_ok() || !passed {
+            say(&output);
+        }
+        if passed { checked.map(|()| output) } else { Err(1) }
+    }
+
+    /// Returns whether the tests passed, and their output.
+    fn run_tests(&self, root: &Path) -> io::Result<(bool, String)> {
+        let (path, name) = (target_dir(root).join("ci-tests.log"), self.tests.join(" "));
+        say(&format!("==> cargo {name}: into {}", path.display()));
+        let (log, started) = (File::create(&path)?, now());
+        let status = cargo(root).args(self.tests).stdout(log.try_clone()?).stderr(log).status()?;
+        say(&format!("    cargo {name}: {status}, {:.1} s", started.elapsed().as_secs_f64()));
+        Ok((status.success(), String::from_utf8_lossy(&std::fs::read(path)?).into_owned()))
+    }
 }
 
 impl Step {
@@ -182,6 +216,7 @@ impl Step {
             Self::Docs(arguments) => {
                 format!("RUSTDOCFLAGS='{RUSTDOCFLAGS}' cargo {}", arguments.join(" "))
             }
+            Self::BuildSlowTier => "build the slow tier".to_owned(),
             Self::Tidy => "cargo xtask tidy".to_owned(),
             Self::Features => "cargo tree: one set of features".to_owned(),
             Self::Simulator(arguments) => format!("cargo xtask sim {}", arguments.join(" ")),
@@ -202,6 +237,7 @@ impl Step {
             Self::Docs(arguments) => {
                 exit_code(cargo(root).args(arguments).env("RUSTDOCFLAGS", RUSTDOCFLAGS))
             }
+            Self::BuildSlowTier => u8::from(slow::build(root).is_none()),
             Self::Tidy => u8::from(tidy::report(root) != 0),
             Self::Features => check_features(root),
             Self::Simulator(arguments) => {
@@ -220,16 +256,10 @@ impl Step {
             }
             Self::LintScripts => scripts::lint(root),
             Self::Beside(folder, arguments) => exit_code(&mut beside(root, folder, arguments)),
-            Self::Deny(arguments) => match install_deny(root) {
-                0 => exit_code(cargo(root).args(arguments)),
-                // The registry may be a mirror that lacks it. Nothing of the product needs it.
-                code => {
-                    say(&format!(
-                        "ci: cargo-deny cannot be installed (exit code {code}): its checks are skipped"
-                    ));
-                    0
-                }
-            },
+            Self::Deny(arguments) if is_installed(cargo(root).arg("deny")) => {
+                exit_code(cargo(root).args(arguments))
+            }
+            Self::Deny(_) => skip(root, "cargo deny", "it needs `cargo install cargo-deny`"),
         }
     }
 }
@@ -261,16 +291,6 @@ fn beside(root: &Path, folder: &str, arguments: &[&str]) -> Command {
     command.env("CARGO_TARGET_DIR", target_dir(root));
     command.args(arguments).arg("--no-default-features");
     command
-}
-
-/// Installs cargo-deny unless it is there. Without optimisation that takes a minute, with it several.
-fn install_deny(root: &Path) -> u8 {
-    if is_installed(cargo(root).arg("deny")) {
-        return 0;
-    }
-    let mut install = cargo(root);
-    install.args(["install", "cargo-deny", "--version", "0.22.2", "--locked", "--quiet"]);
-    exit_code(install.args(["--debug", "--config", "profile.dev.debug=false"]))
 }
 
 #[expect(clippy::disallowed_methods, reason = "a developer's tool may time itself")]

@@ -202,7 +202,8 @@ fn a_new_glibc_and_a_wrong_sysroot_are_refused() {
 #[test]
 fn a_sysroot_limits_the_glibc_that_a_program_needs() {
     let Some(sysroot) = std::env::var_os(glibc::SYSROOT).map(PathBuf::from) else {
-        eprintln!("skipped: {} is not set", glibc::SYSROOT);
+        let reason = format!("{} is not set", glibc::SYSROOT);
+        assert_eq!(crate::process::skip(&root(), "the sysroot test", &reason), 0);
         return;
     };
     let folder = std::env::temp_dir().join(format!("atoll-sysroot-{}", std::process::id()));
