@@ -1,8 +1,8 @@
-//! Purge frontiers, stored before they are gone by (`protocol::purge`).
+//! Persists purge frontiers before they take effect (`protocol::purge`).
 //!
 //! Invariants
-//! - What a frontier says that this node has seen is durable before the frontier is.
-//! - A frontier that is not true any more is forgotten here first, and then on disk: nothing rests on it in between.
+//! - The writes that a frontier covers are durable before the frontier is.
+//! - An invalid frontier is removed from memory first and then from disk, so nothing relies on it in between.
 //! - Records are dropped only under a [`DropGuard`]. It forgets their frontiers first, and invalidates every comparison that overlaps
 //!   the drop, so that no frontier is adopted for records that are gone.
 
@@ -17,7 +17,7 @@ use crate::runtime::env::Env;
 use crate::store::meta::{Meta, StoredFrontier};
 use crate::store::replica::Replica;
 
-/// The frontiers of one node, in its replica and on its disk. Cheap to clone.
+/// A node's purge frontiers, in memory and on disk. Cheap to clone.
 #[derive(Clone)]
 pub struct FrontierStore {
     env: Env,
@@ -31,7 +31,7 @@ pub struct FrontierStore {
 /// When records were dropped, by a logical clock.
 #[derive(Default)]
 struct Drops {
-    /// Drops that have ended.
+    /// The number of completed drops.
     clock: u64,
     /// The clock at the end of the last drop in each partition; `u64::MAX` during a drop.
     ended: BTreeMap<Partition, u64>,
@@ -54,7 +54,7 @@ impl Drop for DropGuard {
 }
 
 impl FrontierStore {
-    /// Those of `replica`, kept in `meta`.
+    /// Creates a store that persists the frontiers of `replica` in `meta`.
     pub fn new(env: Env, replica: Replica, meta: Arc<Meta>) -> Self {
         Self { env, replica, meta, drops: Arc::default(), adopting: Arc::default() }
     }
@@ -92,11 +92,11 @@ impl FrontierStore {
         Ok(guard)
     }
 
-    /// Joins `frontiers` to those that are stored, durably, and goes by them. This replica has seen all that they cover, as long
-    /// as `is_true`.
+    /// Joins `frontiers` with the stored ones, persists the result and puts it into effect. `is_true` checks that this replica
+    /// still has every write that they cover.
     ///
     /// # Errors
-    /// In words; nothing is gone by then that was not before.
+    /// A description of the failure. No new frontier is in effect.
     pub async fn adopt(
         &self,
         frontiers: Vec<StoredFrontier>,
@@ -127,10 +127,10 @@ impl FrontierStore {
         }
     }
 
-    /// Forgets these frontiers, and every cut: records were lost.
+    /// Removes the given frontiers and all cuts after a loss of records.
     ///
     /// # Errors
-    /// In words; they are forgotten until the next start.
+    /// A description of the failure. The frontiers are removed from memory, but may return at the next start.
     pub async fn forget(&self, of: Vec<(KeyspaceId, Partition)>) -> Result<(), String> {
         self.replica.frontiers().forget(&of);
         if of.is_empty() {

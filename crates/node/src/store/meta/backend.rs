@@ -1,9 +1,9 @@
-//! [`Counted`]: the file under redb, with a count of the syncs of its header.
+//! [`Counted`]: a redb storage backend that counts the syncs of the file header.
 //!
-//! redb reports that a commit failed, but not how far it had come. With commits in two phases that follows from the syncs:
+//! redb does not report how far a failed commit got. With two-phase commits, the number of syncs shows it:
 //!
 //! ```text
-//! pages, and the commit as the second one of the header ─▶ sync ─▶ the header makes it the first one ─▶ sync
+//! write the pages and the header's secondary commit slot ─▶ sync ─▶ make that slot the primary ─▶ sync
 //!                                        nothing has changed │ the change may be found when the file is opened again
 //! ```
 //!
@@ -19,7 +19,7 @@ use redb::{BackendError, StorageBackend};
 /// The position of redb's header in the file.
 const HEADER_OFFSET: u64 = 0;
 
-/// A backend of redb whose syncs of the header are counted.
+/// Wraps a redb backend and counts its header syncs.
 #[derive(Debug)]
 pub(super) struct Counted<B> {
     inner: B,

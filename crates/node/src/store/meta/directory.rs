@@ -1,6 +1,6 @@
-//! Data directories among the facts: this node's own, and those of others as it remembers them.
+//! Metadata about data directories: this node's own, and the last known state of each peer's.
 //!
-//! A node of commit `3dc9da8` does not look at these facts, and leaves them as they are.
+//! A node built from commit `3dc9da8` ignores and preserves these entries.
 
 use std::collections::BTreeMap;
 
@@ -13,40 +13,40 @@ use serde::{Deserialize, Serialize};
 use super::fact::{decode, encode};
 use super::{FACTS, Meta, MetaError};
 
-/// Name of the own directory's fact.
+/// The key of the entry for this node's directory.
 const OWN: &str = "directory";
 
-/// The range of names of the facts about other nodes; `0` is the character behind `/`.
+/// The key range of the entries for other nodes; `0` is the character after `/`.
 const OTHERS: std::ops::Range<&str> = "node/".."node0";
 
 /// This node's data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnDirectory {
-    /// Its id.
+    /// The directory's ID.
     pub id: DirectoryId,
-    /// Grows each time that it has caught up after it was found outdated.
+    /// Incremented each time the directory catches up after being found outdated.
     pub generation: u64,
-    /// Times that a node was started on it.
+    /// How many times a node has started on this directory.
     pub starts: u64,
     /// Sequence number that the storage engine had reached at the last start.
     pub sequence: u64,
-    /// Whether it answers reads.
+    /// Whether the replica serves reads.
     pub standing: ServingState,
-    /// Whether it remembers all nodes that there ever were.
+    /// Whether this node's record of past and present peers is complete.
     pub memory: Memory,
 }
 
-/// What is remembered of another node.
+/// The stored state of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownNode {
-    /// Its data directory; `None` until it has named it.
+    /// The peer's data directory; `None` until the peer has reported it.
     pub directory: Option<Remembered>,
-    /// What it understands.
+    /// The features that the peer supports.
     pub features: Features,
 }
 
 impl OwnDirectory {
-    /// What is compared with the store at a start.
+    /// The fields that are checked against the storage engine at startup.
     pub fn noted(&self) -> Noted {
         Noted { directory: self.id, sequence: self.sequence, standing: self.standing }
     }
@@ -61,7 +61,7 @@ impl Meta {
         self.read(OWN)
     }
 
-    /// Stores it, durably.
+    /// Stores the state of this node's data directory durably.
     ///
     /// # Errors
     /// [`MetaError`].
@@ -69,7 +69,7 @@ impl Meta {
         self.write(OWN, directory)
     }
 
-    /// Whether a node was ever started on this metadata, of whatever version.
+    /// Whether a node of any version has ever started on this metadata.
     ///
     /// # Errors
     /// [`MetaError`].
@@ -77,7 +77,7 @@ impl Meta {
         Ok(self.read::<Incarnation>("incarnation")?.is_some())
     }
 
-    /// What is remembered of other nodes, by name.
+    /// The stored state of each peer, by name.
     ///
     /// # Errors
     /// [`MetaError`].
@@ -94,7 +94,7 @@ impl Meta {
         stored.into_iter().map(|(fact, stored)| decode(&fact, &stored)).collect()
     }
 
-    /// Stores what is remembered of some nodes, durably.
+    /// Stores the state of the given peers durably.
     ///
     /// # Errors
     /// [`MetaError`].

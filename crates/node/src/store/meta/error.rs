@@ -1,4 +1,4 @@
-//! Why metadata cannot be used, and what a failed change has left behind.
+//! Metadata errors, and whether a failed update may have been applied.
 
 use atoll_storage::exhausted;
 
@@ -7,18 +7,18 @@ use super::Owner;
 /// Why metadata cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum MetaError {
-    /// redb failed. If that was a change, nothing was written.
+    /// redb failed. Nothing was written.
     #[error("node metadata: {0}")]
     Database(#[from] redb::Error),
-    /// redb failed while a change was becoming durable: it may be found when the file is opened again.
+    /// redb failed during a commit. The update may be visible after the file is reopened.
     #[error("node metadata: it is not known whether the change was written: {0}")]
     InDoubt(redb::Error),
-    /// A fact does not decode.
+    /// An entry cannot be decoded.
     #[error("node metadata: `{fact}` is damaged: {detail}")]
     Damaged {
-        /// Its name.
+        /// The entry's key.
         fact: String,
-        /// What is wrong.
+        /// The decoding error.
         detail: String,
     },
     /// Another process has the metadata open.
@@ -43,8 +43,8 @@ pub enum MetaError {
 }
 
 impl MetaError {
-    /// Whether the disk had no room (no space, quota, inodes or open files are left): once there is room the metadata works
-    /// again. After any other I/O error the node must stop.
+    /// Whether the disk ran out of space, quota, inodes or file descriptors. The metadata recovers once they are available again.
+    /// After any other I/O error the node must stop.
     pub fn is_full(&self) -> bool {
         match self {
             Self::Database(redb::Error::Io(error)) | Self::InDoubt(redb::Error::Io(error)) => {
@@ -60,12 +60,12 @@ impl MetaError {
         matches!(error, redb::Error::Io(_)) && !self.is_full()
     }
 
-    /// Whether a change that failed with this error may be there when the metadata is read again.
+    /// Whether the failed update may still be visible to a later read.
     pub fn may_have_applied(&self) -> bool {
         matches!(self, Self::InDoubt(_))
     }
 
-    /// The error of a change that is now known not to be written.
+    /// Converts an in-doubt error into a definite failure, once the update is known not to be written.
     #[must_use]
     pub fn not_applied(self) -> Self {
         match self {

@@ -1,4 +1,4 @@
-//! A fact as it is stored: a version byte, and the fact.
+//! The encoding of a metadata entry (a *fact*): a version byte followed by the value.
 
 use atoll_protocol::codec;
 use serde::Serialize;
@@ -9,7 +9,7 @@ use super::MetaError;
 /// Version byte in front of every fact.
 const FACT_VERSION: u8 = 1;
 
-/// A fact as it is stored.
+/// Encodes a value with its version byte.
 pub(super) fn encode<F: Serialize>(value: &F) -> Result<Vec<u8>, MetaError> {
     let encoded = codec::encode(value).map_err(|error| MetaError::Damaged {
         fact: std::any::type_name::<F>().to_owned(),
@@ -21,7 +21,7 @@ pub(super) fn encode<F: Serialize>(value: &F) -> Result<Vec<u8>, MetaError> {
     Ok(bytes)
 }
 
-/// The fact of that name, from what is stored.
+/// Decodes a stored value. `fact` names the entry in errors.
 pub(super) fn decode<F: DeserializeOwned>(fact: &str, stored: &[u8]) -> Result<F, MetaError> {
     let damaged = |detail: String| MetaError::Damaged { fact: fact.to_owned(), detail };
     match stored.split_first() {

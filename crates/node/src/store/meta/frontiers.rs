@@ -1,4 +1,4 @@
-//! The purge frontiers among the facts, one for each keyspace and partition that has one, and the purges that wait to use them.
+//! Metadata for purging: at most one frontier per keyspace and partition, and the purges that wait to use them.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize};
 use super::fact::{decode, encode};
 use super::{FACTS, Meta, MetaError};
 
-/// The range of names of purge frontiers; `0` is the character behind `/`.
+/// The key range of purge frontiers; `0` is the character after `/`.
 const FRONTIERS: Range<&str> = "purged/".."purged0";
 
-/// A purge frontier, with the keyspace and partition that it is about.
+/// A purge frontier with its keyspace and partition.
 pub type StoredFrontier = ((KeyspaceId, Partition), PurgeFrontier);
 
-/// The range of names of waiting purges.
+/// The key range of waiting purges.
 const WAITS: Range<&str> = "purge-wait/".."purge-wait0";
 
 /// An agreed purge that waits for `keep_deletions`.
@@ -69,7 +69,7 @@ impl Meta {
         stored.into_iter().map(|(fact, stored)| decode(&fact, &stored)).collect()
     }
 
-    /// Stores purge frontiers in place of those of their keyspaces and partitions, all of them or none, durably.
+    /// Replaces the purge frontiers of the given keyspaces and partitions, atomically and durably.
     ///
     /// # Errors
     /// [`MetaError`]; nothing may be purged under them then.

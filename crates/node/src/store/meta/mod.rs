@@ -1,25 +1,25 @@
 //! Node metadata in redb: the node that owns this data directory, its incarnation, topologies, keyspaces.
 //!
-//! Nothing here is needed to interpret the storage engine's files. Each fact has its own key in one table and its own
-//! version byte (the codec's first field would do, but a byte in front is what migration looks at).
+//! Nothing here is needed to interpret the storage engine's files. Each entry (a *fact*) has its own key in a single table, and a
+//! leading version byte, which a migration can check without decoding the value.
 //!
 //! 1. [`Meta::open`] creates the table on first use.
 //! 2. [`Meta::claim`] checks that the directory belongs to the node that opens it; on first use it stores the owner.
 //! 3. [`Meta::begin_incarnation`] hands out the incarnation: the stored one if the last stop was clean (and removes the
 //!    clean marker, durably, before it returns), a new random one otherwise.
-//! 4. [`Meta::replace_incarnation`] stores another one, for a node that has lost records while it runs.
+//! 4. [`Meta::replace_incarnation`] stores a new incarnation when a running node has lost records.
 //! 5. [`Meta::store_frontiers`] stores the frontiers that deletions are purged under; [`Meta::forget_frontiers`] removes those
 //!    that no longer hold.
 //! 6. [`Meta::end_incarnation`] writes the clean marker with the counters and the engine's position, after it was closed.
 //!
 //! Invariants
 //! - While a node serves there is no clean marker.
-//! - A marker counts only if the engine's last write is the one that the marker names. When redb finds its last commit damaged it
-//!   goes back to the one before, and a marker that comes back that way would have dots minted twice. If the end of the log is
-//!   torn, the last write is unknown, and the marker does not count.
+//! - A marker is valid only if it names the engine's last write. If redb finds its last commit damaged, it rolls back to the
+//!   previous one, and trusting a marker restored that way would mint dots twice. If the log has a torn tail, the last write is
+//!   unknown and the marker is ignored.
 //! - A topology is stored durably before it is acted on.
-//! - A full disk refuses a change and no more: the next call opens the database again. "Nothing was written" is said only
-//!   where that is known ([`MetaError::may_have_applied`], `backend.rs`).
+//! - A full disk fails only the current update: the next call reopens the database. An error claims that nothing was written only
+//!   if that is certain ([`MetaError::may_have_applied`], `backend.rs`).
 //!
 //! Every call blocks on disk; the node calls them at start, at stop, when a keyspace is created or the topology changes, and before
 //! deletions are purged.
@@ -60,7 +60,7 @@ pub use error::MetaError;
 pub(crate) use frontiers::PurgeWait;
 pub use frontiers::StoredFrontier;
 
-/// All facts, by name.
+/// All metadata entries, by name.
 const FACTS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("facts");
 
 /// Name of the clean marker.
@@ -91,11 +91,11 @@ impl std::fmt::Display for Owner {
 /// How the last process on this data directory ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LastStop {
-    /// There was none.
+    /// This is the first start.
     FirstBoot,
-    /// It wrote the clean marker.
+    /// The process wrote the clean marker.
     Clean,
-    /// It did not.
+    /// The process left no valid clean marker.
     Unclean,
 }
 
@@ -104,7 +104,7 @@ pub enum LastStop {
 pub struct BegunIncarnation {
     /// The incarnation.
     pub incarnation: Incarnation,
-    /// Greatest counter minted per partition under it.
+    /// The incarnation's highest minted counter in each partition.
     pub minted: BTreeMap<Partition, u64>,
     /// How the last process ended.
     pub last_stop: LastStop,
@@ -130,7 +130,7 @@ type OnFailure = Box<dyn Fn(&MetaError) + Send + Sync>;
 /// The metadata of one node.
 pub struct Meta {
     open: Open,
-    /// `None` only while it could not be opened again.
+    /// `None` after a full disk, until the database is reopened.
     database: Mutex<Option<Database>>,
     /// Successful syncs of the file's header.
     syncs: Arc<AtomicU64>,
@@ -153,7 +153,7 @@ impl Meta {
         Self::with(opened, move || MetaError::InUse { path: shown.clone() })
     }
 
-    /// Opens metadata on a backend of the simulator's.
+    /// Opens metadata on a custom backend, for the simulator.
     ///
     /// # Errors
     /// [`MetaError::Database`].
@@ -164,13 +164,14 @@ impl Meta {
         Self::with(move || backend().map_err(redb::Error::Io), in_use)
     }
 
-    /// Has `stop` called after any I/O error but a full disk. redb refuses everything from then on: a node that went on could
-    /// neither vote nor follow the topology. Only the first call counts.
+    /// Registers `stop` to be called after any I/O error except a full disk. redb then rejects all operations, so the node could
+    /// neither vote nor follow topology changes. Only the first registration takes effect.
     pub fn on_failure(&self, stop: impl Fn(&MetaError) + Send + Sync + 'static) {
         self.on_failure.get_or_init(|| Box::new(stop));
     }
 
-    /// Has `make_room` called when an operation fails on a full disk, so that a retry can succeed. Only the first call counts.
+    /// Registers `make_room` to be called when an operation fails on a full disk, so that a retry can succeed. Only the first
+    /// registration takes effect.
     pub fn on_full(&self, make_room: impl Fn(&MetaError) + Send + Sync + 'static) {
         self.on_full.get_or_init(|| Box::new(make_room));
     }
@@ -178,7 +179,7 @@ impl Meta {
     /// Checks that the directory belongs to `owner`. The first claim sets the owner.
     ///
     /// # Errors
-    /// [`MetaError::OtherOwner`] names both.
+    /// [`MetaError::OtherOwner`], with the stored and the expected owner.
     pub fn claim(&self, owner: &Owner) -> Result<(), MetaError> {
         match self.read::<Owner>("owner")? {
             Some(found) if found == *owner => Ok(()),
@@ -190,8 +191,8 @@ impl Meta {
         }
     }
 
-    /// The incarnation to mint under; `fresh` is used unless the last stop was clean, and nothing was written to the
-    /// engine since: `sequence` is that of its last write, `None` if that is in doubt because the end of its log is torn.
+    /// Returns the incarnation to mint under: the stored one if the last shutdown was clean and the engine was not written since,
+    /// otherwise `fresh`. `sequence` is the sequence number of the engine's last write, or `None` if the log has a torn tail.
     ///
     /// # Errors
     /// [`MetaError`]; nothing may be served then.
@@ -206,7 +207,7 @@ impl Meta {
         if marker.is_some() && !is_kept {
             self.remove(CLEAN_STOP)?;
         }
-        // Both of these bugs need a marker that is believed whatever was written since.
+        // Both seeded bugs need the marker to be trusted despite later writes.
         let is_unbound = is_kept || seeded_bug(Mutant::CleanMarkerEarly);
         let is_of_now = |marker: &CleanMarker| Some(marker.sequence) == sequence || is_unbound;
         let (incarnation, minted, last_stop) = match (marker.filter(is_of_now), last) {
@@ -226,10 +227,10 @@ impl Meta {
         Ok(BegunIncarnation { incarnation, minted, last_stop, frontiers: self.frontiers()? })
     }
 
-    /// Stores, durably, that `fresh` is minted under from now on.
+    /// Stores `fresh` durably as the current incarnation.
     ///
     /// # Errors
-    /// [`MetaError`]; the incarnation stays what it was, or is new at the next start.
+    /// [`MetaError`]; the incarnation is either unchanged or replaced at the next start.
     pub fn replace_incarnation(&self, fresh: Incarnation) -> Result<(), MetaError> {
         self.write("incarnation", &fresh)
     }
@@ -264,7 +265,7 @@ impl Meta {
         self.write("keyspaces", keyspaces)
     }
 
-    /// The stored lists of revoked certificates, in PEM. A node of commit `3dc9da8` leaves them as they are.
+    /// The stored certificate revocation lists, in PEM. A node built from commit `3dc9da8` preserves them.
     ///
     /// # Errors
     /// [`MetaError`].
@@ -272,7 +273,7 @@ impl Meta {
         self.read("revoked")
     }
 
-    /// Stores them durably.
+    /// Stores the certificate revocation lists durably.
     ///
     /// # Errors
     /// [`MetaError`].
@@ -305,8 +306,8 @@ impl Meta {
         })
     }
 
-    /// Runs `work` on the database. redb refuses everything after an I/O error; a full disk passes, so the database is
-    /// then closed, and the next call opens it again.
+    /// Runs `work` on the database. redb rejects all operations after an I/O error. A full disk is temporary, so in that case the
+    /// database is closed and the next call reopens it.
     fn on_database<T>(
         &self,
         work: impl FnOnce(&Database) -> Result<T, MetaError>,
@@ -383,7 +384,7 @@ impl std::fmt::Debug for Meta {
     }
 }
 
-/// Creates the table, and so makes the last commit of the file one in two phases, also if an older version wrote the file.
+/// Opens the database and creates the table. This also makes the file's last commit two-phase, even if an older version wrote it.
 fn open_with_table(open: &Open) -> Result<Database, MetaError> {
     let database = open()?;
     let transaction = begin_write(&database)?;

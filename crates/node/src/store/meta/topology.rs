@@ -1,4 +1,4 @@
-//! The topology among the facts, and what this node has said in votes on the next one.
+//! Metadata for the topology, and this node's vote on the next one.
 //!
 //! ```text
 //! topology            the newest one, as a document
@@ -12,10 +12,10 @@ use atoll_protocol::topology::Topology;
 
 use super::{Meta, MetaError};
 
-/// Name of the newest topology's fact.
+/// The key of the newest topology.
 const NEWEST: &str = "topology";
 
-/// Name of the vote's fact.
+/// The key of the vote.
 const VOTE: &str = "vote";
 
 impl Meta {
@@ -43,7 +43,7 @@ impl Meta {
         self.write(NEWEST, &document.to_vec())
     }
 
-    /// What this node has said last as a voter.
+    /// This node's last promise and accepted proposal as a voter.
     ///
     /// # Errors
     /// [`MetaError`].
@@ -51,7 +51,7 @@ impl Meta {
         self.read(VOTE)
     }
 
-    /// Stores it durably.
+    /// Stores the vote durably.
     ///
     /// # Errors
     /// [`MetaError`].

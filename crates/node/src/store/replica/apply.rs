@@ -8,9 +8,8 @@ use super::stripe::{Admission, Job, Then};
 use super::{Applied, Replica, ReplicaError, StoredKey, overloaded};
 
 impl Replica {
-    /// [Applies](Replica::apply) a record that came with a put or get, and calls `then` with the outcome. Background work gives
-    /// way to it. The task that writes the record calls `then` itself, so that it must not wait for anything. `then` is not
-    /// called if the node stops first.
+    /// [Applies](Replica::apply) a record from a put or get, and calls `then` with the outcome. Background work yields to it.
+    /// `then` runs on the stripe's task and must not block. It is not called if the node stops first.
     pub fn apply_then(
         &self,
         key: StoredKey,
@@ -41,11 +40,11 @@ impl Replica {
         applied.await
     }
 
-    /// [Applies](Replica::apply) a record whose values live longer than before, unless this clock is past `before`: then one of them has
-    /// expired here, and this replica may have agreed with the others to forget it.
+    /// [Applies](Replica::apply) a record with extended TTLs, unless the local clock has reached `before`. By then one of the
+    /// values has expired here, and this replica may have agreed to purge it.
     ///
     /// # Errors
-    /// As [`apply`](Replica::apply), and when it comes too late.
+    /// As [`apply`](Replica::apply), and if `before` has passed.
     pub async fn extend(
         &self,
         key: StoredKey,
@@ -81,7 +80,7 @@ impl Replica {
     }
 }
 
-/// A callback for the outcome of an apply, and a future of what it is called with.
+/// Returns a callback for the outcome of an apply, and a future that resolves to that outcome.
 pub(super) fn awaited() -> (Then, impl Future<Output = Result<Applied, ReplicaError>>) {
     let (sender, answer) = oneshot::channel();
     let then = Box::new(move |applied| {

@@ -1,11 +1,11 @@
-//! The committer: what the stripes have drafted meanwhile is written as one.
+//! Group commit: combines the pending batches of several stripes into one write.
 //!
-//! A write that has to be waited for costs a thread that is woken, a sync, and a task that is woken again, however small it
-//! is. A group of stripes therefore hands its batches to one task, which has at most one write in flight:
+//! However small it is, a blocking write costs a thread wake-up, a sync and a task wake-up. A group of stripes therefore sends
+//! its batches to one task, the committer, which has at most one write in flight:
 //!
-//! 1. It waits for a batch, and lets whatever else is ready run once: stripes that have work hand theirs over, too.
-//! 2. It takes what is there, up to [`GROUP_BYTES_MAX`], and writes it with one call.
-//! 3. All who wait for it are told. What came meanwhile is the next group: nothing is delayed by a timer.
+//! 1. It waits for a batch, then yields once so that other stripes can submit theirs.
+//! 2. It takes the queued batches, up to [`GROUP_BYTES_MAX`], and writes them in one call.
+//! 3. It notifies all waiters. Batches that arrived meanwhile form the next group; no timer delays them.
 //!
 //! Invariant: every batch gets exactly one answer, unless the node stops.
 //!
@@ -18,26 +18,25 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::runtime::env::{Env, IoKind};
 
-/// Bytes after which a group takes no further batch: a write this long costs more than its sync, so that waiting for the
-/// next one is no loss.
+/// The size limit of a group. A write of this size costs more than its sync, so a larger group would gain little.
 const GROUP_BYTES_MAX: usize = 1_024 * 1_024;
 
-/// Who waits for a batch.
+/// Delivers the outcome of a batch to its stripe.
 type Waiter = oneshot::Sender<Result<(), Error>>;
 
-/// A batch, and who waits for it.
+/// A batch and its waiter.
 struct Commit {
     batch: Batch,
     written: Waiter,
 }
 
-/// The door to the committer. Cheap to clone.
+/// A handle to the committer task. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Committer {
     queue: mpsc::Sender<Commit>,
 }
 
-/// The committer itself, before it runs.
+/// The state of the committer task.
 pub(super) struct Commits {
     env: Env,
     engine: Arc<Engine>,
@@ -45,13 +44,13 @@ pub(super) struct Commits {
 }
 
 impl Committer {
-    /// A door, and what is behind it; each of `stripes` waits with one batch at most.
+    /// Creates the handle and the task. Each of the `stripes` queues at most one batch.
     pub(super) fn new(env: Env, engine: Arc<Engine>, stripes: usize) -> (Self, Commits) {
         let (sender, queue) = mpsc::channel(stripes.max(1));
         (Self { queue: sender }, Commits { env, engine, queue })
     }
 
-    /// Writes `batch`; resolves once it is as durable as the engine makes writes. `None` if the node stops.
+    /// Writes `batch` with the engine's configured durability. Returns `None` if the node stops.
     pub(super) async fn write(&self, batch: Batch) -> Option<Result<(), Error>> {
         let (written, outcome) = oneshot::channel();
         self.queue.send(Commit { batch, written }).await.ok()?;
@@ -60,7 +59,7 @@ impl Committer {
 }
 
 impl Commits {
-    /// One batch of `first` and what else is there, and who waits for it; what does not fit is `left`.
+    /// Concatenates `first` and the queued batches, and collects their waiters. A batch that does not fit is put in `left`.
     fn gather(&mut self, first: Commit, left: &mut Option<Commit>) -> (Batch, Vec<Waiter>) {
         let mut bytes = first.batch.encoded_len();
         let (mut batches, mut group) = (vec![first.batch], vec![first.written]);
@@ -76,7 +75,7 @@ impl Commits {
         (Batch::concat(batches), group)
     }
 
-    /// Works until every door is gone.
+    /// Runs until all handles are dropped.
     pub(super) async fn run(mut self) {
         let mut left = None;
         loop {
@@ -121,12 +120,12 @@ mod tests {
         Arc::new(Engine::open(disk, options, Arc::new(JoinRecords)).unwrap())
     }
 
-    /// Writes what `writes` says at once; the outcomes.
+    /// Submits all `writes` concurrently and returns their outcomes.
     async fn write_all(engine: &Arc<Engine>, writes: Vec<Batch>) -> Vec<Result<(), Error>> {
         let (committer, commits) = Committer::new(RealEnv::create(), engine.clone(), writes.len());
         let waiting = async move {
             let all = writes.into_iter().map(|batch| committer.write(batch));
-            // The committer ends when its last door is gone.
+            // The committer exits when its last handle is dropped.
             futures_util::future::join_all(all).await
         };
         let (outcomes, ()) = tokio::join!(waiting, commits.run());

@@ -1,11 +1,11 @@
-//! When each leaf may hold something that is dead: deleted, or expired.
+//! Tracks the earliest time at which each Merkle leaf may contain a dead cell: a tombstone or an expired value.
 //!
-//! The stripes note it with every write. `healing/purge` takes the leaves that are due and looks through them. Leaves are those of the
-//! Merkle trees: ranges of a few neighbouring keys.
+//! The stripes update the time on every write, and `healing/purge` scans the leaves that are due. A leaf is a range of a few
+//! adjacent keys.
 //!
 //! Invariants
-//! - A leaf is due no later than the first of its records is dead. After a start all are due, because none was looked through.
-//! - A leaf is noted after the write can be read: a reader that takes the leaf first sees the write.
+//! - A leaf is due no later than its first cell is dead. At startup all leaves are due, because none has been scanned.
+//! - A leaf is marked only after the write is readable, so a reader that takes the mark and then scans sees the write.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -14,10 +14,10 @@ use atoll_protocol::record::Record;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::token::{Partition, Partitions, Token};
 
-/// Nothing is dead, nor will be.
+/// The due time of a leaf without tombstones or TTLs.
 const NEVER: u64 = u64::MAX;
 
-/// Microseconds of the wall clock per leaf: 2 KiB for each partition.
+/// The due time of each leaf, in wall-clock microseconds: 2 KiB per partition.
 #[derive(Debug)]
 pub struct DeletionMarks {
     partitions: Partitions,
@@ -25,27 +25,27 @@ pub struct DeletionMarks {
 }
 
 impl DeletionMarks {
-    /// All due at once.
+    /// Creates the marks with every leaf due.
     pub fn new(partitions: Partitions) -> Self {
         let count = partitions.count() as usize * LEAVES;
         Self { partitions, due: (0..count).map(|_| AtomicU64::new(0)).collect() }
     }
 
-    /// The leaf of `token` may hold something dead from `at` on.
+    /// Records that the leaf of `token` may contain a dead cell from time `at`.
     pub fn note(&self, token: Token, at: WallTime) {
         let partition = self.partitions.partition_of(token);
         self.note_leaf(partition, Leaf::of(token, self.partitions), at);
     }
 
-    /// The same of a leaf.
+    /// Records that `leaf` may contain a dead cell from time `at`.
     pub fn note_leaf(&self, partition: Partition, leaf: Leaf, at: WallTime) {
         if let Some(due) = self.of(partition).get(usize::from(leaf.0)) {
             due.fetch_min(at.as_micros(), Ordering::AcqRel);
         }
     }
 
-    /// The leaves of `partition` that are due at `now`, in order. The caller looks through them now, and notes when something
-    /// else of them will be dead.
+    /// Returns and resets the leaves of `partition` that are due at `now`, in order. The caller must scan them and record their
+    /// next due times.
     pub fn take(&self, partition: Partition, now: WallTime) -> Vec<Leaf> {
         let is_due = |leaf: &Leaf| {
             let due = self.of(partition).get(usize::from(leaf.0));
@@ -66,7 +66,7 @@ impl DeletionMarks {
     }
 }
 
-/// When something of `record` is dead; `None` for never.
+/// The earliest time at which `record` has something to purge; `None` if never.
 pub(super) fn dead_from(record: &Record) -> Option<WallTime> {
     if record.is_serial() && record.accepted().is_none() {
         return Some(WallTime::from_micros(0));

@@ -3,9 +3,9 @@
 //! The stripes set a leaf's bit after every write; `healing/repair` takes the bits when it brings a tree up to date.
 //!
 //! Invariants
-//! - A bit is set after the write can be read and before it is acknowledged: a reader that takes the bit first sees the
-//!   write.
-//! - After a start all bits are set: what the disk holds was never hashed.
+//! - A bit is set after the write is readable and before it is acknowledged, so a reader that takes the bit and then scans sees
+//!   the write.
+//! - At startup all bits are set, because the stored data has not been hashed yet.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -51,7 +51,7 @@ impl DirtyLeaves {
         self.words_of(partition).iter().any(|word| word.load(Ordering::Acquire) != 0)
     }
 
-    /// The marked leaves of `partition`, in order; they are not marked any more.
+    /// Returns the marked leaves of `partition` in order, and clears their marks.
     pub fn take(&self, partition: Partition) -> Vec<Leaf> {
         let taken: Vec<u64> =
             self.words_of(partition).iter().map(|word| word.swap(0, Ordering::AcqRel)).collect();

@@ -1,4 +1,5 @@
-//! The purge frontiers of this replica, by keyspace and partition, and the cuts that new ones may rest on.
+//! This replica's purge frontiers, by keyspace and partition, and the cuts (snapshots of its counters) on which new ones are
+//! based.
 //!
 //! Invariants
 //! - A frontier is here only while this replica has seen every write up to it: a replica that loses records forgets it
@@ -19,35 +20,35 @@ use super::keys::StoredKey;
 use crate::runtime::sharded::Sharded;
 use crate::store::meta::StoredFrontier;
 
-/// Cuts of a partition that are remembered: those of a few rounds. An older one is refused, and taken anew.
+/// Cuts kept per partition: enough for a few rounds. An older cut is rejected and must be taken again.
 const CUTS_MAX: usize = 8;
 
 /// The frontiers and cuts of one replica.
 #[derive(Debug, Default)]
 pub struct Frontiers {
     stored: RwLock<BTreeMap<(KeyspaceId, Partition), Arc<PurgeFrontier>>>,
-    /// By partition, the oldest first: every mint looks at those of its own.
+    /// Open cuts by partition, oldest first. Every mint updates those of its partition.
     cuts: Sharded<BTreeMap<Partition, VecDeque<OpenCut>>>,
-    /// Up to when the terms of serial keys have ended in each partition.
+    /// For each partition, the timestamp up to which the terms of serial keys have ended.
     ended: RwLock<BTreeMap<Partition, Timestamp>>,
 }
 
-/// A cut of a partition, and what was minted after it.
+/// A cut of a partition, which tracks the writes minted after it.
 #[derive(Clone, Copy, Debug)]
 struct OpenCut {
     id: u64,
-    /// The least timestamp that was minted since; none if nothing was.
+    /// The lowest timestamp minted since the cut, if any.
     least: Option<Timestamp>,
 }
 
 impl Frontiers {
-    /// Those that the node had stored.
+    /// Starts from the persisted frontiers.
     pub fn new(stored: impl IntoIterator<Item = StoredFrontier>) -> Self {
         let stored = stored.into_iter().map(|(of, frontier)| (of, Arc::new(frontier))).collect();
         Self { stored: RwLock::new(stored), ..Self::default() }
     }
 
-    /// The frontier that `key` lies under.
+    /// The frontier that applies to `key`.
     pub fn of(&self, key: &StoredKey, partitions: Partitions) -> Option<Arc<PurgeFrontier>> {
         let keyspace = StoredKey::keyspace_in(key.as_bytes())?;
         self.get(keyspace, key.partition(partitions))
@@ -66,7 +67,7 @@ impl Frontiers {
         frontiers.map(|(_, frontier)| frontier.timestamp()).max().unwrap_or_default()
     }
 
-    /// A number that two replicas share if they have the same frontiers of `keyspaces` in `partitions`; 0 if there are none.
+    /// A hash of the frontiers of `keyspaces` in `partitions`, for comparing replicas; 0 if there are none.
     pub fn digest(&self, keyspaces: &[KeyspaceId], partitions: &[Partition]) -> u64 {
         let stored = self.stored.read();
         let (mut hasher, mut is_any) = (Xxh3::new(), false);
@@ -86,7 +87,7 @@ impl Frontiers {
         if is_any { hasher.digest() } else { 0 }
     }
 
-    /// What a frontier will be once `frontier` is joined to it.
+    /// Returns the join of the current frontier and `frontier`, without storing it.
     pub fn joined(
         &self,
         keyspace: KeyspaceId,
@@ -101,13 +102,13 @@ impl Frontiers {
         joined
     }
 
-    /// Uses these frontiers from now on; they are stored already.
+    /// Puts `frontiers` into effect. They must already be persisted.
     pub fn adopt(&self, frontiers: impl IntoIterator<Item = StoredFrontier>) {
         let adopted = frontiers.into_iter().map(|(of, frontier)| (of, Arc::new(frontier)));
         self.stored.write().extend(adopted);
     }
 
-    /// Those of all keyspaces in `partitions`.
+    /// The keyspace and partition of every frontier in the selected partitions.
     pub fn in_partitions(
         &self,
         is_meant: impl Fn(Partition) -> bool,
@@ -116,13 +117,13 @@ impl Frontiers {
         stored.keys().copied().filter(|(_, partition)| is_meant(*partition)).collect()
     }
 
-    /// Forgets these, and every cut: records were lost.
+    /// Removes the `lost` frontiers and all cuts after a loss of records.
     pub fn forget(&self, lost: &[(KeyspaceId, Partition)]) {
         self.stored.write().retain(|of, _| !lost.contains(of));
         self.cuts.each().for_each(|mut cuts| cuts.clear());
     }
 
-    /// Forgets the cuts of `partitions`: records are dropped there.
+    /// Removes the cuts of `partitions`, whose records are about to be dropped.
     pub fn forget_cuts(&self, partitions: &[Partition]) {
         for partition in partitions {
             self.cuts.lock(partition.0.into()).remove(partition);
@@ -157,7 +158,7 @@ impl Frontiers {
             .or_insert(time);
     }
 
-    /// Up to when the terms of `key` have ended, and the time of its frontier.
+    /// Returns the timestamp up to which the terms of `key` have ended, and the timestamp of its frontier.
     pub(super) fn term_floor(
         &self,
         key: &StoredKey,
@@ -169,7 +170,7 @@ impl Frontiers {
         (ended.max(purged), purged)
     }
 
-    /// Notes that something was minted.
+    /// Records a minted timestamp in the open cuts of `partition`.
     pub(super) fn note_minted(&self, partition: Partition, timestamp: Timestamp) {
         for cut in self.cuts.lock(partition.0.into()).get_mut(&partition).into_iter().flatten() {
             cut.least = Some(cut.least.map_or(timestamp, |least| least.min(timestamp)));

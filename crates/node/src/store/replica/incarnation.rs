@@ -1,4 +1,4 @@
-//! The incarnation that a replica mints under, and what it starts with.
+//! A replica's current incarnation and initial state.
 
 use std::collections::BTreeMap;
 
@@ -9,18 +9,18 @@ use parking_lot::{Mutex, MutexGuard};
 use super::Replica;
 use crate::store::meta::{BegunIncarnation, StoredFrontier};
 
-/// What a replica starts with: stored facts of its data directory.
+/// A replica's initial state, loaded from the node's metadata.
 #[derive(Clone, Debug)]
 pub struct ReplicaStart {
     /// The incarnation to mint under.
     pub incarnation: Incarnation,
-    /// Greatest counter already minted per partition under it; empty for a new incarnation.
+    /// The incarnation's highest minted counter in each partition; empty for a new incarnation.
     pub minted: BTreeMap<Partition, u64>,
-    /// The purge frontiers that it has stored.
+    /// The persisted purge frontiers.
     pub frontiers: Vec<StoredFrontier>,
 }
 
-/// The incarnation that is minted under, and the last counter of each partition.
+/// The current incarnation and its last counter in each partition.
 #[derive(Debug)]
 pub(super) struct CurrentIncarnation {
     pub(super) incarnation: Incarnation,
@@ -68,20 +68,20 @@ impl From<BegunIncarnation> for ReplicaStart {
 }
 
 impl Replica {
-    /// The incarnation that is minted under.
+    /// The current incarnation.
     pub fn incarnation(&self) -> Incarnation {
         self.inner.current.read().incarnation
     }
 
-    /// From now on mints as `incarnation`, which must be new.
+    /// Switches to `incarnation`, which must be new.
     ///
-    /// For a replica that has lost records for good: a cell that it minted for one of their keys may still be on its way to
-    /// another node, and a later counter of the same incarnation would claim to have seen that cell.
+    /// Required after a permanent loss of records: a cell minted for a lost key may still be in transit to another node, and a
+    /// later counter of the same incarnation would claim to have seen that cell.
     pub fn begin_incarnation(&self, incarnation: Incarnation) {
         self.resume_incarnation(incarnation, BTreeMap::new());
     }
 
-    /// From now on mints as `incarnation`, which this node used before, above the counters `minted`.
+    /// Switches back to an earlier `incarnation` of this node, and continues above the counters in `minted`.
     pub fn resume_incarnation(&self, incarnation: Incarnation, minted: BTreeMap<Partition, u64>) {
         *self.inner.current.write() =
             CurrentIncarnation::new(incarnation, minted, self.inner.partitions);

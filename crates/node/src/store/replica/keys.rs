@@ -7,7 +7,7 @@
 //!     16    … key
 //! ```
 //!
-//! Keys lie in token order: a partition, and a leaf of its Merkle tree, is one contiguous range. So is a group of keys, in their order.
+//! Keys are sorted by token, so a partition or a Merkle leaf is one contiguous range. So is a key group, sorted by key.
 
 use std::ops::Range;
 
@@ -22,8 +22,8 @@ use crate::mutants::{Mutant, seeded_bug};
 /// Bytes before the user's key.
 const HEAD_BYTES: usize = 8 + 8;
 
-/// Key under which the store says which data directory it belongs to (`server/node/opening.rs`). It sorts before all stored keys, so
-/// that no scan of records meets it.
+/// The key of the entry that ties the store to its data directory (`server/node/opening.rs`). It sorts before all stored keys, so
+/// record scans never see it.
 pub const BINDING: &[u8] = &[0];
 
 /// A key as the engine stores it.
@@ -44,7 +44,7 @@ impl StoredKey {
         Self { token, bytes: bytes.freeze() }
     }
 
-    /// Reads stored bytes that a peer sent; `None` if they are not those of a key.
+    /// Validates a stored key received from a peer; `None` if it is invalid.
     ///
     /// Cost: one hash over the key. Without it a peer could store a key under a token where no read would find it.
     pub fn parse(bytes: Bytes) -> Option<Self> {
@@ -64,23 +64,23 @@ impl StoredKey {
         bytes.get(8..)?.try_get_u64().ok().map(KeyspaceId)
     }
 
-    /// The key in the bytes of a stored key, as clients name it.
+    /// Extracts the user key from an encoded stored key.
     pub fn key_in(bytes: &[u8]) -> Option<&[u8]> {
         bytes.get(HEAD_BYTES..)
     }
 
-    /// The place before all keys of `keyspace` with this token.
+    /// A lower bound for all keys of `keyspace` with this token.
     pub fn before(token: Token, keyspace: KeyspaceId) -> Self {
         let bytes = [token.0.to_be_bytes(), keyspace.0.to_be_bytes()].concat().into();
         Self { token, bytes }
     }
 
-    /// The stored bytes of those of `keys` that have this token.
+    /// The range of stored keys that have this token and match `keys`.
     pub fn group_range((token, keyspace): (Token, KeyspaceId), keys: &KeyFilter) -> Range<Vec<u8>> {
         let head = Self::before(token, keyspace).bytes;
         let begin = [&head[..], keys.first()].concat();
         let mut end = [&head[..], &keys.prefix].concat();
-        // The least bytes above all that begin with these.
+        // Compute the smallest byte string above all strings with this prefix.
         while end.pop_if(|last| *last == u8::MAX).is_some() {}
         if let Some(last) = end.last_mut() {
             *last += 1;
@@ -91,22 +91,22 @@ impl StoredKey {
         begin..end
     }
 
-    /// The stored bytes of all keys from one token to another, both inclusive: a half-open range.
+    /// Converts an inclusive token range into a half-open range of stored keys.
     pub fn range((first, last): (Token, Token)) -> Range<Vec<u8>> {
         let end = match last.0.checked_add(1) {
             Some(next) => next.to_be_bytes().to_vec(),
-            // Longer than any key, and above all.
+            // Sorts after every valid key.
             None => vec![u8::MAX; HEAD_BYTES + KEY_BYTES_MAX + 1],
         };
         first.0.to_be_bytes().to_vec()..end
     }
 
-    /// The key as clients name it.
+    /// The user key, without token and keyspace.
     pub fn user_key(&self) -> Bytes {
         self.bytes.slice(HEAD_BYTES.min(self.bytes.len())..)
     }
 
-    /// The number that contexts of this key are bound to. Keys of one group share their token, and no context.
+    /// The hash that binds a context to this key. Keys of a group share a token, but must not accept each other's contexts.
     pub fn binding(&self) -> u64 {
         let Some(keyspace) = Self::keyspace_in(&self.bytes) else { return self.token.0 };
         match keyspace.grouping() {
@@ -129,7 +129,7 @@ impl StoredKey {
         partitions.partition_of(self.token)
     }
 
-    /// The stored bytes, to share.
+    /// The encoded key as a reference-counted buffer.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
@@ -144,7 +144,7 @@ impl StoredKey {
 mod tests {
     use super::*;
 
-    /// A keyspace whose keys are grouped by what stands before a slash.
+    /// A keyspace whose keys are grouped by the prefix before a slash.
     const MAIL: KeyspaceId = KeyspaceId(0x2473_BC2F_A701_16D5);
 
     #[test]

@@ -1,6 +1,6 @@
 //! The engine's merge operator: joins records when they are read or compacted.
 //!
-//! Cost: nothing is copied while the newest record holds or supersedes all that the others hold.
+//! Cost: nothing is copied if the newest record contains or supersedes all cells of the others.
 
 use atoll_protocol::record::Record;
 use atoll_storage::{MergeError, MergeOperator};
@@ -19,7 +19,7 @@ impl MergeOperator for JoinRecords {
         existing: Option<&Bytes>,
         operands: &[Bytes],
     ) -> Result<Bytes, MergeError> {
-        // Mostly the newest record covers the others: its writer had read them.
+        // The newest record usually covers the others, because its writer had read them.
         let mut newest_first = operands.iter().rev().chain(existing);
         let Some(newest) = newest_first.next() else {
             return Err(MergeError::new("nothing to merge"));

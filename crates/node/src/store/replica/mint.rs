@@ -1,6 +1,6 @@
-//! Minting: one put becomes one new cell of the own record.
+//! Minting: adds a put to the local record as a new cell with a fresh dot.
 //!
-//! Pure but for the counter that it advances; `stripe.rs` calls it with the own record already read.
+//! Does no I/O: the stripe passes in the local record and the counter to advance.
 
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ use atoll_protocol::version::{Context, Dot, Timestamp, is_of_life};
 
 use crate::mutants::{Mutant, seeded_bug};
 
-/// Farthest that a context may be ahead of this replica's counter: a rolled-back data directory has lost at most what a
-/// node mints in years (2^40 at 10 000 a second are 3.5 years).
+/// How far a context may be ahead of this replica's counter. A rolled-back data directory loses at most a few years of writes
+/// (2^40 writes at 10,000 per second take 3.5 years).
 const ROLLBACK_COUNTERS_MAX: u64 = 1 << 40;
 
-/// Farthest that a context's timestamp may be ahead of this node's clock, unless a stored record is as far ahead: the clock of a
-/// node may have been wrong when it was written.
+/// How far a context's timestamp may be ahead of the local clock. It may be further ahead if a stored record is too, because a
+/// node's clock may have been wrong when that record was written.
 pub const CLOCK_AHEAD_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// A put, as the coordinator hands it to its own replica.
@@ -28,7 +28,7 @@ pub struct MintRequest {
     pub conflict: Conflict,
     /// Value or tombstone.
     pub body: CellBody,
-    /// What the client has seen; empty for a blind put.
+    /// The versions that the client has seen; empty for a blind put.
     pub context: Context,
     /// When the value expires.
     pub expiry: Option<Expiry>,
@@ -39,9 +39,9 @@ pub struct MintRequest {
 /// When a value expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expiry {
-    /// So long after it is minted.
+    /// A TTL, counted from the time of minting.
     After(Duration),
-    /// At this moment, which may have passed.
+    /// An absolute time, which may be in the past.
     At(WallTime),
 }
 
@@ -67,16 +67,16 @@ pub enum MintError {
     /// The context names writes that cannot have happened in this cluster.
     #[error("{detail}")]
     Context {
-        /// What is wrong with it.
+        /// Why the context is invalid.
         detail: String,
     },
     /// The deadline passed while the request waited.
     #[error("the deadline passed before the write began")]
     Expired,
-    /// The own record cannot be read.
+    /// The local record cannot be read, or the disk rejects writes.
     #[error("{detail}")]
     Storage {
-        /// What storage says.
+        /// The storage error message.
         detail: String,
     },
 }
@@ -94,12 +94,12 @@ pub(super) enum CounterHistory {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct MintTime {
     pub(super) now: WallTime,
-    /// The cell gets a later timestamp, whatever the clock says.
+    /// An exclusive lower bound for the cell's timestamp, regardless of the clock.
     pub(super) later_than: Timestamp,
 }
 
-/// Adds one cell to `record` under the next dot of (`life`, partition), whose last counter is `counter`. The incarnation of the
-/// dot is one of those that the life `life` mints under: their counter is the same.
+/// Adds a cell to `record` under the partition's next dot, and advances `counter`. The dot's incarnation is the node's base
+/// incarnation `life` or one derived from it; they all share the counter.
 pub(super) fn mint(
     record: &mut Record,
     request: &MintRequest,
@@ -161,7 +161,7 @@ fn timestamp_of_copy(record: &Record, request: &MintRequest, time: MintTime) -> 
     Some(if is_outdated { read } else { Timestamp(read.max(time.later_than).0.saturating_add(1)) })
 }
 
-/// Contexts carry a checksum, not a signature: one that a client made up must not push counters to their end.
+/// Contexts carry a checksum, not a signature, so a forged one must not be able to exhaust the counter.
 fn check_context(context: &Context, life: Incarnation, counter: u64) -> Result<(), MintError> {
     let seen = last_of(life, context.entries());
     if seen.saturating_sub(counter) > ROLLBACK_COUNTERS_MAX {
@@ -218,7 +218,7 @@ fn too_many(record: &Record) -> MintError {
     MintError::TooManySiblings { siblings }
 }
 
-/// Greatest counter that was seen of the life `life`.
+/// The highest counter in `seen` of the incarnation `life` and those derived from it.
 fn last_of(life: Incarnation, seen: impl Iterator<Item = (Incarnation, u64)>) -> u64 {
     let own = seen.filter(|(incarnation, _)| is_of_life(*incarnation, life));
     own.map(|(_, counter)| counter).max().unwrap_or(0)

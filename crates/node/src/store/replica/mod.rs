@@ -1,4 +1,4 @@
-//! The replica: joins records with the storage engine. The only module that turns records into stored bytes.
+//! The replica: stores records in the storage engine. The only module that turns records into stored bytes.
 //!
 //! ```text
 //! mint (coordinator's own put) ─┐
@@ -6,20 +6,19 @@
 //! read ───────────────────────────▶ engine.get, joined lazily
 //! ```
 //!
-//! 1. Partitions are dealt to a few stripes; each stripe has one worker task and a bounded queue. Minting needs no lock,
+//! 1. Partitions are distributed over a few stripes, each with one worker task and a bounded queue. Minting needs no lock,
 //!    because only one task mints for a partition.
-//! 2. A worker drains its queue into one batch. For a mint it reads the own record, raises the floors that the context
-//!    names and adds the cell under a fresh dot; the coordinator gets the record at once and ships it while the batch
-//!    is being synced.
+//! 2. A worker drains its queue into one batch. For a mint it reads the local record, raises the floors named in the context and
+//!    adds the cell under a fresh dot. The coordinator gets the record immediately and replicates it while the batch is synced.
 //! 3. A blind apply adds a merge operand without a read. Only keys of `lww` keyspaces are read first, to count losers.
-//! 4. A write that has to wait for the disk goes to a committer, which writes what its workers have as one (group commit).
-//! 5. What was purged here is not joined again ([`Frontiers`]). A stripe deletes a record once its owners have agreed.
+//! 4. A write that must wait for the disk goes to a committer, which combines the batches of its workers (group commit).
+//! 5. Purged writes are not accepted again ([`Frontiers`]). A stripe deletes a record once its owners have agreed.
 //! 6. Every write marks its Merkle leaf ([`DirtyLeaves`]), so that `healing/repair` hashes only what changed.
 //!
 //! Invariants
 //! - A counter is minted once per (incarnation, partition), and counters only grow.
-//! - A write is reported durable only after the engine said so.
-//! - What was minted and shipped stays part of the key's record here, also if the engine refused it.
+//! - A write is reported as durable only after the engine has confirmed it.
+//! - A cell that was minted and sent to peers stays in the local record, even if the engine rejected the write.
 //! - A record that does not decode is refused, never stored.
 //! - A context or record that names this replica's incarnation with a counter that it has not minted proves that the data
 //!   directory was rolled back: an alarm is raised, and minting continues above that counter.
@@ -98,20 +97,19 @@ pub use suspects::Suspects;
 
 /// Most stripes of one node. With four, puts stopped growing at eight cores (`docs/internals/decisions/0032`).
 ///
-/// A node has no more of them than can work at the same moment: others would only take from each other's batches. Measured
-/// with three nodes of one thread each on two processors, one stripe instead of four: puts at QUORUM cost 93 instead of 103 us of
-/// processor (`periodic`), and 117 instead of 147 (`fsync`).
+/// A node has no more stripes than it can run in parallel, because extra ones only shrink the batches. With three single-threaded
+/// nodes on two CPUs, one stripe instead of four cuts the CPU time of a QUORUM put from 103 to 93 us (`periodic`), and from 147
+/// to 117 us (`fsync`).
 const STRIPES_MAX: usize = 16;
 
 /// Stripes that share a committer. With several committers, one inserts into the memtable while the next one syncs the log.
 const STRIPES_PER_COMMITTER: usize = 4;
 
-/// Jobs that wait for up to four stripes of a node; with records of 10 KiB they are 80 MiB. Measured with three nodes on two
-/// processors, of which each works off some 25 000 a second: 4 000 puts under way are all taken, of 8 000 some are refused
-/// (decision 0017).
+/// The total queue capacity of up to four stripes: 80 MiB with 10 KiB records. With three nodes on two CPUs, each processing
+/// about 25,000 jobs per second, 4,000 puts in flight are all accepted, and some of 8,000 are rejected (decision 0017).
 const QUEUED_JOBS_MAX: usize = 8_192;
 
-/// Jobs that may wait for one stripe however many there are, because all keys of a group have one: 20 MiB for each.
+/// The minimum queue capacity of a stripe (20 MiB), because all keys of a group go to the same stripe.
 const STRIPE_JOBS_MIN: usize = QUEUED_JOBS_MAX / 4;
 
 /// How long a client is told to wait when a stripe's queue is full: about the time that the queue needs to drain.
@@ -129,9 +127,9 @@ struct Inner {
     engine: Arc<Engine>,
     partitions: Partitions,
     counters: Counters,
-    /// Keys of all stripes with a minted record that the engine refused.
+    /// The number of keys, over all stripes, with a minted record that the engine rejected.
     unwritten: AtomicUsize,
-    /// The incarnation that is minted under, and its counters. Only the worker of a partition's stripe writes its counter.
+    /// The current incarnation and its counters. Only a partition's stripe writes that partition's counter.
     current: RwLock<CurrentIncarnation>,
     suspects: Suspects,
     writes: Arc<WriteSignal>,
@@ -142,7 +140,7 @@ struct Inner {
     refusal: Refusal,
     /// Whether reads are answered: a [`ServingState`] as a number.
     standing: AtomicU8,
-    /// Notified when that is decided.
+    /// Notified when the serving state is decided.
     decided: Notify,
     /// Permits for reads from the disk.
     disk_reads: Arc<Semaphore>,
@@ -154,22 +152,22 @@ struct Inner {
     ingesting: tokio::sync::Mutex<()>,
 }
 
-/// A put whose record the own replica mints. The stripe calls it, so that it must not wait for anything. If the node stops
-/// first, it is dropped instead.
+/// Callbacks for a put that the local replica mints. They run on the stripe's task and must not block. If the node stops first,
+/// the minter is dropped without a call.
 pub trait Minter: Send + Sync {
-    /// The record to ship, or why nothing was written.
+    /// Receives the record to replicate, or the reason why nothing was written.
     fn minted(self: Arc<Self>, minted: Result<Minted, MintError>);
 
-    /// Whether a minted record is stored here.
+    /// Receives the outcome of the local write.
     fn settled(self: Arc<Self>, outcome: WriteOutcome);
 }
 
-/// Whether the own replica stores a record that it has minted.
+/// The outcome of writing a minted record locally.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteOutcome {
     /// It is durable.
     Durable,
-    /// The engine refused it. It is kept in memory, and written once the disk takes writes again.
+    /// The engine rejected the write. The record stays in memory until the disk accepts writes again.
     Refused,
 }
 
@@ -181,7 +179,7 @@ pub(crate) const DELTA_BASE_BYTES_MIN: usize = 2_048;
 pub struct Minted {
     /// The whole record, the new cell included.
     pub record: Record,
-    /// Its bytes.
+    /// The encoded record.
     pub bytes: Bytes,
     /// The record that it replaces, if that is large enough to be the base of a delta.
     pub previous: Option<Box<Record>>,
@@ -193,19 +191,19 @@ pub enum ReplicaError {
     /// The queue is full; nothing was done.
     #[error("overloaded: {0}")]
     Overloaded(Limit),
-    /// What is stored is damaged: another replica has to be asked.
+    /// The stored data is damaged; try another replica.
     #[error("{0}")]
     Damaged(String),
-    /// The record is not in memory, and the read was not to use the disk: nothing is wrong.
+    /// A memory-only read missed. This is not a fault.
     #[error("the record is not in memory")]
     NotInMemory,
     /// Storage failed, or holds something that is not a record.
     #[error("{0}")]
     Storage(String),
-    /// This replica may lack what it once had: others have to be asked.
+    /// This replica may have lost data; try another replica.
     #[error("the replica is being filled from the others, and answers no reads yet")]
     Filling,
-    /// Another node holds the data now: the node that asked planned by an old topology.
+    /// The data has moved to another node; the requester used an outdated topology.
     #[error("the partition has moved to another node")]
     Moved,
     /// The node is stopping.
@@ -219,7 +217,7 @@ impl Replica {
         self.inner.engine.value_sizes()
     }
 
-    /// A replica on `engine` that goes on from `life`.
+    /// Starts a replica on `engine` from the given initial state.
     pub fn start(
         env: Env,
         tasks: &Tasks,
@@ -309,8 +307,8 @@ impl Replica {
         minted.await.map_err(|_| refused())
     }
 
-    /// Forgets what is dead of the record of `key` and covered by `frontier`, durably; of `dots` only, if they are given. Returns
-    /// how much of the record that was.
+    /// Durably removes the tombstones and expired values of `key` that `frontier` covers, restricted to `dots` if given. Returns
+    /// how much of the record was removed.
     ///
     /// # Errors
     /// [`ReplicaError::Overloaded`]; [`ReplicaError::Storage`] if it cannot be read or written.
@@ -323,8 +321,8 @@ impl Replica {
         self.forget(key, frontier, dots.map_or(Forget::Dead, Forget::DeadOf)).await
     }
 
-    /// Forgets the writes `dots` of `key` that `frontier` covers, whether a reader sees them or not: an owner with all records
-    /// has refused them. Only while this replica is being filled, or is not complete.
+    /// Removes the writes `dots` of `key` that `frontier` covers, even live ones, because an owner with complete data has
+    /// rejected them. Use only while this replica is being filled or is incomplete.
     ///
     /// # Errors
     /// As [`purge`](Replica::purge).
@@ -349,7 +347,7 @@ impl Replica {
         trimmed.await.map_err(|_| ReplicaError::Storage("a deletion cannot be purged".to_owned()))
     }
 
-    /// The purge frontiers: this replica has seen every write up to them, and refuses what comes late.
+    /// The purge frontiers. This replica has seen every write up to them, and rejects late copies of purged writes.
     pub fn frontiers(&self) -> &Frontiers {
         &self.inner.frontiers
     }
@@ -364,7 +362,7 @@ impl Replica {
         &self.inner.deletions
     }
 
-    /// Makes every write that was acknowledged durable, whatever the durability. Blocks on disk.
+    /// Makes all acknowledged writes durable, regardless of the durability setting. Blocks on disk.
     ///
     /// # Errors
     /// [`ReplicaError::Storage`].
@@ -413,7 +411,7 @@ impl Replica {
         self.inner.unwritten.load(Ordering::Relaxed) > 0
     }
 
-    /// Hands a job to its stripe; gives it back, not begun, if the stripe's queue is full.
+    /// Queues a job on its stripe, or returns it if the queue is full.
     fn enqueue(&self, job: stripe::Job) -> Result<(), Box<stripe::Job>> {
         let partition = job.partition(self.inner.partitions);
         let index = partition.0 as usize % self.stripes.len().max(1);

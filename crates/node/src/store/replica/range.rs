@@ -1,7 +1,7 @@
-//! Lists the keys of a range for a scan, with as much of their records as is asked for.
+//! Lists the keys of a range for a scan, with their digests, sizes or records.
 //!
 //! Invariants
-//! - A list ends by the work done: it may be empty, and says where it would go on.
+//! - A page is limited by the work done, so it may be empty and still have a continuation key.
 //! - Nothing beyond the partition in which the range begins is listed.
 
 use std::cell::{Cell, RefCell};
@@ -19,17 +19,17 @@ use bytes::Bytes;
 use super::{Inner, Replica, ReplicaError, StoredKey};
 use crate::runtime::pacer::WorkClass;
 
-/// Lists that one node makes at once; more wait.
+/// The maximum number of concurrent listings per node; further ones wait.
 pub(super) const LISTS_MAX: usize = 16;
 
-/// Most keys of a list.
+/// The maximum number of keys per page.
 const KEYS_MAX: u32 = 4_096;
 
-/// Most bytes of a list: one mebibyte is the most that a message has beside its payload.
+/// The maximum size of a page. A message is limited to 1 MiB, excluding its payload.
 const BYTES_MAX: u32 = 768 * 1_024;
 
 impl Replica {
-    /// Lists the keys of a range. The records come beside the list, if they are asked for.
+    /// Lists the keys of a range. Records, if requested, are returned separately.
     ///
     /// # Errors
     /// As [`read_anywhere`](Replica::read_anywhere), for any key of the list.
@@ -158,7 +158,7 @@ impl Inner {
     }
 }
 
-/// Bytes of the values of a record that can be read; `None` if there is none.
+/// The total size of a record's live values; `None` if it has none.
 fn value_bytes(record: Bytes, now: WallTime) -> Result<Option<u32>, ReplicaError> {
     let record =
         Record::decode(record).map_err(|error| ReplicaError::Storage(error.to_string()))?;

@@ -1,5 +1,5 @@
-//! Reads records: from memory at once, from the disk on a thread that may block, so that requests, gossip and failure
-//! detection go on meanwhile (decision 0019).
+//! Reads records: inline from memory, or from disk on a blocking thread, so that requests, gossip and failure detection are not
+//! stalled (decision 0019).
 
 use atoll_protocol::limits::Limit;
 use atoll_protocol::record::Record;
@@ -11,25 +11,24 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::IoKind;
 use crate::telemetry::counters::Counter;
 
-/// Requests that read from the disk at once; more are refused. A disk serves some tens together, and a stalled one keeps no more
-/// threads than these from the writes and syncs of the log.
+/// The maximum number of concurrent disk reads; further ones are rejected. A disk serves a few dozen in parallel, and the limit
+/// keeps a stalled disk from taking all threads away from log writes and syncs.
 pub(super) const DISK_READS_MAX: usize = 64;
 
-/// How far a read goes for a record.
+/// Where a read may look for a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadSource {
-    /// Memtables and cache only: the caller cannot wait, not even while a node that has just started decides whether it answers
-    /// reads.
+    /// Memtables and cache only. Never waits, not even for the serving state to be decided at startup.
     Memory,
     /// Also the disk, on the caller's thread: one block read per candidate table.
     Disk,
 }
 
 impl Replica {
-    /// The record of a key, for a reader; `None` if there is none.
+    /// Reads the record of a key for a request; `None` if there is none.
     ///
     /// # Errors
-    /// [`ReplicaError::Filling`] while this replica may lack what it once had.
+    /// [`ReplicaError::Filling`] while this replica may be missing data.
     /// [`ReplicaError::Damaged`] or [`ReplicaError::Storage`] when it cannot be read: damage is never "absent".
     /// [`ReplicaError::NotInMemory`] when `reach` is memory and the record is on the disk, or the node has not yet
     /// [decided](Replica::decided) whether it answers reads.
@@ -38,11 +37,11 @@ impl Replica {
         self.inner.read(key, reach)
     }
 
-    /// The same, from memory or, on a thread that may block, from the disk. After a start it waits until the node has
-    /// [decided](Replica::decided) whether it answers reads.
+    /// Reads a record from memory, or else from disk on a blocking thread. At startup it waits until the node has
+    /// [decided](Replica::decided) whether it serves reads.
     ///
     /// # Errors
-    /// As [`read`](Replica::read), and [`ReplicaError::Overloaded`] if too many such reads are under way.
+    /// As [`read`](Replica::read), and [`ReplicaError::Overloaded`] if too many disk reads are in flight.
     pub async fn read_anywhere(
         &self,
         key: &StoredKey,
@@ -53,7 +52,7 @@ impl Replica {
         self.read_own(key).await
     }
 
-    /// [`read_anywhere`](Replica::read_anywhere) for this node's own puts, whatever it may lack.
+    /// Like [`read_anywhere`](Replica::read_anywhere), but ignores the serving state. For this node's own puts.
     ///
     /// # Errors
     /// [`ReplicaError::Damaged`], [`ReplicaError::Storage`], [`ReplicaError::Overloaded`].
@@ -81,7 +80,7 @@ impl Replica {
         self.inner.digest(key, ReadSource::Memory)
     }
 
-    /// The same from memory or from the tables on disk. Errors are those of [`read_anywhere`](Replica::read_anywhere).
+    /// The digest of a key's record, from memory or disk. Errors are those of [`read_anywhere`](Replica::read_anywhere).
     pub(crate) async fn digest_anywhere(
         &self,
         key: &StoredKey,
@@ -116,13 +115,13 @@ impl Replica {
             stored
         };
         let stored = self.inner.env.disk_io(IoKind::Read, from_disk).await;
-        // Whatever else reads this disk makes it slower.
+        // Background reads compete for the disk, so report the latency to the pacer.
         let now = self.inner.env.mono();
         self.inner.pacer.note_latency(now, now.since(began));
         stored
     }
 
-    /// Has the device begin to read the records of the first of `keys`, up to about `bytes_max`. Blocks on disk for their keys.
+    /// Starts readahead for the records of `keys`, in order, up to about `bytes_max`. Blocks on disk to look up the keys.
     pub fn prefetch(&self, keys: &[StoredKey], bytes_max: usize) {
         self.inner.engine.prefetch(keys.iter().map(StoredKey::as_bytes), bytes_max);
     }
@@ -143,7 +142,7 @@ impl Replica {
 }
 
 impl Inner {
-    /// Why something could not be read. A damaged file is noted for the scrub.
+    /// Converts a storage read error, and reports a damaged file to the scrub.
     pub(super) fn unread(&self, error: &atoll_storage::Error) -> ReplicaError {
         match error {
             atoll_storage::Error::Corrupt { file, .. } => {

@@ -1,13 +1,13 @@
-//! A disk that takes no writes: no space, quota, inodes or open files are left.
+//! Handles a full disk: one that has run out of space, quota, inodes or file descriptors.
 //!
-//! 1. The first write that is refused for such a reason is noted. Further ones cost nothing, and log nothing.
+//! 1. The first write that fails for such a reason sets the condition. Later failures are cheap and are not logged.
 //! 2. `atoll status` shows it, and this node hands puts to other replicas (`request/service`).
 //! 3. Deletions are still accepted (`stripe/space.rs`). Records that were minted and refused are retried once a second in the
 //!    space that is kept for them.
 //! 4. Once a second an ordinary write is tried. The condition ends when one succeeds.
 //!
-//! A write can also fail for another reason, for example with a compaction that it had to wait for. Its minted records are tried
-//! again once a second, too: until they are written, their stripe hands over no partition and purges nothing.
+//! A write can also fail for other reasons, such as the failure of a compaction that it waited for. Its minted records are also
+//! retried once a second. Until they are written, their stripe neither hands over a partition nor purges.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -30,12 +30,12 @@ pub(super) struct Refusal {
     /// Read by every write.
     is_refusing: AtomicBool,
     reason: Mutex<String>,
-    /// Told when the disk begins to refuse writes, and when a write fails for another reason.
+    /// Notified when the disk becomes full, and when a write fails for another reason.
     failed: Notify,
 }
 
 impl Refusal {
-    /// Notes how a write went; true if an error was noted as a disk that takes no writes.
+    /// Records the result of a write. Returns true if it failed because the disk is full.
     pub(super) fn note(&self, result: &Result<(), Error>) -> bool {
         match result {
             Err(error) if is_exhausted(error) => {
@@ -58,18 +58,18 @@ impl Refusal {
     }
 }
 
-/// Whether a write failed because something has run out that may be available again later.
+/// Whether a write failed because a resource is temporarily exhausted.
 pub(super) fn is_exhausted(error: &Error) -> bool {
     matches!(error, Error::Overloaded { what: Limit::DiskFreeBytes | Limit::OpenFiles, .. })
 }
 
 impl Replica {
-    /// Whether the disk takes no writes. Then another replica should coordinate puts.
+    /// Whether the disk rejects writes, in which case another replica should coordinate puts.
     pub fn is_refusing(&self) -> bool {
         self.inner.refusal.is_refusing()
     }
 
-    /// Tries writes again that have failed, and reports a disk that takes none as a condition. Never returns.
+    /// Retries failed writes, and raises a condition while the disk is full. Never returns.
     pub async fn watch_disk(self, env: Env, conditions: Conditions) {
         loop {
             self.inner.refusal.failed.notified().await;
@@ -82,7 +82,7 @@ impl Replica {
         }
     }
 
-    /// Reports the disk until it takes a write.
+    /// Raises the disk-full condition, and clears it once a write succeeds.
     async fn wait_for_room(&self, env: &Env, conditions: &Conditions) {
         let refusal = &self.inner.refusal;
         let detail = format!(
@@ -105,7 +105,7 @@ impl Replica {
         conditions.clear(ConditionKind::DiskFull, "");
     }
 
-    /// Has every stripe write the records that were minted and refused.
+    /// Asks every stripe to retry the minted records that the engine rejected.
     pub(super) async fn write_refused(&self) {
         let left = || self.inner.unwritten.load(Ordering::Relaxed);
         for stripe in self.stripes.iter() {
@@ -116,7 +116,7 @@ impl Replica {
                     break;
                 }
                 let _ = written.await;
-                // A batch takes some of them only. Where there were none, or the disk refuses again, that is all.
+                // One batch may not hold them all. Stop when there is no progress: none are left, or the write failed again.
                 if left() >= before {
                     break;
                 }
@@ -125,7 +125,7 @@ impl Replica {
     }
 }
 
-/// Writes something small that changes nothing.
+/// Probes the disk with a small no-op write.
 fn try_to_write(engine: &Engine) -> Result<(), Error> {
     let value = engine.get(BINDING)?.unwrap_or_default();
     let mut batch = Batch::new();

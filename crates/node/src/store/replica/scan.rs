@@ -1,4 +1,4 @@
-//! Pages of what a replica holds, in the order of tokens.
+//! Paged scans of a replica's data, in token order.
 
 use std::ops::Range;
 
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::{Replica, ReplicaError, StoredKey};
 
 impl Replica {
-    /// Whether anything is stored of `partition`. Blocks on disk.
+    /// Whether `partition` has any stored records. Blocks on disk.
     ///
     /// # Errors
     /// As [`holdings`](Replica::holdings).
@@ -27,10 +27,10 @@ impl Replica {
         Some(StoredKey::range((start, end)))
     }
 
-    /// Forgets everything that is stored in `ranges`, whatever it is: other nodes own it. Durable on return. Blocks on disk.
+    /// Drops all data in `ranges`, which other nodes now own. Durable on return. Blocks on disk.
     ///
     /// # Errors
-    /// [`ReplicaError::Storage`]; nothing is gone, or all of it.
+    /// [`ReplicaError::Storage`]; the drop is atomic.
     pub fn drop_ranges(&self, ranges: &[Range<Vec<u8>>]) -> Result<(), ReplicaError> {
         let ranges: Vec<_> =
             ranges.iter().map(|range| range.start.as_slice()..range.end.as_slice()).collect();
@@ -38,7 +38,7 @@ impl Replica {
         dropped.map_err(|error| ReplicaError::Storage(error.to_string()))
     }
 
-    /// Forgets the records of `keys`, whatever they are: other nodes own them. Blocks on disk.
+    /// Drops the records of `keys`, which other nodes now own. Blocks on disk.
     ///
     /// # Errors
     /// [`ReplicaError::Storage`].
@@ -55,8 +55,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Keys of the tokens `range`, both inclusive, above `after`, with the digests of their records: a page of about
-    /// `bytes_max` bytes of keys, and whether there are more.
+    /// Lists the keys and record digests in the inclusive token `range`, starting after the key `after`. Returns a page with
+    /// about `bytes_max` bytes of keys, and whether more follow.
     ///
     /// # Errors
     /// [`ReplicaError::Damaged`] and [`ReplicaError::Storage`]; damage is never "absent".
@@ -99,8 +99,8 @@ impl Replica {
         page.map_err(|error| self.inner.unread(&error))
     }
 
-    /// Records of the tokens `range`, both inclusive, above `after`: a page of about `bytes_max` bytes, and whether there are
-    /// more.
+    /// Reads the records in the inclusive token `range`, starting after the key `after`. Returns a page of about `bytes_max`
+    /// bytes, and whether more follow.
     ///
     /// # Errors
     /// As [`read`](Replica::read), for any key of the page.
@@ -132,11 +132,11 @@ impl Replica {
     }
 }
 
-/// The stored keys of the tokens `range` that are above `after`.
+/// The stored keys in the token `range` that sort after `after`.
 fn above(range: (Token, Token), after: Option<&[u8]>) -> Range<Vec<u8>> {
     let mut range = StoredKey::range(range);
     if let Some(after) = after.filter(|after| *after >= range.start.as_slice()) {
-        // The least key above it.
+        // The immediate successor of `after`.
         range.start = [after, &[0]].concat();
     }
     range

@@ -1,4 +1,4 @@
-//! Whether this replica answers reads: not before the other nodes have said that its data directory is whole (`healing/data_dir`).
+//! The serving state. A replica serves reads only after its peers have confirmed its data directory (`healing/data_dir`).
 
 use std::sync::atomic::Ordering;
 
@@ -13,7 +13,7 @@ impl Replica {
         self.inner.standing()
     }
 
-    /// From now on answers reads, or not.
+    /// Sets the serving state, and wakes the reads that wait for it to be decided.
     pub fn set_standing(&self, standing: ServingState) {
         self.inner.standing.store(standing as u8, Ordering::Release);
         if standing != ServingState::Undecided {
@@ -21,7 +21,7 @@ impl Replica {
         }
     }
 
-    /// Waits until it is decided whether reads are answered, which takes a moment after a start.
+    /// Waits until the serving state is decided, shortly after startup.
     pub async fn decided(&self, deadline: MonoTime) {
         if self.standing() != ServingState::Undecided {
             return;
@@ -35,7 +35,7 @@ impl Replica {
         }
     }
 
-    /// Whether reads are answered.
+    /// Checks that the replica serves reads.
     ///
     /// # Errors
     /// [`ReplicaError::Filling`], [`ReplicaError::NotInMemory`] as for [`read`](Replica::read).

@@ -1,14 +1,14 @@
 //! Wakes background work after many writes, so that it need not poll often.
 //!
-//! Writers add what they wrote; after each [`WAKE_BYTES`] one waiter wakes. A signal without a waiter wakes the next one at
-//! once.
+//! Writers report the bytes written, and one waiter is woken per [`WAKE_BYTES`]. If none is waiting, the next wait returns
+//! immediately.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::Notify;
 
-/// Bytes between two signals: 4 MiB are an eighth of a memtable of 32 MiB. At 300 MB/s a sealed memtable waits 14 ms,
-/// and a store of 10 000 files is looked at 75 times a second, half a millisecond each.
+/// Bytes between two signals: an eighth of a 32 MiB memtable. At 300 MB/s a sealed memtable waits 14 ms, and the store is checked
+/// 75 times per second, which takes 0.5 ms each time with 10,000 files.
 const WAKE_BYTES: u64 = 4 * 1_024 * 1_024;
 
 /// Signals from writers to the tasks that flush.
@@ -19,7 +19,7 @@ pub struct WriteSignal {
 }
 
 impl WriteSignal {
-    /// `bytes` were written.
+    /// Records that `bytes` were written.
     pub fn add(&self, bytes: u64) {
         let before = self.bytes.fetch_add(bytes, Ordering::Relaxed);
         if before / WAKE_BYTES != before.wrapping_add(bytes) / WAKE_BYTES {
@@ -27,12 +27,12 @@ impl WriteSignal {
         }
     }
 
-    /// Wakes one waiter, whatever was written.
+    /// Wakes one waiter unconditionally.
     pub fn wake(&self) {
         self.notify.notify_one();
     }
 
-    /// Resolves once much was written since the last one that waited was woken.
+    /// Waits for the next signal.
     pub async fn wait(&self) {
         self.notify.notified().await;
     }

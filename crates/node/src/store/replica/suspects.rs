@@ -1,17 +1,17 @@
 //! Files that reads have found damaged.
 //!
-//! The replica notes them, `healing/scrub` takes and checks them. A file for which there is no room is found by the scrub's next
-//! cycle, or by the next read.
+//! The replica records them and `healing/scrub` verifies them. A file that does not fit in the set is found again by the next
+//! scrub cycle or read.
 
 use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Most files that are noted: a disk with damage in more is lost.
+/// The maximum number of recorded files. A disk with more damaged files is beyond repair.
 const FILES_MAX: usize = 256;
 
-/// Damaged files, from reads to the scrub.
+/// The damaged files that wait for the scrub.
 #[derive(Debug, Default)]
 pub struct Suspects {
     files: Mutex<BTreeSet<String>>,
@@ -19,7 +19,7 @@ pub struct Suspects {
 }
 
 impl Suspects {
-    /// A read has found `file` damaged.
+    /// Records that a read found `file` damaged.
     pub fn note(&self, file: &str) {
         let mut files = self.files.lock();
         if files.len() < FILES_MAX && !files.contains(file) {
@@ -33,7 +33,7 @@ impl Suspects {
         std::mem::take(&mut *self.files.lock())
     }
 
-    /// Resolves once a file was noted since this was last waited for.
+    /// Resolves once a new file has been recorded since the previous wait.
     pub async fn noted(&self) {
         self.notify.notified().await;
     }

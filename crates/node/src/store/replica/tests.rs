@@ -38,7 +38,7 @@ impl Bench {
         Self::on(TempDir::new().unwrap())
     }
 
-    /// A replica of what `folder` holds, with nothing of it in the cache.
+    /// Opens a replica on `folder` with a cold cache.
     pub(super) fn on(folder: TempDir) -> Self {
         Self::with(folder, Options::default())
     }
@@ -103,7 +103,7 @@ impl Bench {
     }
 }
 
-/// What a stripe tells a put, in order.
+/// The callbacks that a put receives from its stripe, in order.
 #[derive(Debug)]
 enum Told {
     Minted(Result<Minted, MintError>),
@@ -113,7 +113,7 @@ enum Told {
 /// A step of a named put that succeeds.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Its record has so many siblings.
+    /// The record was minted, with this number of siblings.
     Minted(&'static str, usize),
     Durable(&'static str),
 }
@@ -179,7 +179,7 @@ async fn who_follows_an_acknowledgement_leaves_what_it_did_not_read() {
     let values: Vec<_> = bob.record.cells().map(|(_, cell)| cell.body.clone()).collect();
     assert_eq!(values.len(), 2);
     assert!(ann.record.cells().all(|(_, cell)| values.contains(&cell.body)), "{values:?}");
-    // What is minted later goes on above all of it, also after a restart.
+    // Later mints continue above all these counters, even after a restart.
     assert_eq!(bench.replica.minted().into_values().collect::<Vec<_>>(), [3]);
 }
 
@@ -255,7 +255,7 @@ fn minting_continues_above_whatever_was_seen_of_us() {
     assert_eq!((history, counter), (CounterHistory::Consistent, 43));
 }
 
-/// The counter is one for all incarnations of a life: whichever of them somebody has seen counts.
+/// Derived incarnations share the base incarnation's counter, so a counter seen under any of them raises it.
 #[test]
 fn minting_continues_above_what_was_seen_of_a_derived_incarnation() {
     let (us, mut counter) = (Incarnation(7), 0);
@@ -306,7 +306,7 @@ fn a_made_up_context_cannot_exhaust_counters_or_clocks() {
     }
 }
 
-/// The clock of a node was days ahead when it wrote, and is right again: the key can be changed, and the change is later.
+/// A key written while a clock was days ahead can still be updated after the clock is corrected, and gets a later timestamp.
 #[test]
 fn a_write_from_the_future_can_be_followed() {
     let future = Timestamp(30 * 24 * 60 * 60 * 1_000_000);
@@ -395,7 +395,7 @@ impl Bench {
     }
 }
 
-/// Siblings that were joined beyond what a frame takes: puts that leave less are taken, and come as the new write alone.
+/// When joined siblings exceed a frame, puts that shrink the record are accepted, and only the new write is replicated.
 #[tokio::test]
 async fn a_key_that_outgrew_a_frame_can_be_merged_and_never_grows() {
     let bench = Bench::new();
@@ -429,7 +429,7 @@ async fn a_key_that_outgrew_a_frame_can_be_merged_and_never_grows() {
         matches!(refused, Some(Told::Minted(Err(MintError::TooManySiblings { siblings: 21 }))));
     assert!(is_refused, "{refused:?}");
 
-    // Three have been read; what is left is still too long for a frame.
+    // The context covers three siblings; the rest still exceed a frame.
     let mut seen = blind(&key);
     seen.observe(Incarnation(11), 3);
     let put = bench.put(&key, b"merged", seen.clone()).await;
@@ -444,7 +444,7 @@ async fn a_key_that_outgrew_a_frame_can_be_merged_and_never_grows() {
     assert_eq!(elsewhere, left, "every replica of the put comes to the same");
 }
 
-/// Long records that come together are written apart: the engine takes so many bytes at once.
+/// Large concurrent records go into separate batches, because the engine limits the batch size.
 #[tokio::test]
 async fn long_records_that_come_together_are_all_written() {
     let bench = Bench::new();
@@ -486,7 +486,7 @@ async fn what_was_purged_does_not_come_back() {
     assert_eq!(dots, [3, 1], "its counter goes on, and what arrived stands beside it");
 }
 
-/// What is written in one batch with a purge comes after it or before it, and is never lost.
+/// A write in the same batch as a purge is ordered before or after it, and is never lost.
 #[tokio::test]
 async fn a_purge_and_a_write_at_once_keep_the_write() {
     let bench = Bench::new();
@@ -507,7 +507,7 @@ async fn a_purge_and_a_write_at_once_keep_the_write() {
     }
 }
 
-/// A cut counts what is durable, and is answered behind it.
+/// A cut is answered only after the writes that it covers are durable.
 #[tokio::test]
 async fn a_cut_names_the_last_dot_of_its_partition() {
     let bench = Bench::new();
@@ -522,7 +522,7 @@ async fn a_cut_names_the_last_dot_of_its_partition() {
     assert_eq!(frontiers.is_later(5, partition, Timestamp(u64::MAX / 2)), Some(true));
     bench.put(&key, b"value", blind(&key)).await;
     assert_eq!(frontiers.is_later(5, partition, Timestamp(u64::MAX / 2)), Some(false));
-    // Above a frontier, whatever the clock says.
+    // New timestamps exceed the frontier, regardless of the clock.
     bench.adopt(&key, u64::MAX / 2, &[]);
     let minted = bench.put(&key, b"value", blind(&key)).await;
     assert!(minted.record.timestamp_max() > Timestamp(u64::MAX / 2));

@@ -99,7 +99,7 @@ impl Watchers {
         timeout
     }
 
-    /// What a writer must pass to [`wake`](Self::wake) after it has written `keys`.
+    /// The argument that a writer must pass to [`wake`](Self::wake) after writing `keys`.
     pub(super) fn collect<'a>(
         &self,
         keys: impl Iterator<Item = &'a StoredKey>,

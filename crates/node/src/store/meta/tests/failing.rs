@@ -1,4 +1,4 @@
-//! Each call to the file fails once, in every way: what the error says and what a reopened file holds agree.
+//! Injects every kind of failure into each file operation, and checks that the error agrees with the reopened file.
 
 #![expect(clippy::cast_possible_truncation, reason = "the files of these tests are small")]
 
@@ -24,9 +24,9 @@ pub(crate) struct File(Arc<Mutex<State>>);
 
 #[derive(Clone, Debug, Default)]
 struct State {
-    /// What the process sees.
+    /// The contents visible to the process.
     cached: Vec<u8>,
-    /// What a power loss leaves.
+    /// The contents that survive a power loss.
     synced: Vec<u8>,
     failing: Option<Failing>,
     /// Every write fails, as on a full disk. The file can still be extended and synced.
@@ -42,7 +42,7 @@ pub(crate) struct Failing {
     pub(crate) how: How,
 }
 
-/// What a failing write or sync does all the same.
+/// How much of a failing write or sync still takes effect.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum How {
     Nothing,
@@ -63,18 +63,18 @@ impl File {
         Meta::open_on(move || Ok(file.clone()))
     }
 
-    /// Has calls fail from now on, or none any more; whether any did.
+    /// Sets or clears the injected failure. Returns whether the previous one was reached.
     pub(crate) fn fail(&self, failing: Option<Failing>) -> bool {
         let before = std::mem::replace(&mut self.0.lock().failing, failing);
         before.is_none_or(|failing| failing.after == 0)
     }
 
-    /// What it holds after a power loss.
+    /// The keyspaces that survive a power loss.
     pub(crate) fn after_power_loss(&self) -> KeyspaceMap {
         reopened(&self.0.lock().synced)
     }
 
-    /// Does `act` on whatever part of `length` this call is good for.
+    /// Runs `act` on as much of `length` as the injected failure allows.
     fn call(&self, length: usize, act: impl FnOnce(&mut State, usize)) -> io::Result<()> {
         let mut state = self.0.lock();
         let Some(failing) = state.failing else {
@@ -161,7 +161,7 @@ fn keyspaces() -> (KeyspaceMap, KeyspaceMap) {
     (before, after)
 }
 
-/// What `file` holds after the process, or the machine, has died.
+/// The keyspaces recovered from `bytes` after a crash of the process or machine.
 fn reopened(bytes: &[u8]) -> KeyspaceMap {
     File::holding(bytes).open().unwrap().keyspaces().unwrap().unwrap()
 }
@@ -195,7 +195,7 @@ fn change_with(base: &[u8], failing: Failing, maps: &(KeyspaceMap, KeyspaceMap))
         assert!(error.is_full(), "{failing:?}: {error}");
         let known = meta.keyspaces().unwrap().unwrap();
         assert!(known == *before || known == *after && error.may_have_applied(), "{failing:?}");
-        // What was read is durable, and everything works again.
+        // The state just read is durable, and updates work again.
         assert_eq!(file.after_power_loss(), known, "{failing:?}");
         meta.store_keyspaces(after).unwrap();
         assert_eq!(file.after_power_loss(), *after);

@@ -43,7 +43,7 @@ fn the_incarnation_is_reused_only_after_a_clean_stop() {
     assert!(marker_is_spent.minted.is_empty());
 }
 
-/// redb answers damage to its last commit, which removed the marker, with the commit before.
+/// If the commit that removed the marker is damaged, redb rolls back to the previous one.
 #[test]
 fn a_clean_marker_from_before_the_last_write_is_not_believed() {
     let folder = TempDir::new().unwrap();
@@ -57,7 +57,7 @@ fn a_clean_marker_from_before_the_last_write_is_not_believed() {
     );
 }
 
-/// A clean stop leaves no log that could be torn: the engine stands where it stood because its last writes are lost.
+/// A clean shutdown leaves no log to tear, so the sequence number matches only because later writes were lost.
 #[test]
 fn a_clean_marker_is_not_believed_where_the_log_is_torn() {
     let folder = TempDir::new().unwrap();

@@ -1,4 +1,4 @@
-//! Metadata of released versions opens whole.
+//! Metadata written by released versions is still fully readable.
 //!
 //! `2b82766.redb.zst` was written by a node of that commit, `eu-3` of three. It had voted on the third epoch, which added `eu-4`.
 

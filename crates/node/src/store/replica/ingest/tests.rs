@@ -1,4 +1,4 @@
-//! Ingestion beside puts and purges.
+//! Ingestion concurrent with puts and purges.
 
 use std::time::Duration;
 

@@ -15,15 +15,15 @@ use tokio::sync::oneshot;
 use super::super::{MintRequest, Minter, ReplicaError, StoredKey, deletions};
 use super::{Image, OfferJob, VoteJob};
 
-/// Called by the stripe with the outcome of an apply. It must not wait for anything.
+/// Called by the stripe with the outcome of an apply. It must not block.
 pub(in crate::store::replica) type Then = Box<dyn FnOnce(Result<Applied, ReplicaError>) + Send>;
 
 /// A paused stripe continues when this is dropped.
 pub(in crate::store::replica) type Resume = oneshot::Sender<()>;
 
-/// One write.
+/// A unit of work for a stripe.
 pub(in crate::store::replica) enum Job {
-    /// A put of this node as coordinator.
+    /// A put that this node coordinates.
     Mint {
         key: StoredKey,
         request: MintRequest,
@@ -39,42 +39,41 @@ pub(in crate::store::replica) enum Job {
     Vote { key: StoredKey, job: VoteJob },
     /// The last counter minted in a partition, once it is durable.
     Cut { partition: Partition, cut: oneshot::Sender<u64> },
-    /// Forget something of the record of a key, as far as the frontier allows.
+    /// Removes cells that the frontier covers from a record.
     Purge {
         key: StoredKey,
         frontier: Arc<PurgeFrontier>,
         what: Forget,
         purged: oneshot::Sender<Trimmed>,
     },
-    /// Write what was minted and refused.
+    /// Retries the minted records that the engine rejected.
     Retry { done: oneshot::Sender<()> },
     /// Write the current batch, and then wait.
     Pause { paused: oneshot::Sender<Resume> },
 }
 
-/// What became of a record from another node.
+/// The outcome of applying a record from another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Applied {
-    /// It is part of what is stored, or adds nothing to it.
+    /// The record was merged, or contained nothing new.
     Joined,
-    /// These writes of it were purged here before, and were left out.
+    /// These writes were omitted because this replica has already purged them.
     Stripped(Vec<Dot>),
 }
 
-/// What of a record is to be forgotten.
+/// Which cells a purge removes from a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::store::replica) enum Forget {
     /// Deletions and expired values.
     Dead,
-    /// These writes, as far as they are dead.
+    /// These writes, if they are tombstones or have expired.
     DeadOf(Vec<Dot>),
-    /// These writes, which an owner with all records has refused: it has seen them superseded. Only while this replica is being
-    /// filled.
+    /// These writes, which an owner with complete data has rejected as superseded. Used only while this replica is being filled.
     Refused(Vec<Dot>),
 }
 
 impl Job {
-    /// The key whose record it may need.
+    /// The key whose record the job may need to read.
     pub(super) fn key(&self) -> Option<&StoredKey> {
         match self {
             Self::Mint { key, .. }
@@ -100,14 +99,14 @@ impl Job {
     }
 }
 
-/// What this batch will write.
+/// A batch under construction.
 #[derive(Default)]
 pub(super) struct Draft {
     pub(super) writes: BTreeMap<StoredKey, Write>,
     pub(super) waiters: Vec<Waiter>,
-    /// Keys whose writes have all that was minted here, and may have been shipped.
+    /// Keys whose writes contain all locally minted cells, and may already have been sent to peers.
     pub(super) minted: BTreeSet<StoredKey>,
-    /// Bytes of all records added so far; the batch has at most as many.
+    /// The total size of the records added so far: an upper bound on the batch size.
     pub(super) bytes: usize,
     /// The lowest purpose of its jobs.
     pub(super) purpose: Option<Purpose>,
@@ -116,11 +115,11 @@ pub(super) struct Draft {
 }
 
 pub(super) enum Write {
-    /// Replaces what is stored: it was read and joined.
+    /// A put of the whole record, which was already joined with the stored one.
     Whole(Image),
-    /// Joins what is stored.
+    /// A merge operand.
     Operand(Image),
-    /// Nothing is left.
+    /// Deletes the record.
     Purge,
 }
 
@@ -157,13 +156,13 @@ impl Draft {
         self.purpose = Some(self.purpose.map_or(purpose, |lowest| lowest.min(purpose)));
     }
 
-    /// Replaces what the batch writes of a key.
+    /// Replaces the pending write of `key`.
     pub(super) fn insert(&mut self, key: StoredKey, write: Write) {
         self.bytes += write.encoded_len();
         self.writes.insert(key, write);
     }
 
-    /// Joins `record` to what the batch writes of a key.
+    /// Joins `record` into the pending write of `key`.
     pub(super) fn join(&mut self, key: StoredKey, record: Record) {
         self.bytes += record.encoded_len();
         match self.writes.get_mut(&key) {
@@ -173,13 +172,13 @@ impl Draft {
         }
     }
 
-    /// When something of each write is dead, by the token of its key.
+    /// The token and earliest purge time of each write that has a tombstone or a TTL.
     pub(super) fn dead_from(&self) -> Vec<(Token, WallTime)> {
         self.writes.iter().filter_map(dead_from).collect()
     }
 }
 
-/// When something of a write is dead, if ever.
+/// The token and earliest purge time of a write, if it has one.
 fn dead_from((key, write): (&StoredKey, &Write)) -> Option<(Token, WallTime)> {
     match write {
         Write::Whole(image) | Write::Operand(image) => {
@@ -189,13 +188,13 @@ fn dead_from((key, write): (&StoredKey, &Write)) -> Option<(Token, WallTime)> {
     }
 }
 
-/// What a record from another node is checked against.
+/// The checks applied to a record from another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::store::replica) enum Admission {
     /// The purge frontier.
     Frontier,
     /// The purge frontier, and the clock: it is refused from this time on.
     Before(WallTime),
-    /// Nothing, by an operator's command.
+    /// No checks. Used only on an operator's command.
     Unchecked,
 }

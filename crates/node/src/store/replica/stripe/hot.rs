@@ -1,7 +1,7 @@
 //! Finds keys that are written so often that their merge operands pile up.
 //!
-//! Each key counts in the one slot that its hash names, and another key takes that over. A key that is rarely written loses its
-//! count, and is never read for a write.
+//! Each key is counted in the slot selected by its hash, and a colliding key evicts it. A rarely written key therefore loses its
+//! count and never triggers a read before a write.
 
 use super::super::StoredKey;
 
@@ -11,7 +11,7 @@ const BLIND_APPLIES_MAX: u32 = 16;
 /// Slots of 8 bytes.
 const SLOTS: usize = 4_096;
 
-/// For each slot, more bits of its key's hash, and that key's blind applies.
+/// Each slot holds a tag (further bits of the key's hash) and the key's number of blind applies.
 pub(super) struct HotKeys(Box<[(u32, u32)]>);
 
 impl HotKeys {
@@ -19,14 +19,14 @@ impl HotKeys {
         Self(vec![(0, 0); SLOTS].into())
     }
 
-    /// Counts a blind apply; whether the key is to be written whole now.
+    /// Counts a blind apply. Returns true if the record should now be read and rewritten whole.
     pub(super) fn count(&mut self, key: &StoredKey) -> bool {
         let count = self.count_of(key);
         *count = (*count + 1) % BLIND_APPLIES_MAX;
         *count == 0
     }
 
-    /// Has the next [`count`](Self::count) of the key say so again.
+    /// Makes the next [`count`](Self::count) of the key return true.
     pub(super) fn keep_hot(&mut self, key: &StoredKey) {
         *self.count_of(key) = BLIND_APPLIES_MAX - 1;
     }

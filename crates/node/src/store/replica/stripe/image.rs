@@ -1,7 +1,7 @@
-//! A record that will be written, with its bytes if they exist already: a minted record was encoded to be shipped, one from a
-//! peer came encoded.
+//! A record to write, with its cached encoding. Minted records were already encoded for replication, and records from peers
+//! arrive encoded.
 //!
-//! Invariant: the bytes are those of the record (equal records have equal bytes).
+//! Invariant: the cached bytes are the record's encoding, which is canonical.
 
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
 use atoll_protocol::record::Record;
@@ -39,13 +39,12 @@ impl Image {
         self.bytes = None;
     }
 
-    /// Length of the bytes.
     pub(super) fn encoded_len(&self) -> usize {
         self.bytes.as_ref().map_or_else(|| self.record.encoded_len(), Bytes::len)
     }
 
-    /// Has a batch replace what is stored by the record. The engine takes no value that is longer than a frame: a longer record
-    /// is written in pieces.
+    /// Adds a put of the record to `batch`. The engine rejects values larger than a frame, so a larger record is split into
+    /// pieces.
     pub(super) fn put_in(&self, batch: &mut Batch, key: &[u8]) {
         if self.encoded_len() <= PAYLOAD_BYTES_MAX {
             return batch.put(key, &self.bytes());
@@ -58,7 +57,7 @@ impl Image {
         pieces.for_each(|piece| batch.merge(key, &piece));
     }
 
-    /// Has a batch join the record to what is stored; in pieces as above.
+    /// Adds the record to `batch` as a merge operand, split into pieces if it is larger than a frame.
     pub(super) fn merge_in(&self, batch: &mut Batch, key: &[u8]) {
         if self.encoded_len() <= PAYLOAD_BYTES_MAX {
             return batch.merge(key, &self.bytes());
@@ -66,7 +65,7 @@ impl Image {
         self.record.pieces().iter().for_each(|piece| batch.merge(key, &piece.encode()));
     }
 
-    /// The bytes; encoded now if they do not exist yet.
+    /// Returns the cached encoding, or encodes the record.
     fn bytes(&self) -> Bytes {
         self.bytes.clone().unwrap_or_else(|| self.record.encode())
     }

@@ -1,18 +1,16 @@
 //! A stripe: the single writer of its partitions.
 //!
-//! 1. Wait for a job, let other tasks that are ready run once, then take what has queued up, at most `BATCH_JOBS_MAX`. Long
-//!    records make a batch of their own.
-//! 2. Do the jobs whose records are in memory first. Then read from the disk, in one visit, what the others need, and do them
-//!    (`fetch.rs`).
-//! 3. Mint in order; an overlay holds what this batch has already decided per key, so that two puts of one key in one
-//!    batch see each other.
-//! 4. Write one engine batch: a whole record where one was read and joined, a merge operand where not. During its sync, mint
-//!    for the next batch (`overlap.rs`).
-//! 5. Tell every waiter. Purges are jobs, too (`purge.rs`).
+//! 1. Wait for a job, yield once, then take up to `BATCH_JOBS_MAX` queued jobs. Large records get their own batch.
+//! 2. Run the jobs whose records are in memory. Then read the remaining records from disk in one call, and run their jobs
+//!    (`fetch`).
+//! 3. Mint in order. An overlay holds the batch's pending write for each key, so a put sees earlier puts in the same batch.
+//! 4. Write one engine batch: a put for each record that was read and joined, and a merge operand for the others. During the
+//!    sync, mint for the next batch (`overlap`).
+//! 5. Notify every waiter. Purges are also jobs (`purge.rs`).
 //!
-//! A mint is shipped before it is written here. Should the engine then refuse the write (a full disk), peers may hold a
-//! cell that this replica does not: the record is kept in memory as *unwritten*, and every later mint of the key starts
-//! from it.
+//! A minted record is replicated before it is written locally. If the engine then rejects the write (a full disk), peers may hold
+//! a cell that this replica lacks. The record is therefore kept in memory as *unwritten*, and later mints of the key start from
+//! it.
 //!
 //! Invariant: a minted record contains every cell that was ever minted for its key by this incarnation and not superseded,
 //! because its context claims to have seen them all.
@@ -64,12 +62,12 @@ pub(super) use serial::{OfferJob, Sender, VoteJob};
 /// Jobs in one batch: 256 records of 10 KiB are 2.5 MiB of log, a few milliseconds of disk.
 const BATCH_JOBS_MAX: usize = 256;
 
-/// Bytes of a batch from which on no further job joins it. The last one may bring a record of [`PAYLOAD_BYTES_MAX`], which is
-/// also what the engine takes as one value; it takes twice as much as one batch.
+/// The size at which a batch is closed. The last job may add a record of [`PAYLOAD_BYTES_MAX`], which is the engine's limit for a
+/// value and half its limit for a batch.
 const BATCH_BYTES_MAX: usize = PAYLOAD_BYTES_MAX / 4;
 
-/// Keys whose minted records wait to be written; beyond, nothing is minted until the disk takes writes again:
-/// 1 024 × 10 KiB are 10 MiB in each stripe.
+/// The maximum number of keys with unwritten records: 1,024 × 10 KiB = 10 MiB per stripe. At the limit, no other key is minted
+/// until the disk accepts writes again.
 const UNWRITTEN_KEYS_MAX: usize = 1_024;
 
 /// Works until every sender is gone or the node stops; queued jobs are finished first.
@@ -101,7 +99,7 @@ pub(super) async fn run(worker: Worker, jobs: mpsc::Receiver<Job>, tasks: Tasks)
                 return;
             }
         }
-        // Other tasks that are ready may have jobs, too: one append for all of them.
+        // Yield so that other tasks can queue their jobs, which then share one log append.
         tokio::task::yield_now().await;
         while batch.len() + stripe.next.waiters.len() < BATCH_JOBS_MAX
             && let Ok(job) = stripe.jobs.try_recv()
@@ -113,7 +111,7 @@ pub(super) async fn run(worker: Worker, jobs: mpsc::Receiver<Job>, tasks: Tasks)
     }
 }
 
-/// What a stripe works with.
+/// A stripe's dependencies.
 pub(super) struct Worker {
     pub(super) inner: Arc<Inner>,
     pub(super) committer: Committer,
@@ -123,9 +121,9 @@ struct Stripe {
     inner: Arc<Inner>,
     committer: Committer,
     jobs: mpsc::Receiver<Job>,
-    /// Jobs that came during the last write, and were not begun.
+    /// Jobs that were dequeued during the last write, but not started.
     taken: Vec<Job>,
-    /// What was minted during the last write.
+    /// The next batch, with the records minted during the last write.
     next: Draft,
     hot_keys: HotKeys,
     rounds: RoundCache,
@@ -133,21 +131,21 @@ struct Stripe {
     unwritten: BTreeMap<StoredKey, Record>,
     /// When each partition was last cut for a purge round.
     cuts: BTreeMap<Partition, WallTime>,
-    /// What the disk holds of the keys that this batch needs and that are not in memory.
+    /// Records read from disk for the current batch.
     fetched: Fetched,
-    /// How long the engine has asked this stripe to wait, since it last did.
+    /// The write throttling delay that the engine has requested since the last sleep.
     pause: Duration,
 }
 
 impl Stripe {
-    /// Does all `jobs`: first those whose records are in memory, then, after one visit to the disk, the others.
+    /// Runs all `jobs`: first those whose records are in memory, then the rest after a batched disk read.
     async fn work(&mut self, jobs: &mut Vec<Job>) {
         loop {
             let (mut draft, mut cold) = (std::mem::take(&mut self.next), Vec::new());
             for job in jobs.drain(..) {
                 if draft.bytes > BATCH_BYTES_MAX {
                     self.write(std::mem::take(&mut draft), Overlap::Nothing).await;
-                    // A fetched record may be outdated by what was written.
+                    // The write may have made fetched records stale.
                     self.fetched.clear();
                 }
                 cold.extend(self.begin(&mut draft, job));
@@ -179,7 +177,7 @@ impl Stripe {
                 }
             }
             Job::Apply { key, record, admission, then } => {
-                // Asked here, so that a cut of a purge comes before or after it (`healing/purge`).
+                // Checked in the stripe, so that the check is ordered with respect to purge cuts (`healing/purge`).
                 let is_late =
                     matches!(admission, Admission::Before(at) if self.inner.env.wall() >= at);
                 if is_late && !seeded_bug(Mutant::ExtendedTooLate) {
@@ -213,7 +211,7 @@ impl Stripe {
         None
     }
 
-    /// Whether there is time and space to mint a record of `key`.
+    /// Checks the deadline and the disk space before minting a record of `key`.
     fn may_mint(
         &self,
         key: &StoredKey,
@@ -281,8 +279,8 @@ impl Stripe {
         Ok(Minted { record, bytes, previous })
     }
 
-    /// A put to a key whose siblings outgrow a frame: only one that leaves less than there was, so that the key can be merged and
-    /// deleted. Large siblings get here long before there are too many of them.
+    /// Handles a put to a key whose siblings exceed a frame. The put is accepted only if it shrinks the record, so that the key
+    /// can still be merged or deleted. Large siblings reach this limit long before the limit on their number.
     fn mint_long(
         &self,
         draft: &mut Draft,
@@ -338,10 +336,10 @@ impl Stripe {
                         return Ok(applied);
                     }
                 }
-                // An operand needs no reading; it is what repairs the key.
+                // Fall back to a merge operand, which needs no read and repairs the key.
                 Err(ReplicaError::Damaged(_)) => {}
                 Err(ReplicaError::NotInMemory) => {
-                    // It is still hot when it comes again.
+                    // Keep the key hot for the retry after the fetch.
                     self.hot_keys.keep_hot(&key);
                     return Err(ReplicaError::NotInMemory);
                 }
@@ -367,7 +365,7 @@ impl Stripe {
         Ok(applied)
     }
 
-    /// What is stored joined with what this batch adds.
+    /// The stored record, joined with the pending write and any unwritten record of `key`.
     fn current(
         &self,
         draft: &Draft,
@@ -390,8 +388,7 @@ impl Stripe {
         Ok(record)
     }
 
-    /// Counts a pair of an `lww` keyspace of which one write disappears without having been seen by the other: the
-    /// incoming one is older than what is stored.
+    /// Counts an incoming `lww` write that is discarded because the stored one is newer.
     fn count_lww_loser(&self, stored: &Record, incoming: &Record) {
         let is_lww = incoming.conflict() == Conflict::Lww && !incoming.is_serial();
         let is_other = stored != incoming && !stored.is_empty();

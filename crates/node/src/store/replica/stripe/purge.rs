@@ -1,4 +1,4 @@
-//! Purges of a stripe: cuts, the deletion of dead records, and what is stripped from incoming records (`protocol::purge`).
+//! Purging in a stripe: takes cuts, deletes dead records and strips purged writes from incoming records (`protocol::purge`).
 //!
 //! Invariant: only its stripe deletes a record, and it has read the record in the same batch, so that no write can come between.
 
@@ -13,7 +13,7 @@ use super::super::{ReplicaError, StoredKey};
 use super::{Applied, Draft, Forget, Image, Stripe, Waiter, Write};
 
 impl Stripe {
-    /// Has the cut answered once this batch is written.
+    /// Registers a cut, which is answered once this batch is written.
     pub(super) fn cut(
         &mut self,
         draft: &mut Draft,
@@ -33,7 +33,7 @@ impl Stripe {
         }
     }
 
-    /// Forgets something of the record of `key`, as far as it is covered.
+    /// Removes the selected cells from the record of `key`, if `frontier` covers them.
     pub(super) fn purge(
         &self,
         draft: &mut Draft,
@@ -48,8 +48,8 @@ impl Stripe {
             }
             None => self.stored(&key)?,
         };
-        // A record that peers may hold and this disk does not must not be forgotten. One that is too long to be written whole waits
-        // until a client has merged its siblings.
+        // Skip unwritten records, which peers may hold although this disk does not. Also skip records that are too large to
+        // rewrite whole, until a client has merged their siblings.
         let is_written = !self.unwritten.contains_key(&key);
         let fits = |record: &Record| record.encoded_len() <= PAYLOAD_BYTES_MAX;
         let mut trimmed = Trimmed::Nothing;

@@ -34,7 +34,7 @@ pub(in crate::store::replica) struct VoteJob {
     pub(in crate::store::replica) then: Box<dyn FnOnce(Ballot) + Send>,
 }
 
-/// Who asks for a vote.
+/// The origin of a vote request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::store::replica) enum Sender {
     Proposer,

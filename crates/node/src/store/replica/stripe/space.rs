@@ -28,7 +28,7 @@ impl Stripe {
     pub(super) fn write_again(&self, draft: &mut Draft, done: oneshot::Sender<()>) {
         for (key, refused) in &self.unwritten {
             if draft.bytes > BATCH_BYTES_MAX {
-                break; // The rest is asked for again.
+                break; // The next retry writes the rest.
             }
             draft.join(key.clone(), refused.clone());
             draft.minted.insert(key.clone());

@@ -93,14 +93,14 @@ impl Stripe {
         }
     }
 
-    /// Waits while compaction is behind. Jobs queue up meanwhile, and the queue refuses what is too much.
+    /// Applies backpressure while compaction is behind. Jobs queue up meanwhile, and are rejected when the queue is full.
     pub(super) async fn slow_down(&mut self) {
         if self.pause >= PAUSE_MIN {
             self.inner.env.sleep(std::mem::take(&mut self.pause).min(PAUSE_MAX)).await;
         }
     }
 
-    /// One batch of all writes, and those of their records that were shipped already, or contain one that was.
+    /// Builds the engine batch. Also returns the records that contain locally minted cells already sent to peers.
     fn encode(
         &mut self,
         writes: BTreeMap<StoredKey, Write>,
@@ -133,7 +133,7 @@ impl Stripe {
             } else {
                 image.merge_in(&mut batch, key.as_bytes());
             }
-            // An operand from another node lacks what was refused.
+            // An operand from another node does not include the unwritten record.
             if minted.contains(&key) || (is_whole && self.unwritten.contains_key(&key)) {
                 shipped.push((key, image.into_record()));
             }
@@ -141,7 +141,7 @@ impl Stripe {
         (batch, shipped)
     }
 
-    /// Keeps what the engine refused, and forgets what it took.
+    /// Adds the records to `unwritten` if the write failed, and removes them if it succeeded.
     fn settle_mints<E>(&mut self, minted: Vec<(StoredKey, Record)>, written: &Result<(), E>) {
         let before = self.unwritten.len();
         for (key, record) in minted {

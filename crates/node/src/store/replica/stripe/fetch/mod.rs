@@ -1,4 +1,4 @@
-//! Reads the records that a stripe needs and that are not in memory: in one visit to the disk, on a thread that may block.
+//! Reads the uncached records that a stripe needs from disk, in one call on a blocking thread.
 
 #[cfg(test)]
 mod tests;
@@ -10,11 +10,11 @@ use atoll_protocol::record::Record;
 use super::super::{ReadSource, ReplicaError, StoredKey};
 use super::{BATCH_BYTES_MAX, Stripe};
 
-/// Records that were read from the disk. They hold until the next batch is written.
+/// Records read from disk. Valid until the next batch is written.
 pub(super) type Fetched = BTreeMap<StoredKey, Result<Option<Record>, ReplicaError>>;
 
 impl Stripe {
-    /// Reads the first of `keys`, up to the bytes of a batch. The device is asked for all their values at once.
+    /// Reads `keys` in order, up to the size limit of a batch. Their values are prefetched together.
     pub(super) async fn fetch(&mut self, keys: BTreeSet<StoredKey>) {
         let inner = self.inner.clone();
         let read = move || {
@@ -27,7 +27,7 @@ impl Stripe {
                 bytes += stored.iter().flatten().map(Record::encoded_len).sum::<usize>();
                 fetched.insert(key, stored);
                 if bytes > BATCH_BYTES_MAX {
-                    break; // The others are asked for again.
+                    break; // The next fetch reads the rest.
                 }
             }
             fetched
@@ -35,7 +35,7 @@ impl Stripe {
         self.fetched = self.inner.env.blocking(read).await;
     }
 
-    /// What is stored of a key.
+    /// The stored record of `key`.
     ///
     /// # Errors
     /// [`ReplicaError::NotInMemory`] if it has to be [fetched](Self::fetch) first.

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use crate::store::replica::tests::{Bench, Step, blind, key};
 use crate::store::replica::{JoinRecords, ReadSource, ReplicaError, StoredKey};
 
-/// More than is looked for in the system's page cache, so that the value counts as on the disk although it was just written.
+/// Too large for an inline read from the OS page cache, so the value needs a disk read even though it was just written.
 const VALUE_BYTES: usize = 64 * 1_024;
 
 fn folder_with(key: &StoredKey) -> TempDir {
@@ -39,7 +39,7 @@ async fn a_batch_does_what_is_in_memory_first_and_then_all() {
     let in_memory = bench.replica.read(&cold, ReadSource::Memory);
     assert!(matches!(in_memory, Err(ReplicaError::NotInMemory)), "{in_memory:?}");
     let (sender, mut steps) = mpsc::channel(6);
-    // The stripe's task does not run before this one waits: all are in one batch.
+    // The stripe does not run until this task yields, so all puts land in one batch.
     for (name, key) in [("cold", &cold), ("hot", &hot), ("cold again", &cold)] {
         bench.begin_put(name, key.clone(), &sender);
     }

@@ -1,11 +1,11 @@
-//! Mints while the batch before is synced, so that a put reaches the other replicas without waiting for this disk.
+//! Mints during the previous batch's sync, so that a put reaches the other replicas without waiting for the local disk.
 //!
 //! Such mints begin the next batch. All other jobs wait, and so do mints of keys that are being written.
 //!
 //! Invariants
 //! - No key is in both batches: a mint must see what is being written, and the engine shows it only after the sync.
-//! - Nothing is minted beside a batch with a cut: the cut names the last counter, and claims that it is durable.
-//! - Nor beside one with a pause, during which the records change.
+//! - Nothing is minted while a batch with a cut is written, because the cut reports the last counter as durable.
+//! - Nothing is minted while a batch with a pause is written, because records change during the pause.
 
 #[cfg(test)]
 mod tests;
@@ -16,7 +16,7 @@ use super::super::StoredKey;
 use super::{BATCH_BYTES_MAX, BATCH_JOBS_MAX, Draft, Job, Stripe, Waiter};
 use crate::mutants::{Mutant, seeded_bug};
 
-/// What may be minted while a batch is written.
+/// Which keys may be minted while a batch is written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Overlap {
     Nothing,
@@ -25,7 +25,7 @@ pub(super) enum Overlap {
 }
 
 impl Overlap {
-    /// As much as `draft` permits.
+    /// The overlap that is safe while `draft` is written.
     pub(super) fn beside(draft: &Draft) -> Self {
         let is_barrier =
             draft.waiters.iter().any(|waiter| matches!(waiter, Waiter::Cut(..) | Waiter::Pause(_)));

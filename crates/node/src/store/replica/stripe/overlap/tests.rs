@@ -1,4 +1,4 @@
-//! A stripe whose write does not end: the only thread that may block is held.
+//! Stalls a stripe's write by occupying the only blocking thread.
 
 use tempfile::TempDir;
 use tokio::sync::mpsc;
