@@ -12,14 +12,14 @@ use parking_lot::Mutex;
 use crate::runtime::env::Env;
 use crate::telemetry::conditions::{ConditionKind, Conditions};
 
-/// The clocks of the other nodes, as bases of this process.
+/// The peers' wall clocks, as offsets (*bases*) from this process's monotonic clock.
 #[derive(Debug, Default)]
 pub struct Clocks {
     others: Mutex<BTreeMap<NodeIndex, (Name, i64)>>,
 }
 
 impl Clocks {
-    /// Notes what time it is at another node, which has just said so.
+    /// Records the wall-clock time that a peer has just reported.
     pub fn note(&self, env: &Env, (node, name): (NodeIndex, &Name), wall: WallTime) {
         self.others.lock().insert(node, (name.clone(), base(wall, env.mono())));
     }
@@ -51,7 +51,7 @@ impl Clocks {
         bases.push(own);
         let agreed = agreed(&bases);
 
-        // Of two clocks it cannot be told which one is wrong.
+        // Without a majority, as with two clocks, compare against the local clock.
         let right = agreed.unwrap_or(own);
         for (name, base) in others.values() {
             if agree(*base, right) {
@@ -77,7 +77,7 @@ impl Clocks {
     }
 }
 
-/// How far `clock` is from `right`, in words.
+/// Formats the offset of `clock` from `right` for a message.
 fn distance(clock: i64, right: i64) -> String {
     let apart = Duration::from_secs(clock.abs_diff(right) / 1_000_000);
     let side = if clock > right { "ahead of" } else { "behind" };
@@ -98,7 +98,7 @@ mod tests {
         let details = |conditions: &Conditions| -> Vec<String> {
             conditions.list().into_iter().map(|one| one.detail).collect()
         };
-        // Seen by a node with a right clock.
+        // The view of a node with a correct clock.
         let clocks = Clocks::default();
         clocks.note(&env, (NodeIndex(1), &name("eu-2")), env.machine_wall());
         clocks.note(&env, (NodeIndex(2), &name("eu-3")), env.machine_wall().after(days));
@@ -109,7 +109,7 @@ mod tests {
         clocks.look(&env, &conditions);
         assert!(details(&conditions).is_empty());
 
-        // Seen by the node that has it: its own time is two days behind.
+        // The view of the node with the wrong clock, which is two days behind.
         clocks.note(&env, (NodeIndex(1), &name("eu-2")), env.machine_wall().after(days));
         clocks.note(&env, (NodeIndex(2), &name("eu-3")), env.machine_wall().after(days));
         clocks.look(&env, &conditions);

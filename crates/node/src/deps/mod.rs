@@ -1,4 +1,4 @@
-//! What the parts of a node have in common: each is given all of it, and takes what it needs.
+//! The shared dependencies of a node's components. Each component receives the whole bundle.
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -25,17 +25,17 @@ use crate::telemetry::counters::Counters;
 /// The dependencies of a node's parts. Cheap to clone.
 #[derive(Clone)]
 pub struct Deps {
-    /// Time and chance.
+    /// Clocks and randomness.
     pub env: Env,
-    /// End first when the node stops.
+    /// The tasks that stop first at shutdown.
     pub tasks: Tasks,
-    /// End once nothing is written any more.
+    /// The tasks that stop after all writes have ended.
     pub storage_tasks: Tasks,
     /// Runs loops of background work.
     pub workers: Workers,
-    /// What is counted.
+    /// Metric counters.
     pub counters: Counters,
-    /// What is not as it should be.
+    /// Active problems, which are reported to operators.
     pub conditions: Conditions,
     /// Records spans.
     pub tracer: Tracer,
@@ -47,7 +47,7 @@ pub struct Deps {
     pub cluster: Arc<Cluster>,
     /// This node's replica.
     pub replica: Replica,
-    /// Up to where it has seen everything.
+    /// The replica's purge frontiers.
     pub frontiers: FrontierStore,
 }
 
@@ -79,23 +79,23 @@ impl Deps {
         });
     }
 
-    /// Whether `node` is this one, or a peer that can be asked.
+    /// Whether `node` is this node or a live peer.
     pub fn lives(&self, node: NodeIndex) -> bool {
         node == self.cluster.own() || self.peers.liveness(node) == Liveness::Alive
     }
 
-    /// Whether this node is the first voter that lives: that one proposes the steps that the cluster takes by itself.
+    /// Whether this node is the first live voter, which proposes the cluster's automatic topology changes.
     pub fn is_first_live_voter(&self, topology: &Topology) -> bool {
         topology.voters().iter().find(|voter| self.lives(**voter)) == Some(&self.cluster.own())
     }
 
-    /// Has this node mint under a new incarnation from now on, once everything is durable that it holds.
+    /// Syncs the replica, then switches to a new incarnation.
     ///
-    /// For a replica that may lack writes of its own that other nodes have: a later counter of the same incarnation would claim to
-    /// have seen them.
+    /// Required if the replica may have lost its own writes while other nodes still have them: a later counter of the same
+    /// incarnation would claim to have seen them.
     ///
     /// # Errors
-    /// In words; nothing has changed.
+    /// A description of the failure. The incarnation in use is unchanged.
     pub async fn renew_incarnation(&self) -> Result<(), String> {
         let (replica, meta) = (self.replica.clone(), self.meta.clone());
         let fresh = Incarnation(self.env.random_u64());

@@ -1,8 +1,8 @@
 //! Keeps a connection to every other node, also to those that join later.
 //!
-//! One task per peer dials while there is no link, and ends when the peer is removed from the topology. The node with the smaller
-//! index dials at once, the other one waits a moment, so that two nodes that start together make one connection, not two. A node
-//! that has another certificate than its links show makes new ones (`net/renewal.rs`).
+//! One task per peer dials while there is no link, and exits when the peer is removed from the topology. The node with the lower
+//! index dials immediately and the other waits briefly, so that two nodes that start together open only one connection. A node
+//! whose certificate has changed opens new links (`net/renewal`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,24 +14,24 @@ use bytes::Bytes;
 use super::Membership;
 use crate::cluster::net::{LinkClose, PeerAddress};
 
-/// First and longest pause between two attempts to connect; it doubles in between, with jitter. A healed partition is
-/// noticed within the longest pause plus a handshake.
+/// The initial and maximum reconnect delays, for exponential backoff with jitter. A healed partition is noticed within the
+/// maximum delay plus a handshake.
 const REDIAL_FIRST: Duration = Duration::from_millis(100);
 const REDIAL_LONGEST: Duration = Duration::from_secs(1);
 
-/// How long an attempt may take: four round trips of 200 ms, and as much again for a busy machine. Below QUIC's own
-/// patience, so that an attempt begun during a partition does not outlive it for long.
+/// The connect timeout: four 200 ms round trips, doubled for a busy machine. It is shorter than QUIC's own timeout, so that an
+/// attempt started during a partition does not outlast it by much.
 const DIAL_DEADLINE: Duration = Duration::from_secs(2);
 
-/// How long the node with the greater index leaves the first attempt to the other one: a handshake within a datacenter. A node
-/// that was restarted cannot leave it for longer, because the others may be pausing between two attempts. Where round trips are
-/// longer, two nodes that start together make two connections, which does no harm.
+/// How long the node with the higher index waits for the other to dial: one handshake within a datacenter. A longer wait would
+/// delay a restarted node, whose peers may be backing off. With longer round trips, two nodes that start together open two
+/// connections, which is harmless.
 const YIELD_TO_SMALLER: Duration = Duration::from_millis(50);
 
-/// How long the links to a node stay open that was removed: it learns on them that it was.
+/// How long links to a removed node stay open, so that it can learn of its removal.
 const REMOVED_LINGER: Duration = Duration::from_secs(5);
 
-/// How often a peer that is connected is looked after, besides being told of changes.
+/// How often a connected peer's links are checked, in addition to change notifications.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
 
 impl Membership {
@@ -48,7 +48,7 @@ impl Membership {
         }
     }
 
-    /// Starts a task for each node that is not among those `known`, and adds it to them.
+    /// Starts a dial task for each node that is not yet in `known`, and inserts it.
     pub(super) fn connect_to_new(&self, known: &mut BTreeSet<NodeIndex>) {
         let nodes = self.cluster.view().topology.node_indices();
         for node in nodes.filter(|&node| known.insert(node)) {
@@ -69,7 +69,7 @@ impl Membership {
                     self.dial(peer, &address).await;
                 }
                 self.peers.close_outdated(peer);
-                // Registered before the second look, so that a change in between is not missed.
+                // Wait for a link change or the next periodic check.
                 let changed = self.peers.changed(peer);
                 tokio::select! {
                     biased;
@@ -91,7 +91,7 @@ impl Membership {
         if self.cluster.view().topology.has(peer) {
             return;
         }
-        // It hears the epoch that removed it, and fetches the topology.
+        // The gossip carries the epoch of the removal, which makes the peer fetch the topology.
         let is_told = self.peers.notify(peer, &self.gossip(), Bytes::new()).is_ok();
         if is_told && !self.pause(REMOVED_LINGER).await {
             return;
@@ -119,7 +119,7 @@ impl Membership {
         }
     }
 
-    /// Where `peer` is; `None` if one of the two nodes was removed.
+    /// The address of `peer`; `None` if it or this node was removed.
     fn address_of(&self, peer: NodeIndex) -> Option<PeerAddress> {
         let view = self.cluster.view();
         let are_members = view.topology.has(peer) && !self.cluster.is_removed();

@@ -22,7 +22,7 @@ use crate::runtime::workers::{Next, Report, Worker};
 /// Pause between gossip rounds: keyspaces created during a partition spread within a second of its end.
 const GOSSIP_PERIOD: Duration = Duration::from_secs(1);
 
-/// The same under a bandwidth limit.
+/// Pause between gossip rounds under a bandwidth limit.
 const SHARING_PERIOD: Duration = Duration::from_millis(200);
 
 /// Rounds in which a remote peer is sent changed gossip, so that a failed fetch is retried.
@@ -34,7 +34,7 @@ const REFRESH_PERIOD: Duration = Duration::from_secs(10);
 /// Gossips with all peers.
 pub(super) struct Gossiper {
     membership: Membership,
-    /// The epoch that the peers have been told.
+    /// The epoch last announced to the peers.
     told: Epoch,
     remote: BTreeMap<NodeIndex, Sent>,
 }
@@ -109,7 +109,7 @@ impl Gossiper {
 }
 
 impl Membership {
-    /// What this node tells its peers now.
+    /// This node's current gossip message.
     pub(super) fn gossip(&self) -> PeerNotice {
         self.cluster.view().gossip(self.boot, self.detection.suspicions().silent.clone())
     }

@@ -1,8 +1,8 @@
-//! Who takes part in a pool: a node of the topology, in one of its generations.
+//! The identity of a SWIM member: a node and its generation.
 //!
-//! SWIM never takes back that a node is down: one that comes back does so under a greater generation, which wins over what is
-//! said of the lesser one. A process begins with the wall clock, and goes on one above whatever it hears that others know
-//! of it, so that a clock that was set back does no harm.
+//! In SWIM, down is final. A node therefore rejoins with a higher generation, which overrides all state of lower ones. A process
+//! takes its first generation from the wall clock, and skips past any higher one that its peers report, so setting the clock back
+//! is harmless.
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::WallTime;
@@ -16,7 +16,7 @@ use crate::mutants::{Mutant, seeded_bug};
 pub(super) struct Member {
     /// The node.
     pub(super) node: NodeIndex,
-    /// Grows with every return; 0 stands for a node of the topology that was never met.
+    /// Increases with every rejoin; 0 for a node that has never been seen.
     pub(super) generation: u64,
 }
 
@@ -26,12 +26,12 @@ impl Member {
         Self { node, generation: now.as_micros().max(1) }
     }
 
-    /// A node that was never met.
+    /// A placeholder for a node that has never been seen.
     pub(super) fn unmet(node: NodeIndex) -> Self {
         Self { node, generation: 0 }
     }
 
-    /// The same node, one generation on.
+    /// The same node with the next generation.
     pub(super) fn next(&self) -> Option<Self> {
         Some(Self { generation: self.generation.checked_add(1)?, ..*self })
     }

@@ -1,4 +1,4 @@
-//! Membership: who is connected, who is alive, and what all nodes should agree on.
+//! Membership: peer connections, failure detection and gossip.
 //!
 //! ```text
 //! dial.rs    a connection to every other node
@@ -7,9 +7,9 @@
 //!   └ detector.rs   pure: SWIM in two pools (swim.rs, member.rs, codec.rs), several observers (silence.rs)
 //! ```
 //!
-//! A peer can be asked while a connection to it is open and it is not down. QUIC's idle time-out (4 s) ends a
-//! connection on which nothing is heard; the detector marks a dead node down, one of the own datacenter within 5 s, any other
-//! within 15 s. What follows from that is decided by the readers of the snapshot: nothing here moves data.
+//! A peer gets requests while it is connected and not down. QUIC's idle timeout (4 s) closes a silent connection. The detector
+//! marks a dead node down within 5 s in the local datacenter, and within 15 s elsewhere. Readers of the snapshot decide how to
+//! react; this module never moves data.
 
 mod dial;
 mod gossip;
@@ -40,29 +40,29 @@ pub use detector::Input;
 pub use suspicion::{Suspicion, Suspicions};
 pub use watch::{Detection, Inputs};
 
-/// What membership works with.
+/// The dependencies of the membership tasks.
 #[derive(Clone)]
 pub struct Membership {
-    /// Time and chance.
+    /// Clocks and randomness.
     pub env: Env,
-    /// Spawner.
+    /// Spawns tasks.
     pub tasks: Tasks,
     /// The cluster as this node knows it.
     pub cluster: Arc<Cluster>,
     /// The other nodes.
     pub peers: Arc<Peers>,
-    /// Takes links into use.
+    /// Serves newly opened links.
     pub links: LinkServer,
-    /// Connects.
+    /// Opens connections.
     pub transport: Arc<dyn Transport>,
-    /// The door to the failure detector.
+    /// The handle to the failure detector.
     pub detection: Detection,
-    /// Random number of this process.
+    /// The boot ID: a random number that identifies this process.
     pub boot: u64,
 }
 
 impl Membership {
-    /// Starts one dialling task per peer, also for those that join later, gossip and the failure detector.
+    /// Starts gossip, the failure detector, and one dial task per peer, including peers that join later.
     pub fn start(&self, workers: &Workers, inputs: Inputs) {
         let mut known = BTreeSet::from([self.cluster.own()]);
         self.connect_to_new(&mut known);

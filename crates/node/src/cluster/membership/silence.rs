@@ -1,10 +1,10 @@
-//! Silence reports: which nodes have not been heard, and by which others. Needed, besides unanswered probes, to mark a node down.
+//! Silence reports: which nodes have not heard from which peers. Marking a node down requires these as well as failed probes.
 //!
-//! 1. Each node notes which others it has not heard of for [`QUIET_AFTER`], over whatever link. Gossip comes once a second
-//!    and probes more often, so that a live node is heard all the time.
-//! 2. It tells all nodes in its gossip (its *silence report*). A report counts while its reporter is heard itself.
-//! 3. A node is marked down only by [`observers_needed`] observers or more: one that hears no other node marks none down, since it is
-//!    as likely as not the one that is cut off.
+//! 1. Each node tracks the peers that have been silent on all links for [`QUIET_AFTER`]. Gossip arrives once a second and probes
+//!    more often, so a live peer is never silent for that long.
+//! 2. It gossips this list, its *silence report*, to all nodes. A report counts only while its sender is not silent itself.
+//! 3. Marking a node down takes at least [`observers_needed`] observers. A node that hears no peer marks none down, because it
+//!    may be the one that is cut off.
 
 use std::collections::BTreeSet;
 
@@ -14,19 +14,19 @@ use atoll_protocol::time::MonoTime;
 use crate::cluster::net::{LastContact, QUIET_AFTER};
 use crate::runtime::per_node::PerNode;
 
-/// Observers of a node's silence before it may be marked down, where there are so many.
+/// The number of observers needed to mark a node down, if the cluster is large enough.
 const OBSERVERS_NEEDED: usize = 2;
 
-/// Observers that are needed to mark a node down in a cluster of `nodes`: of two nodes, the other one has to do.
+/// The number of observers needed in a cluster of `nodes`. With two nodes, one must suffice.
 pub(super) fn observers_needed(nodes: usize) -> usize {
     OBSERVERS_NEEDED.min(nodes.saturating_sub(1))
 }
 
-/// What this node has against each other one.
+/// The observed and reported silence of each peer.
 #[derive(Debug)]
 pub(super) struct SilenceReports {
     own: NodeIndex,
-    /// Silence is counted from here: what was not heard while this process stood still says nothing.
+    /// Silence before this time is ignored, because this process was not running.
     counted_from: MonoTime,
     subjects: PerNode<Subject>,
 }
@@ -34,39 +34,39 @@ pub(super) struct SilenceReports {
 #[derive(Debug, Default)]
 struct Subject {
     is_silent: bool,
-    /// The nodes that report that they do not hear it.
+    /// The nodes that report this peer as silent.
     reporters: BTreeSet<NodeIndex>,
 }
 
 impl SilenceReports {
-    /// Nothing against `nodes` nodes.
+    /// Creates the state for `nodes` nodes, none of them silent.
     pub(super) fn new(own: NodeIndex, nodes: usize, now: MonoTime) -> Self {
         Self { own, counted_from: now, subjects: PerNode::of_defaults(nodes) }
     }
 
-    /// Forgets what this node has observed itself, and counts silence anew from `from`.
+    /// Clears the local observations, and measures silence starting at `from`.
     pub(super) fn restart(&mut self, from: MonoTime) {
         self.counted_from = from;
         self.subjects.iter_mut().for_each(|(_, subject)| subject.is_silent = false);
     }
 
-    /// From when on silence counts.
+    /// The time from which silence is measured.
     pub(super) fn counted_from(&self) -> MonoTime {
         self.counted_from
     }
 
-    /// Looks whether `node` has fallen silent.
+    /// Updates whether `node` is silent.
     pub(super) fn listen(&mut self, node: NodeIndex, last_contact: LastContact, now: MonoTime) {
         let heard = last_contact.heard.max(self.counted_from);
         self.subjects[node].is_silent = now.since(heard) > QUIET_AFTER;
     }
 
-    /// `node` has said something.
+    /// Records a message from `node`.
     pub(super) fn hear(&mut self, node: NodeIndex) {
         self.subjects[node].is_silent = false;
     }
 
-    /// Takes the silence report of `reporter`: the nodes that it does not hear.
+    /// Replaces the silence report of `reporter`.
     pub(super) fn report(&mut self, reporter: NodeIndex, silent: &[NodeIndex]) {
         for (node, subject) in self.subjects.iter_mut() {
             if node != reporter && silent.contains(&node) {
@@ -88,7 +88,7 @@ impl SilenceReports {
         silent.map(|(node, _)| node).collect()
     }
 
-    /// The nodes that do not hear `node`: this one, and reporters that are heard themselves.
+    /// The observers of the silence of `node`, possibly including this node. Silent reporters are excluded.
     pub(super) fn observers(&self, node: NodeIndex) -> Vec<NodeIndex> {
         let subject = &self.subjects[node];
         let mut observers: BTreeSet<NodeIndex> = subject

@@ -1,4 +1,4 @@
-//! What failure detection makes of the cluster, as one immutable snapshot.
+//! The failure detector's output, as an immutable snapshot.
 //!
 //! Published whenever it changes; a reader takes it once and never waits.
 
@@ -6,28 +6,27 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::SuspicionState;
 
-/// The nodes that are not believed to be alive.
+/// The nodes that are suspect or down.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Suspicions {
-    /// By node.
+    /// Sorted by node.
     pub suspicions: Vec<Suspicion>,
-    /// Nodes that this one has not heard of for too long: its silence report.
+    /// This node's silence report: the peers that it has not heard from recently.
     pub silent: Vec<NodeIndex>,
-    /// Nodes that are not members of a pool in which they belong, or were never met in it; as soon as they can be reached
-    /// they are asked to join.
+    /// Nodes that are down or have never been seen in one of their pools. They are asked to join once they are reachable.
     pub absent: Vec<NodeIndex>,
 }
 
-/// One node that is not believed to be alive.
+/// A node that is suspect or down.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Suspicion {
     /// The node.
     pub node: NodeIndex,
-    /// How far it has come.
+    /// Whether it is suspect or down.
     pub state: SuspicionState,
-    /// Since when it has been there.
+    /// When it entered this state.
     pub since: MonoTime,
-    /// Who does not hear the node, this one included.
+    /// The nodes that report it as silent, possibly including the local one.
     pub observers: Vec<NodeIndex>,
 }
 

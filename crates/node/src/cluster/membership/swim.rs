@@ -1,15 +1,15 @@
-//! One pool of SWIM (Das et al., 2002): foca, its settings, and what it does not do by itself.
+//! One SWIM pool (Das et al., 2002): configures and extends the `foca` crate.
 //!
-//! foca probes one member after the other, asks others to probe one that does not answer, suspects it if they do not
-//! reach it either, and spreads what it learns with every packet. Added here:
+//! foca probes the members in turn, falls back to indirect probes, suspects a member if those also fail, and piggybacks updates
+//! on every packet. This module adds:
 //!
 //! 1. Every node of the topology is a member from the beginning: detection adds and removes none.
-//! 2. A packet counts only if its sender is who the certificate of its link names.
-//! 3. A node that is known under a greater generation than its own takes the next one, and joins again.
-//! 4. A suspect can be told directly: gossip ends after a few packets, and may never have reached it.
+//! 2. A packet is accepted only if its sender matches the link's certificate.
+//! 3. If a peer knows this node by a higher generation, the node skips past that generation and rejoins.
+//! 4. A suspect can be notified directly, because gossip stops after a few packets and may not reach it.
 //!
 //! Invariants
-//! - No I/O, no clock; what foca wants done is left in the [`Runtime`] of the caller.
+//! - No I/O and no clock: foca's output is collected in the caller's [`Runtime`].
 
 use std::num::{NonZeroU8, NonZeroUsize};
 use std::sync::Arc;
@@ -29,35 +29,34 @@ use super::codec::SwimCodec;
 use super::member::Member;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// What foca wants done.
+/// Collects foca's outgoing packets, timers and notifications.
 pub(super) type Runtime = AccumulatingRuntime<Member>;
 
 /// Members that are asked to probe one that did not answer.
 const INDIRECT_PROBES: NonZeroUsize = NonZeroUsize::new(3).expect("it is 3");
 
-/// Packets that carry one piece of news: to three members at a time, two rounds and more in a pool of a few nodes.
+/// How often an update is transmitted. With a fan-out of three, this is more than two rounds in a small pool.
 const TRANSMISSIONS_MAX: NonZeroU8 = NonZeroU8::new(8).expect("it is 8");
 
 /// Longest packet.
 const PACKET_BYTES_MAX: NonZeroUsize =
     NonZeroUsize::new(DATAGRAM_BYTES_MAX - DATAGRAM_HEADER_BYTES).expect("a datagram has a header");
 
-/// How patient a pool is.
+/// A pool's intervals and timeouts.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Timing {
-    /// Between two probes, of different members.
+    /// The interval between probes, each to a different member.
     probe_period: Duration,
-    /// Until others are asked to probe.
+    /// The timeout of a direct probe, after which indirect probes are sent.
     probe_rtt: Duration,
-    /// Until a suspect that has not contradicted is down.
+    /// How long a suspect has to refute the suspicion.
     suspicion: Duration,
-    /// Between two rounds of gossip while there is news.
+    /// The interval between gossip rounds while updates are pending.
     pub(super) gossip: Duration,
 }
 
-/// Within a datacenter: probed by some node within a second (0.5), suspected at the end of that probe (0.5), down after 2 s,
-/// which all nodes know 0.5 s later: 3.5 s, of 5 s that are promised. A round trip takes a millisecond; the rest of the
-/// 200 ms is for busy machines.
+/// Detection within a datacenter: 0.5 s until some node probes, 0.5 s for the probe, 2 s of suspicion and 0.5 s to spread the
+/// result. That is 3.5 s of the promised 5 s. A round trip takes 1 ms; the rest of the 200 ms allows for busy machines.
 const LAN: Timing = Timing {
     probe_period: Duration::from_millis(500),
     probe_rtt: Duration::from_millis(200),
@@ -65,8 +64,8 @@ const LAN: Timing = Timing {
     gossip: Duration::from_millis(200),
 };
 
-/// Between datacenters: 1.5 + 1.5 + 4 + 1 s = 8 s, of 15 s that are promised. A round trip of 300 ms twice over is 600 ms
-/// for the direct probe, and the indirect one, which takes two of them, has 900 ms.
+/// Detection between datacenters: 1.5 + 1.5 + 4 + 1 = 8 s of the promised 15 s. The direct probe gets 600 ms, twice a 300 ms
+/// round trip. The indirect probe needs two round trips and gets the remaining 900 ms.
 const WAN: Timing = Timing {
     probe_period: Duration::from_millis(1_500),
     probe_rtt: Duration::from_millis(600),
@@ -79,11 +78,11 @@ pub(super) struct Swim {
     pool: Pool,
     codec: SwimCodec,
     foca: Foca<Member, SwimCodec, Pcg64, NoCustomBroadcast>,
-    /// The state of each node: foca's list is in no order.
+    /// The state of each node by index, because foca's list is unordered.
     states: Vec<Option<MemberState>>,
 }
 
-/// How a member stands in a pool.
+/// A member's state in a pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MemberState {
     pub(super) member: Member,
@@ -92,7 +91,7 @@ pub(super) struct MemberState {
 }
 
 impl Swim {
-    /// The pool of `nodes` as `own` sees it, with all nodes in it unmet and taken for alive.
+    /// Creates the pool of `nodes` with `own` as the local member.
     pub(super) fn new(pool: Pool, own: Member, nodes: Arc<[bool]>, seed: u64) -> Self {
         let states = vec![None; nodes.len()];
         let codec = SwimCodec::new(nodes);
@@ -101,7 +100,7 @@ impl Swim {
         Self { pool, codec, foca, states }
     }
 
-    /// Lets probing begin.
+    /// Adds all other nodes as alive but never seen, which starts the probing.
     pub(super) fn begin(&mut self, out: &mut Runtime) {
         let own = self.foca.identity().node;
         let others = self.codec.nodes().filter(|&node| node != own);
@@ -109,17 +108,16 @@ impl Swim {
         note(self.foca.apply_many(unmet, false, out));
     }
 
-    /// How patient it is.
     pub(super) fn timing(&self) -> Timing {
         timing(self.pool)
     }
 
-    /// Whether `node` is of this pool.
+    /// Whether `node` belongs to this pool.
     pub(super) fn has(&self, node: NodeIndex) -> bool {
         self.codec.has(node)
     }
 
-    /// Takes a packet of `from`, who knows this node under generation `known`.
+    /// Handles a packet from `from`. `known` is this node's generation according to the sender.
     pub(super) fn handle_packet(
         &mut self,
         (from, known): (NodeIndex, u64),
@@ -135,7 +133,7 @@ impl Swim {
         note(self.foca.handle_data(packet, out));
     }
 
-    /// Takes the generation after `known`, if that is ahead of the own one: it is of an earlier life, or clocks were set back.
+    /// Skips past generation `known` if it is ahead of the local one, as after a restart or when the clock was set back.
     fn outgrow(&mut self, known: u64, out: &mut Runtime) {
         let own = *self.foca.identity();
         if known <= own.generation || seeded_bug(Mutant::GenerationNotOutgrown) {
@@ -147,33 +145,33 @@ impl Swim {
         }
     }
 
-    /// Hands back what [`Runtime`] was asked to hand back.
+    /// Passes an expired timer back to foca.
     pub(super) fn fire(&mut self, timer: Timer<Member>, out: &mut Runtime) {
         note(self.foca.handle_timer(timer, out));
     }
 
-    /// Tells `node` that this one is there, and asks who else is.
+    /// Announces this node to `node`, which replies with its member list.
     pub(super) fn announce(&mut self, node: NodeIndex, out: &mut Runtime) {
         let known =
             self.member_state(node).map_or(Member::unmet(node), |member_state| member_state.member);
         note(self.foca.announce(known, out));
     }
 
-    /// Spreads news to a few members.
+    /// Sends pending updates to a few members.
     pub(super) fn gossip(&mut self, out: &mut Runtime) {
         note(self.foca.gossip(out));
     }
 
-    /// Whether there is news to spread.
+    /// Whether any updates are pending.
     pub(super) fn has_news(&self) -> bool {
         self.foca.updates_backlog() > 0
     }
 
-    /// Tells a suspect that it is one, so that it can contradict.
+    /// Notifies a suspect directly, so that it can refute the suspicion.
     pub(super) fn notify_suspect(&self, suspect: MemberState, out: &mut Runtime) {
         let header = Header {
             src: *self.foca.identity(),
-            // What it knows of us already is no less.
+            // Zero never overrides the incarnation that the receiver has for us.
             src_incarnation: 0,
             dst: suspect.member,
             message: Message::Gossip,
@@ -190,12 +188,12 @@ impl Swim {
         }
     }
 
-    /// How `node` stands.
+    /// The cached state of `node`.
     pub(super) fn member_state(&self, node: NodeIndex) -> Option<MemberState> {
         self.states.get(usize::from(node.0)).copied().flatten()
     }
 
-    /// Copies the state of all nodes; after every call of foca.
+    /// Refreshes the cached member states. Must follow every call into foca.
     pub(super) fn update_states(&mut self) {
         for known in self.foca.iter_membership_state() {
             let (member, incarnation, state) = (*known.id(), known.incarnation(), known.state());
@@ -205,7 +203,7 @@ impl Swim {
         }
     }
 
-    /// What is sent to `to`, from what foca wants sent.
+    /// Wraps a foca packet in a datagram for `to`.
     pub(super) fn datagram(&self, to: NodeIndex, packet: Bytes) -> Datagram {
         let known = self.member_state(to).map_or(0, |member_state| member_state.member.generation);
         Datagram { pool: self.pool, known, packet }
@@ -227,18 +225,18 @@ fn config(pool: Pool) -> Config {
         num_indirect_probes: INDIRECT_PROBES,
         max_transmissions: TRANSMISSIONS_MAX,
         suspect_to_down_after: timing.suspicion,
-        // Members are the nodes of the topology: as many as there are, for ever.
+        // The topology defines the members, so down members are never removed.
         remove_down_after: None,
         max_packet_size: PACKET_BYTES_MAX,
         notify_down_members: true,
-        // What these would do at a fixed rate, the detector does when there is a reason.
+        // The detector announces and gossips on demand instead.
         periodic_announce: None,
         periodic_announce_to_down_members: None,
         periodic_gossip: None,
     }
 }
 
-/// foca goes on after every error that it returns.
+/// Logs a foca error. None of them is fatal.
 fn note(result: Result<(), foca::Error>) {
     if let Err(error) = result {
         tracing::debug!(%error, "failure detection");

@@ -1,4 +1,4 @@
-//! The detector alone: a few of them in one thread, a network of queues, and time that is a number.
+//! Runs several detectors in one thread, with a simulated network and clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::cluster::net::{LastContact, PeerHealth};
 /// One step of time, and how long every datagram takes.
 const STEP: Duration = Duration::from_millis(10);
 
-/// How often a node is heard over links and testifies.
+/// The steps between gossip rounds, which carry the silence reports.
 const GOSSIP_STEPS: u64 = 100;
 
 /// Some detectors and the network between them.
@@ -24,7 +24,7 @@ struct Cluster {
     now: MonoTime,
     place: Vec<DcIndex>,
     nodes: BTreeMap<NodeIndex, Node>,
-    /// Directions that let nothing through.
+    /// The blocked directions.
     cuts: BTreeSet<(NodeIndex, NodeIndex)>,
     flying: Vec<(NodeIndex, NodeIndex, Bytes)>,
     steps: u64,
@@ -44,7 +44,7 @@ fn index(node: u16) -> NodeIndex {
 }
 
 impl Cluster {
-    /// Datacenters of so many nodes, all of them started and linked.
+    /// Starts and connects datacenters with the given numbers of nodes.
     fn start(dcs: &[u16]) -> Self {
         let place: Vec<DcIndex> = (0..)
             .zip(dcs)
@@ -91,7 +91,8 @@ impl Cluster {
         for (here, there) in [(a, b), (b, a)] {
             let now = self.now;
             let node = self.nodes.get_mut(&here).unwrap();
-            // `Peers` says at once that who greets is up. Here that was overruled since, by what was decided before.
+            // Unlike `Peers`, do not set the node up here: the detector must do so itself, in case it has marked the node down
+            // since.
             node.heard.insert(there, now);
             self.feed(here, Input::Greeted(there));
         }
@@ -201,7 +202,7 @@ impl Cluster {
         true
     }
 
-    /// What `node` believes of `other`.
+    /// The state of `other` according to `node`.
     fn state_of(&self, node: u16, other: u16) -> Option<SuspicionState> {
         self.nodes[&index(node)].seen.of(index(other)).map(|suspicion| suspicion.state)
     }
@@ -280,7 +281,7 @@ fn a_cut_in_one_direction_is_seen_and_marks_no_node_down() {
     let seen_by = |node: u16| cluster.nodes[&index(node)].seen.of(index(1)).cloned();
     assert_eq!(seen_by(0).unwrap().observers, [index(0)]);
     assert_eq!(seen_by(2).unwrap().observers, [index(0)], "the third knows who");
-    // A node that reaches it goes on asking it first.
+    // A node that can still reach it keeps treating it as up.
     assert_eq!(cluster.nodes[&index(2)].judged[&index(1)], PeerHealth::Up);
     cluster.cuts.clear();
     cluster.link(index(0), index(1));
@@ -389,7 +390,7 @@ proptest! {
         cluster.run(Duration::from_secs(1));
     }
 
-    /// Datagrams as they are sent, with bytes of them changed, by nodes that are who they say or not.
+    /// Delivers real datagrams with corrupted bytes, from matching and mismatching senders.
     #[test]
     fn no_damaged_datagram_panics(
         damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>(), 0..3_u16), 1..60),

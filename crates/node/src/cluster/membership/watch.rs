@@ -1,4 +1,4 @@
-//! Drives the failure detector: brings it what comes, wakes it, and does what it says.
+//! Drives the failure detector: feeds it inputs, fires its timers and executes its effects.
 
 use std::sync::Arc;
 
@@ -10,10 +10,10 @@ use super::Membership;
 use super::detector::{Detector, Effect, Input, OwnPlace};
 use super::suspicion::Suspicions;
 
-/// What waits to be looked at: a second's worth of a pool of hundreds. What does not fit is lost, as datagrams may be.
+/// The capacity of the input queue: one second of traffic in a pool of hundreds. Excess inputs are dropped, like datagrams.
 const INPUTS_MAX: usize = 1_024;
 
-/// The door to the failure detector: takes what concerns it, and shows what it makes of the cluster. Cheap to clone.
+/// A handle for sending inputs to the failure detector and reading its suspicions. Cheap to clone.
 #[derive(Clone)]
 pub struct Detection {
     shared: Arc<Shared>,
@@ -22,15 +22,15 @@ pub struct Detection {
 struct Shared {
     inputs: mpsc::Sender<Input>,
     suspicions: ArcSwap<Suspicions>,
-    /// Told when the own silence report changes.
+    /// Notified when this node's silence report changes.
     silence_changed: Notify,
 }
 
-/// The other side of the door.
+/// The receiving end of the detector's input queue.
 pub struct Inputs(mpsc::Receiver<Input>);
 
 impl Detection {
-    /// A door, and what comes in through it.
+    /// Creates a handle and its input queue.
     pub fn new() -> (Self, Inputs) {
         let (inputs, received) = mpsc::channel(INPUTS_MAX);
         let (suspicions, silence_changed) = (ArcSwap::default(), Notify::new());
@@ -38,17 +38,17 @@ impl Detection {
         (Self { shared }, Inputs(received))
     }
 
-    /// Tells the detector something; lost if it is swamped, or the node is stopping.
+    /// Queues an input. It is dropped if the queue is full or the node is stopping.
     pub fn tell(&self, input: Input) {
         let _ = self.shared.inputs.try_send(input);
     }
 
-    /// What is believed now.
+    /// The current suspicions.
     pub fn suspicions(&self) -> Arc<Suspicions> {
         self.shared.suspicions.load_full()
     }
 
-    /// Resolves when the own silence report changes.
+    /// Resolves when this node's silence report changes.
     pub(super) async fn silence_changed(&self) {
         self.shared.silence_changed.notified().await;
     }
@@ -73,7 +73,7 @@ impl Membership {
         loop {
             let now_at = self.place();
             if now_at != place {
-                // Other nodes than before. What is known of the rest is learnt again within seconds.
+                // The set of nodes has changed. The new detector relearns their states within seconds.
                 place = now_at;
                 let before = std::mem::replace(&mut detector, begin(&place));
                 detector.follow(before);

@@ -1,11 +1,11 @@
 //! How the outbox to a peer is shared between new work and answers.
 //!
-//! A client that asks a node for more than it can take must not keep it from answering: an answer that finds no slot is lost, and
-//! its asker waits until the deadline.
+//! An overloaded node must still be able to reply to its peers: a reply that finds no outbox slot is lost, and the requester
+//! waits until its deadline.
 //!
 //! 1. Requests and records leave the last quarter of the slots to answers, acknowledgements and gossip.
-//! 2. A put is not begun while half of them are taken at replicas that it needs: its record is sent a little later, when
-//!    it has been minted, and others are on their way as well.
+//! 2. A put is not started while the outboxes to the replicas that it needs are half full. The margin is needed because its
+//!    record is sent only after minting, and other puts are in progress too.
 
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::NodeIndex;
@@ -14,7 +14,7 @@ use atoll_protocol::wire::Kind;
 use super::OutboxCapacity;
 use super::peers::Peers;
 
-/// Whether an outbox to a peer, with this room, takes `frame`.
+/// Whether a peer outbox with capacity `room` accepts `frame`.
 pub fn takes(room: OutboxCapacity, frame: &Frame) -> bool {
     let is_work = match Kind::from_byte(frame.kind) {
         Some(Kind::PeerRequest) => true,
@@ -26,7 +26,7 @@ pub fn takes(room: OutboxCapacity, frame: &Frame) -> bool {
 }
 
 impl Peers {
-    /// True if `peer` is connected, and so much waits to be sent to it that nothing new should be begun with it.
+    /// Whether `peer` is connected, but has too large a send backlog for new requests.
     pub fn is_full(&self, peer: NodeIndex) -> bool {
         let Some((id, room)) = self.with_newest(peer, |open| (open.id, open.link.room())) else {
             return false;

@@ -1,12 +1,12 @@
 //! Two processes that claim to be one node.
 //!
-//! A node that was killed and started again connects while its old connection still looks open. A copied machine does the
-//! same while the original lives. Only the older process can tell which it is:
+//! A restarted node connects while its old connection still looks open. So does a cloned machine while the original is running.
+//! Only probing the older process distinguishes the two cases:
 //!
-//! 1. A link on which another process shows itself than on an open one is on trial ([`Peers::admit`]).
-//! 2. The older process is asked something. If it answers, it stays, and the newer one is turned away. If not, it is gone.
+//! 1. A link whose boot ID differs from that of another open link is *on trial* ([`Peers::admit`]).
+//! 2. The older process is probed. If it replies, the newer one is rejected. Otherwise it is considered dead.
 //!
-//! Invariant: a process that lives keeps its connections, also when another one claims to be the same node.
+//! Invariant: a live process keeps its connections, even if another one claims to be the same node.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -22,37 +22,37 @@ use super::requests::Answered;
 use super::rpc::CallError;
 use super::{LinkClose, LinkId, PeerLink};
 
-/// Longest wait for the older process: some round trips of 200 ms, and a busy machine.
+/// The timeout for probing the older process: a few 200 ms round trips, plus slack for a busy machine.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Pause between two looks at a trial that another task has begun.
+/// The poll interval while another task probes the older process.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Whether a process may be connected as the node that it claims to be.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// It may.
+    /// The process is accepted.
     Admitted,
-    /// Another one lives that has been connected longer.
+    /// An older process is still alive and connected.
     Refused {
-        /// Where that one is connected from.
+        /// The older process's address.
         rival: String,
     },
 }
 
-/// What is known of a link once the process at its other end is.
+/// Whether a link conflicts with another process, once its boot ID is known.
 enum Contest {
     /// No other process is connected as this peer.
     None,
-    /// Another one is, or was.
+    /// Another process is or was connected on this link.
     With(PeerLink),
-    /// That is being found out already.
+    /// Another task is already probing the other process.
     UnderWay,
 }
 
 impl SlotState {
-    /// The last link of another process than `boot`, which is at the other end of `link`, that showed itself earlier. A process may die
-    /// before it has said anything on its link; what it said arrives when the next one is known already.
+    /// The newest open link of a process that identified itself before `boot` did on `link`. This may be a newer link than
+    /// `link`: a dead process's first message can arrive after its successor has identified itself.
     fn older_process(&self, link: LinkId, boot: u64) -> Option<&OpenLink> {
         let is_silent = self.links.iter().any(|open| open.id == link && open.boot.is_none());
         self.links.iter().rev().find(|open| {
@@ -65,12 +65,12 @@ impl SlotState {
 }
 
 impl Peers {
-    /// Whether `peer` has a link on trial. It is heard on that link, while frames for it may still go to a dead process.
+    /// Whether `peer` has a link on trial. Frames arrive on that link, while outgoing ones may still go to a dead process.
     pub(crate) fn is_contested(&self, peer: NodeIndex) -> bool {
         self.slots[peer].state.read().links.iter().any(|open| open.trial != Trial::Over)
     }
 
-    /// Whether the process `boot` is the only one at the other end of open links of the peer. Costs a lock.
+    /// Whether `boot` is the only process connected as this peer. Takes the peer's write lock.
     pub fn is_alone(&self, link: &PeerLink, boot: u64) -> bool {
         let mut state = self.slots[link.peer].state.write();
         let has_other = state.older_process(link.id, boot).is_some();
@@ -83,8 +83,8 @@ impl Peers {
         own.trial == Trial::Over
     }
 
-    /// Waits until it is known whether the process `boot` may be connected on `link`, and closes the links of a process that is
-    /// gone. A link that is refused is left to the caller.
+    /// Decides whether process `boot` may stay connected on `link`, and closes the links of a dead predecessor. The caller must
+    /// close a rejected link.
     pub async fn admit(&self, link: &PeerLink, boot: u64) -> Admission {
         loop {
             if self.is_alone(link, boot) {
@@ -118,7 +118,7 @@ impl Peers {
         }
     }
 
-    /// Asks the older process whether it lives.
+    /// Probes the older process, and admits the newer one only if there is no reply.
     async fn settle(&self, older: &PeerLink, newer: &PeerLink) -> Admission {
         let deadline = self.env.mono().after(REPLY_TIMEOUT);
         let lives = self.ask_on(older, &PeerRequest::Status, deadline).await.is_ok();
@@ -144,7 +144,7 @@ impl Peers {
         Admission::Admitted
     }
 
-    /// Asks the process at the other end of a certain link.
+    /// Sends a request on a specific link.
     ///
     /// # Errors
     /// As [`call`](Peers::call).
@@ -158,8 +158,8 @@ impl Peers {
             .await
     }
 
-    /// Notes how far the store of a peer is. What a process says before it was [judged](Peers::reset_sequence) does not count: it would
-    /// be taken for what the process before it had.
+    /// Records a peer's storage sequence number. Reports are ignored until the process has been
+    /// [verified](Peers::reset_sequence), because they would be attributed to its predecessor.
     pub fn note_sequence(&self, from: &PeerLink, sequence: u64) {
         let slot = &self.slots[from.peer];
         if from.id.0 <= slot.judged.load(Ordering::Relaxed) {
@@ -167,19 +167,19 @@ impl Peers {
         }
     }
 
-    /// Begins anew with how far the store of a peer is: its process was judged by this.
+    /// Marks the peer's process as verified, and resets its storage sequence number to the one that was checked.
     pub fn reset_sequence(&self, from: &PeerLink, sequence: u64) {
         let slot = &self.slots[from.peer];
         slot.sequence.store(sequence, Ordering::Relaxed);
         slot.judged.fetch_max(from.id.0, Ordering::Relaxed);
     }
 
-    /// Whether a process was judged that has connected later than on `link`.
+    /// Whether a process has been verified on a newer link than `link`.
     pub fn has_judged_later(&self, link: &PeerLink) -> bool {
         link.id.0 < self.slots[link.peer].judged.load(Ordering::Relaxed)
     }
 
-    /// How far the store of `peer` is, as its present process has told.
+    /// The highest storage sequence number that the current process of `peer` has reported.
     pub fn sequence_of(&self, peer: NodeIndex) -> u64 {
         self.slots[peer].sequence.load(Ordering::Relaxed)
     }

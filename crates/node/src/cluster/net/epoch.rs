@@ -8,7 +8,7 @@ use super::peers::Peers;
 use crate::mutants::{Mutant, seeded_bug};
 
 impl Peers {
-    /// The epoch that the frames of a request have: that of its plan, however old. Owners refuse it if it is too old.
+    /// The epoch for a request's frames: always the one in which it was planned. Owners reject it if it is too old.
     pub(super) fn epoch_of(&self, planned: Epoch) -> Epoch {
         if seeded_bug(Mutant::FrameSaysNewestEpoch) { self.epoch() } else { planned }
     }
@@ -18,7 +18,7 @@ impl Peers {
         Epoch(self.epoch.load(Ordering::Relaxed))
     }
 
-    /// Notes that a peer has `epoch`; whether that is later than this node's.
+    /// Records a peer's epoch. Returns true if it is newer than this node's.
     pub fn hear_epoch(&self, epoch: Epoch) -> bool {
         let is_later = epoch > self.epoch();
         if is_later {

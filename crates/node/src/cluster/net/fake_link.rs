@@ -1,4 +1,4 @@
-//! A link for tests, which writes down what it is given.
+//! A test link that records the frames sent on it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,12 +13,12 @@ use parking_lot::Mutex;
 use super::{Link, LinkClose, PathStatistics, Protocol, SendFailure};
 use crate::runtime::env::BoxFuture;
 
-/// A link of a peer that never says anything.
+/// A link to a peer that never sends.
 pub(crate) struct FakeLink {
     identity: Identity,
-    /// What it was given.
+    /// The frames sent so far.
     pub(crate) sent: Mutex<Vec<Frame>>,
-    /// Whether this node has another certificate by now.
+    /// Whether this node's certificate has changed since the link was opened.
     pub(crate) is_outdated: AtomicBool,
 }
 

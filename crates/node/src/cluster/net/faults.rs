@@ -6,7 +6,7 @@
 //!
 //! Invariants
 //! - Without `--allow-faults` every command but `Show` is refused.
-//! - `Heal` takes back faults only; the WAN's delays stay.
+//! - `Heal` removes only faults; the WAN delays stay.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -26,16 +26,16 @@ const NOT_ALLOWED: &str = "this node was not started with --allow-faults";
 
 /// Carries out fault commands.
 pub trait Faults: Send + Sync + 'static {
-    /// Carries out `command`; lines for people.
+    /// Executes `command` and returns human-readable output lines.
     ///
     /// # Errors
-    /// Why it cannot be done.
+    /// A message that explains why the command was rejected.
     fn command(&self, command: &FaultCommand) -> Result<Vec<String>, String>;
 
     /// Sends everything for `nodes` through one bottleneck, and lists the faults.
     ///
     /// # Errors
-    /// Why it cannot be done.
+    /// A message that explains why the limit was rejected.
     fn limit_rate(&self, _nodes: &[Name], _bytes_per_second: u64) -> Result<Vec<String>, String> {
         Err("this node cannot emulate a rate limit".to_owned())
     }
@@ -143,7 +143,7 @@ impl EmulatedLinks {
         }
     }
 
-    /// Hands the emulator the fault on top of the WAN's delay.
+    /// Installs the emulator rule for `peer`: the fault plus the WAN delay.
     fn put_in_force(&self, peer: &Peer, fault: LinkRule) {
         let rule = LinkRule { delay: peer.wan_delay + fault.delay, ..fault };
         for &address in &peer.addresses {

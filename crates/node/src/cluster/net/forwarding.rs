@@ -19,7 +19,7 @@ use super::rpc::CallError;
 /// The state of one peer.
 #[derive(Default)]
 pub(super) struct Forwarding {
-    /// What the peer has last announced.
+    /// Whether the peer's last gossip announced an impairment.
     is_impaired: AtomicBool,
     state: Mutex<State>,
     drained: Notify,

@@ -1,4 +1,4 @@
-//! Health of a peer: what failure detection is told of it, and what it decides.
+//! Peer health: the inputs and results of failure detection.
 //!
 //! Kept here because every request asks for it; failure detection itself is in `cluster/membership`.
 
@@ -9,12 +9,12 @@ use atoll_protocol::time::MonoTime;
 /// State of a peer as failure detection sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PeerHealth {
-    /// Nothing speaks against it.
+    /// There is no sign of failure.
     #[default]
     Up,
-    /// It did not answer probes, and has not contradicted yet: asked last.
+    /// The peer missed probes and has not yet refuted the suspicion. Requests try it last.
     Suspect,
-    /// Several nodes do not reach it: not asked.
+    /// Several nodes cannot reach the peer. Requests skip it.
     Down,
 }
 
@@ -28,7 +28,7 @@ impl PeerHealth {
     }
 }
 
-/// What there is to judge a peer by, at this node.
+/// This node's latest contact with a peer, for failure detection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastContact {
     /// Whether a link to it is open.
@@ -37,16 +37,16 @@ pub struct LastContact {
     pub heard: MonoTime,
 }
 
-/// Whether a peer spoke for the first time on a link.
+/// Whether a message is the peer's first on a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Greeting {
-    /// It did.
+    /// It is the first.
     First,
-    /// It has spoken there before, or the link is gone.
+    /// The peer has already identified itself, or the link is closed.
     Another,
 }
 
-/// A [`PeerHealth`] that is replaced while others read it.
+/// An atomic [`PeerHealth`].
 #[derive(Debug, Default)]
 pub(super) struct AtomicPeerHealth(AtomicU8);
 

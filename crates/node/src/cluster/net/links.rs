@@ -4,7 +4,7 @@
 //! 2. A peer link is admitted only if its certified identity is a member of the topology; it is adopted into
 //!    [`Peers`] and dropped from it when it breaks.
 //! 3. Datagrams of peers go to the [`Handler`] by a task of their own, so that frames do not hold them up.
-//! 4. A frame of a family that the link's protocol does not carry ends the connection with the reason.
+//! 4. A frame kind that the link's protocol does not allow closes the connection, with a reason.
 
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
@@ -25,7 +25,7 @@ use super::stop_notice::StopNotice;
 use super::{Handler, Link, LinkChange, LinkClose, PeerLink, Protocol, Transport};
 use crate::runtime::tasks::Tasks;
 
-/// Frames of a peer that are taken at once: one wake-up for a burst, and less than a millisecond until others have their turn.
+/// Frames received per batch. A burst needs one wake-up, and blocks other tasks for less than a millisecond.
 const BATCH_FRAMES: NonZeroUsize = NonZeroUsize::new(64).expect("64 is not zero");
 
 /// Request threads for each reader of a peer. With two peers, each one's frames take a sixth of a node's CPU time.
@@ -72,7 +72,7 @@ impl LinkServer {
         self.clients.requests()
     }
 
-    /// Tells all clients that this node stops; returns the round trip to the one that is furthest away.
+    /// Sends the shutdown notice to all clients. Returns their highest round-trip time.
     pub fn send_stop_notice(&self, notice: Frame) -> Duration {
         self.stop_notice.send(notice)
     }
@@ -82,7 +82,7 @@ impl LinkServer {
         self.handler.on_peer_closed(reason);
     }
 
-    /// Takes a peer's link into use and reads it until it breaks.
+    /// Registers a peer link and reads it until it closes.
     pub fn serve_peer(&self, peer: NodeIndex, link: Arc<dyn Link>) {
         let id = self.peers.adopt(peer, link.clone());
         let server = self.clone();
@@ -103,7 +103,7 @@ impl LinkServer {
             let was_last: bool = after == AfterDrop::Disconnected;
             tracing::info!(peer = %link.identity(), why, was_last, "peer disconnected");
             if after != AfterDrop::Unused {
-                // Whatever was under way on this link is lost, even if another one is open.
+                // Frames in flight on this link are lost, even if another link is open.
                 server.handler.on_peer_lost(peer);
             }
         });
@@ -140,7 +140,7 @@ impl LinkServer {
                 }
             }
             if is_burst {
-                // What this batch has to send leaves before the next one fills the outboxes.
+                // Let this batch's output be sent before the next batch fills the outboxes.
                 tokio::task::yield_now().await;
             }
         }
@@ -171,7 +171,7 @@ impl LinkServer {
         at_caller
     }
 
-    /// Hands on the datagrams of a peer's link until it breaks.
+    /// Dispatches the datagrams of a peer link until it closes.
     fn serve_datagrams(&self, from: PeerLink) {
         let server = self.clone();
         self.tasks.spawn("link-datagrams", async move {

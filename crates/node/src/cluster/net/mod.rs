@@ -1,7 +1,7 @@
-//! The network seam: connections that carry frames, and who is at their other end.
+//! The network abstraction: authenticated connections that carry frames.
 //!
-//! [`Transport`] and [`Link`] are what the node knows of a network; `quic.rs` is the real one, the simulator brings
-//! its own. A link is symmetric: either side sends frames at any time, replies repeat the request's id.
+//! The node uses the network only through [`Transport`] and [`Link`], which `quic.rs` and the simulator implement. A link is
+//! symmetric: either side may send at any time, and a reply carries the ID of its request.
 //!
 //! ```text
 //! transport ──accept/connect──▶ link ──recv──▶ peers.rs (replies) or Handler (everything else, and datagrams)
@@ -10,7 +10,7 @@
 //! Invariants
 //! - The identity of a link comes from its certificate ([`Link::identity`]), never from a frame. That of an in-process link
 //!   (`local`) comes from the code that opens it.
-//! - Sending never blocks: a full outbox is an error with a name.
+//! - Sending never blocks: a full outbox returns a distinct error.
 //! - A client's request is read only when its answer has a slot in the outbox (`clients.rs`).
 
 mod faults;
@@ -68,9 +68,9 @@ pub use requests::Answered;
 pub use rpc::{CallError, LinkId};
 pub(crate) use wan::OutageBacklog;
 
-/// A network that nodes and clients are on.
+/// Opens and accepts connections.
 pub trait Transport: Send + Sync + 'static {
-    /// Connects to a node and checks that it is the one that is expected.
+    /// Connects to a node and verifies its identity.
     fn connect(&self, to: PeerAddress) -> BoxFuture<'_, Result<Arc<dyn Link>, ConnectFailure>>;
     /// The next connection that was made to us; `None` once the transport is closed.
     fn accept(&self) -> BoxFuture<'_, Option<Arc<dyn Link>>>;
@@ -82,7 +82,7 @@ pub trait Transport: Send + Sync + 'static {
 
 /// One connection.
 pub trait Link: Send + Sync + 'static {
-    /// Who is at the other end, by certificate.
+    /// The remote identity, from its certificate.
     fn identity(&self) -> &Identity;
     /// The certificate chain of the other end, leaf first; empty without TLS.
     fn peer_chain(&self) -> Vec<CertificateDer<'static>> {
@@ -96,7 +96,7 @@ pub trait Link: Send + Sync + 'static {
     fn is_in_process(&self) -> bool {
         false
     }
-    /// Queues a frame. Frames keep no order.
+    /// Queues a frame. Frames may be delivered out of order.
     ///
     /// # Errors
     /// [`SendFailure`]; the frame was not sent.
@@ -104,9 +104,9 @@ pub trait Link: Send + Sync + 'static {
     /// Queues a frame as soon as there is room for it.
     ///
     /// # Errors
-    /// [`SendFailure`], but not that it is full; the frame was not sent.
+    /// [`SendFailure`], except for a full outbox; the frame was not sent.
     fn send_wait(&self, frame: Frame) -> BoxFuture<'_, Result<(), SendFailure>> {
-        // A link that knows no better does not wait.
+        // The default implementation does not wait.
         Box::pin(std::future::ready(self.send(frame)))
     }
     /// Queues a bundle on its own stream, so that other frames do not wait for it.
@@ -125,27 +125,27 @@ pub trait Link: Send + Sync + 'static {
     /// Shows an observer, such as the simulator, a frame that will be sent inside a bundle.
     fn on_bundled(&self, _frame: &Frame) {}
 
-    /// The same for a frame that has arrived inside a bundle.
+    /// Shows an observer a frame that has arrived inside a bundle.
     fn on_unbundled(&self, _frame: &mut Frame) {}
 
-    /// What the outbox has room for.
+    /// The free and total slots of the outbox.
     fn room(&self) -> OutboxCapacity {
         OutboxCapacity::UNKNOWN
     }
-    /// Waits until so many frames have a slot in the outbox, or the link is closed. For one caller at a time.
+    /// Waits until the given number of outbox slots are free, or the link is closed. Supports one caller at a time.
     fn wait_for_slots(&self, _frames: usize) -> BoxFuture<'_, ()> {
         Box::pin(std::future::ready(()))
     }
     /// The next frame; `None` once the link is closed.
     fn recv(&self) -> BoxFuture<'_, Option<Frame>>;
-    /// Appends the frames that have come to `frames`, at most `limit`; waits for the first. How many: 0 once the link is
-    /// closed. One wake-up, one lock and one allocation for all of them.
+    /// Waits for a frame, then appends up to `limit` received frames to `frames`. Returns their number, or 0 once the link is
+    /// closed. The batch costs one wake-up, one lock and one allocation.
     fn recv_many<'a>(
         &'a self,
         frames: &'a mut Vec<Frame>,
         _limit: NonZeroUsize,
     ) -> BoxFuture<'a, usize> {
-        // A link that knows no better gives out one at a time.
+        // The default implementation returns one frame at a time.
         Box::pin(async move {
             let received = self.recv().await;
             let count = usize::from(received.is_some());
@@ -153,20 +153,20 @@ pub trait Link: Send + Sync + 'static {
             count
         })
     }
-    /// Sends a few bytes at most once: they may be lost without notice.
+    /// Sends an unreliable datagram, which is delivered at most once.
     ///
     /// # Errors
-    /// [`SendFailure`]; they were not sent.
+    /// [`SendFailure`]; the datagram was not sent.
     fn send_datagram(&self, datagram: Bytes) -> Result<(), SendFailure>;
     /// The next datagram; `None` once the link is closed.
     fn recv_datagram(&self) -> BoxFuture<'_, Option<Bytes>>;
     /// Smoothed round-trip time.
     fn rtt(&self) -> Duration;
-    /// What the path did to our packets.
+    /// Statistics of the network path, such as packet loss.
     fn path(&self) -> PathStatistics;
     /// True once the link is closed.
     fn is_closed(&self) -> bool;
-    /// True once a new link would show the other end another certificate of this node.
+    /// Whether this node's certificate has changed since the link was opened.
     fn is_outdated(&self) -> bool {
         false
     }
@@ -185,7 +185,7 @@ pub enum Protocol {
     Peer,
 }
 
-/// A node to connect to, and who it must turn out to be.
+/// A node's address and expected identity.
 #[derive(Clone, Debug)]
 pub struct PeerAddress {
     /// `host:port`.
@@ -194,11 +194,11 @@ pub struct PeerAddress {
     pub identity: Identity,
 }
 
-/// Why no connection was made; words for logs and `atoll status`.
+/// A failed connection attempt, described for logs and `atoll status`.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{detail}")]
 pub struct ConnectFailure {
-    /// What happened.
+    /// The error message.
     pub detail: String,
 }
 
@@ -219,14 +219,14 @@ pub enum SendFailure {
 /// Slots of an outbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutboxCapacity {
-    /// Small frames that can be sent before it is full.
+    /// Free slots, each for one small frame.
     pub free: usize,
-    /// Slots that there are.
+    /// Total slots.
     pub slots: usize,
 }
 
 impl OutboxCapacity {
-    /// That of a link that does not tell.
+    /// The capacity assumed for a link that does not report one.
     pub const UNKNOWN: Self = Self { free: 1 << 20, slots: 1 << 20 };
 }
 
@@ -239,30 +239,30 @@ pub enum LinkClose {
     Replaced,
     /// The other end broke the protocol.
     Protocol(String),
-    /// The other end is not who it may be.
+    /// The remote identity is not authorized.
     Denied(String),
 }
 
-/// What a node does with what arrives. Implemented by `service`.
+/// Handles incoming frames and link events. Implemented by `service`.
 pub trait Handler: Send + Sync + 'static {
-    /// A request of a client; its answer has a slot.
+    /// Handles a client request. An outbox slot is reserved for the reply.
     fn on_client_frame(&self, client: &Arc<ClientLink>, frame: Frame);
-    /// A request or notice of a peer; replies are matched before.
+    /// Handles a peer's request or notice. Replies go directly to their calls.
     fn on_peer_frame(&self, from: &PeerLink, frame: Frame);
     /// This peer has a later topology than this node.
     fn on_later_epoch(&self, peer: NodeIndex, epoch: Epoch);
     /// A datagram of a peer.
     fn on_peer_datagram(&self, from: &PeerLink, datagram: Bytes);
-    /// A link to this peer was taken into use.
+    /// Called when a link to a peer is registered.
     fn on_peer_link(&self, to: &PeerLink);
-    /// A link to this peer broke: what was under way on it is lost.
+    /// Called when a link to `peer` breaks. Frames in flight on it are lost.
     fn on_peer_lost(&self, peer: NodeIndex);
-    /// A connection to a peer has ended for this reason, perhaps before it was made.
+    /// Called when a peer connection closes or cannot be established.
     fn on_peer_closed(&self, reason: &str);
     /// The index of the peer that this identity names, if it is a member.
     ///
     /// # Errors
-    /// Why it is not, for the close reason.
+    /// The reason with which to close the link.
     fn admit_peer(&self, identity: &Identity) -> Result<NodeIndex, String>;
 
     /// The datacenter of `peer`, unless it is this node's.
@@ -290,7 +290,7 @@ pub struct PeerLink {
     pub link: Arc<dyn Link>,
 }
 
-/// Whether a link came or went.
+/// A link event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkChange {
     /// It was opened.

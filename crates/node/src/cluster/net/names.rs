@@ -1,11 +1,11 @@
-//! From names to addresses.
+//! Host name resolution.
 //!
-//! The resolver of the system may take longer than a node waits for a peer. So a lookup goes on when the attempt to connect that began
-//! it is given up, and the next attempt takes its answer.
+//! The system resolver may take longer than the connect timeout. A lookup therefore outlives the connection attempt that started
+//! it, and the next attempt uses its result.
 //!
 //! Invariants
-//! - At most one lookup of a name is under way: the resolver holds a thread for as long as it takes.
-//! - An answer is used once: where a name points may change at any time.
+//! - At most one lookup per name is in flight, because each one occupies a thread.
+//! - Results are not cached, because a name's addresses may change at any time.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,10 +17,10 @@ use parking_lot::Mutex;
 
 use crate::runtime::env::BoxFuture;
 
-/// The addresses of a name, at least one; or why there are none.
+/// A non-empty list of addresses, or an error message.
 type Answer = Result<Arc<[SocketAddr]>, String>;
 
-/// Lookups under way.
+/// The lookups in flight.
 #[derive(Default)]
 pub(super) struct Names {
     lookups: Mutex<BTreeMap<String, Shared<BoxFuture<'static, Answer>>>>,
@@ -30,7 +30,7 @@ impl Names {
     /// All addresses of a `host:port`. An IP address needs no resolver, and no tokio runtime.
     ///
     /// # Errors
-    /// What the resolver says.
+    /// The resolver's error message.
     ///
     /// # Cancellation
     /// The lookup goes on; the next caller gets its answer.

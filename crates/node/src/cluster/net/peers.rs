@@ -1,4 +1,4 @@
-//! The peers of a node: who is connected, and how to send to them.
+//! Tracks the links to each peer, and sends on them.
 //!
 //! One slot per node. A slot usually has one link; it has two for a while when both ends dialled at
 //! once, and the newest is used for sending.
@@ -10,7 +10,7 @@
 //!
 //! Invariants
 //! - A peer is alive exactly while it has an open link and is not down; losing the last one is reported once.
-//! - A peer that speaks on a new link is up, whatever was said of it.
+//! - A peer that sends on a new link is up, regardless of its previous health.
 //! - No lock is held across an await.
 
 use std::sync::Arc;
@@ -37,38 +37,37 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::Env;
 use crate::runtime::per_node::PerNode;
 
-/// Time after which nothing that matters is under way any more on a link that another one has replaced: frames take a round
-/// trip, and most requests no more than a second.
+/// How long a replaced link takes to drain: frames need a round trip, and most requests at most a second.
 const SETTLED_AFTER: Duration = Duration::from_secs(5);
 
 /// All peers of one node.
 pub struct Peers {
     pub(super) env: Env,
-    /// The topology's, for the frames that are sent.
+    /// The topology epoch, for outgoing frames.
     pub(super) epoch: Arc<AtomicU64>,
-    /// The latest epoch that a peer was heard to have.
+    /// The highest epoch received from a peer.
     pub(super) latest_epoch: AtomicU64,
     pub(super) calls: Calls,
     pub(crate) wan: Wan,
     pub(super) slots: PerNode<Slot>,
-    /// How far this node's store is: told along with every notice.
+    /// Returns this node's storage sequence number, which every notice carries.
     sequence: Box<dyn Fn() -> u64 + Send + Sync>,
 }
 
 pub(super) struct Slot {
     pub(super) state: RwLock<SlotState>,
-    /// Told whenever a link is adopted or dropped.
+    /// Notified whenever a link is added or dropped.
     changed: Notify,
     /// When the last frame or datagram came, in nanoseconds of `MonoTime`.
     pub(super) heard_nanos: AtomicU64,
     reads: ReadLatency,
     pub(super) probes: Mutex<Probes>,
     pub(super) forwarding: Forwarding,
-    /// What failure detection makes of it.
+    /// The failure detector's verdict.
     pub(super) health: AtomicPeerHealth,
-    /// How far its store is, as it has told.
+    /// The storage sequence number that the peer has reported.
     pub(super) sequence: AtomicU64,
-    /// The newest link whose process was judged.
+    /// The ID of the newest link on which the peer's data directory was verified.
     pub(super) judged: AtomicU64,
 }
 
@@ -85,7 +84,7 @@ pub(super) struct SlotState {
     next_id: u64,
     since: MonoTime,
     was_connected: WasConnected,
-    /// Whether an attempt to connect has ever ended, either way.
+    /// Whether any connection attempt has succeeded or failed yet.
     was_tried: bool,
     trouble: String,
 }
@@ -97,18 +96,18 @@ pub(super) struct OpenLink {
     pub(super) boot: Option<u64>,
     pub(super) trial: Trial,
     pub(super) adopted: MonoTime,
-    /// When the peer was last heard on it while it was outdated (`renewal.rs`).
+    /// When a frame last arrived on this link while its certificate was outdated (`renewal`).
     pub(super) used: Option<MonoTime>,
 }
 
 /// Whether a link may be used for sending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Trial {
-    /// It may.
+    /// The link is usable.
     Over,
-    /// Another link of the peer is open, and it is not known yet whether the same process is at both ends.
+    /// The peer has another open link, which may belong to a different process.
     Open,
-    /// It is being found out which of two processes lives.
+    /// The older process is being probed.
     UnderWay,
 }
 
@@ -121,36 +120,36 @@ enum WasConnected {
 /// A peer's connection, for `atoll status`.
 #[derive(Clone, Debug)]
 pub struct PeerState {
-    /// Whether it can be asked.
+    /// Whether the peer can receive requests.
     pub liveness: Liveness,
     /// Smoothed round-trip time while connected.
     pub rtt: Option<Duration>,
-    /// What went over its links, and what the path did to our packets, while connected.
+    /// Traffic and packet statistics of its links, while connected.
     pub path: Option<PathStatistics>,
     /// Time since it was last heard.
     pub silent_for: Duration,
-    /// How long it has been connected, or not.
+    /// Time since it last connected or disconnected.
     pub since: Duration,
     /// Whether it ever was connected.
     pub ever_connected: bool,
-    /// The last thing that went wrong.
+    /// The last connection error.
     pub trouble: String,
 }
 
-/// What is left of a peer's links after one was dropped.
+/// The effect of dropping one of a peer's links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AfterDrop {
     /// Nothing was in flight on it: it was never used for sending, or another link replaced it long enough ago.
     Unused,
     /// Another link is open.
     StillConnected,
-    /// That was the last one.
+    /// The peer has no link left.
     Disconnected,
 }
 
 impl Peers {
-    /// Slots for `count` nodes, none connected.
-    /// `epoch` is that of the topology as it changes, and `sequence` says how far this node's store is.
+    /// Creates slots for `count` nodes, none connected. `epoch` tracks the topology epoch, and `sequence` returns this node's
+    /// storage sequence number.
     pub fn new(
         env: Env,
         epoch: Arc<AtomicU64>,
@@ -199,7 +198,7 @@ impl Peers {
         self.with_newest(peer, |open| open.id)
     }
 
-    /// The random number of the process of `peer`, once it has identified itself. It changes at every restart.
+    /// The boot ID of `peer`, once it has identified itself. It changes at every restart.
     pub fn boot(&self, peer: NodeIndex) -> Option<u64> {
         self.with_newest(peer, |open| open.boot)?
     }
@@ -208,7 +207,7 @@ impl Peers {
     pub fn state(&self, peer: NodeIndex) -> PeerState {
         let (liveness, newest) = (self.liveness(peer), self.newest(peer));
         let state = self.slots[peer].state.read();
-        // Of two links each end may send on another one.
+        // Sum over all links, because the two ends may send on different ones.
         let paths = state.links.iter().filter(|open| !open.link.is_closed());
         PeerState {
             liveness,
@@ -234,7 +233,7 @@ impl Peers {
         self.notify_planned((to, self.epoch()), notice, payload)
     }
 
-    /// The same for a part of a request that was planned in another epoch than this.
+    /// Queues a notice that belongs to a request planned in epoch `planned`.
     ///
     /// # Errors
     /// As [`notify`](Peers::notify).
@@ -262,8 +261,9 @@ impl Peers {
         self.wan.send(to, open.id, &*open.link, frame.map_err(|_| SendFailure::TooLarge)?, traffic)
     }
 
-    /// What surrounds a notice. It has no answer, so that the place of its number says how far the sender's store is: whatever
-    /// this node has acknowledged or minted, others know how far it was then. Nodes of commit `3dc9da8` do not look there.
+    /// The envelope for a notice. Notices get no reply, so the request ID field carries the sender's storage sequence number
+    /// instead. Peers thereby learn the sequence number behind every acknowledged or minted write. Nodes built from commit
+    /// `3dc9da8` ignore it.
     pub fn envelope_of_notice(&self) -> Envelope {
         Envelope { request: (self.sequence)(), epoch: self.epoch(), budget: None }
     }
@@ -274,12 +274,12 @@ impl Peers {
             if let Some(path) = self.wan.path_to(to) {
                 path.on_datagram_sent(open.id, datagram.len());
             }
-            // It may be lost on the way as well.
+            // Datagrams are unreliable anyway.
             let _ = open.link.send_datagram(datagram);
         }
     }
 
-    /// Takes a new link to `peer` into use.
+    /// Registers a new link to `peer`.
     pub fn adopt(&self, peer: NodeIndex, link: Arc<dyn Link>) -> LinkId {
         let slot = &self.slots[peer];
         let mut state = slot.state.write();
@@ -300,7 +300,7 @@ impl Peers {
         id
     }
 
-    /// Notes which boot of `peer` is at the other end of `link`. A peer that speaks there for the first time is up.
+    /// Records the boot ID of `peer` on `link`. The first call for a link marks the peer up.
     pub fn learn_boot(&self, peer: NodeIndex, link: LinkId, boot: u64) -> Greeting {
         let slot = &self.slots[peer];
         let mut state = slot.state.write();
@@ -340,13 +340,13 @@ impl Peers {
             AfterDrop::StillConnected
         };
         drop(state);
-        // Only now, so that a caller who retries gets the next link.
+        // Fail the calls after removing the link, so that retries use another one.
         self.calls.fail_link(id);
         slot.changed.notify_waiters();
         after
     }
 
-    /// Notes why connecting to `peer` failed; true if that is news.
+    /// Records why connecting to `peer` failed. Returns true if the reason has changed.
     pub fn note_trouble(&self, peer: NodeIndex, detail: &str) -> bool {
         let mut state = self.slots[peer].state.write();
         state.was_tried = true;
@@ -355,7 +355,7 @@ impl Peers {
         is_news
     }
 
-    /// Whether an attempt to connect to `peer` has ended, either way.
+    /// Whether any attempt to connect to `peer` has succeeded or failed yet.
     pub fn was_tried(&self, peer: NodeIndex) -> bool {
         self.slots[peer].state.read().was_tried
     }
@@ -384,7 +384,7 @@ impl Peers {
         &self.slots[peer].reads
     }
 
-    /// A read of `peer` that was sent at `began` is over.
+    /// Records the latency of a read that was sent to `peer` at `began`.
     pub(super) fn note_read(&self, peer: NodeIndex, began: MonoTime) {
         let now = self.env.mono();
         self.reads_of(peer).took(now.since(began), now);
@@ -394,7 +394,7 @@ impl Peers {
         self.with_newest(peer, OpenLink::clone)
     }
 
-    /// What `look` says of that link, under the lock of the peer.
+    /// Applies a function to the newest usable link, under the peer's lock.
     pub(super) fn with_newest<T>(
         &self,
         peer: NodeIndex,
@@ -407,7 +407,7 @@ impl Peers {
 }
 
 impl OpenLink {
-    /// Whether it may have been used for sending for so long.
+    /// Whether the link is usable for sending and at least `span` old.
     pub(super) fn is_used_for(&self, span: Duration, now: MonoTime) -> bool {
         self.trial == Trial::Over && !self.link.is_closed() && now.since(self.adopted) >= span
     }

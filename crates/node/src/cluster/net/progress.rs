@@ -1,4 +1,4 @@
-//! What this node knows about the progress and reachability of peers in other datacenters.
+//! Tracks the progress and reachability of peers in other datacenters.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! The real network: QUIC with mutual TLS, through `atoll-quic`.
 //!
-//! A node dials its peers as a peer; an application dials nodes as a client. Who listens takes both.
+//! Nodes dial with the peer protocol, and applications with the client protocol. A listener accepts both.
 
 use std::num::NonZeroUsize;
 use std::sync::{Arc, OnceLock};
@@ -38,12 +38,12 @@ struct QuicLink {
 }
 
 impl QuicTransport {
-    /// A node's: serves on `endpoint` and dials peers.
+    /// Creates a node's transport, which listens on `endpoint` and dials peers.
     pub fn new(endpoint: Endpoint) -> Self {
         Self { endpoint, dials: Alpn::Peer, names: Names::default(), audit: OnceLock::new() }
     }
 
-    /// An application's: dials nodes as a client.
+    /// Creates an application's transport, which dials nodes as a client.
     pub fn client(endpoint: Endpoint) -> Self {
         Self { endpoint, dials: Alpn::Client, names: Names::default(), audit: OnceLock::new() }
     }

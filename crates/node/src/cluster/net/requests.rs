@@ -1,4 +1,4 @@
-//! Requests to peers, and their replies: who asks waits for the answer, until its deadline.
+//! Sends requests to peers and awaits their replies, with a deadline.
 
 use atoll_protocol::frame::{Frame, HEADER_BYTES};
 use atoll_protocol::ids::{Epoch, NodeIndex};
@@ -16,11 +16,11 @@ use super::rpc::{CallError, Calls};
 /// A peer's answer.
 #[derive(Clone, Debug)]
 pub struct Answered {
-    /// What it says.
+    /// The reply message.
     pub reply: PeerReply,
-    /// What came with it.
+    /// The reply's payload.
     pub payload: Bytes,
-    /// Bytes of both frames.
+    /// The combined size of the request and reply frames.
     pub wire_bytes: usize,
     /// The extensions of the reply.
     pub extensions: Extensions,
@@ -44,7 +44,7 @@ impl Peers {
         self.call_planned((to, self.epoch()), request, payload, deadline).await
     }
 
-    /// The same for a part of a request that was planned in another epoch than this.
+    /// Makes a call that belongs to a request planned in epoch `planned`.
     ///
     /// # Errors
     /// As [`call`](Peers::call).
@@ -75,8 +75,7 @@ impl Peers {
         Ok((answered.reply, answered.payload))
     }
 
-    /// What a peer answers to `request`, as `read` understands it, or in words why it does not; these are within the bound of the
-    /// wire.
+    /// Sends `request` and converts the reply with `read`. An error message is truncated to the wire format's limit.
     pub async fn query<T>(
         &self,
         to: NodeIndex,
@@ -92,7 +91,7 @@ impl Peers {
         told.map_err(cut_reason)
     }
 
-    /// The same as [`call`](Peers::call), and tells how many bytes went over the wire.
+    /// Like [`call`](Peers::call), but also returns the number of bytes transferred.
     ///
     /// # Errors
     /// As [`call`](Peers::call).
@@ -139,7 +138,7 @@ impl Peers {
         .await
     }
 
-    /// The same on a certain link.
+    /// Makes a call on a specific link.
     pub(super) async fn call_on(
         &self,
         to: &PeerLink,

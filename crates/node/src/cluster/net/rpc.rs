@@ -1,4 +1,4 @@
-//! Calls under way: requests to peers that wait for their replies.
+//! The registry of calls in flight: requests to peers that await a reply.
 //!
 //! A call is registered before its frame is queued, completed by the reader of the link, and failed when that link
 //! breaks. Its id is unique within the process.
@@ -53,7 +53,7 @@ struct Waiting {
     then: Then,
 }
 
-/// What to do with a reply; `None`, if the link broke before it came. Must not wait.
+/// The callback for a reply; it gets `None` if the link broke first. It must not block.
 pub(super) type Then = Box<dyn FnOnce(Option<Frame>) + Send>;
 
 impl Calls {
@@ -61,13 +61,13 @@ impl Calls {
     pub(super) fn register(&self, link: LinkId, then: Then) -> u64 {
         let id = self.next.fetch_add(1, Ordering::Relaxed) + 1;
         let id = if seeded_bug(Mutant::RequestIdReused) { id % 16 } else { id };
-        // Dropped, if the mutant reuses an id, when nothing is locked any more.
+        // If the mutant reuses an ID, drop the replaced entry outside the lock.
         let before = self.waiting.lock(id).insert(id, Waiting { link, then });
         drop(before);
         id
     }
 
-    /// The same for a caller that waits: the receiver fails if the link breaks.
+    /// Registers a call and returns a receiver for its reply. The receiver fails if the link breaks.
     pub(super) fn register_waiting(&self, link: LinkId) -> (u64, oneshot::Receiver<Frame>) {
         let (reply, receiver) = oneshot::channel();
         let then = move |frame: Option<Frame>| {
@@ -87,7 +87,7 @@ impl Calls {
         }
     }
 
-    /// Forgets a call whose caller stopped waiting; true if it was under way.
+    /// Unregisters a call whose caller stopped waiting. Returns true if it was still in flight.
     pub(super) fn forget(&self, id: u64) -> bool {
         let waiting = self.waiting.lock(id).remove(&id);
         waiting.is_some()

@@ -1,9 +1,10 @@
-//! Tells clients that this node stops, so that they ask others before their connections end.
+//! Notifies clients of a shutdown, so that they switch to other nodes before their connections close.
 //!
-//! A request that is on its way when a connection ends has an unknown outcome. So a node that stops says so, answers for another round
-//! trip, and closes then. Clients that know the notice send nothing more; others ignore it, and are refused.
+//! A request in flight when its connection closes has an unknown outcome. A stopping node therefore sends a notice, keeps
+//! replying for one more round trip, and only then closes. Clients that support the notice stop sending; requests from the others
+//! are rejected.
 //!
-//! Invariant: every connection gets the notice, those among them that are made afterwards.
+//! Invariant: every connection gets the notice, including those opened later.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,7 +46,7 @@ impl StopNotice {
         self.state.lock().links.remove(&number);
     }
 
-    /// Sends `notice` to all clients; returns the round trip to the one that is furthest away.
+    /// Sends `notice` to all clients. Returns their highest round-trip time.
     pub(super) fn send(&self, notice: Frame) -> Duration {
         let mut state = self.state.lock();
         let links = state.links.values().inspect(|link| send(link, &notice));
@@ -56,6 +57,6 @@ impl StopNotice {
 }
 
 fn send(link: &Arc<dyn Link>, notice: &Frame) {
-    // A client that is gone, or does not read, learns it from the end of its connection.
+    // A client that misses the notice sees its connection close instead.
     let _ = link.send(notice.clone());
 }

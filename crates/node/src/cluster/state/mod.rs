@@ -5,8 +5,8 @@
 //!
 //! Invariants
 //! - The epoch of the topology never decreases.
-//! - Topology and keyspaces are stored before they are published. Where it is not known whether they were, what the metadata holds
-//!   when it can be read again is published.
+//! - Topology and keyspaces are stored before they are published. If the outcome of a write is unknown, the stored state is
+//!   published once the metadata is readable again.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -48,19 +48,19 @@ pub struct Cluster {
     view: ArcSwap<View>,
     /// See [`Self::take_replaced_views`].
     replaced: Mutex<Vec<Arc<View>>>,
-    /// That of the topology, for the frames that are sent. Written before anything is told of it.
+    /// The topology epoch, for outgoing frames. Updated before waiters are notified.
     epoch: Arc<AtomicU64>,
     epoch_changed: Notify,
     /// Held while a part of the view is being changed; readers never take it.
     change: Mutex<()>,
-    /// Whether the stored keyspaces may be others than the published ones. Changed under `change`.
+    /// Whether the stored keyspaces may differ from the published ones. Written under `change`.
     in_doubt: AtomicBool,
-    /// What every node of the cluster understands.
+    /// The features that every node supports.
     common: AtomicU64,
     /// The features that some node is known to lack.
     lacked: AtomicU64,
     seals: Seals,
-    /// The epoch in which this node was removed, as another one said; 0 if none did.
+    /// The epoch in which this node was removed, according to a peer; 0 if none has reported a removal.
     removed_in: AtomicU64,
     pub(crate) health: OwnHealth,
 }
@@ -97,20 +97,20 @@ impl Cluster {
         }
     }
 
-    /// The current picture.
+    /// The current snapshot.
     pub fn view(&self) -> Arc<View> {
         self.view.load_full()
     }
 
-    /// The epoch as it changes.
+    /// A shared handle to the current epoch.
     pub fn epoch(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.epoch)
     }
 
-    /// Resolves once the topology has a later epoch than `known`; returns that.
+    /// Waits for an epoch later than `known`, and returns it.
     pub async fn later_epoch(&self, known: Epoch) -> Epoch {
         loop {
-            // Registered before the look, so that a change in between is not missed.
+            // Register before checking, so that no change is missed.
             let changed = self.epoch_changed.notified();
             let epoch = Epoch(self.epoch.load(Ordering::Acquire));
             if epoch > known {
@@ -123,7 +123,7 @@ impl Cluster {
     /// Stores `topology` and publishes it, if it is newer than the present one. Blocks on disk.
     ///
     /// # Errors
-    /// The metadata's error; the present one stays in use.
+    /// The metadata error; the current topology stays in use.
     pub fn change_topology(&self, topology: Topology) -> Result<Arc<View>, MetaError> {
         let _alone = self.change.lock();
         let before = self.view.load_full();
@@ -138,8 +138,8 @@ impl Cluster {
         Ok(view)
     }
 
-    /// Whether every node of the cluster, those that are away included, understands `feature`. Until then nothing is stored or
-    /// sent that needs it. A node that was added but has never started does not count.
+    /// Whether every node, including those that are down, supports `feature`. Until then, nothing that needs it is stored or
+    /// sent. A node that was added but has never started does not count.
     pub fn all_know(&self, feature: Feature) -> bool {
         self.common_features().has(feature)
     }
@@ -160,7 +160,7 @@ impl Cluster {
         Features(self.common.load(Ordering::Relaxed))
     }
 
-    /// Notes what every node understands.
+    /// Records the features that every node supports.
     pub fn set_common(&self, common: Features) {
         self.common.store(common.0, Ordering::Relaxed);
     }
@@ -191,12 +191,12 @@ impl Cluster {
         }
         let Some(factor) = self.own_factor(&view, keyspace) else { return true };
         let place = (self.own_dc, partition);
-        // One that was a replica until now takes part in what was planned while it was one.
+        // A former replica still serves requests that were planned while it was a replica.
         let sealed = self.seals.partitions.since(partition).or(sealed_keyspace);
         view.topology.admits(self.own, (place, factor), planned, sealed)
     }
 
-    /// Whether this node has handed its replica of a partition over: the new owner would not get what comes now.
+    /// Whether this node has handed over its replica of a partition, so that further writes here would not reach the new owner.
     pub fn has_handed_over(&self, keyspace: KeyspaceId, partition: Partition) -> bool {
         let view = self.view.load();
         let place = (self.own_dc, partition);
@@ -220,7 +220,7 @@ impl Cluster {
         )
     }
 
-    /// The replicas that a keyspace has in this datacenter; `None` if no partition ever moved.
+    /// The keyspace's replication factor in this datacenter; `None` if it is zero or no partition has ever moved.
     fn own_factor(&self, view: &View, keyspace: KeyspaceId) -> Option<u8> {
         if !view.topology.has_moved() {
             return None;
@@ -229,27 +229,28 @@ impl Cluster {
         Some(keyspace.replicas_in(&view.topology, self.own_dc)).filter(|factor| *factor > 0)
     }
 
-    /// From now on refuses what was planned before `keyspace` became joint, in the epoch `since`.
+    /// Starts rejecting requests planned before epoch `since`, in which `keyspace` became joint.
     pub fn seal_keyspace(&self, keyspace: KeyspaceId, since: Epoch) {
         self.seals.keyspaces.seal(keyspace, since);
     }
 
-    /// Nothing is under way any more that was planned while `keyspace` was joint.
+    /// Removes the seal of `keyspace`, once no request from its joint phase is in flight.
     pub fn forget_keyspace_seal(&self, keyspace: KeyspaceId) {
         self.seals.keyspaces.forget(keyspace);
     }
 
-    /// From now on refuses what was planned before `partition` became joint, in the epoch `since`.
+    /// Starts rejecting requests planned before epoch `since`, in which `partition` became joint.
     pub fn seal(&self, partition: Partition, since: Epoch) {
         self.seals.partitions.seal(partition, since);
     }
 
-    /// The same where a lost owner of `partition` is replaced in another datacenter. This lasts: this node hands nothing over.
+    /// Starts rejecting requests planned before epoch `since`, because a lost owner of `partition` is being replaced in another
+    /// datacenter. Unlike a seal, the floor is never removed, because this node hands nothing over.
     pub fn raise_floor(&self, partition: Partition, since: Epoch) {
         self.seals.floors.raise(partition, since);
     }
 
-    /// This node holds nothing of `partition` any more.
+    /// Removes the seal of `partition`, once this node has dropped its data.
     pub fn forget_seal(&self, partition: Partition) {
         self.seals.partitions.forget(partition);
     }
@@ -264,20 +265,20 @@ impl Cluster {
         self.own_dc
     }
 
-    /// Changes the keyspaces: stores what `edit` made of them, then publishes it. `edit` may refuse.
+    /// Applies `edit` to the keyspaces, then stores and publishes the result.
     ///
     /// Blocks on disk if anything changed.
     ///
     /// # Errors
-    /// What `edit` returned, or the metadata's error: nothing was written then, unless that says that it
-    /// [may have been](MetaError::may_have_applied).
+    /// The error of `edit`, or a metadata error. Nothing was written, unless the error says that it [may have
+    /// been](MetaError::may_have_applied).
     pub fn change_keyspaces<E>(
         &self,
         edit: impl FnOnce(&mut KeyspaceMap) -> Result<(), E>,
     ) -> Result<Arc<View>, ChangeError<E>> {
         let _alone = self.change.lock();
         if self.in_doubt() {
-            // An earlier change is unknown; this one has not begun.
+            // Resolve the earlier in-doubt change first. If that fails, this change was definitely not applied.
             self.read_again().map_err(|error| ChangeError::Meta(error.not_applied()))?;
         }
         let before = self.view.load_full();
@@ -294,12 +295,12 @@ impl Cluster {
         Ok(self.publish(keyspaces))
     }
 
-    /// Whether it is not known which keyspaces are stored: the next change finds out.
+    /// Whether the outcome of the last keyspace change is unknown. The next change resolves it.
     pub fn in_doubt(&self) -> bool {
         self.in_doubt.load(Ordering::Relaxed)
     }
 
-    /// What became of a change to `wanted` that failed with `error`.
+    /// Determines whether a change to `wanted` was stored despite `error`.
     fn settle(&self, error: MetaError, wanted: &KeyspaceMap) -> Result<Arc<View>, MetaError> {
         if !error.may_have_applied() {
             return Err(error);
@@ -312,7 +313,7 @@ impl Cluster {
         }
     }
 
-    /// Publishes the stored keyspaces. Reading them opens the database again, which makes durable what it finds.
+    /// Publishes the stored keyspaces. Reading them reopens the database, which makes the recovered state durable.
     fn read_again(&self) -> Result<Arc<View>, MetaError> {
         let stored = self.meta.keyspaces()?;
         self.in_doubt.store(false, Ordering::Relaxed);

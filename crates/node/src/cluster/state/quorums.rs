@@ -1,4 +1,4 @@
-//! Which partitions have the replicas that a level needs.
+//! Counts the partitions that lack a quorum or a replica.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use atoll_protocol::token::Partitions;
 use super::View;
 
 impl View {
-    /// Partitions of `dc` where some keyspace has no majority of its replicas up, and where one has a replica down.
+    /// Returns how many partitions of `dc` lack a live majority in some keyspace, and how many have any replica down.
     pub fn lacking(&self, dc: DcIndex, is_up: impl Fn(NodeIndex) -> bool) -> (u32, u32) {
         let pairs = self.keyspaces.pairs(&self.topology).into_iter().filter(|(of, _)| *of == dc);
         let tables: Vec<_> =
@@ -18,7 +18,7 @@ impl View {
     }
 }
 
-/// Partitions where one of `tables` lacks a majority, and where one lacks any replica.
+/// Returns how many partitions lack a live majority in one of `tables`, and how many have any replica down.
 pub fn count_lacking<'a>(
     tables: impl Iterator<Item = &'a Arc<Table>> + Clone,
     partitions: Partitions,

@@ -1,5 +1,5 @@
-//! A node that was removed while it was away. The others refuse its connections, so it cannot fetch the topology that says so. It
-//! learns of its removal from the reason that they give.
+//! Detects that this node was removed while it was offline. Peers refuse its connections, so it cannot fetch the new topology,
+//! and learns of its removal from their close reason instead.
 
 use std::sync::atomic::Ordering;
 
@@ -7,9 +7,9 @@ use atoll_protocol::ids::{Epoch, Name};
 
 use super::Cluster;
 
-/// Why the connections of `node` are refused, which was removed in `epoch`.
+/// The close reason for connections from `node`, which was removed in `epoch`.
 ///
-/// Other releases read and write the words up to the epoch: they are a format.
+/// The text up to the epoch must not change: other releases produce and parse it.
 pub fn removal_reason(node: &Name, epoch: Epoch) -> String {
     format!("{}{epoch}; to have it back, empty its data directory and add it again", start(node))
 }
@@ -18,14 +18,14 @@ fn start(node: &Name) -> String {
     format!("node {node} was removed from the cluster in epoch ")
 }
 
-/// The epoch in which `node` was removed, if a connection ended for that `reason`.
+/// Parses the epoch in which `node` was removed from a close reason.
 fn removal_in(reason: &str, node: &Name) -> Option<Epoch> {
     let (_, rest) = reason.split_once(&start(node))?;
     rest.split_once(';')?.0.parse().ok().map(Epoch)
 }
 
 impl Cluster {
-    /// Notes why a connection to another node ended; whether that says for the first time that this node was removed.
+    /// Checks the close reason of a peer connection. Returns true if it is the first report of this node's removal.
     pub fn hear_of_removal(&self, reason: &str) -> bool {
         let view = self.view.load();
         let told = view.node_name(self.own).and_then(|own| removal_in(reason, own));
@@ -34,7 +34,8 @@ impl Cluster {
         self.is_removed() && !was_removed
     }
 
-    /// Notes that the cluster has reached `epoch`, in a topology that this node cannot adopt. It then serves as little as a removed node.
+    /// Records that the cluster has reached `epoch` with a topology that this node cannot adopt. The node then behaves as if
+    /// removed.
     pub fn note_foreign(&self, epoch: Epoch) {
         self.removed_in.fetch_max(epoch.0, Ordering::Relaxed);
     }

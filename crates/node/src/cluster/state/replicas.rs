@@ -1,4 +1,4 @@
-//! The nodes that have a key, and how they count while they change.
+//! The replicas of a key, and how they count toward quorums during ownership changes.
 
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::keyspace::Keyspace;
@@ -19,27 +19,28 @@ pub struct Replicas {
     pub counts: SmallVec<[u8; 8]>,
     /// The nodes with their datacenters, in preference order within each datacenter. Both nodes of each handover are among them.
     pub nodes: PerReplica<(NodeIndex, DcIndex)>,
-    /// Who follows whom, while the owners of the key change. The two count as one.
+    /// The pairs of old and new owner during a move. Each pair counts as one replica.
     pub handovers: Vec<Handover>,
-    /// The next replicas, while their number changes: a level is met among `counts` of the present ones, and among these.
+    /// The new replica set during a replication factor change. A consistency level must be met in both the current set (`counts`)
+    /// and this one.
     pub next: Option<Box<NextReplicas>>,
 }
 
-/// The replicas that a key is to have, while it is joint because their number changes.
+/// A key's new replica set, during the joint phase of a replication factor change.
 #[derive(Clone, Debug)]
 pub struct NextReplicas {
-    /// Their number per datacenter, by `DcIndex`.
+    /// The number of replicas per datacenter, by `DcIndex`.
     pub counts: Vec<u8>,
-    /// The number of all replicas, present and next.
+    /// The size of the union of the current and new sets, per datacenter.
     pub all: Vec<u8>,
-    /// Those that are none yet: they may lack records.
+    /// Nodes that are only in the new set. They may lack records.
     pub coming: Vec<NodeIndex>,
-    /// Those that are none any more soon.
+    /// Nodes that are only in the current set.
     pub leaving: Vec<NodeIndex>,
 }
 
 impl Replicas {
-    /// The node that `node` follows, or that follows it.
+    /// The other node of the handover that `node` is part of.
     pub fn partner(&self, node: NodeIndex) -> Option<NodeIndex> {
         self.handovers.iter().find_map(|&Handover { from, to }| match node {
             _ if node == from => Some(to),
@@ -57,21 +58,21 @@ impl Replicas {
         }
     }
 
-    /// Whether `node` is a replica with all records: one that follows another may lack some.
+    /// Whether `node` is a replica with all records. An incoming owner may lack some.
     pub fn is_complete(&self, node: NodeIndex) -> bool {
         self.nodes.iter().any(|(of, _)| *of == node)
             && self.handovers.iter().all(|handover| handover.to != node)
             && self.membership(node) != Membership::Joining
     }
 
-    /// Whether `node` is a replica that counts alone: it stays one, and follows no other.
+    /// Whether `node` is a replica that is not joining, leaving or part of a handover.
     pub fn is_settled(&self, node: NodeIndex) -> bool {
         self.partner(node).is_none()
             && self.is_complete(node)
             && self.membership(node) != Membership::Leaving
     }
 
-    /// Those that are complete.
+    /// The replicas that have all records.
     pub fn complete(&self) -> impl Iterator<Item = (NodeIndex, DcIndex)> {
         self.nodes.iter().copied().filter(|(node, _)| self.is_complete(*node))
     }
@@ -100,7 +101,7 @@ impl View {
         replicas
     }
 
-    /// The replicas that `partition` of `keyspace` is to have, if their number is to change.
+    /// The replicas of `partition` after the pending replication factor change of `keyspace`, if any.
     pub fn next_replicas(
         &self,
         keyspace: &Keyspace,

@@ -1,9 +1,9 @@
-//! Partitions and keyspaces whose data this node is handing over, and since when it refuses what was planned before.
+//! Seals: fence off stale requests to the partitions and keyspaces that this node is handing over.
 //!
-//! A coordinator may not know yet that the replicas of a key change. A new replica asks the old one to *seal* the partition, or the
-//! keyspace: from then on requests that were planned before both sets of replicas counted are refused. Then it fetches what is left.
+//! A coordinator may not know yet that a key's replicas are changing. The new replica therefore asks the old one to *seal* the
+//! partition or keyspace, which rejects requests planned before the joint phase. It then fetches the remaining records.
 //!
-//! Invariant: after a restart everything counts as sealed that is joint by the stored topology.
+//! Invariant: after a restart, everything that is joint in the stored topology counts as sealed.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Topology;
 use parking_lot::RwLock;
 
-/// What is sealed.
+/// The seals of one node.
 #[derive(Debug)]
 pub(super) struct Seals {
     pub(super) partitions: Sealed<Partition>,
@@ -21,12 +21,12 @@ pub(super) struct Seals {
     pub(super) floors: Sealed<Partition>,
 }
 
-/// The epoch in which each became joint.
+/// The epoch in which each sealed partition or keyspace became joint.
 #[derive(Debug)]
 pub(super) struct Sealed<K>(RwLock<BTreeMap<K, Epoch>>);
 
 impl Seals {
-    /// Those of a node in `dc` that starts with `topology`.
+    /// The initial seals of a node in `dc` that starts with `topology`.
     pub(super) fn of(topology: &Topology, dc: DcIndex) -> Self {
         let here = topology.moves().filter(|((of, _), _)| *of == dc);
         let partitions = here.filter_map(|((_, partition), next)| Some((partition, next.joint()?)));
@@ -50,7 +50,7 @@ impl<K: Ord> Sealed<K> {
         self.0.write().insert(what, since);
     }
 
-    /// Seals it, unless it is sealed since a later epoch.
+    /// Sets a seal, but never lowers its epoch.
     pub(super) fn raise(&self, what: K, since: Epoch) {
         let mut sealed = self.0.write();
         let latest = sealed.entry(what).or_insert(since);

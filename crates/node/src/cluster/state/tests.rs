@@ -1,4 +1,4 @@
-//! What is published is what is stored, whatever the disk says.
+//! The published keyspaces match the stored ones after any disk error.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use rustix::io::Errno;
 use super::{ChangeError, Cluster};
 use crate::store::meta::tests::failing::{CALLS_MAX, Failing, File, How};
 
-/// Creates `carts` while one call to the disk fails; whether one did, and whether the outcome was unknown.
+/// Creates `carts` with an injected disk failure. Returns whether the failure occurred, and whether the outcome was unknown.
 fn create_with(topology: &Arc<Topology>, failing: Failing) -> (bool, bool) {
     let file = File::default();
     let meta = Arc::new(file.open().unwrap());
@@ -41,7 +41,7 @@ fn create_with(topology: &Arc<Topology>, failing: Failing) -> (bool, bool) {
             false
         }
     };
-    // Once there is room everything is known, and works.
+    // Once the disk has space, the outcome is resolved and changes work again.
     cluster.change_keyspaces(|_| Ok::<(), ()>(())).unwrap();
     assert!(!cluster.in_doubt());
     assert_eq!(published(), file.after_power_loss(), "{failing:?}");
@@ -61,7 +61,7 @@ fn what_is_published_is_what_is_stored() {
         let outcomes = (0..CALLS_MAX).map(|after| create_with(&topology, failing(after)));
         let failed: Vec<_> = outcomes.take_while(|(has_failed, _)| *has_failed).collect();
         assert!((4..CALLS_MAX).contains(&failed.len()), "{} calls", failed.len());
-        // Only where the file cannot be opened again is the outcome told as unknown.
+        // The outcome is reported as unknown only if the file cannot be reopened.
         assert_eq!(failed.iter().any(|(_, in_doubt)| *in_doubt), how == How::Lasting, "{how:?}");
     }
 }

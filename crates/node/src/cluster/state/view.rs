@@ -1,4 +1,4 @@
-//! One consistent picture of the cluster: topology, keyspaces and where their partitions lie.
+//! A consistent snapshot of the cluster: topology, keyspaces and partition placement.
 //!
 //! Invariant: every keyspace of a view has its placement tables in the same view.
 
@@ -12,14 +12,14 @@ use atoll_protocol::topology::{Placement, Topology};
 use atoll_protocol::wire::{Gossip, PeerNotice};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// One consistent picture of the cluster.
+/// A consistent snapshot of the cluster.
 #[derive(Debug)]
 pub struct View {
     /// The topology.
     pub topology: Arc<Topology>,
-    /// All keyspaces that were ever defined, as they were: what stored keys belong to.
+    /// The original definitions of all keyspaces ever created. Stored keys refer to these.
     pub keyspaces: KeyspaceMap,
-    /// Those that clients reach, as they are now.
+    /// The keyspaces visible to clients, with their current settings.
     pub in_use: KeyspaceMap,
     pub(super) placement: Placement,
     groups: BTreeMap<KeyspaceId, PlacementGroup>,
@@ -29,7 +29,7 @@ pub struct View {
 }
 
 impl View {
-    /// The picture that `keyspaces` make on `topology`. Cost: computes every placement.
+    /// Builds the view of `keyspaces` on `topology`. Cost: computes every placement.
     pub(crate) fn new(topology: Arc<Topology>, keyspaces: KeyspaceMap) -> Self {
         let placement = Placement::compute(&topology, keyspaces.pairs(&topology));
         let sets_of = |keyspace: &Arc<Keyspace>| {
@@ -50,7 +50,7 @@ impl View {
         Self { regroupings: self.regroupings + u64::from(next.groups != self.groups), ..next }
     }
 
-    /// The same keyspaces on another topology. Cost: computes every placement if other nodes hold data than before.
+    /// The same keyspaces on another topology. Cost: computes every placement if ownership may have changed.
     pub(super) fn with_topology(&self, topology: Arc<Topology>) -> Self {
         if topology.has_moved() || topology.founding_digest() != self.topology.founding_digest() {
             return self.followed_by(topology, self.keyspaces.clone());
@@ -69,7 +69,7 @@ impl View {
         }
     }
 
-    /// The keyspace that clients reach under that name.
+    /// Looks up a client-visible keyspace by name.
     pub fn keyspace(&self, name: &Name) -> Option<&Arc<Keyspace>> {
         self.in_use.by_name(name)
     }
@@ -84,12 +84,12 @@ impl View {
         called.max_by_key(|(_, dropped)| dropped.since).map(|(keyspace, _)| keyspace.id)
     }
 
-    /// Which nodes replicate `keyspace`, as a number that keyspaces with the same replicas share.
+    /// The placement group of `keyspace`: an ID shared by all keyspaces with the same replicas.
     pub fn replica_sets(&self, keyspace: &Keyspace) -> PlacementGroup {
         self.groups.get(&keyspace.id).copied().unwrap_or(PlacementGroup(0))
     }
 
-    /// The same of a keyspace id; `None` if there is no such keyspace.
+    /// The placement group for a keyspace ID; `None` if there is no such keyspace.
     pub fn replica_sets_by_id(&self, keyspace: KeyspaceId) -> Option<PlacementGroup> {
         self.groups.get(&keyspace).copied()
     }
@@ -109,7 +109,7 @@ impl View {
         self.regroupings
     }
 
-    /// The keyspaces with the same replica sets, by these.
+    /// The keyspaces of each placement group.
     pub fn keyspaces_by_sets(&self) -> BTreeMap<PlacementGroup, Vec<&Arc<Keyspace>>> {
         let mut by_sets = BTreeMap::<_, Vec<_>>::new();
         for keyspace in self.keyspaces.iter() {
@@ -118,20 +118,19 @@ impl View {
         by_sets
     }
 
-    /// One keyspace for each of the different replica sets: where all of them are placed.
+    /// One representative keyspace for each placement group.
     pub fn representatives(&self) -> impl Iterator<Item = (PlacementGroup, &Arc<Keyspace>)> {
         let by_sets = self.keyspaces_by_sets().into_iter();
         by_sets.filter_map(|(group, keyspaces)| Some((group, *keyspaces.first()?)))
     }
 
-    /// The keyspaces with these replica sets.
+    /// The keyspaces of a placement group.
     pub fn keyspaces_of(&self, group: PlacementGroup) -> Vec<KeyspaceId> {
         let of = self.keyspaces.iter().filter(|keyspace| self.replica_sets(keyspace) == group);
         of.map(|keyspace| keyspace.id).collect()
     }
 
-    /// What this node tells its peers: what all should agree on, the random number of its process, and the nodes that it
-    /// does not hear.
+    /// Builds a gossip message: the topology and keyspace digests, the boot ID and the silence report.
     pub fn gossip(&self, boot: u64, silent: Vec<NodeIndex>) -> PeerNotice {
         let (topology, keyspaces) = (self.topology.founding_digest(), self.keyspaces.digest());
         PeerNotice::Gossip(Gossip { boot, topology, keyspaces, silent })

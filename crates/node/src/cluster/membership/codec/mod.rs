@@ -1,4 +1,4 @@
-//! SWIM's packets in the repository's one codec, with only nodes of the pool in them.
+//! Encodes SWIM packets with Atoll's standard codec, and rejects packets that name nodes outside the pool.
 //!
 //! ```text
 //! header    src 10, incarnation 2, dst 10, message 4 and up to 11 more      fixed-width bincode (protocol::codec)
@@ -20,7 +20,7 @@ use super::member::Member;
 /// Reads and writes the packets of one pool.
 #[derive(Clone, Debug)]
 pub(super) struct SwimCodec {
-    /// Whether a node is of the pool, by index.
+    /// Pool membership, by node index.
     pool: Arc<[bool]>,
 }
 
@@ -30,10 +30,10 @@ pub(super) enum PacketError {
     /// It is malformed.
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// It names a node that is not of the pool.
+    /// The packet names a node outside the pool.
     #[error("node {} is not of this pool", .0.0)]
     Stranger(NodeIndex),
-    /// There is no room for it.
+    /// The buffer is too small by this many bytes.
     #[error("no room for {0} more bytes")]
     BufferTooSmall(usize),
 }
@@ -49,7 +49,7 @@ impl SwimCodec {
         all.filter_map(|(node, is_member)| is_member.then_some(node))
     }
 
-    /// Whether `node` is of the pool.
+    /// Whether `node` belongs to the pool.
     pub(super) fn has(&self, node: NodeIndex) -> bool {
         self.pool.get(usize::from(node.0)).copied().unwrap_or(false)
     }

@@ -1,4 +1,4 @@
-//! Packets as they are drawn, and what is refused.
+//! Tests of the documented packet layout, and of invalid packets.
 
 use std::sync::Arc;
 

@@ -1,10 +1,10 @@
-//! What one detector takes over from another one when nodes join or leave.
+//! Carries state over to the new detector when nodes join or leave.
 
 use super::Detector;
 
 impl Detector {
-    /// Goes on where `before` ends, which knew other nodes. It takes over what requests were told, so that it notices what differs,
-    /// and judges no node earlier: this process may have stood still.
+    /// Takes over from `before`, the detector for the previous set of nodes. Keeps the published health, so that changes are
+    /// detected, and any grace period after a process pause.
     pub(in crate::cluster::membership) fn follow(&mut self, before: Self) {
         let counted_from = self.silence.counted_from().max(before.silence.counted_from());
         self.silence.restart(counted_from);

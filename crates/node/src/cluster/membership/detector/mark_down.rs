@@ -1,4 +1,4 @@
-//! Marks suspects down: with enough observers at once, without them later, and not at all if the suspect contradicts.
+//! Marks a suspect down once there are enough observers, unless it refutes the suspicion first.
 
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::Pool;
@@ -11,7 +11,7 @@ use super::{Detector, Effect};
 use crate::mutants::{Mutant, seeded_bug};
 
 impl Detector {
-    /// Marks those suspects down that enough observers do not hear, and forgets those that have contradicted.
+    /// Marks down the suspects that enough observers report as silent, and drops refuted suspicions.
     pub(super) fn try_held(&mut self, now: MonoTime, effects: &mut Vec<Effect>) {
         for ((pool, node), timer) in std::mem::take(&mut self.held) {
             if self.suspect(pool, &timer).is_none() {
@@ -27,8 +27,8 @@ impl Detector {
         }
     }
 
-    /// Tells every suspect that it is one. Gossip ends after a few packets, and the node that began a suspicion may have died
-    /// since: no other node would ever end it, as answers to probes do not.
+    /// Notifies every suspect directly. Gossip stops after a few packets, and the node that raised the suspicion may have died.
+    /// Replies to probes do not clear a suspicion, so it could otherwise last forever.
     pub(super) fn notify_suspects(&mut self, now: MonoTime, effects: &mut Vec<Effect>) {
         for pool in [Pool::Lan, Pool::Wan] {
             for node in self.others() {
@@ -42,7 +42,7 @@ impl Detector {
         }
     }
 
-    /// The suspect that a timer would mark down, unless it has contradicted.
+    /// The suspect that `timer` would mark down; `None` if it has refuted the suspicion.
     fn suspect(&self, pool: Pool, timer: &Timer<Member>) -> Option<MemberState> {
         let Timer::ChangeSuspectToDown { member_id, incarnation, .. } = timer else { return None };
         let member_state = self.pools.get(&pool)?.member_state(member_id.node)?;

@@ -1,22 +1,22 @@
 //! The failure detector: SWIM in two pools, and several observers before a node is marked down.
 //!
-//! Pure: the driver (`watch.rs`) brings packets, silence reports and the time, and carries out effects.
+//! A pure state machine: the driver (`watch.rs`) supplies packets, silence reports and the time, and executes the effects.
 //!
-//! 1. The nodes of a datacenter watch each other in its LAN pool, all nodes in the WAN pool (`swim.rs`); a node of the own
-//!    datacenter is judged by the LAN pool, any other by the WAN pool.
-//! 2. A node that answers neither our probe nor those that others sent for us is suspect, and has a few seconds to contradict.
-//! 3. Then it is marked down, but only if several observers do not hear it (`silence.rs`). Until there are, that is
-//!    held back, and the suspect is told that it is one.
-//! 4. A node that was marked down and speaks on a new link is up here at once. It is asked to join, learns that it was marked
-//!    down, and comes back under its next generation.
-//! 5. *Pause guard*: if the detector woke up more than a second late, this process stood still. Whatever should have come
-//!    meanwhile says nothing about others; all timers start over, and no node is judged for a while.
+//! 1. The nodes of a datacenter monitor each other in a LAN pool, and all nodes do so in the WAN pool (`swim.rs`). The LAN pool
+//!    decides the state of local nodes, and the WAN pool that of remote ones.
+//! 2. A node that answers neither a direct nor an indirect probe becomes suspect, and has a few seconds to refute that.
+//! 3. It is then marked down, but only if several observers report it as silent (`silence.rs`). Until they do, the decision is
+//!    deferred and the suspect is notified.
+//! 4. A down node that sends on a new link immediately counts as up here. It is asked to join, learns that it was marked down,
+//!    and rejoins with its next generation.
+//! 5. *Pause guard*: if the detector wakes more than a second late, this process was paused, and missing messages say nothing
+//!    about the peers. All timers are postponed, and no node is marked down during a grace period.
 //!
 //! Invariants
 //! - Detection adds no node to the topology and removes none: it moves no data.
 //! - A node that hears no other node marks none down, in clusters of three nodes and more.
 //!
-//! Source: Das et al., "SWIM", 2002; Dadgar et al., "Lifeguard", 2017, for the distrust of one's own slowness.
+//! Source: Das et al., "SWIM", 2002; Dadgar et al., "Lifeguard", 2017, for local health awareness.
 
 mod follow;
 mod mark_down;
@@ -40,44 +40,44 @@ use crate::cluster::net::{LastContact, PeerHealth};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::per_node::PerNode;
 
-/// Between two looks at who is linked and who is silent.
+/// The interval between checks for disconnected and silent peers.
 const LOOK_PERIOD: Duration = Duration::from_millis(500);
 
-/// Waking up so late means that this process stood still.
+/// A wake-up later than this means that the process was paused.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
-/// How long no node is judged after that: links that broke meanwhile are made again within a second or two.
+/// How long detection is suspended after a pause. Links that broke meanwhile reconnect within a second or two.
 const GRACE_PERIOD: Duration = Duration::from_secs(3);
 
-/// What the detector learns.
+/// An event for the detector.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// A datagram of `from`, by the certificate of its link.
+    /// A datagram. The link's certificate identifies its sender.
     Datagram {
         /// The sender.
         from: NodeIndex,
         /// Its bytes.
         bytes: Bytes,
     },
-    /// This node has said its first word on a new link.
+    /// The peer has sent its first message on a new link.
     Greeted(NodeIndex),
-    /// What `from` reports.
+    /// A peer's silence report.
     Silence {
         /// The reporter.
         from: NodeIndex,
-        /// All nodes that it does not hear.
+        /// All nodes that the reporter has not heard from recently.
         silent: Vec<NodeIndex>,
     },
 }
 
-/// What the driver has to do.
+/// An action for the driver to execute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Effect {
     /// Send a datagram; it may be lost.
     Send { to: NodeIndex, datagram: Bytes },
-    /// Have requests treat the node accordingly.
+    /// Set the peer health that request routing uses.
     SetHealth { node: NodeIndex, health: PeerHealth },
-    /// Publish what is believed now.
+    /// Publish a new snapshot of the suspicions.
     Publish(Arc<Suspicions>),
 }
 
@@ -95,18 +95,17 @@ pub(super) struct Detector {
     /// Whether each node belongs to the cluster.
     members: Arc<[bool]>,
     pools: BTreeMap<Pool, Swim>,
-    /// By when, in the order in which they were set.
+    /// Keyed by due time, then by creation order.
     timers: BTreeMap<(MonoTime, u64), Timeout>,
     timers_set: u64,
     silence: SilenceReports,
-    /// By node.
     subjects: PerNode<Subject>,
     /// Suspects that are marked down once there are enough observers.
     held: BTreeMap<(Pool, NodeIndex), Timer<Member>>,
     published: Arc<Suspicions>,
 }
 
-/// What a timer is for.
+/// The kind of a timer.
 #[derive(Clone, Debug)]
 enum Timeout {
     Look,
@@ -114,21 +113,21 @@ enum Timeout {
     Swim(Pool, Timer<Member>),
 }
 
-/// What is remembered of each node.
+/// The detector's state for one peer.
 #[derive(Clone, Debug)]
 struct Subject {
-    /// The pool that judges it.
+    /// The pool that decides the peer's state.
     judge: Pool,
-    /// When it said its first word on a link that is open since; `None` without a link.
+    /// When the peer first sent on its current link; `None` without a link.
     greeted: Option<MonoTime>,
     /// When its pool last marked it down.
     marked_down: MonoTime,
-    /// What requests were told.
+    /// The health last published for request routing.
     health: PeerHealth,
 }
 
 impl Detector {
-    /// The detector of a process that starts now, and what it begins with.
+    /// Creates a detector and schedules its first timers.
     pub(super) fn new(
         place: &OwnPlace,
         (now, wall): (MonoTime, WallTime),
@@ -171,12 +170,12 @@ impl Detector {
         detector
     }
 
-    /// When it wants to be woken.
+    /// When the next timer is due.
     pub(super) fn wake_at(&self) -> MonoTime {
         self.timers.first_key_value().map_or(MonoTime::ZERO, |((at, _), _)| *at)
     }
 
-    /// Looks whether this process stood still. Comes first whenever the driver wakes up.
+    /// Detects a pause of this process. The driver must call this first after every wake-up.
     pub(super) fn guard(&mut self, now: MonoTime) {
         let late = now.since(self.wake_at());
         if late <= PAUSE_MIN || seeded_bug(Mutant::PauseUnguarded) {
@@ -198,12 +197,12 @@ impl Detector {
         }
     }
 
-    /// Takes in what was learnt.
+    /// Processes one input.
     pub(super) fn handle(&mut self, now: MonoTime, input: Input, effects: &mut Vec<Effect>) {
         match input {
             Input::Datagram { from, bytes } => self.on_datagram(now, from, bytes, effects),
             Input::Greeted(node) => self.on_greeted(now, node, effects),
-            // A node that was removed hears the others no more.
+            // Ignore reports from a removed node, which no longer hears any peer.
             Input::Silence { from, .. } if !self.has(from) => {}
             Input::Silence { from, silent } => {
                 self.silence.report(from, &silent);
@@ -236,7 +235,7 @@ impl Detector {
         self.set(now, Timeout::Look);
         let pools: Vec<Pool> = self.pools.keys().copied().collect();
         for pool in pools {
-            // No node can be reached yet: what it wants to send is lost.
+            // No peer is connected yet, so outgoing packets are discarded.
             self.within(now, pool, &mut Vec::new(), |swim, out| swim.begin(out));
         }
     }
@@ -261,7 +260,7 @@ impl Detector {
     fn on_greeted(&mut self, now: MonoTime, node: NodeIndex, effects: &mut Vec<Effect>) {
         let subject = &mut self.subjects[node];
         subject.greeted = Some(now);
-        // Net has told requests so already. But the node may have been marked down since, before this was heard here.
+        // `Peers` has already set the node up, but the detector may have marked it down again before this input arrived.
         subject.health = PeerHealth::Up;
         effects.push(Effect::SetHealth { node, health: PeerHealth::Up });
         self.silence.hear(node);
@@ -278,7 +277,7 @@ impl Detector {
         });
     }
 
-    /// Notes who is linked and who is silent, and asks those to join who are linked and no members.
+    /// Updates each peer's link and silence state, and asks connected peers to join the pools that they are missing from.
     fn look(
         &mut self,
         now: MonoTime,
@@ -315,7 +314,7 @@ impl Detector {
         self.try_held(now, effects);
     }
 
-    /// Has a pool do something, and takes care of what it wants done then.
+    /// Runs an operation on a pool, then handles the resulting notifications, packets and timers.
     fn within(
         &mut self,
         now: MonoTime,

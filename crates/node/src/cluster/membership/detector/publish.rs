@@ -1,5 +1,4 @@
-//! What is believed: worked out anew from the pools and the evidence after everything that happens, and told where it is
-//! news.
+//! Recomputes each peer's state from the pools and silence reports after every event, and publishes changes.
 
 use std::sync::Arc;
 
@@ -16,7 +15,7 @@ use crate::cluster::net::PeerHealth;
 use crate::mutants::{Mutant, seeded_bug};
 
 impl Detector {
-    /// The pools in which `node` belongs and is no member, or was never met.
+    /// The pools that `node` belongs to, but in which it is down or has never been seen.
     pub(super) fn absent_from(&self, node: NodeIndex) -> Vec<Pool> {
         let is_absent = |swim: &Swim| {
             let member_state = swim.member_state(node);
@@ -28,7 +27,7 @@ impl Detector {
         self.pools.iter().filter(|(_, swim)| is_absent(swim)).map(|(pool, _)| *pool).collect()
     }
 
-    /// Works out what is believed now, and adds an effect for what is new.
+    /// Recomputes the suspicions, and emits an effect for each change.
     pub(super) fn publish(&mut self, now: MonoTime, effects: &mut Vec<Effect>) {
         let mut next = Suspicions { silent: self.silence.silent(), ..Suspicions::default() };
         for node in self.others() {

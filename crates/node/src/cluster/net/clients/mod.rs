@@ -1,18 +1,18 @@
-//! What clients have under way at this node: in all, by client name, and on each connection.
+//! Limits the client requests in flight: per node, per client name and per connection.
 //!
 //! ```text
-//! link ─frames─▶ read_requests ── the answer has a slot ─▶ Handler ─▶ RequestPermit … answer, place given back
+//! link ─frames─▶ read_requests ── the answer has a slot ─▶ Handler ─▶ RequestPermit … answer, permit released
 //!                      └── no slot: nothing more is read, and QUIC tells the client to wait
 //! ```
 //!
-//! 1. A request is read only when the connection's outbox has a slot for its answer, beside those of the requests under way.
-//! 2. It takes a [`RequestPermit`]. Where the bound is reached, its answer is a refusal, which has the slot.
-//! 3. The place is given back when the answer is in the outbox.
+//! 1. A request is read only when the connection's outbox has a slot for its reply, in addition to one per request in flight.
+//! 2. The request takes a [`RequestPermit`]. If a limit is reached, the slot is used for the rejection.
+//! 3. The permit is released once the reply is in the outbox.
 //!
 //! Invariants
-//! - Requests under way never exceed the free slots of the outbox, so that a small answer always finds one.
-//! - A client that does not read its answers is not read either, and holds up no other client.
-//! - One client name cannot use up the bytes or the questions of all (`protocol::sharing::may_hold`).
+//! - Requests in flight never outnumber the free outbox slots, so a small reply always fits.
+//! - If a client stops reading replies, the node stops reading its requests. Other clients are unaffected.
+//! - One client name cannot exhaust the shared limits on bytes or cluster-wide queries (`protocol::sharing::may_hold`).
 
 #[cfg(test)]
 mod tests;
@@ -36,15 +36,14 @@ use crate::mutants::{Mutant, seeded_bug};
 const BATCH_REQUESTS: NonZeroUsize =
     NonZeroUsize::new(BURST_REQUESTS_MAX).expect("a burst has a request");
 
-/// Bytes of values in the requests that all clients have under way: what the outbox to one peer holds, so that puts that
-/// are begun can be sent to every replica.
+/// The limit on value bytes in all client requests in flight. It equals the size of a peer outbox, so that admitted puts can be
+/// sent to every replica.
 const REQUEST_BYTES_MAX: usize = atoll_quic::OUTBOX_BYTES_MAX;
 
-/// Questions to all nodes that one connection may have under way.
+/// The limit on cluster-wide queries in flight per connection.
 const CONNECTION_QUESTIONS_MAX: usize = 8;
 
-/// Questions to all nodes that applications may have under way, and as many more operators: 128 of the 4 096 frames of an
-/// outbox.
+/// The limit on cluster-wide queries in flight, for applications and admins separately: together 128 of an outbox's 4,096 frames.
 const QUESTIONS_MAX: usize = 64;
 
 /// All clients of one node. Cheap to clone.
@@ -53,7 +52,7 @@ pub(super) struct Clients {
     totals: Arc<Totals>,
 }
 
-/// What all clients have under way.
+/// The resources in use by all clients.
 #[derive(Default)]
 struct Totals {
     requests: AtomicUsize,
@@ -64,7 +63,7 @@ struct Totals {
     by_name: Mutex<BTreeMap<Role, Arc<Holdings>>>,
 }
 
-/// What all connections of one client name have under way.
+/// The resources in use by all connections of one client name.
 #[derive(Default)]
 struct Holdings {
     /// Changed only while `by_name` is locked.
@@ -73,7 +72,7 @@ struct Holdings {
     questions: AtomicUsize,
 }
 
-/// A client's connection in use.
+/// A client connection and its resource usage.
 pub struct ClientLink {
     link: Arc<dyn Link>,
     requests_max: usize,
@@ -84,13 +83,13 @@ pub struct ClientLink {
     totals: Arc<Totals>,
 }
 
-/// The place of a request under way; given back when it is dropped.
+/// A permit for a request in flight, released on drop.
 pub struct RequestPermit {
     client: Arc<ClientLink>,
     bytes: usize,
 }
 
-/// The place of a question to all nodes; given back when it is dropped.
+/// A permit for a cluster-wide query, released on drop.
 pub struct Question {
     client: Arc<ClientLink>,
 }
@@ -101,7 +100,7 @@ impl Clients {
         self.totals.requests.load(Ordering::Acquire)
     }
 
-    /// A connection without requests.
+    /// Registers a new connection.
     pub(super) fn link(&self, link: Arc<dyn Link>) -> Arc<ClientLink> {
         // The other slots are for refusals.
         let requests_max = CONNECTION_REQUESTS_MAX.min(link.room().slots * 3 / 4);
@@ -127,7 +126,7 @@ impl ClientLink {
         &self.link
     }
 
-    /// Hands every frame to `serve` when its answer has a slot; until the connection ends.
+    /// Passes each frame to `serve` once its reply has an outbox slot. Returns when the connection closes.
     pub(super) async fn read_requests(&self, serve: impl Fn(Frame) + Send) {
         let mut frames = Vec::new();
         while self.link.recv_many(&mut frames, BATCH_REQUESTS).await > 0 {
@@ -137,19 +136,19 @@ impl ClientLink {
                 serve(frame);
             }
             if is_burst {
-                // What this batch has to send leaves before the next one is begun.
+                // Let this batch's output be sent before starting the next batch.
                 tokio::task::yield_now().await;
             }
         }
     }
 
-    /// Returns when one more answer fits in the outbox, beside those of all requests under way.
+    /// Waits until the outbox has a slot for each request in flight, plus one.
     async fn answer_has_slot(&self) {
         if seeded_bug(Mutant::ReplyDropped) {
             return;
         }
         loop {
-            // In this order: an answer takes its slot before its request is over.
+            // Read the request count first: a reply takes its slot before its permit is released.
             let wanted = self.requests.load(Ordering::Acquire) + 1;
             if self.link.room().free >= wanted || self.link.is_closed() {
                 return;
@@ -158,8 +157,8 @@ impl ClientLink {
         }
     }
 
-    /// Takes a place for a request with a value of so many bytes. There is one whatever the bounds say, for its answer; with the
-    /// bound that was reached, if the answer must be a refusal.
+    /// Admits a request with a value of `bytes`. Always returns a permit, which reserves the reply's slot. If the request must be
+    /// rejected, also returns the limit that it exceeds.
     pub fn enter(self: &Arc<Self>, bytes: usize) -> (RequestPermit, Result<(), Limit>) {
         self.totals.requests.fetch_add(1, Ordering::Relaxed);
         let requests = self.requests.fetch_add(1, Ordering::Relaxed);
@@ -170,7 +169,7 @@ impl ClientLink {
             let everywhere = self.totals.bytes.fetch_add(bytes, Ordering::Relaxed);
             let own: usize = self.holdings.bytes.fetch_add(bytes, Ordering::Relaxed);
             let holders = || self.holders(|of| &of.bytes);
-            // One request is taken whatever its size: the keyspace judges that.
+            // A single request is admitted at any size; the keyspace's size limit applies later.
             if everywhere > 0
                 && !may_hold(own + bytes, everywhere + bytes, REQUEST_BYTES_MAX, holders)
             {
@@ -186,10 +185,10 @@ impl ClientLink {
         (place, admitted)
     }
 
-    /// Takes a place for a question to all nodes.
+    /// Acquires a permit for a cluster-wide query.
     ///
     /// # Errors
-    /// The bound that is reached.
+    /// The limit that was reached.
     pub fn question(self: &Arc<Self>) -> Result<Question, Limit> {
         let here = self.questions.fetch_add(1, Ordering::Relaxed);
         let everywhere = self.questions_of_role().fetch_add(1, Ordering::Relaxed);
@@ -215,7 +214,7 @@ impl ClientLink {
             .count()
     }
 
-    /// Operators have places of their own, so that they learn what is wrong while applications ask too much.
+    /// Admins have a separate quota, so that they can diagnose an overload caused by applications.
     fn questions_of_role(&self) -> &AtomicUsize {
         match self.link.identity().is_admin() {
             true => &self.totals.admin_questions,
@@ -225,7 +224,7 @@ impl ClientLink {
 }
 
 impl RequestPermit {
-    /// The connection on which it is answered.
+    /// The connection for the reply.
     pub fn link(&self) -> &Arc<dyn Link> {
         &self.client.link
     }

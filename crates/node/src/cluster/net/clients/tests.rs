@@ -90,7 +90,7 @@ fn frame(request: u64) -> Frame {
     Frame { kind: 1, budget: None, request, epoch: Epoch(1), meta, payload }
 }
 
-/// A link on which so many requests arrive.
+/// A link that delivers the given number of requests.
 fn narrow(role: fn(Name) -> Role, requests: u64) -> Arc<Narrow> {
     let name = |text| Name::new(text).unwrap();
     let identity = Identity { cluster: name("test"), role: role(name("somebody")) };
@@ -120,7 +120,7 @@ async fn every_request_of_a_burst_has_a_slot_for_its_answer() {
     let link = narrow(application, 1_000);
     let client = Clients::default().link(link.clone());
     let answer = |frame| {
-        // What is not sent is what this is about.
+        // A failed send shows up below as a missing reply.
         let _ = link.send(frame);
     };
     client.read_requests(answer).await;
@@ -173,7 +173,7 @@ fn values_under_way_are_bounded_on_each_connection_and_in_all() {
     places.pop();
     enter(&all[2]).1.unwrap();
     drop(places);
-    // The largest value that a frame carries is judged by its keyspace.
+    // Even the largest value that fits a frame is admitted; the keyspace enforces the size limit.
     clients.link(narrow(application, 0)).enter(17 * RECORD_BYTES_MAX_CEILING).1.unwrap();
 }
 

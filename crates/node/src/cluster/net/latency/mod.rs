@@ -1,13 +1,12 @@
-//! How long one peer takes to answer reads: a smoothed latency, a 99th percentile, and how many are under way.
+//! Read statistics for one peer: smoothed latency, 99th percentile and reads in flight.
 //!
-//! Latencies are counted in buckets, four per doubling. When [`SAMPLES_MAX`] have been counted every bucket is halved, so
-//! that what is older counts less: with 100 reads a second the last few seconds decide.
+//! The histogram has four buckets per doubling. At [`SAMPLES_MAX`] samples all counts are halved, so old samples decay: at 100
+//! reads per second, the last few seconds dominate.
 //!
 //! Invariants
 //! - Memory is constant, and a sample is dropped rather than waiting for the lock.
-//! - A read that was called off counts with the time that it had taken by then: it was at least so slow.
-//! - A peer that is not read is not slow for ever: what it took longer than its round trip is halved every
-//!   [`FORGET_AFTER`].
+//! - A cancelled read counts with its elapsed time, a lower bound on its latency.
+//! - A peer that gets no reads does not stay slow forever: its latency above the round-trip time halves every [`FORGET_AFTER`].
 
 #[cfg(test)]
 mod tests;
@@ -19,25 +18,25 @@ use atoll_protocol::burst::Burst;
 use atoll_protocol::time::MonoTime;
 use parking_lot::RwLock;
 
-/// Buckets per doubling of the latency: what is read from them is at most a quarter too long.
+/// Buckets per doubling of the latency. A percentile is overestimated by at most 25%.
 const BUCKETS_PER_DOUBLING: usize = 4;
 
-/// Doublings from 8 µs on that are told apart: up to 34 s.
+/// The histogram's range: 8 µs to 34 s.
 const DOUBLINGS: usize = 22;
 
-/// Latencies below so many bits of nanoseconds (8 µs) are not told apart.
+/// Log2 of the lowest resolved latency in nanoseconds (8 µs).
 const SHORTEST_BITS: u32 = 13;
 
-/// Samples before a percentile is told: with fewer it would be the greatest of a handful.
+/// The minimum number of samples for a percentile. With fewer, it would be just the maximum of a handful.
 const SAMPLES_MIN: u32 = 32;
 
 /// Samples after which all counts are halved.
 const SAMPLES_MAX: u32 = 1_024;
 
-/// Time in which an old excess over the round trip is halved.
+/// The half-life of the latency above the round-trip time.
 const FORGET_AFTER: Duration = Duration::from_secs(5);
 
-/// Reads of one peer.
+/// The read statistics of one peer.
 #[derive(Debug)]
 pub(super) struct ReadLatency {
     under_way: AtomicU32,
@@ -54,7 +53,6 @@ struct State {
 }
 
 impl ReadLatency {
-    /// Nothing is known yet.
     pub(super) fn new() -> Self {
         let counts = [0; BUCKETS_PER_DOUBLING * DOUBLINGS];
         let burst = Burst::default();
@@ -62,7 +60,7 @@ impl ReadLatency {
         Self { under_way: AtomicU32::new(0), state: RwLock::new(state) }
     }
 
-    /// A read is sent.
+    /// Records the start of a read.
     pub(super) fn begin(&self, now: MonoTime) {
         if let Some(mut state) = self.state.try_write() {
             state.burst.add(now);
@@ -70,18 +68,18 @@ impl ReadLatency {
         self.under_way.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// It is not waited for any more.
+    /// Records that a read has completed or was abandoned.
     pub(super) fn end(&self) {
         self.under_way.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Reads under way.
+    /// The number of reads in flight.
     #[cfg(test)]
     pub(super) fn under_way(&self) -> u32 {
         self.under_way.load(Ordering::Relaxed)
     }
 
-    /// It took so long, or at least so long.
+    /// Records a latency sample, which is a lower bound if the read was abandoned.
     pub(super) fn took(&self, latency: Duration, now: MonoTime) {
         let Some(mut state) = self.state.try_write() else { return };
         let old = state.smoothed.unwrap_or(latency);
@@ -97,13 +95,13 @@ impl ReadLatency {
         }
     }
 
-    /// Of a hundred reads one takes longer; `None` while too few are known.
+    /// The 99th percentile; `None` with too few samples.
     pub(super) fn p99(&self) -> Option<Duration> {
         let state = self.state.read();
         if state.total < SAMPLES_MIN {
             return None;
         }
-        // The sample with this rank from above is the percentile.
+        // The percentile is the sample with this rank, counted from the slowest.
         let mut above = state.total / 100;
         for (bucket, count) in state.counts.iter().enumerate().rev() {
             if *count > above {
@@ -114,8 +112,8 @@ impl ReadLatency {
         None
     }
 
-    /// What another read would cost: the smoothed latency, times the reads that would be under way then. Those of an open
-    /// burst do not count, so that the peer that got its first read gets the others, too.
+    /// The estimated cost of one more read: the smoothed latency times the reads in flight, including the new one. Reads of an
+    /// open burst are excluded, so that the whole burst goes to the same peer.
     pub(super) fn cost(&self, rtt: Duration, now: MonoTime) -> Duration {
         let state = self.state.read();
         let age = now.since(state.last).as_nanos() / FORGET_AFTER.as_nanos();
@@ -138,7 +136,7 @@ fn bucket(latency: Duration) -> usize {
     index.min(BUCKETS_PER_DOUBLING * DOUBLINGS - 1)
 }
 
-/// Everything that is counted in `bucket` is shorter.
+/// The exclusive upper bound of `bucket`.
 fn upper_bound(bucket: usize) -> Duration {
     let (doubling, quarter) = (bucket / BUCKETS_PER_DOUBLING, bucket % BUCKETS_PER_DOUBLING);
     let quarters = u64::try_from(quarter).unwrap_or(0) + 5;

@@ -1,4 +1,4 @@
-//! Latencies that are told to the statistics of one peer, and what they make of them.
+//! Tests of the per-peer latency statistics.
 
 use super::*;
 

@@ -1,14 +1,13 @@
-//! Reads of peers: calls that are timed, counted while they are under way, and called off on the wire.
+//! Reads from peers: calls that are timed, counted while in flight, and can be cancelled remotely.
 //!
-//! 1. [`Peers::begin_read`] sends the request. The task that receives the answer hands it on at once.
-//! 2. How long the answer took goes to the peer's statistics (`latency.rs`); so does how long a read had taken when it
-//!    was called off or its deadline passed.
+//! 1. [`Peers::begin_read`] sends the request. The task that receives the reply runs the callback directly.
+//! 2. The latency is added to the peer's statistics (`latency`), as is the elapsed time of a cancelled or timed-out read.
 //! 3. [`ReadCall::call_off`] forgets the call and sends a cancel frame, which may overtake the request.
 //!
 //! Invariants
-//! - A read is under way exactly while it is among the calls: it is answered, or its link breaks, or its [`ReadCall`] is
-//!   dropped or called off. Dropping sends nothing.
-//! - The answer is handed on at most once, and never after the `ReadCall` was dropped.
+//! - A read counts as in flight exactly while its call is registered: until the reply arrives, the link breaks, or its
+//!   [`ReadCall`] is dropped or cancelled. Dropping sends nothing.
+//! - The callback runs at most once, and never after the `ReadCall` was dropped.
 
 #[cfg(test)]
 mod tests;
@@ -27,7 +26,7 @@ use super::peers::Peers;
 use super::rpc::CallError;
 use super::{Link, SendFailure};
 
-/// A read under way. It is forgotten when this is dropped.
+/// A read in flight. Dropping it abandons the read.
 pub struct ReadCall {
     peers: Arc<Peers>,
     to: NodeIndex,
@@ -37,12 +36,12 @@ pub struct ReadCall {
     link: Arc<dyn Link>,
 }
 
-/// What came of a read: the answer and its payload, or [`CallError::Lost`] or [`CallError::Malformed`].
+/// The result of a read: the reply and its payload, [`CallError::Lost`] or [`CallError::Malformed`].
 pub type ReadAnswer = Result<(PeerReply, Bytes), CallError>;
 
 impl Peers {
-    /// Sends a read that was planned in the epoch `planned`; `then` is called with the answer, by the task that receives it, and must not wait. It is called past the deadline
-    /// as well: the caller has a timer already, and drops the call.
+    /// Sends a read that was planned in epoch `planned`. `then` runs on the task that receives the reply, and must not block. It
+    /// also runs after the deadline: the caller has its own timer, and drops the call on timeout.
     ///
     /// # Errors
     /// [`SendFailure`]; the peer was not asked.
@@ -73,7 +72,7 @@ impl Peers {
         let id = self
             .calls
             .register(open.id, Box::new(move |frame| then(peers.read_over((to, began), frame))));
-        // From here on dropping `call` undoes both.
+        // From here on, dropping `call` unregisters it and decrements the in-flight count.
         let call = ReadCall { peers: self.clone(), to, id, began, deadline, link: open.link };
         let envelope = Envelope {
             request: id,
@@ -91,7 +90,7 @@ impl Peers {
         Ok(call)
     }
 
-    /// The read of `to` is over that was sent at `began`.
+    /// Completes a read: updates the peer's statistics and decodes the reply.
     fn read_over(&self, (to, began): (NodeIndex, MonoTime), frame: Option<Frame>) -> ReadAnswer {
         self.reads_of(to).end();
         let frame = frame.ok_or(CallError::Lost)?;
@@ -100,12 +99,12 @@ impl Peers {
         Ok((reply, frame.payload))
     }
 
-    /// Time within which 99 of 100 reads of `peer` are answered, once enough are known.
+    /// The 99th percentile of the read latency of `peer`; `None` with too few samples.
     pub fn read_p99(&self, peer: NodeIndex) -> Option<Duration> {
         self.reads_of(peer).p99()
     }
 
-    /// What another read of `peer` would cost; to be compared among peers of one datacenter.
+    /// The estimated cost of one more read from `peer`, for ranking the peers of one datacenter.
     pub fn read_cost(&self, peer: NodeIndex, now: MonoTime) -> Duration {
         let rtt = self.rtt(peer).unwrap_or(Duration::MAX);
         self.reads_of(peer).cost(rtt, now)
@@ -113,7 +112,7 @@ impl Peers {
 }
 
 impl ReadCall {
-    /// Tells the peer that the answer is not needed any more, unless it has come.
+    /// Cancels the read and notifies the peer, unless the reply has already arrived.
     pub fn call_off(self) {
         let peers = &self.peers;
         if !self.forget() {
@@ -124,12 +123,12 @@ impl ReadCall {
         let envelope = Envelope { request: 0, epoch: peers.epoch(), budget: None };
         let Ok(frame) = wire::to_frame(&notice, Bytes::new(), envelope) else { return };
         if let Err(error) = self.link.send(frame) {
-            // The peer answers for nothing.
+            // Harmless: the peer's reply will be ignored.
             tracing::debug!(peer = %self.to, %error, "cancel not sent");
         }
     }
 
-    /// Ends the read; false if it was over.
+    /// Unregisters the read. Returns false if it had already ended.
     fn forget(&self) -> bool {
         let was_under_way = self.peers.calls.forget(self.id);
         if was_under_way {

@@ -1,4 +1,4 @@
-//! Reads over a link that writes down what it is given.
+//! Tests of reads over a link that records sent frames.
 
 use atoll_protocol::ids::{Epoch, KeyspaceId};
 use atoll_protocol::wire::Kind;
@@ -28,7 +28,7 @@ fn reply(request: u64, reply: &PeerReply) -> Frame {
     wire::to_frame(reply, Bytes::new(), envelope).unwrap()
 }
 
-/// Begins a read of `peer`; what it comes to, once that is known, is left in the box.
+/// Starts a read from `peer`, and returns a slot that receives its result.
 fn begin(
     peers: &Arc<Peers>,
     peer: NodeIndex,
@@ -51,7 +51,7 @@ async fn a_read_is_counted_while_it_is_under_way_and_timed_when_it_is_answered()
     peers.complete(reply(request.request, &PeerReply::Absent));
     assert_eq!(told.lock().take(), Some(Ok((PeerReply::Absent, Bytes::new()))));
     assert_eq!(peers.reads_of(PEER).under_way(), 0);
-    // Called off too late: the peer is not told.
+    // Cancelling after the reply sends nothing.
     call.unwrap().call_off();
     assert_eq!(link.sent.lock().len(), 1);
     assert!(peers.read_cost(PEER, peers.env.mono()) >= idle);

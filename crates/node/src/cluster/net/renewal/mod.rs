@@ -1,9 +1,9 @@
-//! Links that follow this node's certificate: a peer that is connected sees a new one before the old one ends.
+//! Replaces links after a certificate renewal, so that connected peers see the new certificate before the old one expires.
 //!
-//! 1. A link that showed the peer an earlier certificate is outdated; `membership/dial.rs` then makes another one beside it.
-//! 2. Each side sends on the link that it took into use last. If both dial at once, these may be different ones. So another link
-//!    is made for as long as an outdated one is used by either side.
-//! 3. An outdated link is closed when the peer has not been heard on it for some time: then nothing is under way there.
+//! 1. A link opened with an earlier certificate is outdated. `membership/dial.rs` then opens an additional one.
+//! 2. Each side sends on the link that it registered last. If both dial at once, these may differ, so new links are opened until
+//!    neither side uses an outdated one.
+//! 3. An outdated link is closed once it has been silent long enough that nothing is in flight on it.
 
 #[cfg(test)]
 mod tests;
@@ -15,13 +15,13 @@ use atoll_protocol::ids::NodeIndex;
 use super::peers::{OpenLink, Peers};
 use super::{LinkClose, PeerLink};
 
-/// Time that both sides get to use a new link: more than some round trips, and the time between two notices of gossip.
+/// The time for both sides to switch to a new link: more than a few round trips plus a gossip interval.
 const SWITCH: Duration = Duration::from_secs(3);
 
-/// Time for which an outdated link is kept beside the one that has replaced it.
+/// How long an outdated link stays open after it is replaced.
 const KEPT: Duration = Duration::from_secs(10);
 
-/// Silence on an outdated link after which the peer does not use it any more: it gossips once a second.
+/// An outdated link counts as unused after this much silence. Peers gossip once a second.
 const SILENCE: Duration = Duration::from_secs(6);
 
 impl Peers {
@@ -33,7 +33,7 @@ impl Peers {
         }
     }
 
-    /// Whether `peer` is connected, and needs another link to see the certificate that this node has by now.
+    /// Whether `peer` is connected, but needs a new link to see this node's current certificate.
     pub fn needs_renewal(&self, peer: NodeIndex) -> bool {
         let state = self.slots[peer].state.read();
         let open = || state.links.iter().filter(|open| !open.link.is_closed());
@@ -46,7 +46,7 @@ impl Peers {
     /// Closes outdated links of `peer` that another one has replaced for long enough.
     pub fn close_outdated(&self, peer: NodeIndex) {
         let (state, now) = (self.slots[peer].state.read(), self.env.mono());
-        // Since the newest was made, the others are outdated, and it is noted where the peer is heard.
+        // The other links have been outdated since the newest was opened, so their use has been tracked for at least that long.
         let newest = state.links.iter().rfind(|open| open.is_used_for(Duration::ZERO, now));
         let is_settled =
             newest.is_some_and(|open| !open.link.is_outdated() && open.is_used_for(KEPT, now));

@@ -16,7 +16,7 @@ async fn the_link_that_is_used_for_sending_shows_the_latest_certificate() {
         (&[false], false),
         (&[true], true),
         (&[true, false], false),
-        // Both sides dialled at once, and the other one had the earlier certificate before it when that link was made.
+        // Both sides dialled at once, and the peer's handshake still saw the old certificate.
         (&[true, false, true], true),
     ];
     for (links, expected) in cases {
