@@ -40,7 +40,7 @@ impl Directory {
         }
     }
 
-    /// Records that `peer` has answered an introduction of `asked` with its time.
+    /// Records the clock reading in the reply of `peer` to an introduction sent at `asked`.
     pub(super) fn note_clock(&self, peer: NodeIndex, wall: WallTime, asked: MonoTime) {
         let deps = &self.inner.deps;
         let now = deps.env.mono();

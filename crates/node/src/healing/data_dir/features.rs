@@ -45,14 +45,14 @@ impl Directory {
         }
     }
 
-    /// What the other nodes understand, as far as that is known.
+    /// The features of each peer whose features are known.
     pub fn known_features(&self) -> Vec<(NodeIndex, Features)> {
         let (others, view) = (&self.inner.others, self.inner.deps.cluster.view());
         let known = view.topology.node_indices().filter(|node| others.is_known(*node));
         known.map(|node| (node, others.features(node))).collect()
     }
 
-    /// The nodes that may not understand `feature`, and still count once `edits` are made.
+    /// The nodes that may not support `feature`, and still count once `edits` are applied.
     pub fn lacking(&self, feature: Feature, edits: &[Edit]) -> Vec<NodeIndex> {
         let cluster = &self.inner.deps.cluster;
         if !self.inner.deps.env.features().has(feature) {
@@ -68,8 +68,9 @@ impl Directory {
             let member = view.topology.member(*node);
             let is_gone =
                 view.topology.is_lost(*node) || view.node_name(*node).is_some_and(is_named);
-            // Older releases cannot be asked about third nodes, so an added node that was never met is trusted with their features.
-            // One that never came cannot join with a release that does not read the topology.
+            // Older releases cannot report the features of other nodes, so an added node that was never seen is assumed to
+            // support the features of those releases. A node that has never started cannot join with a release that cannot read
+            // the topology.
             let may_be_older = match feature {
                 Feature::Changes
                 | Feature::Passwords
@@ -86,7 +87,7 @@ impl Directory {
         others.filter(counts).filter(|node| !self.knows(*node, feature)).collect()
     }
 
-    /// Whether it is known what `node` understands.
+    /// Whether the features of `node` are known.
     pub fn is_known(&self, node: NodeIndex) -> bool {
         node == self.inner.deps.cluster.own() || self.inner.others.is_known(node)
     }

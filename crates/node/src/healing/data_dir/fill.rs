@@ -24,7 +24,7 @@ use crate::healing::repair::{MerkleTreeId, OwnedTree, Transfer, Urgency};
 use crate::store::meta::{Meta, MetaError};
 use crate::telemetry::conditions::ConditionKind;
 
-/// Longest time for which a put may be under way: the longest budget of a request.
+/// The longest time that a put can be in flight: the maximum request timeout.
 const PUT_MAX: Duration = Duration::from_secs(60);
 
 /// How long after the start the bulk copy waits for all possible sources to connect.
@@ -33,17 +33,17 @@ const CONNECT_WAIT: Duration = Duration::from_secs(2);
 /// Comparisons of a partition with one owner before that owner counts as a source.
 const PASSES: u8 = 2;
 
-/// Pause before what is not complete is tried again.
+/// The delay before retrying an incomplete step.
 const RETRY_DELAY: Duration = Duration::from_millis(300);
 
-/// Pause between two questions whether another process still runs as this node.
+/// The interval between checks whether another process still runs as this node.
 const RIVAL_ASKED_EVERY: Duration = Duration::from_secs(5);
 
 /// How often each partition was compared with each other owner.
 type Passes = BTreeMap<(NodeIndex, MerkleTreeId), u8>;
 
 impl Directory {
-    /// Returns once the node serves.
+    /// Refills the directory, and returns once the node serves reads.
     pub(super) async fn fill(&self) {
         self.begin_filling().await;
         self.copy_in_bulk().await;
@@ -52,7 +52,7 @@ impl Directory {
         let mut introduced_at = env.mono();
         loop {
             self.forget_claims();
-            // Another process of this name may have gone since; the others tell only those who ask.
+            // The duplicate process may have exited. Peers report that only in reply to an introduction.
             if self.has_rival() && env.mono().since(introduced_at) >= RIVAL_ASKED_EVERY {
                 self.introduce_again().await;
                 introduced_at = env.mono();
@@ -66,7 +66,7 @@ impl Directory {
             }
             let deps = &self.inner.deps;
             let again = deps.env.mono().after(deps.env.jitter(RETRY_DELAY));
-            // Only a wake-up.
+            // Retry after either a notification or the timeout.
             let _ = deps.env.until(again, self.inner.changed.notified()).await;
         }
     }
@@ -91,7 +91,7 @@ impl Directory {
     async fn begin_filling(&self) {
         let deps = &self.inner.deps;
         self.tell_filling();
-        // Also where the directory says that it was being filled: it may be a copy from then.
+        // Do this even if the directory is already marked as refilling: it may be a copy taken during an earlier refill.
         let generation = self.inner.own.lock().directory.generation;
         self.store(ServingState::Filling, generation).await;
         let of = deps.replica.frontiers().in_partitions(|_| true);
@@ -104,12 +104,12 @@ impl Directory {
         self.introduce_again().await;
     }
 
-    /// Says that the directory is being filled, from the beginning.
+    /// Raises the refill condition with zero progress.
     pub(super) fn tell_filling(&self) {
         self.tell(&self.caught_up(&Passes::new()));
     }
 
-    /// Whether no put that is under way anywhere counts an acknowledgement of an earlier directory.
+    /// Whether it is certain that no put in flight still counts an acknowledgement from the previous directory.
     fn is_known_everywhere(&self) -> bool {
         let now = self.inner.deps.env.mono();
         self.inner.others.have_met() || now.since(self.inner.started) > PUT_MAX
@@ -123,7 +123,7 @@ impl Directory {
             .any(|(_, opinion)| *opinion == Opinion::Said(Verdict::Rival))
     }
 
-    /// Compares with every other owner what was not compared often enough, with all of them at the same time.
+    /// Compares the trees that need another pass, with all other owners concurrently.
     async fn compare(&self, passes: &mut Passes) {
         let mut left = BTreeMap::<NodeIndex, Vec<MerkleTreeId>>::new();
         for owned in self.inner.repair.owned_trees() {
@@ -135,7 +135,7 @@ impl Directory {
         }
         let nodes = left.len();
         let comparisons = left.into_iter().enumerate().map(|(position, (node, mut trees))| {
-            // Each begins elsewhere: what one node has sent, the next one need not send.
+            // Start each peer at a different partition, so that they do not all send the same records.
             let first = trees.len() * position / nodes;
             trees.rotate_left(first);
             let (repair, transfer) = (self.inner.repair.clone(), self.transfer_from(node));
@@ -150,7 +150,7 @@ impl Directory {
         }
     }
 
-    /// How far the partition has come that is furthest behind.
+    /// The progress of the refill, determined by the partition that is furthest behind.
     fn caught_up(&self, passes: &Passes) -> FillProgress {
         let deps = &self.inner.deps;
         let (own_dc, view) = (deps.cluster.own_dc(), deps.cluster.view());
@@ -164,7 +164,7 @@ impl Directory {
                 },
             };
             let sources: Vec<Source> = others.into_iter().map(source).collect();
-            // A node that has just started may turn out to be complete: it is waited for.
+            // Wait for a node that has just started: it may turn out to have complete data.
             let is_undecided = sources.iter().any(|of| of.standing == ServingState::Undecided);
             match CaughtUp::of(own_dc, &sources) {
                 CaughtUp::AsFarAsPossible if is_undecided => CaughtUp::No,
@@ -215,7 +215,7 @@ impl Directory {
         self.inner.own.lock().directory = directory;
     }
 
-    /// Repeats `change` until it is on disk: a full disk passes.
+    /// Retries `change` until it is durable, because a full disk is temporary.
     async fn until_stored(
         &self,
         change: impl Fn(&Meta) -> Result<(), MetaError> + Clone + Send + 'static,
@@ -225,8 +225,8 @@ impl Directory {
         }
     }
 
-    /// Makes `change`, and returns whether it is on disk: not if that is full. After any other failure the node stops, because what
-    /// is not on disk must not be gone by: the next start judges anew.
+    /// Applies `change`, and returns false if the disk is full. Any other failure stops the node, which must not act on state
+    /// that is not durable. The next start checks the directory again.
     pub(super) async fn has_stored(
         &self,
         change: impl Fn(&Meta) -> Result<(), MetaError> + Send + 'static,
@@ -243,9 +243,9 @@ impl Directory {
     }
 }
 
-/// How far the filling is.
+/// The progress of a refill.
 struct FillProgress {
-    /// The least that was reached in any partition.
+    /// The minimum over all partitions.
     reached: CaughtUp,
     partitions: usize,
     done: usize,

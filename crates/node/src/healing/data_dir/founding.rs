@@ -16,15 +16,15 @@ use super::Directory;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// How long a lone founder with a new data directory waits for calls. If it comes back at once, its peers first have to give up their old
-/// connections, which takes up to 4 s. After that they try to reach it at least every 1.5 s, the first time after 0.1 s.
+/// How long a lone founder with a new data directory waits for incoming connections. After a quick restart, its peers' old
+/// connections take up to 4 s to time out. They then redial after 0.1 s, and at least every 1.5 s.
 pub const FOUNDING_WAIT: Duration = Duration::from_secs(5);
 
 /// Why the verdicts of other nodes are not acted on for now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hold {
     None,
-    /// A lone founder waits for calls until then.
+    /// A lone founder waits for incoming connections until this time.
     Founding(MonoTime),
     /// The topology is being replaced by that of the cluster.
     Rejoining,
@@ -60,7 +60,8 @@ impl Directory {
             && self.inner.hold.lock().is_active(deps.env.mono())
     }
 
-    /// Runs `install`, which adopts a topology in which this node has the data directory `named`. `None` if it was not run now.
+    /// Runs `install`, which adopts a topology that records `named` as this node's data directory. Returns `None` if it was
+    /// skipped.
     pub async fn rejoin<T, E>(
         &self,
         named: Option<DirectoryVersion>,

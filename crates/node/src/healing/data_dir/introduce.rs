@@ -11,7 +11,7 @@ use crate::cluster::net::{CallError, PeerLink};
 use crate::telemetry::conditions::ConditionKind;
 
 impl Directory {
-    /// Presents this node on a new connection, and takes the verdict.
+    /// Sends this node's introduction on a new connection, and records the verdict.
     pub async fn introduce(&self, to: &PeerLink) {
         // A peer that did not count until now may run an older release.
         self.note_features();
@@ -30,7 +30,7 @@ impl Directory {
         }
     }
 
-    /// What this node says of itself.
+    /// This node's features, data directory state and clock reading.
     pub fn introduction(&self) -> Introduction {
         let deps = &self.inner.deps;
         let Own { directory, origin, .. } = *self.inner.own.lock();
@@ -62,7 +62,7 @@ impl Directory {
                     self.inner.deps.conditions.raise(ConditionKind::ClaimedTwice, "", detail);
                 }
             }
-            // A node of a version without introductions: it remembers no directories.
+            // The peer's release has no introductions, and does not track directories.
             reply => {
                 if matches!(reply, PeerReply::Failed(Failure::Invalid(_))) {
                     self.inner.others.forget_features(from);
@@ -74,7 +74,7 @@ impl Directory {
         self.inner.changed.notify_one();
     }
 
-    /// Presents this node to all others again.
+    /// Sends this node's introduction to all peers again.
     pub(super) async fn introduce_again(&self) {
         let deps = &self.inner.deps;
         let view = deps.cluster.view();
@@ -83,7 +83,7 @@ impl Directory {
             let request = PeerRequest::Introduce(self.introduction());
             let asked = deps.env.mono();
             let deadline = asked.after(REPLY_TIMEOUT);
-            // Who is away is told on the next connection.
+            // An unreachable peer gets the introduction when it reconnects.
             if let Ok((reply, _)) = deps.peers.call(node, &request, Bytes::new(), deadline).await {
                 self.take_reply(node, asked, reply).await;
             }

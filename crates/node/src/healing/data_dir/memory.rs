@@ -23,8 +23,8 @@ use crate::store::meta::{KnownNode, MetaError, OwnDirectory};
 pub(super) struct Others {
     cluster: Arc<Cluster>,
     nodes: PerNode<Mutex<Other>>,
-    /// Held while a directory of that node is judged. Two processes may present theirs at once, the one that is gone and the next one:
-    /// the later verdict has to know of the earlier one.
+    /// Serializes the checks of each peer's directory. A dead process and its successor may be checked concurrently, and the
+    /// later verdict must see the result of the earlier one.
     judging: PerNode<tokio::sync::Mutex<()>>,
 }
 
@@ -32,15 +32,15 @@ struct Other {
     /// `None` for this node itself.
     name: Option<Name>,
     known: KnownNode,
-    /// What a third node has said that it understands. This counts until it is met.
+    /// The peer's features according to another node. Used until the peer introduces itself.
     reported: Option<Features>,
-    /// What it says of this node's directory.
+    /// The peer's verdict on this node's directory.
     opinion: Opinion,
     /// Whether it answers reads.
     standing: ServingState,
-    /// Whether it has counted this process's directory in place of an earlier one.
+    /// Whether the peer has registered this process's directory, replacing any earlier one.
     has_met: bool,
-    /// The process that was judged last. Its directory is not remembered while it is being filled.
+    /// The boot ID of the last process checked. Kept separately because a directory is not recorded during its refill.
     judged: Option<u64>,
 }
 
@@ -57,7 +57,7 @@ impl Directory {
         DirectoryVersion { id, generation }
     }
 
-    /// Whether `node`, which may be this one, answers reads, as far as it has said.
+    /// Whether `node`, which may be this one, serves reads according to its last report.
     pub fn serves(&self, node: NodeIndex) -> bool {
         let deps = &self.inner.deps;
         let standing = if node == deps.cluster.own() {
@@ -68,14 +68,14 @@ impl Directory {
         standing == ServingState::Serving
     }
 
-    /// Whether another node has ever said who it is.
+    /// Whether the peer has ever introduced itself.
     pub fn has_met(&self, node: NodeIndex) -> bool {
         self.inner.others.nodes[node].lock().known.directory.is_some()
     }
 }
 
 impl Others {
-    /// Those of the topology, with what is `stored` of them.
+    /// Initializes the state of each node in the topology from `stored`.
     pub(super) fn new(cluster: &Arc<Cluster>, stored: BTreeMap<Name, KnownNode>) -> Self {
         let (nodes, of) = (cluster.view().topology.nodes().len(), cluster.clone());
         let other = move |index| {
@@ -100,24 +100,24 @@ impl Others {
         Self { cluster: cluster.clone(), nodes: PerNode::new(nodes, other), judging }
     }
 
-    /// What each of them says of this node's directory.
+    /// Each peer's verdict on this node's directory.
     pub(super) fn opinions(&self) -> Vec<(NodeIndex, Opinion)> {
         self.others().map(|(index, other)| (index, other.lock().opinion)).collect()
     }
 
-    /// Whether each of them answers reads.
+    /// The last reported serving state of `node`.
     pub(super) fn standing(&self, node: NodeIndex) -> ServingState {
         self.nodes[node].lock().standing
     }
 
-    /// Whether all that coordinate puts count this process's directory, and no earlier one.
+    /// Whether every peer that can coordinate puts has registered this process's directory.
     pub(super) fn have_met(&self) -> bool {
         let (topology, own) = (&self.cluster.view().topology, self.cluster.own());
         let mut others = topology.holders().filter(|node| *node != own && !topology.is_lost(*node));
         others.all(|node| self.nodes[node].lock().has_met)
     }
 
-    /// Notes what `from` says.
+    /// Records the verdict and serving state of `from`.
     pub(super) fn take_opinion(&self, from: NodeIndex, opinion: Opinion, standing: ServingState) {
         let mut other = self.nodes[from].lock();
         other.opinion = opinion;
@@ -125,12 +125,12 @@ impl Others {
         other.has_met = matches!(opinion, Opinion::Said(_));
     }
 
-    /// Forgets what they said: they are asked again.
+    /// Clears all verdicts before a new round of introductions.
     pub(super) fn expect_opinions(&self) {
         self.others().for_each(|(_, other)| other.lock().opinion = Opinion::Expected);
     }
 
-    /// The data directories that are remembered of them.
+    /// The last known data directory of each peer.
     pub(super) fn directories(&self) -> Vec<(NodeIndex, DirectoryVersion)> {
         let directory = |(node, other): (NodeIndex, &Mutex<Other>)| {
             let Remembered { generation, progress } = other.lock().known.directory?;
@@ -139,19 +139,19 @@ impl Others {
         self.others().filter_map(directory).collect()
     }
 
-    /// What `node` understands.
+    /// The features that `node` supports.
     pub(super) fn features(&self, node: NodeIndex) -> Features {
         let other = self.nodes[node].lock();
         other.reported.filter(|_| other.known.directory.is_none()).unwrap_or(other.known.features)
     }
 
-    /// Whether `node` or a third node has said what it understands.
+    /// Whether the features of `node` have been reported, by itself or by another node.
     pub(super) fn is_known(&self, node: NodeIndex) -> bool {
         let other = self.nodes[node].lock();
         other.known.directory.is_some() || other.reported.is_some()
     }
 
-    /// Notes what a third node says that `node` understands.
+    /// Records the features of `node` as reported by another node.
     pub(super) fn note_reported(&self, node: NodeIndex, features: Features) {
         self.nodes[node].lock().reported = Some(features);
     }
@@ -172,13 +172,13 @@ impl Others {
         store(deps, deps.env.blocking(move || meta.store_known_nodes(&[entry])).await);
     }
 
-    /// Notes that `of` runs the first release, perhaps in place of a later one.
+    /// Records that the peer runs the first release, possibly after a downgrade.
     pub(super) fn forget_features(&self, of: NodeIndex) {
         let mut other = self.nodes[of].lock();
         (other.known.features, other.reported) = (Features::NONE, Some(Features::NONE));
     }
 
-    /// Compares the directory that `from` presents with what is remembered, and stores what is remembered from now on.
+    /// Checks the directory that `from` presents against the stored state, and persists the new state.
     pub(super) async fn judge(
         &self,
         deps: &Deps,
@@ -192,8 +192,8 @@ impl Others {
         let boot = presented.progress.boot;
         let is_of_last = other.lock().judged == Some(boot);
         if from.link.is_closed() || (deps.peers.has_judged_later(from) && !is_of_last) {
-            // That process is gone, although its connection may look open yet, and the next one has been judged already: this one would
-            // make that one's directory outdated.
+            // This process is dead, even if its connection still looks open. Recording it after its successor would make the
+            // successor's directory look outdated.
             return Verdict::Rival;
         }
         let (name, before) = {
@@ -209,7 +209,7 @@ impl Others {
         let (verdict, remembered) = Remembered::judge(before.directory, memory, &presented);
         let mut known = KnownNode { directory: Some(remembered), features: theirs.features };
         if before.directory.is_some_and(|before| before.is_of_process_of(&remembered)) {
-            // How far it has come since is stored now and then.
+            // Same process as before: `flush` persists its progress periodically.
             known.directory = before.directory;
         }
         if let Some(name) = name
@@ -225,7 +225,7 @@ impl Others {
         verdict
     }
 
-    /// Stores how far the others have come by now, if that is news. Blocks on disk.
+    /// Persists the peers' sequence numbers that have advanced. Blocks on disk.
     pub(super) fn flush(&self, deps: &Deps) {
         let mut news = Vec::new();
         for (index, other) in self.others() {
@@ -250,7 +250,8 @@ impl Others {
     }
 }
 
-/// A full disk passes, and what it refused is stored with the next news. After any other failure the node stops.
+/// Handles the result of a metadata write. After a full disk, the state is stored with the next update. Any other failure stops
+/// the node.
 fn store(deps: &Deps, stored: Result<(), MetaError>) {
     match stored {
         Ok(()) => {}

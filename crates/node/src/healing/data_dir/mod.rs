@@ -53,33 +53,33 @@ pub use founding::FOUNDING_WAIT;
 use founding::Hold;
 use memory::Others;
 
-/// Longest wait for a verdict: it is stored first, by a disk that may be busy.
+/// The timeout for a verdict, which the peer must first persist on a possibly busy disk.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Pause between two looks while the node waits for verdicts, and afterwards.
+/// The poll intervals while the node waits for verdicts, and afterwards.
 const LOOK_UNDECIDED: Duration = Duration::from_millis(50);
 const LOOK_SETTLED: Duration = Duration::from_secs(5);
 
-/// Pause between two introductions to all nodes: clocks are compared so often.
+/// The interval between introductions to all peers, which also compare clocks.
 const INTRODUCE_EVERY: Duration = Duration::from_secs(30);
 
-/// Silence after which no other process claims this node's name any more.
+/// How long the duplicate-node condition stays raised after the last report.
 const CLAIM_MAX: Duration = Duration::from_secs(15);
 
-/// A data directory as its node has found it.
+/// The state of a data directory at startup.
 #[derive(Clone, Debug)]
 pub struct Opened {
-    /// What is stored of it, with this start counted.
+    /// The stored state, with the start count already incremented.
     pub directory: OwnDirectory,
-    /// Whether reads are answered until the others have spoken.
+    /// The serving state until the peers' verdicts arrive.
     pub standing: ServingState,
-    /// Where it comes from.
+    /// Whether the directory is new or was used before.
     pub origin: Origin,
-    /// The incarnation of the last clean stop, with what was minted under it: it goes on once the directory is confirmed.
+    /// The incarnation and counters of the last clean shutdown. They are resumed once the directory is confirmed.
     pub resumable: Option<(Incarnation, BTreeMap<Partition, u64>)>,
-    /// What was found missing, for people.
+    /// The part of the directory that was found missing, for the log.
     pub lost: Option<&'static str>,
-    /// What is remembered of the other nodes.
+    /// The stored state of the peers.
     pub known_nodes: BTreeMap<Name, KnownNode>,
 }
 
@@ -93,10 +93,10 @@ struct Inner {
     deps: Deps,
     /// Catches up with other replicas.
     repair: Repair,
-    /// Random number of this process.
+    /// This process's boot ID.
     boot: u64,
     started: MonoTime,
-    /// Whether reads are withheld whatever the others say (`founding.rs`).
+    /// Withholds reads regardless of the verdicts (`founding.rs`).
     hold: Mutex<Hold>,
     own: Mutex<Own>,
     others: Others,
@@ -104,27 +104,27 @@ struct Inner {
     publishing: Mutex<()>,
     clocks: Clocks,
     anchor: Mutex<ClockAnchor>,
-    /// Told when a verdict has come, or another node has changed.
+    /// Notified when a verdict arrives or a peer's state changes.
     changed: Notify,
 }
 
 struct Own {
     directory: OwnDirectory,
-    /// `Blank` only until every other node has judged the directory. A node that loses its metadata later would take a blank
-    /// directory for an emptied one, and have all nodes that were never restarted refill at once.
+    /// `Blank` only until every peer has accepted the directory. Otherwise a peer that later loses its metadata would mistake
+    /// blank directories for wiped ones, and make all nodes that were never restarted refill at once.
     origin: Origin,
     resumable: Option<(Incarnation, BTreeMap<Partition, u64>)>,
-    /// When a node said last that another process claims to be this node.
+    /// When a peer last reported that another process claims to be this node.
     claimed: Option<MonoTime>,
 }
 
-/// Goes by what the others say of the directory, fills it if it has to be, and tells them of changes.
+/// The worker that acts on the peers' verdicts, refills the directory if needed, and announces state changes.
 struct Watcher {
     directory: Directory,
-    /// What the others were told last.
+    /// The serving state and generation last announced to the peers.
     told: Option<(ServingState, u64)>,
 
-    /// When what is known of the others was last stored.
+    /// When the peers' state was last persisted.
     flushed_at: MonoTime,
 }
 
@@ -140,7 +140,7 @@ impl Worker for Watcher {
         }
         let now = (deps.replica.standing(), directory.inner.own.lock().directory.generation);
         if self.told != Some(now) {
-            // A node that is being filled waits for those that are complete.
+            // Refilling peers need to know which nodes have complete data.
             directory.introduce_again().await;
             self.told = Some(now);
         }
@@ -163,7 +163,8 @@ impl Worker for Watcher {
 }
 
 impl Directory {
-    /// The directory that was `opened`. A new one of a lone founder waits for calls from an existing cluster.
+    /// Creates the state for the `opened` directory. A lone founder with a new one first waits for connections from an existing
+    /// cluster.
     pub fn new(deps: &Deps, repair: Repair, boot: u64, opened: Opened) -> Self {
         if opened.origin == Origin::Blank {
             repair.note_empty_start();
@@ -201,7 +202,7 @@ impl Directory {
         this
     }
 
-    /// Starts the worker that goes by the others' verdicts.
+    /// Starts the worker that acts on verdicts, and the clock and feature watchers.
     pub fn start(&self) {
         let Deps { env, workers, tasks, .. } = &self.inner.deps;
         let now = env.mono();
@@ -212,8 +213,8 @@ impl Directory {
         tasks.spawn_until_stopped("features", self.clone().watch_features());
     }
 
-    /// What this node makes of another one's data directory, once that is stored. The other process is the only one that is
-    /// connected as that node.
+    /// Checks a peer's data directory, persists the result and returns the verdict. The caller must have ruled out a duplicate
+    /// process for that node.
     pub async fn judge(&self, from: &PeerLink, theirs: Introduction) -> Verdict {
         let verdict = self.inner.others.judge(&self.inner.deps, self.memory(), from, theirs).await;
         if let Verdict::Outdated { .. } = verdict {
@@ -228,7 +229,7 @@ impl Directory {
         verdict
     }
 
-    /// How far this machine's clock is from that of most nodes, in seconds; `None` while that cannot be told.
+    /// The offset of this machine's clock from the majority's, in seconds; `None` without a majority.
     pub fn clock_difference(&self) -> Option<f64> {
         self.inner.clocks.difference(&self.inner.deps.env)
     }
@@ -253,16 +254,16 @@ impl Directory {
         }
     }
 
-    /// Stores what is known of the others by now. Blocks on disk.
+    /// Persists the peers' current state. Blocks on disk.
     pub fn flush(&self) {
         self.inner.others.flush(&self.inner.deps);
     }
 
-    /// Goes by what the others have said so far.
+    /// Updates the serving state from the verdicts received so far.
     fn look(&self) {
         let deps = &self.inner.deps;
         self.forget_claims();
-        // Locked until the standing is set, so that a hold that begins now is not overwritten.
+        // Locked until the serving state is set, so that a concurrent hold is not overwritten.
         let hold = self.inner.hold.lock();
         if hold.is_active(deps.env.mono()) {
             return;
@@ -297,7 +298,7 @@ impl Directory {
                 deps.conditions.clear(ConditionKind::Filling, "")
             }
         }
-        // What is being filled is stored as such before it is filled (`fill.rs`); a crash until then is judged again.
+        // `fill.rs` persists the state before the refill starts. After an earlier crash, the directory is simply checked again.
         deps.replica.set_standing(next);
     }
 
@@ -313,7 +314,7 @@ impl Directory {
         self.inner.others.opinions().into_iter().map(opinion).collect()
     }
 
-    /// Stores that the others know of no earlier directory: later starts need not reach another node.
+    /// Persists that the peers know of no earlier directory, so that later starts do not need to reach a peer.
     async fn store_confirmed(&self) {
         let mut directory = self.inner.own.lock().directory;
         let is_serving = self.inner.deps.replica.standing() == ServingState::Serving;
@@ -321,13 +322,13 @@ impl Directory {
             return;
         }
         directory.standing = ServingState::Serving;
-        // A full disk passes, and the next look tries again.
+        // On a full disk, the next step retries.
         if self.has_stored(move |meta| meta.store_directory(&directory)).await {
             self.inner.own.lock().directory = directory;
         }
     }
 
-    /// Goes on under the incarnation of the last clean stop, if all nodes have confirmed that nothing came after it.
+    /// Resumes the incarnation of the last clean shutdown, once all peers have confirmed that they know no later state.
     async fn resume(&self) {
         let deps = &self.inner.deps;
         let opinions = self.opinions();
@@ -344,7 +345,7 @@ impl Directory {
                 tracing::info!(%incarnation, "confirmed by all nodes: going on as before the stop");
                 deps.replica.resume_incarnation(incarnation, minted);
             }
-            // The new one does as well.
+            // Harmless: the node keeps the new incarnation.
             Err(error) => tracing::warn!(%error, "the last incarnation does not go on"),
         }
     }

@@ -17,7 +17,7 @@ const ADDED: NodeIndex = NodeIndex(3);
 /// The features of `e788ebc1`.
 const OLDER: Features = Features(0xffff);
 
-/// One that serves, and remembers the nodes in the metadata.
+/// A directory that serves reads, with the peer state stored in the metadata.
 pub(crate) fn serving(deps: &Deps) -> Directory {
     let standing = ServingState::Serving;
     let (id, memory) = (DirectoryId(1), Memory::Complete);

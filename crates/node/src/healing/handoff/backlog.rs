@@ -1,4 +1,4 @@
-//! How much waits for each target.
+//! Tracks the hint backlog of each target.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,12 @@ use tokio::sync::Notify;
 
 use crate::runtime::per_node::PerNode;
 
-/// What waits for one target.
+/// Statistics of the stored hints for one target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Waiting {
-    /// Hints.
+    /// The number of hints.
     pub(super) hints: u64,
-    /// Bytes that they take.
+    /// Their total size.
     pub(super) bytes: u64,
     /// A lower bound on their stamps.
     pub(super) oldest: Option<WallTime>,
@@ -25,15 +25,15 @@ pub(super) struct Backlogs {
     targets: PerNode<Backlog>,
 }
 
-/// What waits for one target, and who waits for it.
+/// The hint backlog of one target.
 #[derive(Default)]
 pub(super) struct Backlog {
     waiting: Mutex<Waiting>,
     /// How many hints of each stamp are queued for the writer.
     unwritten: Mutex<BTreeMap<WallTime, usize>>,
-    /// Until when the deliveries to its neighbours leave it out.
+    /// Until this time, deliveries to the target's neighbours do not include it.
     excluded_until: Mutex<MonoTime>,
-    /// Told when there is something to deliver, or an operator wants it tried.
+    /// Notified when a hint is added or an operator requests a replay.
     wake: Notify,
 }
 
@@ -94,7 +94,7 @@ impl Backlog {
         now < *self.excluded_until.lock()
     }
 
-    /// One more hint, of `since`.
+    /// Counts a stored hint with the stamp `since`.
     pub(super) fn add(&self, bytes: u64, since: WallTime) {
         let mut waiting = self.waiting.lock();
         waiting.hints += 1;
@@ -104,7 +104,7 @@ impl Backlog {
         self.wake.notify_one();
     }
 
-    /// One hint less.
+    /// Subtracts a removed hint.
     pub(super) fn remove(&self, bytes: u64) {
         let mut waiting = self.waiting.lock();
         waiting.hints = waiting.hints.saturating_sub(1);
@@ -114,17 +114,17 @@ impl Backlog {
         }
     }
 
-    /// The oldest hint was found to be of `since`.
+    /// Sets the stamp of the oldest stored hint.
     pub(super) fn note_oldest(&self, since: Option<WallTime>) {
         self.waiting.lock().oldest = since;
     }
 
-    /// Nothing waits any more; how many hints did.
+    /// Resets the backlog, and returns the number of hints that it had.
     pub(super) fn clear(&self) -> u64 {
         std::mem::take(&mut *self.waiting.lock()).hints
     }
 
-    /// Resolves once something was added, or an operator wants it tried, since it resolved last.
+    /// Resolves once a hint has been added or a replay requested since the previous wait.
     pub(super) async fn woken(&self) {
         self.wake.notified().await;
     }

@@ -1,7 +1,7 @@
 //! A node leaves the cluster only when it has delivered its hints: as a fallback of a sloppy put, it may keep one of two copies.
 //!
-//! Only hints for its own datacenter count. A fallback stands in for no other one, and hints without a record lose nothing. So a node
-//! can leave while another datacenter is away.
+//! Only hints for its own datacenter count: a fallback never stands in for a remote replica, and dropping a hint without a record
+//! loses no data. A node can therefore leave while another datacenter is down.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use atoll_protocol::wire::{HintsCommand, HintsWaiting, PeerReply, PeerRequest};
 use super::Handoff;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// Those of the hints `waiting` at `leaver` that it must deliver before it is removed.
+/// Selects the backlogs in `waiting` that `leaver` must deliver before it is removed.
 pub fn due_before_leaving<'a>(
     topology: &Topology,
     leaver: NodeIndex,
@@ -33,7 +33,7 @@ impl Handoff {
     /// The hints that wait at `holder`, which may be this node.
     ///
     /// # Errors
-    /// Why it does not say within `timeout`, in words.
+    /// A description of the failure, such as no reply within `timeout`.
     pub async fn waiting_at(
         &self,
         holder: NodeIndex,

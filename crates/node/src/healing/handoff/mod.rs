@@ -6,20 +6,21 @@
 //!                          └── delivered ── deliver.rs ◀┘ ─digests, records─▶ take.rs ─join, fsync─▶ Held
 //! ```
 //!
-//! 1. A hint is a target and a key, nothing more: its holder replicates the key, and reads the newest record when it
-//!    delivers. However often a key is written while its target is away, there is one hint.
-//! 2. One worker writes: what has queued up becomes one batch of the hint store.
+//! 1. A hint consists of a target and a key. Its holder replicates the key, and reads the newest record at delivery. There is
+//!    only one hint per key, however often it is written while the target is down.
+//! 2. A single worker writes the queued changes to the hint store in batches.
 //! 3. One worker per target offers pages of keys and digests, oldest first, and delivers the records that the target lacks
 //!    (`ship.rs`, `take.rs`). In another datacenter, a relay receives them once for all replicas (`route.rs`, `relay.rs`).
 //! 4. A fallback of a sloppy put does not replicate the key: its hint has the record ([`Handoff::hold`]).
-//! 5. What cannot be hinted (no room, a disk that refuses, a replica that refused) and what ends otherwise than by being
-//!    delivered (too old, dropped) is owed: [`Repair::compare_soon`]. A start compares everything.
-//! 6. Once the target does not own the key any more, the present owners get what was kept (`pass_on.rs`). A node that leaves
-//!    delivers its hints first (`leaver.rs`).
+//! 5. A repair is scheduled ([`Repair::compare_soon`]) for writes that cannot be hinted (size limit, disk error, rejection by the
+//!    replica), and for hints that expire or are dropped. At startup, everything is compared.
+//! 6. If the target no longer owns the key, the hint is forwarded to the current owners (`pass_on.rs`). A leaving node delivers
+//!    its hints first (`leaver.rs`).
 //! 7. While the backlog of an outage is being delivered, anti-entropy with its target waits, so that nothing is shipped twice.
 //!
 //! Invariants
-//! - A hint ends exactly once: delivered, superseded, expired or dropped; the latter two owe their partition first.
+//! - A hint ends exactly once: delivered, superseded, expired or dropped. In the last two cases, a repair of its partition is
+//!   scheduled first.
 //! - A hint that was added again while it was being delivered stays.
 //! - Hints for one target are bounded in bytes and age.
 //!
@@ -78,18 +79,18 @@ use writer::{Change, HintWriter};
 
 pub use store::HintStore;
 
-/// Longest wait of a worker, so that it notices what it is not told.
+/// The maximum sleep of a worker, so that it also notices changes that send no notification.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Changes that wait for the writer: a few MiB, and the hints of all puts that a broken link has in flight.
 const CHANGES_MAX: usize = 65_536;
 
-/// Bounds of what a node keeps for one target.
+/// The limits on the hints for one target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HandoffLimits {
     /// Hints for one target may take this many bytes, before compression.
     pub bytes_max: u64,
-    /// A hint that is older is not delivered any more.
+    /// The age at which a hint expires.
     pub age_max: Duration,
 }
 
@@ -186,10 +187,10 @@ impl Handoff {
         self.inner.stamps.age(stamp)
     }
 
-    /// Keeps `record` for `target`, which is away; resolves once it is durable.
+    /// Stores `record` in a hint for the unreachable `target`. Resolves once it is durable.
     ///
     /// # Errors
-    /// Why it is not kept, in words.
+    /// A description of why the record was not stored.
     pub async fn hold(
         &self,
         target: NodeIndex,
@@ -221,8 +222,8 @@ impl Handoff {
         durable.await.map_err(|_| "there is no room, or the disk refuses".to_owned())
     }
 
-    /// Has `target` compared with this node where `key` is, without a hint. Only replicas of the key have something to
-    /// compare: what a fallback kept is left to them.
+    /// Schedules a repair of the key's partition with `target`, instead of a hint. Does nothing on a fallback, because only
+    /// replicas of the key can compare it.
     pub fn schedule_repair(&self, target: NodeIndex, key: &StoredKey) {
         self.compare_since(target, key, self.stamp());
     }
@@ -246,7 +247,7 @@ impl Handoff {
         }
     }
 
-    /// Carries out an operator's command, and tells how it goes.
+    /// Executes an operator's command and returns the resulting status.
     pub async fn command(&self, command: HintsCommand) -> HintsStatus {
         let view = self.inner.cluster.view();
         match command {
@@ -318,7 +319,7 @@ impl Handoff {
         }
     }
 
-    /// Forgets the hints for `target`; what they cover is compared.
+    /// Drops the hints for `target`, and schedules a repair instead.
     async fn drop_all(&self, target: NodeIndex) {
         if self.inner.backlogs.of(target).waiting().hints == 0 {
             return;
@@ -336,7 +337,7 @@ impl Handoff {
         self.owners(key).contains(&node)
     }
 
-    /// Whether this node's successor would not get what is stored of `key` here.
+    /// Whether this node has handed `key` over, so that a local write would not reach the new owner.
     fn has_handed_over(&self, key: &StoredKey) -> bool {
         StoredKey::keyspace_in(key.as_bytes())
             .is_some_and(|id| self.inner.cluster.has_handed_over(id, self.partition(key)))

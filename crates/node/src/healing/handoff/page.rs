@@ -23,7 +23,7 @@ const EXCLUSION: Duration = Duration::from_secs(5);
 /// The result of a page, best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Delivery {
-    /// Hints have ended.
+    /// Some hints were completed.
     Ended,
     /// Other nodes or workers are delivering them.
     Coming,
@@ -38,7 +38,7 @@ pub(super) struct Page {
     ends: Vec<Settled>,
     /// The claimed hints that did not fit.
     pub(super) surplus: Vec<Settled>,
-    /// The last hint that did.
+    /// The last hint that fit in the page.
     pub(super) last: Option<Hint>,
 }
 
@@ -133,7 +133,7 @@ impl Handoff {
             HintEnd::Kept
         })?;
         let relays = match &record {
-            // It must move in pieces, which only repair has.
+            // The record must be sent in pieces, which only repair supports.
             Some(record) if record.len() >= PIECE_BYTES_MIN => return Err(HintEnd::Expired),
             Some(_) => self.relays(target, key, &claim.hinted),
             None if is_owner

@@ -1,8 +1,8 @@
-//! Hints for nodes that do not own their keys any more: the present owners get what was kept.
+//! Forwards hints to the current owners when their target no longer owns the key.
 //!
-//! 1. A record that was held for the earlier owner is held for the present ones, durably, before its hint ends.
-//! 2. A hint without a record names a key that this node replicates, or did when it was written: it becomes one for each present
-//!    owner. If this node is no owner itself any more, its successor has copied the record.
+//! 1. A hint's record is stored durably for the current owners before the hint is removed.
+//! 2. A hint without a record refers to a key that this node replicates, or did at the time. It becomes one hint per current
+//!    owner. If this node is no longer an owner, its successor has copied the record.
 
 use atoll_protocol::ids::NodeIndex;
 use bytes::Bytes;
@@ -14,7 +14,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::store::replica::StoredKey;
 
-/// Passes on the hints for all nodes that were removed. Such hints can come late, or be found at a start.
+/// The worker that forwards hints for removed nodes. Such hints can arrive late or be found at startup.
 pub(super) struct RemovedTargets(pub(super) Handoff);
 
 impl Worker for RemovedTargets {
@@ -35,7 +35,7 @@ impl Worker for RemovedTargets {
 }
 
 impl Handoff {
-    /// Ends hints for `target` whose keys it does not own any more; returns the others, in order.
+    /// Forwards the hints whose keys `target` no longer owns. Returns the others, in order.
     pub(super) async fn pass_on(&self, target: NodeIndex, hints: Vec<Hint>) -> Vec<Hint> {
         let is_owned = |hint: &Hint| self.replicates(target, &hint.key);
         let (left, gone): (Vec<_>, Vec<_>) = hints.into_iter().partition(is_owned);
@@ -53,7 +53,7 @@ impl Handoff {
         left
     }
 
-    /// The same for a target that is away, or was removed.
+    /// Checks the oldest page of hints for a down or removed target, and forwards those whose keys have moved.
     pub(super) async fn pass_on_oldest(&self, target: NodeIndex) {
         if !self.inner.cluster.view().topology.has_moved() {
             return;
@@ -83,7 +83,7 @@ impl Handoff {
         true
     }
 
-    /// Keeps `record` for `owner`, here if that is this node.
+    /// Stores `record` in a hint for `owner`, or applies it if `owner` is this node. Returns whether that succeeded.
     async fn has_kept(&self, owner: NodeIndex, hint: &Hint, record: Bytes) -> bool {
         let key = &hint.key;
         if owner == self.inner.cluster.own() {

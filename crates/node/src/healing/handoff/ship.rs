@@ -19,7 +19,7 @@ use crate::mutants::{Mutant, seeded_bug};
 /// The longest wait for a reply without progress.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The same for a relay, which first waits for its own targets.
+/// The timeout for a relay, which first waits for its own targets.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Records in one message: a millisecond or two of CPU time at the receiver.

@@ -1,4 +1,4 @@
-//! Where hints are kept: a small storage engine of their own.
+//! The hint store: a separate, small instance of the storage engine.
 //!
 //! ```text
 //! target u16 │ 0 │ since u64 │ stored key   ─▶ nothing       the order of delivery: oldest first
@@ -10,8 +10,7 @@
 //! All integers are big-endian, so that they sort as numbers; `since` is a stamp (`stamps.rs`). The record is
 //! empty where the holder replicates the key: it reads its own when it delivers.
 //!
-//! A store that is damaged is emptied when it is opened: a start compares everything anyway, and a hint is no more than
-//! the promise to do so sooner.
+//! A damaged store is emptied when it is opened. Everything is compared at startup anyway; hints only speed up that repair.
 //!
 //! Invariant: both entries of a hint are written, and removed, in one batch.
 
@@ -28,11 +27,11 @@ use bytes::{Buf, BufMut, Bytes};
 use super::backlog::Waiting;
 use crate::store::replica::StoredKey;
 
-/// Tells the two kinds of entries apart.
+/// The tag bytes of the two entry kinds.
 const ORDER: u8 = 0;
 const HINT: u8 = 1;
 
-/// Bytes before the stored key in an entry that gives the order: target, kind, time.
+/// Bytes before the stored key in an order entry: target, kind, stamp.
 const ORDER_HEAD_BYTES: usize = 2 + 1 + 8;
 
 /// Bytes before the stored key in a hint: target, kind.
@@ -41,10 +40,10 @@ const HINT_HEAD_BYTES: usize = 2 + 1;
 /// Bytes of a hint's value before the record.
 const SINCE_BYTES: usize = 8;
 
-/// A memtable of the hint store: some 30 000 hints; there are two, seldom more.
+/// The memtable size: about 30,000 hints. There are rarely more than two memtables.
 const MEMTABLE_BYTES: u64 = 4 * 1_024 * 1_024;
 
-/// Blocks in memory: hints are read once, in order, but for the look whether there is one.
+/// The block cache size. Apart from existence checks, hints are read once and in order.
 const CACHE_BYTES: u64 = 1_024 * 1_024;
 
 /// Entries read at once while a store is counted.
@@ -74,7 +73,7 @@ pub(super) struct Found {
     pub(super) is_complete: bool,
 }
 
-/// A hint for a target that is known from elsewhere.
+/// A hint, without its target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Hint {
     /// When the target first missed the key.
@@ -82,7 +81,7 @@ pub(super) struct Hint {
     pub(super) key: StoredKey,
 }
 
-/// What is stored of a hint besides its target and key.
+/// The stored value of a hint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     /// When the target first missed the key.
@@ -99,12 +98,12 @@ pub struct HintStore {
 }
 
 impl HintStore {
-    /// Opens the store at the root of `disk`, shaped like the engine of `options` and smaller. Blocks on disk.
+    /// Opens the store at the root of `disk`, with a scaled-down copy of `options`. Blocks on disk.
     ///
     /// Cost: reads all hints.
     ///
     /// # Errors
-    /// Those of [`Engine::open`], but for damage.
+    /// Those of [`Engine::open`], except for corruption.
     pub fn open(disk: &Arc<dyn Disk>, options: &Options) -> Result<Self, Error> {
         match Self::try_open(disk, options) {
             Err(error @ Error::Corrupt { .. }) => {
@@ -123,7 +122,7 @@ impl HintStore {
             cache_bytes: CACHE_BYTES.min(options.cache_bytes),
             reserve_bytes: 0,
             durability: Durability::Fsync,
-            // Hints leave the last room to records.
+            // Leave the last free disk space to records.
             free_bytes_min: options.free_bytes_min * 2,
             ..options.clone()
         };
@@ -147,7 +146,7 @@ impl HintStore {
         Ok(Self { engine: Arc::new(engine), found: Arc::new(found) })
     }
 
-    /// What was found when the store was opened.
+    /// The contents of the store when it was opened.
     pub(super) fn found(&self) -> &Found {
         &self.found
     }
@@ -218,7 +217,7 @@ impl HintStore {
         self.engine.maintain(atoll_storage::Budget::default()).map(drop)
     }
 
-    /// Since when a record of `key` is kept for `target`, or a hint; `None` if there is none. Blocks on disk.
+    /// The stamp of the hint for `target` and `key`, if there is one. Blocks on disk.
     ///
     /// # Errors
     /// Those of [`Engine::get`].
@@ -265,7 +264,7 @@ fn parse_checkpoint(mut value: Bytes) -> Option<Checkpoint> {
     Some(Checkpoint { first: stamp()?, replicated: stamp()? })
 }
 
-/// Counts what waits, by target. Blocks on disk.
+/// Counts the stored hints by target. Blocks on disk.
 fn count(engine: &Engine) -> Result<Found, Error> {
     let (mut start, end) = (Vec::new(), vec![u8::MAX; 3]);
     let mut found = Found::default();
@@ -281,7 +280,7 @@ fn count(engine: &Engine) -> Result<Found, Error> {
                 waiting.hints += 1;
                 let since = WallTime::from_micros(head.try_get_u64().unwrap_or(0));
                 found.newest = found.newest.max(since);
-                // They come oldest first.
+                // Entries are sorted oldest first.
                 waiting.oldest.get_or_insert(since);
             }
         }
@@ -319,7 +318,7 @@ fn hint_key(target: NodeIndex, key: &StoredKey) -> Vec<u8> {
     entry
 }
 
-/// The hint of an entry that gives the order; `None` for other entries.
+/// Parses an order entry; `None` for other entries.
 fn parse_order(entry: &[u8]) -> Option<Hint> {
     let mut rest = entry.get(HINT_HEAD_BYTES - 1..)?;
     if rest.try_get_u8().ok()? != ORDER {

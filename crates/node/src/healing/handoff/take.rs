@@ -1,14 +1,14 @@
-//! The target's side: takes what others kept for this node.
+//! The receiving side of hinted handoff.
 //!
-//! 1. A holder offers keys and digests. What this node holds just so is as good as delivered: another holder brought it, or
-//!    a later put did. Of the rest, each record is asked of one holder, and awaited from it for a while.
-//! 2. The holder delivers what it was asked for; it is joined, and durable before the answer.
-//! 3. Each answer tells for how long this node wants no more: its requests come first (`runtime/pacer`).
+//! 1. A holder offers keys and digests. A record whose digest matches counts as delivered: another holder or a later put brought
+//!    it. Each other record is requested from only one holder, under a lease.
+//! 2. The holder sends the requested records, which are joined and made durable before the reply.
+//! 3. Each reply tells the holder how long to pause, so that client requests take priority (`runtime/pacer`).
 //!
 //! Invariants
-//! - What is awaited keeps no node from delivering it; without that memory it would only come more than once.
-//! - What comes after this node has handed the key over does not count as delivered. Its holder hears of the new owner soon, and
-//!   keeps it for that one.
+//! - A lease never blocks a delivery; it only avoids duplicate transfers.
+//! - A record that arrives after this node has handed the key over does not count as delivered. Its holder soon learns of the new
+//!   owner, and keeps the hint for that node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,29 +29,29 @@ use crate::store::replica::{ReadSource, StoredKey};
 /// Deliveries that a node joins at once: more would crowd out its requests.
 pub(super) const TAKEN_AT_ONCE: usize = 2;
 
-/// The longest wait for that.
+/// The longest wait for a delivery permit.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(4);
 
-/// Records that are awaited at once; beyond, offers are put off.
+/// The maximum number of leases. At the limit, offers are answered as busy.
 const AWAITED_MAX: usize = 256 * RECORDS_MAX;
 
-/// Silence after which a record is asked of another node: twice the longest call.
+/// The time after which a record may be requested from another holder: twice the call timeout.
 const LEASE: Duration = Duration::from_secs(10);
 
-/// Which records were asked for and have not come yet.
+/// Leases on the records that were requested but have not arrived.
 #[derive(Default)]
 pub(super) struct Awaited {
     from: Mutex<BTreeMap<StoredKey, (NodeIndex, MonoTime)>>,
 }
 
-/// Who is to bring a record.
+/// Which holder should deliver a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bringer {
-    /// The node that asked.
+    /// The holder that made this offer.
     This,
-    /// Another holder, and it still may.
+    /// Another holder, whose lease is still valid.
     Other,
-    /// Too many are awaited.
+    /// None for now: there are too many leases.
     None,
 }
 
@@ -80,10 +80,10 @@ impl Awaited {
 }
 
 impl Handoff {
-    /// Answers `from`, which keeps something for this node.
+    /// Handles an offer or a delivery from the hint holder `from`.
     ///
     /// # Errors
-    /// What keeps this node from storing it, or what is wrong with the request.
+    /// A storage failure, or an invalid request.
     pub async fn answer(
         &self,
         from: NodeIndex,
@@ -116,7 +116,7 @@ impl Handoff {
         }
     }
 
-    /// What of an offer this node wants. Blocks on disk.
+    /// Selects the offered records that this node needs. Blocks on disk.
     fn choose(
         &self,
         from: NodeIndex,
@@ -153,7 +153,7 @@ impl Handoff {
         Ok((HandoffReply::Wanted { lacks, coming, rest: self.rest_after(began) }, present))
     }
 
-    /// Joins what was delivered.
+    /// Joins the delivered records into the replica.
     async fn take(
         &self,
         keys: &[Bytes],
@@ -161,7 +161,7 @@ impl Handoff {
         payload: Bytes,
     ) -> Result<HandoffReply, Failure> {
         let inner = &self.inner;
-        // Refusing at once would have the records cross again. The senders bound how many wait.
+        // Wait, because a rejection would make the holder send the records again. The senders limit the number of waiters.
         let Some(Ok(_turn)) =
             inner.env.until(inner.env.mono().after(TURN_WAIT_MAX), inner.takers.acquire()).await
         else {
@@ -169,7 +169,7 @@ impl Handoff {
         };
         let began = inner.env.mono();
         let taken = inner.repair.take_in(keys, lengths, payload).await;
-        // If it failed, the node that offers them next may bring them.
+        // Release the leases even on failure, so that the next holder can deliver the records.
         let keys: Vec<_> = keys.iter().filter_map(|key| StoredKey::parse(key.clone())).collect();
         inner.awaited.forget(&keys);
         taken?;

@@ -42,7 +42,7 @@ impl Lab {
         Self::open(TempDir::new().unwrap(), HandoffLimits { bytes_max: 1 << 20, age_max: HOUR })
     }
 
-    /// Ends it, its engines closed; the folder stays.
+    /// Stops the node, closes its engines and returns its folder.
     async fn close(self) -> TempDir {
         self.tasks.stop().await;
         self.handoff.inner.store.close().unwrap();
@@ -102,7 +102,7 @@ async fn there_is_one_hint_per_key_and_it_ends_once() {
     lab.close().await;
 }
 
-/// Its record was read before, and may lack what was missed since.
+/// The record in flight was read earlier, and may lack the newly missed write.
 #[tokio::test]
 async fn a_key_that_is_missed_again_while_its_hint_is_in_flight_keeps_it() {
     let lab = Lab::new();
@@ -119,7 +119,7 @@ async fn a_key_that_is_missed_again_while_its_hint_is_in_flight_keeps_it() {
     lab.close().await;
 }
 
-/// The delivery that is over did not carry what was missed after it.
+/// The completed delivery did not include the write that was missed afterwards.
 #[tokio::test]
 async fn a_hint_that_begins_anew_as_it_ends_has_one_place_in_the_order() {
     let lab = Lab::new();
@@ -214,7 +214,7 @@ async fn what_is_too_old_ends_and_is_owed() {
     lab.close().await;
 }
 
-/// A start compares everything anyway.
+/// This is safe because everything is compared at startup.
 #[tokio::test]
 async fn a_damaged_store_is_emptied() {
     let limits = HandoffLimits { bytes_max: 1 << 20, age_max: HOUR };
@@ -252,7 +252,7 @@ fn record(value: &str) -> Bytes {
 }
 
 impl Lab {
-    /// What this node says to an offer of these keys and records.
+    /// This node's reply to an offer of these keys and records.
     async fn offered(&self, from: u16, records: &[(usize, &str)]) -> HandoffReply {
         let keys = records.iter().map(|(number, _)| key(*number).bytes().clone()).collect();
         let digests = records.iter().map(|(_, value)| record_digest(&record(value))).collect();
@@ -268,7 +268,7 @@ impl Lab {
     }
 }
 
-/// The places that were asked for, and those that another node is bringing.
+/// The indices of the requested records, and of those that another node is delivering.
 fn wanted(reply: &HandoffReply) -> (Vec<u16>, Vec<u16>) {
     match reply {
         HandoffReply::Wanted { lacks, coming, .. } => (lacks.clone(), coming.clone()),
@@ -318,7 +318,7 @@ async fn a_malformed_offer_is_refused() {
     lab.close().await;
 }
 
-/// P1: what this node keeps for an owner that has left goes to the present ones.
+/// P1: hints for a former owner are forwarded to the current owners.
 #[tokio::test]
 async fn what_is_kept_for_an_earlier_owner_goes_to_the_present_ones() {
     let lab = Lab::new();

@@ -1,12 +1,11 @@
 //! The one worker that changes the hint store.
 //!
-//! 1. It takes what has queued up, at most `CHANGES_AT_ONCE`, and decides what each change means for the hints as they
-//!    will be: a draft, over what is stored.
+//! 1. It takes up to `CHANGES_AT_ONCE` queued changes and applies them to a *draft*, an in-memory overlay on the store.
 //! 2. The draft becomes one batch, and one sync.
 //! 3. A hint in flight is claimed by one worker. If its key is missed again meanwhile, the hint stays when the delivery settles,
 //!    with the stamp of the new write.
 //!
-//! Invariant: a change that is not written is not counted, and what it would have hinted is owed.
+//! Invariant: a change that cannot be written is not counted, and a repair is scheduled in place of its hint.
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 
@@ -36,7 +35,7 @@ const BATCH_BYTES: u64 = 4 * 1_024 * 1_024;
 /// pause each put that misses a replica would cost a sync of its own.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// What is done to the hints.
+/// An operation on the hint store.
 pub(super) enum Change {
     /// `target` missed a write. `record` is empty if this node replicates the key.
     Add {
@@ -52,13 +51,13 @@ pub(super) enum Change {
         sharing: Sharing,
         claimed: oneshot::Sender<Vec<Claim>>,
     },
-    /// Their delivery is over.
+    /// Ends claims after a delivery attempt.
     Settle {
         ends: Vec<Settled>,
         done: oneshot::Sender<()>,
     },
     Checkpoint(Checkpoint),
-    /// Forget them all.
+    /// Drops all hints for `target`.
     Drop {
         target: NodeIndex,
         done: oneshot::Sender<()>,
@@ -93,7 +92,7 @@ pub(super) enum HintEnd {
     Delivered,
     /// There was nothing to deliver any more.
     Superseded,
-    /// Too old, and owed.
+    /// The hint is abandoned, and a repair is scheduled instead.
     Expired,
     /// It failed; the hints stay.
     Kept,
@@ -102,21 +101,21 @@ pub(super) enum HintEnd {
 /// The claimed hints, each with the stamp of the oldest write that was missed since. Held by the writer alone.
 type InFlight = BTreeMap<(NodeIndex, StoredKey), Option<WallTime>>;
 
-/// The hints as they will be.
+/// The pending changes of one batch.
 #[derive(Default)]
 struct Draft {
     entries: BTreeMap<(NodeIndex, StoredKey), Planned>,
-    /// Bytes of records among them.
+    /// The total size of the added hints.
     bytes: u64,
-    /// Hints that begin.
+    /// The number of new hints.
     begun: usize,
-    /// Hints that end, by how.
+    /// The number of removed hints, by outcome.
     ended: BTreeMap<HintEnd, usize>,
-    /// Misses that became no hint.
+    /// Missed writes for which no hint could be stored.
     overflowed: Vec<(NodeIndex, Hint)>,
     /// The targets and stamps of the additions.
     added: Vec<(NodeIndex, WallTime)>,
-    /// Told once it is written.
+    /// Notified once the batch is durable.
     waiters: Vec<oneshot::Sender<()>>,
 }
 
@@ -125,7 +124,7 @@ struct Planned {
     after: Option<Entry>,
 }
 
-/// Writes what has queued up; when the node stops, all of it.
+/// The worker that writes queued changes. It drains the queue at shutdown.
 pub(super) struct HintWriter {
     handoff: Handoff,
     queue: mpsc::Receiver<Change>,
@@ -332,7 +331,7 @@ impl Handoff {
             None => Entry { since: hint.since, record },
         };
         let bytes = store::bytes_of(&hint.key, &entry.record);
-        // What this batch adds is not counted yet; it is little.
+        // The limit check ignores this batch's earlier additions, which are small.
         if self.inner.backlogs.of(target).waiting().bytes + bytes > self.inner.limits.bytes_max {
             return false;
         }
@@ -360,7 +359,7 @@ impl Handoff {
         }
     }
 
-    /// A hint as the draft leaves it; `None` if it cannot be read.
+    /// Returns a hint's draft entry, loading it from the store if needed; `None` on a read error.
     fn planned<'a>(
         &self,
         draft: &'a mut Draft,
@@ -380,12 +379,12 @@ impl Handoff {
         }
     }
 
-    /// Writes a draft, then tells and counts what has become of it.
+    /// Writes a draft, updates backlogs and counters, and notifies the waiters.
     fn write(&self, draft: Draft) {
         let changed = draft.entries.iter().filter(|(_, planned)| planned.before != planned.after);
         let mut batch = Batch::new();
         for ((target, key), planned) in changed.clone() {
-            // A hint that ended and began again within the draft has another place in the order.
+            // Remove the old entries first: a hint that was re-added with a new stamp has a different order key.
             if let Some(before) = &planned.before {
                 store::remove(&mut batch, *target, key, before.since);
             }
@@ -479,7 +478,7 @@ impl Handoff {
         }
     }
 
-    /// Hints are a convenience, a disk in doubt is not: then the node stops, as for its records.
+    /// Logs a hint store error. If the outcome of a write is unknown, the node stops, as it does for records.
     fn on_failure(&self, what: &str, error: &Error) {
         if error.may_have_applied() {
             self.inner.env.exit(&format!("cannot {what}: {error}"));
@@ -488,7 +487,7 @@ impl Handoff {
     }
 }
 
-/// The join of what is kept for a target and what it missed now; `None` if one of them is no record.
+/// Joins a hint's record with a newly missed one; `None` if either is malformed or their conflict modes differ.
 pub(super) fn joined(kept: &Bytes, missed: &Bytes) -> Option<Bytes> {
     if kept.is_empty() {
         return Some(missed.clone());

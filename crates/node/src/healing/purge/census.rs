@@ -24,7 +24,7 @@ use crate::store::replica::{ReplicaError, StoredKey};
 /// Bytes of records read at once.
 const PAGE_BYTES: usize = 256 * 1_024;
 
-/// The records of which something may be forgotten.
+/// The keys of records with purgeable cells.
 #[derive(Default)]
 pub(super) struct Purgeable {
     pub(super) keys: Vec<Bytes>,
@@ -33,7 +33,7 @@ pub(super) struct Purgeable {
 }
 
 impl Purge {
-    /// Counts the dead of `tree`, if it is time to.
+    /// Counts the dead records of `tree`, if a count is due.
     pub(super) async fn count_if_due(&self, view: &View, family: &Family, tree: MerkleTreeId) {
         let now = self.deps().env.mono();
         let pause = self.inner.pacing.after / 2;
@@ -47,7 +47,7 @@ impl Purge {
             match self.count(family, tree, run.clone()).await {
                 Ok(dead) => counts.extend(dead),
                 Err(error) => {
-                    // What is damaged is repaired, and looked at again.
+                    // Retry these leaves later, when the damage may have been repaired.
                     let again: Vec<Leaf> =
                         pending.iter().copied().filter(|leaf| run.contains(leaf)).collect();
                     self.ledger(family).add_pending(tree, &again);
@@ -59,7 +59,7 @@ impl Purge {
         self.ledger(family).note_counts(tree, counts, now);
     }
 
-    /// What is dead in a run of leaves, each of them named.
+    /// Counts the dead records in a run of leaves. The result has an entry for every leaf.
     async fn count(
         &self,
         family: &Family,
@@ -91,7 +91,7 @@ impl Purge {
         Ok(counts)
     }
 
-    /// The keys of a run of leaves of which something may be forgotten under `frontier`.
+    /// Finds the keys in a run of leaves that have cells to purge under `frontier`.
     pub(super) async fn purgeable(
         &self,
         family: &Family,

@@ -13,14 +13,14 @@ use atoll_protocol::wire::{OBSTACLES_MAX, PurgeObstacle, TombstonesStatus, cut_r
 
 use crate::healing::repair::MerkleTreeId;
 
-/// What is dead in a leaf, or a partition.
+/// Statistics of the dead records in a leaf or partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct DeadCount {
     pub(super) keys: u64,
     pub(super) bytes: u64,
     /// When the first of them was deleted or expired.
     pub(super) oldest: Option<WallTime>,
-    /// Up to where the dead records name each incarnation.
+    /// The highest counter of each incarnation in the dead records.
     pub(super) actors: BTreeMap<Incarnation, u64>,
 }
 
@@ -42,7 +42,7 @@ impl DeadCount {
     }
 }
 
-/// What is in the way of a partition.
+/// The node that blocks a partition's purge, and the reason.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Obstacle {
     pub(super) node: Name,
@@ -60,9 +60,9 @@ pub(super) struct Agreed {
 #[derive(Debug, Default)]
 struct TreeState {
     counted: Option<MonoTime>,
-    /// Leaves that are to be looked through.
+    /// Leaves that need a scan.
     pending: BTreeSet<Leaf>,
-    /// Leaves with something dead.
+    /// Leaves with dead records.
     dead: BTreeMap<Leaf, DeadCount>,
     /// Whether the counts are from before a sweep.
     is_stale: bool,
@@ -78,22 +78,21 @@ impl TreeState {
     }
 }
 
-/// All partitions that this node leads and has looked at.
+/// The purge state of the partitions that this node leads.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     standings: BTreeMap<MerkleTreeId, TreeState>,
 }
 
 impl Ledger {
-    /// Has `leaves` of `tree` looked through when it is time to.
+    /// Queues `leaves` of `tree` for the next count.
     pub(super) fn add_pending(&mut self, tree: MerkleTreeId, leaves: &[Leaf]) {
         if !leaves.is_empty() {
             self.standings.entry(tree).or_default().pending.extend(leaves);
         }
     }
 
-    /// The leaves of `tree` that are to be looked through now: none if it was looked at less than `pause` ago, and not swept
-    /// since.
+    /// Takes the leaves of `tree` to scan now. Returns none within `pause` of the last count, unless the tree was swept since.
     pub(super) fn take_pending(
         &mut self,
         tree: &MerkleTreeId,
@@ -108,18 +107,18 @@ impl Ledger {
         std::mem::take(&mut standing.pending)
     }
 
-    /// What was counted in all leaves of `tree`.
+    /// The total over all leaves of `tree`.
     pub(super) fn dead(&self, tree: &MerkleTreeId) -> DeadCount {
         self.standings.get(tree).map(TreeState::total).unwrap_or_default()
     }
 
-    /// The leaves of `tree` with something dead.
+    /// The leaves of `tree` with dead records.
     pub(super) fn dead_leaves(&self, tree: &MerkleTreeId) -> Vec<Leaf> {
         let standing = self.standings.get(tree);
         standing.into_iter().flat_map(|standing| standing.dead.keys().copied()).collect()
     }
 
-    /// Notes the counts of some leaves; the rest are as they were.
+    /// Updates the counts of the given leaves.
     pub(super) fn note_counts(
         &mut self,
         tree: MerkleTreeId,
@@ -147,26 +146,26 @@ impl Ledger {
         })
     }
 
-    /// What the owners of `tree` have agreed on, if anything.
+    /// The agreed frontier of `tree`, if any.
     pub(super) fn agreed(&self, tree: &MerkleTreeId) -> Option<Agreed> {
         self.standings.get(tree)?.agreed.clone()
     }
 
-    /// Notes that all owners have stored a frontier, or that it is used up.
+    /// Sets or clears the frontier that all owners have stored.
     pub(super) fn set_agreed(&mut self, tree: MerkleTreeId, agreed: Option<Agreed>) {
         let standing = self.standings.entry(tree).or_default();
         standing.obstacle = None;
         standing.agreed = agreed;
     }
 
-    /// Notes that what was agreed is done: what is left is counted anew.
+    /// Records a completed sweep, and queues its leaves for a recount.
     pub(super) fn note_swept(&mut self, tree: MerkleTreeId, leaves: &[Leaf]) {
         self.set_agreed(tree, None);
         self.add_pending(tree, leaves);
         self.standings.entry(tree).or_default().is_stale = true;
     }
 
-    /// Notes what is in the way of `tree`.
+    /// Records the obstacle that blocks `tree`.
     pub(super) fn block(&mut self, tree: MerkleTreeId, obstacle: Obstacle, now: MonoTime) {
         let standing = self.standings.entry(tree).or_default();
         let since = match &standing.obstacle {
@@ -194,7 +193,7 @@ impl Ledger {
     }
 }
 
-/// What waits and for what; counters of the process are the caller's to add.
+/// Summarizes the unpurged records and their obstacles. The caller fills in `purge_after` and `purged`.
 pub(super) fn status<'a>(
     ledgers: impl Iterator<Item = &'a Ledger> + Clone,
     mono: MonoTime,

@@ -57,25 +57,25 @@ use crate::telemetry::counters::Counter;
 
 use ledger::Ledger;
 
-/// Longest wait for one answer: storing frontiers takes a sync or two, of a disk that is busy.
+/// The timeout of a call. Storing frontiers takes one or two syncs on a possibly busy disk.
 const CALL_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Looks at what is due, in one `purge_after`.
+/// The number of checks for due work per `purge_after`.
 const LOOKS: u32 = 4;
 
-/// Shortest and longest pause between two looks.
+/// The minimum and maximum interval between checks.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(60));
 
 /// Why nothing is purged in a partition that moves.
 const MOVING: &str = "data moves to new owners; what was deleted there is purged afterwards";
 
-/// Why a round ends whose leader may not know the present owners.
+/// The reason for aborting a round whose leader may not know the current owners.
 const CHANGED: &str = "the topology has changed meanwhile; the next round uses the new one";
 
 /// How purging is paced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PurgePacing {
-    /// What all owners have seen is purged no sooner than this later; and no get lasts longer.
+    /// The minimum delay between the owners' agreement and the purge. It also limits the duration of a get.
     pub after: Duration,
 }
 
@@ -123,7 +123,7 @@ impl Purge {
         purge
     }
 
-    /// What waits to be purged in the partitions that this node leads, and for what.
+    /// The unpurged records in the partitions that this node leads, and their obstacles.
     pub fn status(&self) -> TombstonesStatus {
         let env = &self.deps().env;
         let status = ledger::status(self.inner.ledgers.lock().values(), env.mono(), env.wall());
@@ -134,7 +134,7 @@ impl Purge {
         }
     }
 
-    /// Longest time that a get may take: what it was told in the beginning must not have been purged in the end.
+    /// The maximum duration of a get, so that data from its first replies cannot be purged before it ends.
     pub fn get_max(&self) -> Duration {
         self.inner.pacing.after
     }
@@ -154,8 +154,7 @@ impl Purge {
         Next::Rest(self.deps().env.jitter(pause))
     }
 
-    /// Notes which leaves are due, for every family whose tree of them this node leads. What others lead they look for
-    /// themselves.
+    /// Queues the due leaves of the trees that this node leads. Other trees are tracked by their own leaders.
     fn take_due(&self, view: &View, families: &[Family]) {
         let (now, deletions) = (self.deps().env.wall(), self.deps().replica.deletions());
         for partition in view.topology.partitions().iter() {
@@ -165,7 +164,8 @@ impl Purge {
         }
     }
 
-    /// Takes every step that is due for the partitions of `family` that this node leads; how many of them have something to purge.
+    /// Runs the due sweeps, counts and rounds for the partitions of `family` that this node leads. Returns how many needed a
+    /// round.
     async fn look_at(&self, view: &View, family: &Family) -> u64 {
         let led: Vec<MerkleTreeId> =
             family.led.iter().filter_map(|partition| family.tree(*partition)).collect();
@@ -185,7 +185,7 @@ impl Purge {
         waiting.len() as u64
     }
 
-    /// Asks a node; this one without a message.
+    /// Sends a request to `node`, or handles it directly if that is this node.
     async fn ask(&self, node: NodeIndex, request: PurgeRequest) -> Result<PurgeReply, String> {
         if node == self.deps().cluster.own() {
             return Ok(self.answer(request, self.deps().cluster.view().topology.epoch()).await);
@@ -226,7 +226,7 @@ impl Worker for Purge {
 }
 
 impl Family {
-    /// Those of `view`, and what `own` leads of them: the owners of a partition take turns.
+    /// The families of `view`, with the partitions that `own` leads. Leaders are assigned round-robin among the owners.
     fn all(view: &View, own: NodeIndex) -> Vec<Self> {
         let family = |((group, keep_deletions), keyspaces)| {
             let mut family = Self { group, keep_deletions, keyspaces, led: BTreeSet::new() };
@@ -247,7 +247,7 @@ impl Family {
         grouped.into_iter().map(family).collect()
     }
 
-    /// What of a partition is this family's, if this node leads it.
+    /// This family's Merkle tree for `partition`, if this node leads it.
     fn tree(&self, partition: Partition) -> Option<MerkleTreeId> {
         self.led.contains(&partition).then_some(MerkleTreeId { sets: self.group, partition })
     }

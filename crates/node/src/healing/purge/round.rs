@@ -36,12 +36,12 @@ use crate::cluster::state::View;
 use crate::healing::repair::MerkleTreeId;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// The partitions of a round that nothing is in the way of yet.
+/// The state of a round. `left` holds the partitions that are not blocked so far.
 struct Round<'a> {
     view: &'a View,
     family: &'a Family,
     left: Vec<Partition>,
-    /// The owners of each.
+    /// The owners of each partition.
     owners: BTreeMap<Partition, BTreeSet<NodeIndex>>,
     cuts: BTreeMap<NodeIndex, (Vec<Partition>, Cut)>,
 }
@@ -60,7 +60,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// The owners of what is left, with what they own of it.
+    /// The remaining partitions, grouped by owner.
     fn by_owner(&self) -> BTreeMap<NodeIndex, Vec<Partition>> {
         let mut owned = BTreeMap::<_, Vec<_>>::new();
         for partition in &self.left {
@@ -73,7 +73,7 @@ impl<'a> Round<'a> {
 }
 
 impl Purge {
-    /// Has the owners of `partitions` agree on frontiers; what is in the way is noted.
+    /// Runs a round for `partitions`, and records the agreed frontier or the obstacle of each.
     pub(super) async fn agree(&self, view: &View, family: &Family, partitions: &[Partition]) {
         let mut round = Round::new(view, family, partitions);
         self.wait_for_none(&mut round);
@@ -111,7 +111,7 @@ impl Purge {
         !round.left.is_empty()
     }
 
-    /// Takes the partitions of which `node` is in the way out of the round.
+    /// Removes the selected partitions from the round, and records `node` as their obstacle.
     fn block(
         &self,
         round: &mut Round<'_>,
@@ -133,8 +133,8 @@ impl Purge {
         });
     }
 
-    /// Nothing is agreed while data moves, a node that holds data is away, or repair is paused. Nodes without data are not waited
-    /// for: they get no new hints, and end their gets in time.
+    /// Blocks moving partitions, and all partitions if repair is paused or a node with data is down. Nodes without data are not
+    /// needed: they receive no new hints, and their gets end in time.
     fn wait_for_none(&self, round: &mut Round<'_>) {
         let (peers, own) = (&self.deps().peers, self.deps().cluster.own());
         if self.inner.repair.is_paused() {
@@ -158,7 +158,8 @@ impl Purge {
         }
     }
 
-    /// Asks all owners at once, each for what it owns. Takes out the partitions of those who refuse, and gives the other answers.
+    /// Queries all owners concurrently about their partitions. Blocks the partitions of those that fail, and returns the other
+    /// replies.
     async fn ask_owners<T, Answer: Future<Output = Result<T, String>>>(
         &self,
         round: &mut Round<'_>,
@@ -190,7 +191,7 @@ impl Purge {
         round.cuts = self.ask_owners(round, ask).await;
     }
 
-    /// Waits for the writes that are on their way now, and takes out the partitions of owners that do not receive theirs.
+    /// Waits for the current hints and writes in flight, and blocks the partitions of owners that still lack some.
     async fn look_for_hints(&self, round: &mut Round<'_>) {
         if round.left.is_empty() || seeded_bug(Mutant::HintsForgottenInPurge) {
             return;
@@ -233,10 +234,10 @@ impl Purge {
         }
     }
 
-    /// Takes out partitions of which an owner knows a later topology than the round. Such an owner refuses a cut, even of nothing.
+    /// Blocks the partitions of owners with a newer topology than the round's. Such an owner rejects even an empty cut.
     async fn confirm_owners(&self, round: &mut Round<'_>) {
         self.ask_owners(round, |owner, _| self.cut_at(owner, Vec::new())).await;
-        // The requests had this node's latest epoch.
+        // The requests carried this node's latest epoch, which may be newer than the round's.
         let cluster = &self.deps().cluster;
         if cluster.view().topology.epoch() != round.view.topology.epoch() {
             self.block(round, cluster.own(), |_| true, CHANGED);
@@ -268,7 +269,7 @@ impl Purge {
         self.ask_owners(round, ask).await;
     }
 
-    /// What the cuts of `partition` come to.
+    /// Computes the frontier of `partition` from the owners' cuts.
     fn frontier(&self, round: &Round<'_>, partition: Partition) -> PurgeFrontier {
         let cuts = round.cuts.values().filter_map(|(partitions, cut)| {
             let at = partitions.iter().position(|of| *of == partition)?;

@@ -41,10 +41,10 @@ impl Purge {
             return Err("too many partitions at once".to_owned());
         }
         let (env, replica) = (&self.deps().env, &self.deps().replica);
-        // It may hold what the others have purged, and lack what they have not.
+        // A replica that does not serve reads may still hold purged records, and may lack live ones.
         replica.check_standing(ReadSource::Disk).map_err(|error| error.to_string())?;
         let id = env.random_u64();
-        // From here on it is noted what is minted; the clock is read afterwards.
+        // Start tracking minted timestamps before reading the clock.
         replica.frontiers().begin_cut(id, partitions);
         let (wall, incarnation) = (env.wall(), replica.incarnation());
         for partition in partitions {
@@ -74,7 +74,7 @@ impl Purge {
         self.deps().frontiers.adopt(adopted, || self.check_cut(cut, frontiers)).await
     }
 
-    /// Whether `frontiers` may rest on the cut `id`.
+    /// Checks that cut `id` is still valid, and that all writes minted since are later than `frontiers`.
     fn check_cut(&self, id: u64, frontiers: &[(Partition, PurgeFrontier)]) -> Result<(), String> {
         for (partition, frontier) in frontiers {
             let stored = self.deps().replica.frontiers();

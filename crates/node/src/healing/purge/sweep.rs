@@ -23,14 +23,14 @@ const KEPT: &str =
 
 /// Why a page of keys was not swept.
 enum SweepError {
-    /// An owner cannot under this frontier.
+    /// An owner refused to sweep under this frontier.
     Refused(String),
     /// An owner did not answer.
     Silent(String),
 }
 
 impl Purge {
-    /// Has every owner of `tree` delete what is dead, if that was agreed long enough ago.
+    /// Asks every owner of `tree` to delete the dead records, once the wait after the agreement has passed.
     pub(super) async fn sweep_if_due(&self, view: &View, family: &Family, tree: MerkleTreeId) {
         let env = &self.deps().env;
         let agreed = self.ledger(family).agreed(&tree);
@@ -75,7 +75,7 @@ impl Purge {
             match self.sweep_keys(&owners, &frontier, &keys).await {
                 Ok(()) => {}
                 Err((node, SweepError::Refused(reason))) => {
-                    // What was agreed does not hold any more.
+                    // The agreement is no longer valid.
                     self.ledger(family).set_agreed(tree, None);
                     return self.note_obstacle(view, family, tree, node, reason);
                 }

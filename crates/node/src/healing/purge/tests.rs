@@ -1,4 +1,4 @@
-//! When a round agrees on a frontier, and what an owner answers to its leader.
+//! Tests of purge rounds, and of an owner's replies to the leader.
 
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Epoch;

@@ -1,5 +1,4 @@
-//! Compares everything that this node shares with one peer, on this node's initiative: for a data directory that lacks
-//! something (`healing/data_dir/fill.rs`).
+//! Catches up with one peer by comparing all shared trees, to refill an incomplete data directory (`healing/data_dir/fill.rs`).
 
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 
@@ -12,7 +11,7 @@ use super::state::Initiator;
 use crate::runtime::pacer::WorkClass;
 use crate::telemetry::counters::Counter;
 
-/// A tree of this node, and who else keeps it.
+/// A tree that this node owns, with its other owners.
 #[derive(Clone, Debug)]
 pub struct OwnedTree {
     /// The tree.
@@ -39,8 +38,8 @@ impl Initiator {
         owned
     }
 
-    /// Compares `trees` with `peer`, repairs what differs, and takes over the peer's purge frontiers. Those for which all of that
-    /// was done: this node has seen all that the peer held when it began.
+    /// Repairs `trees` with `peer`, and adopts its purge frontiers. Returns the trees that succeeded: for those, this node has
+    /// every write that the peer had at the start.
     pub(super) async fn catch_up(
         &self,
         transfer: Transfer,

@@ -1,9 +1,9 @@
 //! Which peer each partition is being repaired with: one exchange per partition at a time, so that a replica that lost much is not
 //! sent the same records by two peers.
 //!
-//! A claim ends when its exchange says so, or when nothing was heard of it for a while: then its peer is gone.
+//! A claim is released by its exchange, or expires if it is not renewed, as when the peer has died.
 //!
-//! Invariant: a claim keeps no request from writing or reading; without claims repair would only cost more.
+//! Invariant: claims never block reads or writes; they only avoid duplicate work.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use parking_lot::Mutex;
 
-/// Silence after which a claim is void: twice the longest call.
+/// A claim expires after this time without renewal: twice the call timeout.
 const LEASE: Duration = Duration::from_secs(10);
 
 /// The claims of one node.
@@ -22,14 +22,14 @@ pub(super) struct Claims {
     held: Mutex<BTreeMap<Partition, Claim>>,
 }
 
-/// Whose idea an exchange was.
+/// This node's role in an exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Side {
-    /// Ours.
+    /// This node started the exchange.
     Initiator,
-    /// The peer's.
+    /// The peer started the exchange.
     Responder,
-    /// Ours, as a bulk transfer.
+    /// This node started a bulk transfer.
     Bulk,
 }
 
@@ -58,7 +58,7 @@ impl Claims {
         is_free
     }
 
-    /// Ends a claim; those of others stay.
+    /// Releases the claim on `partition`, if this peer and side hold it.
     pub(super) fn release(&self, partition: Partition, (peer, side): (NodeIndex, Side)) {
         let mut held = self.held.lock();
         if held.get(&partition).is_some_and(|claim| (claim.peer, claim.side) == (peer, side)) {

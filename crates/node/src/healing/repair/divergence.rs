@@ -38,7 +38,7 @@ const SAMPLE_KEYS: usize = 16;
 /// How a repair ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Convergence {
-    /// Both sides have seen the same.
+    /// Both sides have seen the same writes.
     Reached,
     /// One side refused a live value.
     Refused,
@@ -83,7 +83,7 @@ impl Divergences {
         marked
     }
 
-    /// These trees are equal, or not shared with `peer` any more.
+    /// Clears the trees that are now equal, or no longer shared with `peer`.
     pub(super) fn clear(&self, peer: NodeIndex, equal: impl IntoIterator<Item = MerkleTreeId>) {
         let mut all = self.trees.lock();
         let Some(trees) = all.get_mut(&peer).filter(|trees| !trees.is_empty()) else { return };
@@ -91,7 +91,7 @@ impl Divergences {
         self.report(peer, trees);
     }
 
-    /// `peer` was removed.
+    /// Clears all trees of a removed peer.
     pub(super) fn clear_peer(&self, peer: NodeIndex) {
         if self.trees.lock().remove(&peer).is_some() {
             self.report(peer, &BTreeMap::new());

@@ -1,28 +1,28 @@
-//! What is compared with one peer out of turn: now, or once what failed may have passed.
+//! The queue of comparisons with one peer outside the regular round, including delayed retries.
 
 use atoll_protocol::time::MonoTime;
 
 use super::plan::MerkleTreeId;
 
-/// What is compared with one peer out of turn.
+/// The trees to compare with one peer outside the regular round.
 #[derive(Default)]
 pub(super) struct Due {
     pub(super) now: Vec<MerkleTreeId>,
     pub(super) later: Vec<MerkleTreeId>,
     pub(super) later_at: MonoTime,
-    /// Why something was put off, since the errors were last reported.
+    /// The errors that caused retries and have not been reported yet.
     pub(super) errors: Vec<String>,
 }
 
 impl Due {
-    /// Moves what was put off to what is due, if its time has come.
+    /// Makes the postponed trees due, if their delay has passed.
     pub(super) fn wake(&mut self, now: MonoTime) {
         if now >= self.later_at {
             self.now.append(&mut self.later);
         }
     }
 
-    /// Puts `trees` off until `at`, together with those that wait already.
+    /// Postpones `trees`, and all previously postponed ones, until `at`.
     pub(super) fn postpone(&mut self, trees: &[MerkleTreeId], at: MonoTime) {
         self.later.extend(trees);
         self.later_at = at;

@@ -1,10 +1,10 @@
-//! Why a comparison came to nothing.
+//! Repair errors.
 
 use atoll_protocol::wire::{Failure, Invalid};
 
 use crate::store::replica::ReplicaError;
 
-/// Why a comparison came to nothing.
+/// Why a comparison failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RepairError {
     /// The partition is being repaired with another node, or the two nodes have different placement groups for now.
@@ -16,7 +16,7 @@ pub(super) enum RepairError {
     /// The peer refuses the request as invalid, as an older release does with a request that it does not know.
     #[error("{0}")]
     Refused(String),
-    /// Anything else, in words.
+    /// Any other failure, with a description.
     #[error("{0}")]
     Failed(String),
 }
@@ -27,7 +27,7 @@ impl From<ReplicaError> for RepairError {
     }
 }
 
-/// What a peer is told of it.
+/// Converts an error into the failure that is sent to the peer.
 pub(super) fn failure(trouble: RepairError) -> Failure {
     match trouble {
         RepairError::Failed(detail) | RepairError::Refused(detail) => Failure::Storage { detail },
@@ -35,17 +35,17 @@ pub(super) fn failure(trouble: RepairError) -> Failure {
     }
 }
 
-/// The peer does not keep to the protocol.
+/// The error for a reply that violates the protocol.
 pub(super) fn unexpected() -> RepairError {
     RepairError::Failed("the peer's answer does not fit the question".to_owned())
 }
 
-/// The same of a message with records.
+/// The error for a message with malformed records.
 pub(super) fn malformed() -> RepairError {
     RepairError::Failed("the peer's records do not match their lengths".to_owned())
 }
 
-/// A request that is refused for what is in it.
+/// The failure for an invalid request.
 pub(super) fn invalid(detail: &str) -> Failure {
     Invalid::Message { detail: detail.to_owned() }.into()
 }

@@ -1,11 +1,11 @@
-//! One partition, compared and repaired on this node's initiative.
+//! The initiator's side of comparing and repairing one partition.
 //!
 //! 1. Leaves are compared; the partition is claimed on both sides from here on.
-//! 2. Keys and digests of the leaves that differ are compared page by page; both pages are cut at the key that the
-//!    shorter one reaches.
-//! 3. What the peer has and we lack is fetched and joined here, durably; then what the peer lacks is sent.
+//! 2. The keys and digests of differing leaves are compared page by page. Both pages are truncated to the key range that they
+//!    share.
+//! 3. Records that this node lacks are fetched and joined durably. Then the records that the peer lacks are sent.
 //!
-//! Invariant: pages, requests and what is held in memory are bounded, however much differs.
+//! Invariant: pages, requests and memory use are bounded, regardless of how much differs.
 
 use std::time::Duration;
 
@@ -35,19 +35,19 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::{ReadSource, ReplicaError, StoredKey};
 use crate::telemetry::counters::Counter;
 
-/// Longest wait for one answer without progress: the slowest reads a page from a busy disk, far away.
+/// The timeout of a call that makes no progress: enough to read a page from a busy disk in a distant datacenter.
 const CALL_DEADLINE: Duration = Duration::from_secs(5);
 
-/// What the roots of some partitions have shown.
+/// The result of comparing Merkle roots.
 pub(super) struct Compared {
     pub(super) differing: Vec<Partition>,
     pub(super) equal: Vec<Partition>,
-    /// Whether the two have different purge frontiers somewhere there.
+    /// Whether the purge frontiers differ in any of the partitions.
     pub(super) frontiers_differ: bool,
 }
 
 impl Initiator {
-    /// The partitions whose roots are not the peer's, and whether frontiers are not.
+    /// Compares the roots and the purge frontiers of `partitions` with those of `peer`.
     pub(super) async fn differing(
         &self,
         peer: NodeIndex,
@@ -83,7 +83,7 @@ impl Initiator {
         self.claimed(peer, tree.partition, self.repair_claimed(peer, tree)).await
     }
 
-    /// Does `work` while `partition` is claimed for `peer`, on both sides, and releases it there, too.
+    /// Runs `work` with `partition` claimed for `peer`, then releases the claim on both sides.
     pub(super) async fn claimed<T>(
         &self,
         peer: NodeIndex,
@@ -97,7 +97,7 @@ impl Initiator {
         let done = work.await;
         self.claims.release(partition, claim);
         if !matches!(done, Err(RepairError::Busy | RepairError::Gone)) {
-            // Otherwise the peer's claim ends by itself.
+            // If this fails, the peer's claim expires.
             let _ = self.ask(peer, RepairRequest::Done { partition }, Bytes::new()).await;
         }
         done
@@ -118,7 +118,7 @@ impl Initiator {
         Ok(repaired)
     }
 
-    /// Moves what one side has and the other lacks.
+    /// Transfers the records that either side lacks.
     async fn repair_difference(
         &self,
         peer: NodeIndex,
@@ -143,7 +143,8 @@ impl Initiator {
         Ok(repaired)
     }
 
-    /// Fetches all that `leaves` hold there, because they hold nothing here, or of all `wanted`.
+    /// Fetches all of the peer's records in `leaves` without comparing keys, as for leaves that are empty locally. If `wanted` is
+    /// given, only records in those ranges are kept.
     pub(super) async fn fetch_everything(
         &self,
         (peer, MerkleTreeId { sets: group, partition }): (NodeIndex, MerkleTreeId),
@@ -219,7 +220,7 @@ impl Initiator {
         Ok(())
     }
 
-    /// Fetches what was too long to come with the other records, and notes what became of all.
+    /// Fetches the remaining pieces of oversized records, and adds the results to `repaired`.
     async fn finish_fetch(
         &self,
         peer: NodeIndex,
@@ -262,7 +263,7 @@ impl Initiator {
         Ok(())
     }
 
-    /// Sends our records of `keys`, except those that are what the peer has.
+    /// Sends the local records of `keys`, except those that match the peer's digest.
     async fn send(
         &self,
         peer: NodeIndex,

@@ -1,16 +1,16 @@
-//! Gathers what other replicas hold of keys that cannot be read here any more.
+//! Recovers locally unreadable keys from the other replicas.
 //!
-//! Asked by `healing/scrub` before it has a damaged file salvaged.
+//! `healing/scrub` calls this before it salvages a damaged file.
 //!
-//! 1. Plan: who else replicates the keys, in every datacenter; of ranges, the leaves that they touch.
-//! 2. Forget the purge frontiers of their partitions: it is not true any more that everything up to there was seen.
-//! 3. Fetch from each of them: single keys by name, ranges leaf by leaf. Records are joined here, durably, as operands: nothing
-//!    has to be read for that.
+//! 1. Find the other replicas of the keys in every datacenter, and the leaves that each key range overlaps.
+//! 2. Remove the purge frontiers of these partitions, because this replica no longer has every write that they cover.
+//! 3. Fetch from each replica: single keys directly, ranges by leaf. The records are stored durably as merge operands, which
+//!    needs no local read.
 //!
 //! Invariants
-//! - It is complete only if every other replica of every key has answered, and said all. A replica that cannot read its own
-//!   leaf has not.
-//! - Keys without another replica are never given up.
+//! - Recovery is complete only if every other replica of every key has replied in full. A replica that cannot read its own leaf
+//!   counts as missing.
+//! - Keys without another replica are never discarded.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,20 +29,20 @@ use super::state::Initiator;
 use crate::cluster::state::View;
 use crate::store::replica::StoredKey;
 
-/// What a gathering came to.
+/// The outcome of recovering keys from other replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Gathered {
-    /// Every other replica has answered, and so many records were joined.
+    /// Every other replica has replied. Contains the number of records joined.
     Complete(usize),
-    /// Of some keys there is no other replica.
+    /// Some keys have no other replica.
     Alone,
     /// A replica is busy: ask again soon.
     Busy,
-    /// A replica is away, or cannot say all it holds.
+    /// A replica is down, or could not return all of its records.
     Missing(String),
 }
 
-/// Who is asked for what.
+/// The keys and leaves to fetch from each peer.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Plan {
     keys: BTreeMap<NodeIndex, Vec<Bytes>>,
@@ -51,7 +51,7 @@ struct Plan {
 }
 
 impl Initiator {
-    /// Joins what all other replicas hold of `ranges` of stored keys into what is stored here.
+    /// Fetches the records in `ranges` from all other replicas, and joins them locally.
     pub(super) async fn gather(&self, ranges: &[KeyRange]) -> Gathered {
         let (view, own) = (self.cluster.view(), self.cluster.own());
         let plan = Plan::of(&view, own, ranges);
@@ -133,7 +133,7 @@ impl Plan {
         }
     }
 
-    /// The replicas besides `own`; none if it is no replica itself: then nothing of it is asked for here.
+    /// The replicas other than `own`. Empty if `own` is not a replica, because the data is then never read here.
     fn others<D>(&mut self, own: NodeIndex, nodes: &[(NodeIndex, D)]) -> Vec<NodeIndex> {
         let nodes: Vec<NodeIndex> = nodes.iter().map(|(node, _)| *node).collect();
         self.is_alone |= nodes == [own];
@@ -179,7 +179,7 @@ mod tests {
         StoredKey::new(KeyspaceId(1), format!("key {number}").as_bytes()).bytes().clone()
     }
 
-    /// Every other replica of a key is asked for it, in every datacenter; and its leaf, where a range holds it.
+    /// A key is requested from every other replica in every datacenter. For a range, the enclosing leaves are requested.
     #[test]
     fn everybody_else_is_asked() {
         let view = view(include_str!("../../../../../topology/three-dcs.toml"));

@@ -1,4 +1,4 @@
-//! What this node holds of a partition: its Merkle tree, keys with digests, and records.
+//! Reads local data for repair: Merkle trees, keys with digests, and records.
 //!
 //! Invariant: every page is bounded.
 
@@ -18,7 +18,7 @@ use crate::cluster::state::View;
 use crate::store::replica::{ReadSource, Replica, ReplicaError, StoredKey};
 
 impl LocalReplica {
-    /// Our records of the first of `keys`, as many as fit: their lengths, and all of them one behind the other.
+    /// Reads the records of `keys` in order, until a message is full. Returns their lengths and their concatenated bytes.
     pub(super) async fn records(&self, keys: Vec<Bytes>) -> Result<(Vec<u32>, Bytes), Failure> {
         let replica = self.replica.clone();
         self.env
@@ -114,7 +114,7 @@ impl LocalReplica {
     }
 }
 
-/// As much of a record as a frame takes; the receiver of a long one asks for the rest.
+/// The record, or its first piece if it exceeds a frame. The receiver then requests the rest.
 fn first_piece(record: Bytes) -> Result<Bytes, Failure> {
     if record.len() <= PIECE_BYTES_MAX {
         return Ok(record);
@@ -148,7 +148,7 @@ fn page(
                 holdings.push(holding);
             }
             if bytes >= bytes_max {
-                // There may be none behind; then the next page is empty.
+                // If no keys follow, the next page is simply empty.
                 return Ok((holdings, true));
             }
             if !more {

@@ -1,4 +1,4 @@
-//! Anti-entropy: replicas compare what they hold, always, and repair what differs.
+//! Anti-entropy: replicas continuously compare their data and repair the differences.
 //!
 //! ```text
 //! per peer: PeerRepair ─▶ roots ─differ─▶ leaves ─differ─▶ keys and digests ─differ─▶ records, both ways
@@ -6,17 +6,16 @@
 //!               └── pending: puts that the peer missed
 //! ```
 //!
-//! 1. One worker per peer. When the peer connects or restarts, all shared partitions are compared once; from then on a
-//!    round goes on steadily, so that every partition is compared once per cycle.
-//! 2. What the peer is known to have missed ([`Repair::compare_soon`]) is compared soon, without waiting for its turn.
-//! 3. Within a datacenter every two replicas compare; of two datacenters one replica each (`plan.rs`).
-//! 4. Whatever differs is joined: a record is shipped if the other side lacks something of it. Repair pauses while the
-//!    node serves requests (`runtime/pacer`). New replicas first copy whole ranges (`bulk`).
-//!
-//! 5. In 24 rounds every tree is built anew once, and compared with the one that was kept up to date (`verify.rs`).
-//! 6. What one side has purged is not repaired but forgotten by the other side, too (`purged.rs`).
-//!    Replicas that still differ afterwards are reported (`divergence.rs`).
-//! 7. What this node has lost to damage is gathered from all other replicas (`gather.rs`), for `healing/scrub`.
+//! 1. There is one worker per peer. When the peer connects or restarts, all shared partitions are compared once. After that,
+//!    evenly paced rounds compare every partition once per cycle.
+//! 2. Partitions in which the peer is known to have missed writes ([`Repair::compare_soon`]) are compared ahead of the round.
+//! 3. Within a datacenter, every pair of replicas is compared. Between two datacenters, only one pair is (`plan.rs`).
+//! 4. Differing records are sent to the side that lacks some of their writes, and joined. Repair pauses while the node serves
+//!    requests (`runtime/pacer`). New replicas first copy whole ranges (`bulk`).
+//! 5. Every 24 rounds, each tree is rebuilt and checked against the incrementally maintained one (`verify.rs`).
+//! 6. Cells that one side has purged are not restored, but purged on the other side too (`purged.rs`). Replicas that still differ
+//!    afterwards are reported (`divergence.rs`).
+//! 7. Records lost to corruption are recovered from all other replicas (`gather.rs`), for `healing/scrub`.
 //!
 //! Invariants
 //! - Repairing only ever joins records; it neither mints nor drops.
@@ -101,13 +100,13 @@ const EXCHANGES_MAX: usize = 2;
 /// Concurrent bulk transfers from one peer to an idle node.
 const STREAMS_PER_PEER: usize = 3;
 
-/// Longest wait of a worker, so that it notices what it is not told.
+/// The maximum sleep of a worker, so that it also notices changes that send no notification.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How anti-entropy is paced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RepairPacing {
-    /// In this time every partition is compared once.
+    /// The period in which every partition is compared once.
     pub cycle: Duration,
 }
 
@@ -120,7 +119,7 @@ pub struct Repair {
 }
 
 impl Repair {
-    /// Anti-entropy that has not begun.
+    /// Creates the anti-entropy state without starting its workers.
     pub fn new(deps: &Deps, pacing: RepairPacing) -> Self {
         let Deps { env, cluster, peers, replica, frontiers, counters, .. } = deps.clone();
         let view = cluster.view();
@@ -182,10 +181,10 @@ impl Repair {
         deps.start_for_each_peer("repair", move |peer| PeerRepair::new(initiator.clone(), peer));
     }
 
-    /// Answers `from`, which compares itself with this node.
+    /// Handles a repair request from the peer `from`.
     ///
     /// # Errors
-    /// What keeps this node from answering, or what is wrong with the request.
+    /// A local failure, or an invalid request.
     pub async fn answer(
         &self,
         from: NodeIndex,
@@ -198,7 +197,7 @@ impl Repair {
     /// Joins records that a peer sent into ours; resolves once they are durable, with their number.
     ///
     /// # Errors
-    /// What is wrong with the message, or keeps this node from storing it; part of the records may be stored.
+    /// An invalid message, or a storage failure. Some of the records may have been stored.
     pub async fn take_in(
         &self,
         keys: &[Bytes],
@@ -208,13 +207,13 @@ impl Repair {
         self.initiator.local.take_in(keys, lengths, payload).await
     }
 
-    /// The partitions that got records since the last call, and that this node may not own. It has caught up with them for a move
-    /// that can be taken back, or it has handed them over and a peer with an old topology still takes it for an owner.
+    /// The partitions that received records since the last call, but that this node may not own. Either it copied them for a move
+    /// that can be cancelled, or it has handed them over and a peer with an old topology still treats it as an owner.
     pub fn take_received(&self) -> BTreeSet<Partition> {
         std::mem::take(&mut *self.initiator.local.received.lock())
     }
 
-    /// Compares `partitions` with `peer` and repairs what differs; why it could not, by partition.
+    /// Repairs `partitions` with `peer`. Returns the reason for each partition that failed.
     pub async fn reconcile(
         &self,
         peer: NodeIndex,
@@ -229,8 +228,8 @@ impl Repair {
         self.initiator.owned_trees()
     }
 
-    /// Compares `trees` with `peer`, repairs what differs, and takes over the peer's purge frontiers. Those for which all of that
-    /// was done: this node has seen all that the peer held when it began.
+    /// Repairs `trees` with `peer`, and adopts its purge frontiers. Returns the trees that succeeded: for those, this node has
+    /// every write that the peer had at the start.
     pub async fn catch_up(
         &self,
         peer: NodeIndex,
@@ -240,7 +239,7 @@ impl Repair {
         self.catch_up_by(Transfer::Records, peer, trees, urgency).await
     }
 
-    /// The same with a choice of the transfer, which the peer must support.
+    /// Like `catch_up`, with a transfer method that the peer must support.
     pub(crate) async fn catch_up_by(
         &self,
         transfer: Transfer,
@@ -269,22 +268,22 @@ impl Repair {
         self.initiator.local.started_empty.get_or_init(|| self.initiator.env.mono());
     }
 
-    /// Copies in bulk what this node mostly lacks, from the owners whose `transfer` allows it.
+    /// Bulk-copies the ranges in which this node lacks most keys, from owners that support bulk `transfer`.
     pub(crate) async fn refill(&self, transfer: impl Fn(NodeIndex) -> Transfer) {
         self.initiator.refill(transfer).await;
     }
 
-    /// Joins what all other replicas hold of `ranges` of stored keys into what is stored here.
+    /// Fetches the records in `ranges` from all other replicas, and joins them locally.
     pub async fn gather(&self, ranges: &[KeyRange]) -> Gathered {
         self.initiator.gather(ranges).await
     }
 
-    /// Has everything hashed again that `ranges` touch.
+    /// Marks all partitions that overlap `ranges` for rehashing.
     pub fn rehash(&self, ranges: &[KeyRange]) {
         self.initiator.local.rehash(ranges);
     }
 
-    /// Partitions whose trees are not those of what is stored: for tests, while nothing is written. Blocks on disk.
+    /// The partitions whose trees do not match the stored data. For tests without concurrent writes. Blocks on disk.
     pub fn impure_partitions(&self) -> Vec<Partition> {
         self.initiator.local.impure_partitions()
     }
@@ -294,14 +293,15 @@ impl Repair {
         self.schedule().pending.add(peer, MerkleTreeId { sets: group, partition });
     }
 
-    /// Has all that this node and `peer` share compared soon, or as soon as it is back.
+    /// Schedules a comparison of all trees shared with `peer`, to run as soon as it is reachable.
     pub fn compare_everything_soon(&self, peer: NodeIndex) {
         let cluster = &self.initiator.cluster;
         let trees = plan::shared(&cluster.view(), cluster.own(), peer);
         trees.into_iter().for_each(|tree| self.schedule().pending.add(peer, tree));
     }
 
-    /// Has `tree`, or everything, compared with `peer` soon. Until then, the writes since the stamp `since` count as missing there.
+    /// Schedules a comparison of `tree`, or of all shared trees, with `peer`. Until it succeeds, writes from the stamp `since`
+    /// onward count as missing there.
     pub(crate) fn compare_since(
         &self,
         peer: NodeIndex,
@@ -319,7 +319,7 @@ impl Repair {
         self.schedule().pending.oldest_gap(peer)
     }
 
-    /// Has comparisons with `peer` wait until then: what it missed is on its way.
+    /// Defers comparisons with `peer` while its hints are being delivered.
     pub fn defer(&self, peer: NodeIndex, until: MonoTime) {
         self.schedule().pending.defer(peer, until);
     }
@@ -329,7 +329,7 @@ impl Repair {
         self.schedule().progress.is_paused()
     }
 
-    /// Carries out an operator's command, and tells how it goes.
+    /// Executes an operator's command and returns the resulting status.
     pub fn command(&self, command: RepairCommand) -> RepairStatus {
         let Initiator { env, cluster, peers, counters, .. } = &*self.initiator;
         let Schedule { cycle, pending, progress, .. } = self.schedule();

@@ -15,9 +15,10 @@ use crate::runtime::throttle::StepTime;
 /// How a comparison shares the node with requests and other comparisons.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Urgency {
-    /// It waits for its turn, and rests after each partition.
+    /// Waits for a permit, and pauses after each partition.
     Paced,
-    /// It does neither: little is left, and until it ends, requests need one replica more.
+    /// Runs immediately and without pauses. Used when little is left to copy, and requests need an extra replica until it is
+    /// done.
     Urgent,
 }
 
@@ -29,12 +30,12 @@ pub(super) struct Step {
 }
 
 impl Initiator {
-    /// A step with `peer` begins now.
+    /// Starts timing a step with `peer`.
     pub(super) fn step(&self, peer: NodeIndex) -> Step {
         Step { peer, time: self.times.begin(peer, self.env.mono()) }
     }
 
-    /// `peer` was asked for `request` at `began`, and has answered.
+    /// Records the time spent waiting for the reply to `request`, which was sent at `began`.
     pub(super) fn note_answer(&self, peer: NodeIndex, request: &PeerRequest, began: MonoTime) {
         let took = self.env.mono().since(began);
         let waited = match request {

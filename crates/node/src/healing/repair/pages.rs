@@ -1,11 +1,11 @@
-//! Pages of keys and digests, ours and those of another node: how far they can be compared, and what has to move.
+//! Aligns a local and a remote page of keys and digests, and determines which records to transfer.
 
 use atoll_protocol::merkle::{Difference, Holding, compare};
 use bytes::Bytes;
 
 use super::error::{RepairError, unexpected};
 
-/// What of a page has to move.
+/// The records of a page to fetch and to send.
 #[derive(Default)]
 pub(super) struct TransferPlan {
     pub(super) fetch: Vec<Bytes>,
@@ -13,7 +13,7 @@ pub(super) struct TransferPlan {
     pub(super) send: Vec<(Bytes, Option<u64>)>,
 }
 
-/// What has to move so that both sides hold the join.
+/// Plans the transfers after which both sides hold the joined records.
 pub(super) fn transfer(ours: &[Holding], theirs: &[Holding]) -> Result<TransferPlan, RepairError> {
     if !theirs.is_sorted_by(|left, right| left.key < right.key) {
         return Err(unexpected());
@@ -25,7 +25,7 @@ pub(super) fn transfer(ours: &[Holding], theirs: &[Holding]) -> Result<TransferP
             Difference::Ours(key) => transfer.send.push((key.clone(), None)),
             Difference::Both(held) => {
                 transfer.fetch.push(held.key.clone());
-                // Unless the join turns out to be what the peer has.
+                // Skipped later if the joined record equals the peer's.
                 transfer.send.push((held.key.clone(), Some(held.digest)));
             }
         }
@@ -33,7 +33,7 @@ pub(super) fn transfer(ours: &[Holding], theirs: &[Holding]) -> Result<TransferP
     Ok(transfer)
 }
 
-/// Cuts two pages at the key that both have reached, and returns that key if there is more behind it.
+/// Truncates both pages to the key range that both cover. Returns its last key if more pages follow.
 pub(super) fn cut(
     (ours, more_ours): (&mut Vec<Holding>, bool),
     (theirs, more_theirs): (&mut Vec<Holding>, bool),
@@ -57,7 +57,7 @@ mod tests {
         keys.iter().map(holding).collect()
     }
 
-    /// Keys behind the shorter page are compared once both sides have them.
+    /// Keys beyond the end of the shorter page are left for the next pages.
     #[test]
     fn pages_are_cut_where_the_shorter_one_ends() {
         let check =

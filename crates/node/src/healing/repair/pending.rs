@@ -32,9 +32,9 @@ struct PeerComparisons {
 
 /// Writes to one tree that a peer in another datacenter may lack, and that have no hint. They count as replication lag.
 struct Gap {
-    /// The stamp of the oldest.
+    /// The stamp of the oldest missed write.
     since: WallTime,
-    /// The same among those that were missed after the last comparison began.
+    /// The stamp of the oldest write missed since the last comparison began.
     uncovered: Option<WallTime>,
 }
 
@@ -93,7 +93,7 @@ impl PendingComparisons {
         std::mem::take(&mut *self.peers[peer].trees.lock())
     }
 
-    /// Has comparisons with `peer` wait until then.
+    /// Defers comparisons with `peer` until `until`.
     pub(super) fn defer(&self, peer: NodeIndex, until: MonoTime) {
         self.peers[peer].deferred_until.store(until.as_nanos(), Ordering::Relaxed);
     }
@@ -103,12 +103,12 @@ impl PendingComparisons {
         MonoTime::from_nanos(self.peers[peer].deferred_until.load(Ordering::Relaxed))
     }
 
-    /// How many there are, of all peers.
+    /// The number of pending comparisons over all peers.
     pub(super) fn len(&self) -> u64 {
         self.peers.values().map(|comparisons| comparisons.trees.lock().len() as u64).sum()
     }
 
-    /// Resolves once something was added since it resolved last.
+    /// Resolves once a comparison has been added since the previous wait.
     pub(super) async fn added(&self, peer: NodeIndex) {
         self.peers[peer].added.notified().await;
     }

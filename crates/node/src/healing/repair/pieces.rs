@@ -1,4 +1,4 @@
-//! Records that are longer than a frame, between replicas (`protocol::record`, pieces).
+//! Transfers records that are larger than a frame in pieces (`protocol::record`).
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use super::state::Initiator;
 use crate::cluster::net::CallError;
 use crate::store::replica::{ReadSource, StoredKey};
 
-/// Longest wait for one piece: 16 MiB on a path that others use, too.
+/// The timeout for one piece: 16 MiB over a shared link.
 const PIECE_DEADLINE: Duration = Duration::from_secs(20);
 
-/// Most pieces of one record: each has news, so that only a peer that answers nonsense comes to so many.
+/// The maximum number of pieces per record. Each piece must add data, so only a faulty peer reaches the limit.
 const PIECES_MAX: usize = 4_096;
 
 impl Initiator {
-    /// Fetches what is left of records that came in pieces: those that are long.
+    /// Fetches the remaining pieces of the received records that are large enough to have been split.
     pub(super) async fn fetch_rest(
         &self,
         peer: NodeIndex,
@@ -34,7 +34,7 @@ impl Initiator {
         Ok(())
     }
 
-    /// Asks for what this replica does not know of a record, until that is short.
+    /// Requests the missing parts of a record until the peer returns a short piece or has nothing new.
     async fn fetch_pieces(&self, peer: NodeIndex, key: &StoredKey) -> Result<(), RepairError> {
         let (keyspace, user_key) = name_of(key)?;
         for _ in 0..PIECES_MAX {
@@ -60,7 +60,7 @@ impl Initiator {
         Err(unexpected())
     }
 
-    /// Sends a long record piece by piece: each is held durably before the next one leaves.
+    /// Sends a large record in pieces. The peer stores each one durably before the next is sent.
     pub(super) async fn send_pieces(
         &self,
         peer: NodeIndex,
@@ -95,7 +95,7 @@ impl Initiator {
     }
 }
 
-/// Keyspace and key as clients name them.
+/// Splits a stored key into keyspace and user key.
 fn name_of(key: &StoredKey) -> Result<(KeyspaceId, Bytes), RepairError> {
     let keyspace = StoredKey::keyspace_in(key.as_bytes()).ok_or_else(malformed)?;
     Ok((keyspace, key.user_key()))

@@ -1,8 +1,8 @@
 //! Which nodes compare which trees.
 //!
-//! 1. Within a datacenter every two replicas of a partition compare it.
-//! 2. Of two datacenters, the first live replica of each compares with the other's.
-//! 3. Of two nodes one asks: the lesser for even partitions, the greater for odd ones.
+//! 1. Within a datacenter, every pair of replicas compares a partition.
+//! 2. Between two datacenters, only the first live replica of each does.
+//! 3. In each pair, the node with the lower index initiates for even partitions, and the other for odd ones.
 //!
 //! Two nodes may see liveness differently; then a partition is compared twice, or by another pair, or a cycle later.
 
@@ -15,7 +15,7 @@ use crate::cluster::state::{Replicas, View};
 /// One tree that two nodes have in common.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MerkleTreeId {
-    /// The replica sets of its keyspaces.
+    /// The placement group of the tree's keyspaces.
     pub sets: PlacementGroup,
     /// Its partition.
     pub partition: Partition,
@@ -55,7 +55,8 @@ pub(super) fn shared(view: &View, own: NodeIndex, peer: NodeIndex) -> Vec<Merkle
     trees
 }
 
-/// Those of `trees`, which have the same replica sets, that both `nodes` keep. Owners change while a comparison waits.
+/// The partitions of `trees` that both `nodes` still own; owners can change while a comparison is queued. All trees must be in
+/// one placement group.
 pub(super) fn still_shared(
     view: &View,
     nodes: [NodeIndex; 2],
@@ -105,7 +106,7 @@ mod tests {
         View::new(Arc::new(topology), keyspaces)
     }
 
-    /// Which node asks which other one about each partition, if `down` nodes are down, as all nodes see it.
+    /// The (initiator, responder) pairs for each partition, when all nodes agree that `down` are down.
     fn asked(view: &View, down: &[NodeIndex]) -> BTreeMap<Partition, Vec<(NodeIndex, NodeIndex)>> {
         let mut asked = BTreeMap::<_, Vec<_>>::new();
         let up: Vec<_> = view.topology.node_indices().filter(|node| !down.contains(node)).collect();
@@ -128,7 +129,7 @@ mod tests {
             for (node, dc) in replicas.into_iter().filter(|(node, _)| !down.contains(node)) {
                 up.entry(dc).or_default().push(node);
             }
-            // Every two live replicas of a datacenter, and the first ones of every two datacenters: once each.
+            // Expect each pair once: all live replicas within a datacenter, and the first replicas between datacenters.
             let mut wanted = Vec::new();
             let mut pair = |a: NodeIndex, b: NodeIndex| wanted.push((a.min(b), a.max(b)));
             let dcs: Vec<&Vec<NodeIndex>> = up.values().collect();

@@ -1,4 +1,4 @@
-//! How far anti-entropy is, and whether it may go on.
+//! The progress and pause state of anti-entropy.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::runtime::per_node::PerNode;
 /// Shared by the tasks of all peers.
 pub(super) struct RepairProgress {
     is_paused: AtomicBool,
-    /// How often everything was to be compared at once.
+    /// The number of full comparisons requested.
     starts: AtomicU64,
     peers: PerNode<Mutex<PeerProgress>>,
 }
@@ -22,7 +22,7 @@ struct PeerProgress {
     pending: usize,
     /// When the last complete round began.
     round_began: Option<MonoTime>,
-    /// Whether a comparison has failed since it ended.
+    /// Whether a comparison has failed since the last complete round.
     has_failed: bool,
 }
 
@@ -39,7 +39,7 @@ impl RepairProgress {
         self.is_paused.store(true, Ordering::Relaxed);
     }
 
-    /// Goes on, with everything at once.
+    /// Resumes anti-entropy and requests a full comparison.
     pub(super) fn start(&self) {
         self.starts.fetch_add(1, Ordering::Relaxed);
         self.is_paused.store(false, Ordering::Relaxed);
@@ -49,24 +49,24 @@ impl RepairProgress {
         self.is_paused.load(Ordering::Relaxed)
     }
 
-    /// Another number than before: everything is to be compared at once.
+    /// The number of full comparisons requested. Workers start one when it changes.
     pub(super) fn starts(&self) -> u64 {
         self.starts.load(Ordering::Relaxed)
     }
 
-    /// So many comparisons with `peer` do not wait for their turn.
+    /// Sets the number of comparisons with `peer` that are queued outside the regular round.
     pub(super) fn note_pending(&self, peer: NodeIndex, pending: usize) {
         self.peers[peer].lock().pending = pending;
     }
 
-    /// A round with `peer` is complete that began then.
+    /// Records the completion of the round with `peer` that started at `began`.
     pub(super) fn complete(&self, peer: NodeIndex, began: MonoTime) {
         let mut progress = self.peers[peer].lock();
         progress.round_began = Some(began);
         progress.has_failed = false;
     }
 
-    /// A comparison with `peer` failed. Whether it is the first one of its round: the log has a line for that one alone, because a
+    /// Records a failed comparison with `peer`. Returns true for the first failure of a round. Only that one is logged, because a
     /// full disk fails every comparison.
     pub(super) fn note_failure(&self, peer: NodeIndex) -> bool {
         !std::mem::replace(&mut self.peers[peer].lock().has_failed, true)
@@ -76,15 +76,14 @@ impl RepairProgress {
         self.peers.values().map(|progress| progress.lock().pending as u64).sum()
     }
 
-    /// How long ago the last complete round began with the one of `peers` that is furthest behind; `None` if there was none
-    /// with one of them.
+    /// The time since the start of the last complete round, for the peer that is furthest behind; `None` if any of `peers` has
+    /// not completed one.
     pub(super) fn last_round(
         &self,
         peers: impl IntoIterator<Item = NodeIndex>,
         now: MonoTime,
     ) -> Option<Duration> {
         let began = |peer| self.peers[peer].lock().round_began.map(|began| now.since(began));
-        // `None` from one is `None` for all.
         let spans: Option<Vec<Duration>> = peers.into_iter().map(began).collect();
         spans?.into_iter().max()
     }

@@ -1,13 +1,13 @@
-//! What one side of a comparison has purged, and the other still holds.
+//! Reconciles cells that one side of a comparison has purged and the other still holds.
 //!
-//! 1. With the roots of some partitions comes a digest of the purge frontiers there. Where it differs, the partitions are compared once
-//!    more, and each side adopts the other's frontiers (`scope.rs`).
-//! 2. A record that comes in is stripped of what this replica has purged ([`Applied::Stripped`]); its sender is told which cells.
-//!    It may have missed the order to forget them, or have been emptied and got them back from a node that had missed it.
-//! 3. Once the two are repaired and have each other's frontiers, each forgets what the other has purged: as far as it is dead, and
-//!    covered by its own frontier.
+//! 1. Roots are sent with a digest of the partitions' purge frontiers. If the digests differ, the partitions are compared again,
+//!    and each side adopts the other's frontiers (`scope.rs`).
+//! 2. Cells that this replica has purged are stripped from incoming records ([`Applied::Stripped`]) and reported to the sender.
+//!    The sender may have missed the sweep, or have been refilled from a node that missed it.
+//! 3. After the repair and the exchange of frontiers, each side removes the cells that the other has purged, if they are dead and
+//!    its own frontier covers them.
 //!
-//! Invariant: a complete replica never forgets, on a peer's word, a value that can still be read.
+//! Invariant: a complete replica never removes a live value because of a peer's report.
 //!
 //! [`Applied::Stripped`]: crate::store::replica::Applied::Stripped
 
@@ -24,14 +24,14 @@ use super::state::{Initiator, LocalReplica};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::StoredKey;
 
-/// What a comparison has come to.
+/// The result of repairing a partition.
 #[derive(Debug, Default)]
 pub(super) struct Repaired {
     /// Records fetched.
     pub(super) fetched: usize,
-    /// What this node had purged of them.
+    /// Fetched cells that this node had already purged.
     pub(super) ours: Vec<Purged>,
-    /// What the peer had purged of what was sent.
+    /// Sent cells that the peer had already purged.
     pub(super) theirs: Vec<Purged>,
 }
 
@@ -64,9 +64,8 @@ impl Initiator {
 }
 
 impl LocalReplica {
-    /// Forgets what a peer has purged of what this node sent, as far as it is dead. A node that is being filled, or is no
-    /// complete replica of the key, may have an older copy, which holds what was deleted and purged since: it forgets whatever was
-    /// refused.
+    /// Removes the dead cells that a peer has rejected as purged. A refilling or incomplete replica removes live ones too,
+    /// because its copy may predate a deletion that has since been purged.
     pub(super) async fn forget_purged(&self, purged: Vec<Purged>) {
         let (replica, cluster) = (&self.replica, &self.cluster);
         let view = cluster.view();
@@ -89,7 +88,7 @@ impl LocalReplica {
         }
     }
 
-    /// Forgets the purge frontiers of `partitions`: records of them were lost.
+    /// Removes the purge frontiers of the selected partitions after a loss of records.
     pub(super) async fn forget_frontiers(
         &self,
         is_meant: impl Fn(Partition) -> bool,

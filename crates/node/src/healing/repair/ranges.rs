@@ -1,4 +1,4 @@
-//! Where a key belongs, and leaves as ranges of tokens: neighbours are read in one go.
+//! Maps keys to partitions and placement groups, and leaves to token ranges, so that adjacent leaves are read in one scan.
 
 use std::ops::RangeInclusive;
 
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use crate::cluster::state::View;
 use crate::store::replica::StoredKey;
 
-/// The stretches of neighbours among `leaves`, which ascend.
+/// Groups the sorted `leaves` into runs of adjacent ones.
 pub fn runs_of(leaves: &[Leaf]) -> impl Iterator<Item = RangeInclusive<Leaf>> + '_ {
     let are_neighbours = |left: &Leaf, right: &Leaf| left.0.checked_add(1) == Some(right.0);
     leaves.chunk_by(are_neighbours).filter_map(|run| Some(*run.first()?..=*run.last()?))
@@ -27,7 +27,7 @@ pub fn tokens_of(
     Some((first, last))
 }
 
-/// The replica sets of a stored key; `None` if its keyspace is not known here.
+/// The placement group of a stored key; `None` if its keyspace is unknown.
 pub(super) fn sets_of(view: &View, stored: &[u8]) -> Option<PlacementGroup> {
     view.replica_sets_by_id(StoredKey::keyspace_in(stored)?)
 }

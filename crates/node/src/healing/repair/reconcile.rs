@@ -1,6 +1,6 @@
-//! Repairs some partitions with one peer now, and says of which it cannot.
+//! Repairs given partitions with one peer on demand, and reports those that failed.
 //!
-//! Asked by `healing/purge`: what both sides held when it began, both hold when it is done.
+//! Used by `healing/purge`. On success, both sides have every write that either had at the start.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,7 +21,7 @@ const ATTEMPTS: u32 = 5;
 const PAUSE: Duration = Duration::from_millis(300);
 
 impl Initiator {
-    /// Compares `partitions` with `peer` and repairs what differs; why it could not, by partition.
+    /// Repairs `partitions` with `peer`. Returns the reason for each partition that failed.
     pub(super) async fn reconcile(
         &self,
         peer: NodeIndex,
@@ -50,7 +50,7 @@ impl Initiator {
         failed
     }
 
-    /// Repairs a partition, after others if it is being repaired with another node.
+    /// Repairs a partition, with a few retries if it is busy.
     pub(super) async fn repair_soon(
         &self,
         peer: NodeIndex,

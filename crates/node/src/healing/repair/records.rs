@@ -1,4 +1,4 @@
-//! Records on their way between replicas: collected into a message, and joined where they arrive.
+//! Batches records into messages for other replicas, and joins received ones.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::error::{RepairError, failure, malformed};
 use super::state::LocalReplica;
 use crate::store::replica::{Applied, ReplicaError, StoredKey};
 
-/// Pause before a record is joined again that found the write queue full, and how often.
+/// The delay and the number of retries when a stripe's queue is full.
 const QUEUE_PAUSE: Duration = Duration::from_millis(50);
 const QUEUE_ATTEMPTS: usize = 20;
 
@@ -23,17 +23,17 @@ pub struct RecordBatch {
     pub keys: Vec<Bytes>,
     /// Length of each record, in the order of the keys.
     pub lengths: Vec<u32>,
-    /// The records, one behind the other.
+    /// The concatenated records.
     pub payload: Vec<u8>,
 }
 
 impl RecordBatch {
-    /// Whether a message takes no more.
+    /// Whether the batch has reached its count or size limit.
     pub fn is_full(&self) -> bool {
         self.keys.len() >= RECORDS_MAX || self.payload.len() >= RECORDS_BYTES_MAX
     }
 
-    /// Whether this record fits a frame beside the others.
+    /// Whether `record` still fits in the frame.
     pub fn takes(&self, record: &[u8]) -> bool {
         self.keys.is_empty() || self.payload.len() + record.len() <= PAYLOAD_BYTES_MAX
     }
@@ -46,12 +46,12 @@ impl RecordBatch {
     }
 }
 
-/// What became of records from a peer.
+/// The result of joining records from a peer.
 #[derive(Debug, Default)]
 pub(super) struct Joined {
-    /// Records that came.
+    /// The number of records received.
     pub(super) records: usize,
-    /// What of them was purged here before.
+    /// The received cells that this node had already purged.
     pub(super) purged: Vec<Purged>,
 }
 
@@ -59,7 +59,7 @@ impl LocalReplica {
     /// Joins records that a peer sent into ours; resolves once they are durable.
     ///
     /// # Errors
-    /// What is wrong with the message, or keeps this node from storing it; part of the records may be stored.
+    /// An invalid message, or a storage failure. Some of the records may have been stored.
     pub(super) async fn take_in(
         &self,
         keys: &[Bytes],
@@ -83,7 +83,7 @@ impl LocalReplica {
         self.join_records(split(keys, lengths, payload).ok_or_else(malformed)?).await
     }
 
-    /// The same of records that were [`split`].
+    /// Durably joins the key-record pairs that [`split`] returns.
     pub(super) async fn join_records(
         &self,
         records: Vec<(Bytes, Bytes)>,
@@ -108,7 +108,7 @@ impl LocalReplica {
         Ok(Joined { records, purged: purged.into_iter().flatten().collect() })
     }
 
-    /// Joins one; what of it was purged here before.
+    /// Joins one record, and returns any of its cells that this node had already purged.
     async fn join_one(
         &self,
         key: StoredKey,
@@ -132,7 +132,7 @@ impl LocalReplica {
     }
 }
 
-/// Keys with their records, which are one behind the other in `payload`; `None` if it is not what the lengths say.
+/// Splits `payload` into one record per key; `None` if it does not match `lengths`.
 pub(crate) fn split(
     keys: &[Bytes],
     lengths: &[u32],

@@ -1,4 +1,4 @@
-//! The worker of one peer: what it compares when, and what is tried again.
+//! The per-peer repair worker: schedules comparisons and retries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,21 +26,21 @@ pub(super) const STEP_PARTITIONS: usize = 64;
 
 const _: () = assert!(STEP_PARTITIONS <= ROOTS_MAX);
 
-/// Pause before partitions are tried again that were busy.
+/// The retry delay for busy partitions.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Pause before partitions are tried again that could not be compared: a damaged one stays so, and must not keep others.
+/// The retry delay after a failed comparison. Damage tends to persist, and must not hold up other partitions.
 const LATER_AFTER: Duration = Duration::from_secs(10);
 
 /// How long a missed put may still be on its way: comparing at once would ship what is about to arrive.
 const PENDING_DELAY: Duration = Duration::from_millis(500);
 
-/// The steady round with one peer.
+/// The regular round with one peer.
 struct Round {
     left: Vec<MerkleTreeId>,
     number: u32,
     began: MonoTime,
-    /// Between two steps, so that all of them fill a cycle.
+    /// The interval that spreads the steps evenly over a cycle.
     pause: Duration,
     next_step: MonoTime,
 }
@@ -49,21 +49,21 @@ struct Round {
 pub(super) struct PeerRepair {
     initiator: Arc<Initiator>,
     peer: NodeIndex,
-    /// While the peer is connected.
+    /// Present while the peer is alive.
     session: Option<Session>,
     /// The epoch for which its gaps were last checked.
     epoch: Epoch,
 }
 
-/// What is to be compared while a peer is connected.
+/// The repair schedule for a connected peer.
 struct Session {
     due: Due,
     round: Round,
-    /// When the comparison of everything began that is under way.
+    /// When the full comparison in progress began.
     everything_began: Option<MonoTime>,
-    /// The number of the start that asked for it.
+    /// The value of `RepairProgress::starts` at the last full comparison.
     starts: Option<u64>,
-    /// The process of the peer that it was for.
+    /// The peer's boot ID at the last full comparison.
     boot: Option<u64>,
 }
 
@@ -96,7 +96,7 @@ impl Worker for PeerRepair {
             return Next::End;
         }
         if let Some(session) = self.session.take() {
-            // What is not done stays pending: not all of it is compared by itself when the peer is back.
+            // Keep unfinished trees pending: the full comparison after a reconnect may not include them all.
             session.due.into_trees().for_each(|tree| schedule.pending.add(peer, tree));
             schedule.progress.note_pending(peer, 0);
         }
@@ -133,7 +133,7 @@ impl Session {
 }
 
 impl Initiator {
-    /// Compares with `peer` what is due: at first everything at once, later a part of the steady round.
+    /// Runs the due comparisons with `peer`: a full one at first, and later one step of the regular round.
     async fn step_with(&self, peer: NodeIndex, session: &mut Session) -> Next {
         let (env, progress) = (&self.env, &self.schedule.progress);
         if session.needs_full_comparison(progress.starts(), self.peers.boot(peer)) {
@@ -163,7 +163,7 @@ impl Initiator {
         Next::Step
     }
 
-    /// Compares the next partitions of the steady round.
+    /// Compares the next partitions of the regular round.
     async fn take_step(&self, peer: NodeIndex, round: &mut Round, due: &mut Due) {
         let env = &self.env;
         if round.left.is_empty() {
@@ -179,11 +179,11 @@ impl Initiator {
         if round.left.is_empty() {
             self.schedule.progress.complete(peer, round.began);
         }
-        // Between two thirds and four thirds of it.
+        // Jitter the interval between 2/3 and 4/3 of `pause`.
         round.next_step = env.mono().after(env.jitter(round.pause * 2 / 3));
     }
 
-    /// What this node compares with `peer` on its own initiative.
+    /// The trees for which this node initiates the comparison with `peer`.
     fn trees_with(&self, peer: NodeIndex) -> Vec<MerkleTreeId> {
         let cluster = &self.cluster;
         let own = cluster.own();
@@ -195,7 +195,7 @@ impl Initiator {
         plan::still_shared(&self.cluster.view(), [self.cluster.own(), peer], trees)
     }
 
-    /// Compares `trees` with `peer` and repairs what differs; what has to be tried again becomes due.
+    /// Compares and repairs `trees` with `peer`. Trees that need a retry are added to `due`.
     async fn compare_all(&self, peer: NodeIndex, trees: Vec<MerkleTreeId>, due: &mut Due) {
         let mut sorted = trees;
         sorted.sort_unstable();
@@ -244,7 +244,7 @@ impl Initiator {
         }
     }
 
-    /// Has both sides take the other's purge frontiers, in those of `partitions` that are equal.
+    /// Exchanges purge frontiers with `peer` for those `partitions` whose trees are equal.
     async fn compare_for_frontiers(
         &self,
         peer: NodeIndex,
@@ -256,7 +256,7 @@ impl Initiator {
         self.close_scope(scope, compared.equal).await.map(drop)
     }
 
-    /// Repairs `partitions` one after the other; those that were.
+    /// Repairs `partitions` in sequence, and returns those that converged.
     async fn repair_all(
         &self,
         peer: NodeIndex,
@@ -289,7 +289,7 @@ impl Initiator {
         repaired
     }
 
-    /// Has `trees` tried again: soon, or after a while if something failed that may last, so that the others go on.
+    /// Schedules a retry of `trees`. It is delayed if the error may persist, so that other trees make progress.
     fn put_off(
         &self,
         peer: NodeIndex,

@@ -25,7 +25,7 @@ use super::error::{RepairError, unexpected};
 use super::state::{Initiator, LocalReplica};
 use crate::mutants::{Mutant, seeded_bug};
 
-/// Bytes of frontiers in one message, about; the rest is for the next comparison.
+/// The approximate size limit for the frontiers in one message. The rest wait for the next comparison.
 const FRONTIERS_BYTES_MAX: usize = 256 * 1_024;
 
 /// Spreads a small count over 64 bits: 2⁶⁴ divided by the golden ratio.
@@ -34,7 +34,7 @@ const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
 /// A stamp has the type of an incarnation, because it travels in the field where older releases send theirs.
 pub(super) type Stamp = Incarnation;
 
-/// What both sides had before a comparison.
+/// The state of both sides before a comparison.
 pub(super) struct Scope {
     peer: NodeIndex,
     group: PlacementGroup,
@@ -43,7 +43,7 @@ pub(super) struct Scope {
     checked_by: Check,
 }
 
-/// What one side had.
+/// The state of one side before a comparison.
 pub(super) struct Opening {
     pub(super) stamp: Stamp,
     pub(super) keyspaces: Vec<KeyspaceId>,
@@ -94,8 +94,8 @@ impl Initiator {
         Ok(Scope { peer, group, ours, theirs, checked_by })
     }
 
-    /// Ends a comparison that found `equal` equal, or repaired them. Returns those for which that counts; both sides have adopted the
-    /// other's frontiers there.
+    /// Ends a comparison in which the partitions `equal` matched or were repaired. Returns those whose stamps are still valid;
+    /// for these, each side has adopted the other's frontiers.
     pub(super) async fn close_scope(
         &self,
         scope: Scope,
@@ -188,7 +188,7 @@ impl LocalReplica {
         Opening { stamp, keyspaces, frontiers: self.frontiers_of(group, partitions) }
     }
 
-    /// A number that two nodes share if they have the same frontiers of these trees.
+    /// A hash of the purge frontiers of these trees, for comparing nodes.
     pub(super) fn frontiers_digest(&self, group: PlacementGroup, partitions: &[Partition]) -> u64 {
         let keyspaces = self.cluster.view().keyspaces_of(group);
         self.replica.frontiers().digest(&keyspaces, partitions)
@@ -218,7 +218,8 @@ impl LocalReplica {
         frontiers
     }
 
-    /// Adopts a peer's frontiers. This replica has seen all that the peer had, in a comparison that began at its own `stamp`.
+    /// Adopts a peer's frontiers. This replica must have received all of the peer's writes in a comparison that began at the
+    /// local `stamp`.
     pub(super) async fn take_frontiers(
         &self,
         group: PlacementGroup,

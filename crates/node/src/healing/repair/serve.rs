@@ -1,6 +1,6 @@
-//! Answers what peers ask while they compare and repair.
+//! The responder's side of repair: handles requests from peers.
 //!
-//! Invariant: every answer is bounded, and no key is believed before it was checked.
+//! Invariant: every reply is bounded, and received keys are validated before use.
 
 use std::collections::BTreeSet;
 
@@ -25,14 +25,14 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::pacer::WorkClass;
 use crate::store::replica::StoredKey;
 
-/// Bytes of keys looked for at once where their records follow: about [`RECORDS_MAX`] keys of 56 bytes with digest.
+/// The key bytes scanned for one page of whole records: about [`RECORDS_MAX`] 56-byte keys with their digests.
 const EVERYTHING_BYTES: usize = RECORDS_MAX * 64;
 
 impl Responder {
-    /// Answers `from`.
+    /// Handles a repair request from the peer `from`.
     ///
     /// # Errors
-    /// What keeps this node from answering, or what is wrong with the request.
+    /// A local failure, or an invalid request.
     pub(super) async fn answer(
         &self,
         from: NodeIndex,
@@ -206,7 +206,7 @@ impl Responder {
             let partition = partitions.partition_of(StoredKey::head(key)?);
             Some(MerkleTreeId { sets: sets_of(&view, key)?, partition })
         };
-        // Usually all keys are of one.
+        // Usually all keys belong to one tree.
         let trees: BTreeSet<MerkleTreeId> = keys.iter().filter_map(tree_of).collect();
         trees.into_iter().for_each(|tree| self.schedule.pass_on(from, tree));
         Ok(RepairReply::Stored { purged: joined.purged })
@@ -233,7 +233,7 @@ impl Responder {
     }
 }
 
-/// A message names so many keys at most.
+/// Checks the limit on keys per message.
 fn check_count(keys: usize) -> Result<(), Failure> {
     if keys > RECORDS_MAX { Err(invalid("too many keys at once")) } else { Ok(()) }
 }

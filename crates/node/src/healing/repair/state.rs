@@ -1,7 +1,7 @@
-//! The state of anti-entropy, by what uses it.
+//! The shared state of anti-entropy, split by role.
 //!
 //! ```text
-//! Initiator, with a peer ─┬─▶ Schedule        what is to be compared, and whether
+//! Initiator, with a peer ─┬─▶ Schedule        pending comparisons, progress and pause state
 //! Responder, to a peer   ─┤   Claims          which peer each partition is being repaired with
 //!                         └─▶ LocalReplica    trees, keys, records and frontiers of this node
 //! ```
@@ -33,7 +33,7 @@ use crate::store::frontiers::FrontierStore;
 use crate::store::replica::Replica;
 use crate::telemetry::counters::Counters;
 
-/// What this node holds.
+/// The local data that repair reads and writes.
 pub(super) struct LocalReplica {
     /// When the process started, if it had no data then.
     pub(super) started_empty: OnceLock<MonoTime>,
@@ -51,12 +51,12 @@ pub(super) struct LocalReplica {
     pub(super) received: Mutex<BTreeSet<Partition>>,
 }
 
-/// What is to be compared, and whether.
+/// The repair schedule: pending comparisons, progress and pause state.
 pub(super) struct Schedule {
     pub(super) env: Env,
     pub(super) cluster: Arc<Cluster>,
     pub(super) peers: Arc<Peers>,
-    /// In this time every partition is compared once.
+    /// The period in which every partition is compared once.
     pub(super) cycle: Duration,
     pub(super) pending: PendingComparisons,
     pub(super) progress: RepairProgress,
@@ -71,7 +71,7 @@ pub(super) struct Initiator {
     pub(super) local: Arc<LocalReplica>,
     pub(super) schedule: Arc<Schedule>,
     pub(super) claims: Arc<Claims>,
-    /// Places for partitions that are being repaired.
+    /// Permits for concurrent partition repairs.
     pub(super) exchanges: Semaphore,
     /// Permits for bulk transfers.
     pub(super) transfers: Semaphore,
@@ -136,7 +136,8 @@ impl Schedule {
         }
     }
 
-    /// What came from another datacenter is news to our neighbours.
+    /// After receiving records from another datacenter, schedules comparisons with the local replicas, which probably lack them
+    /// too.
     pub(super) fn pass_on(&self, from: NodeIndex, tree: MerkleTreeId) {
         let (view, own_dc) = (self.cluster.view(), self.cluster.own_dc());
         if view.topology.node(from).is_none_or(|node| node.dc == own_dc) {

@@ -1,12 +1,11 @@
-//! The Merkle trees of this node's partitions, brought up to date when one is asked for.
+//! The Merkle trees of this node's partitions, updated lazily on access.
 //!
 //! 1. Writes mark leaves (`replica::DirtyLeaves`). A task that wants a tree takes the marks of its partition and hashes those
 //!    leaves again, from keys and digests; values are not read.
-//! 2. One scan serves all keyspaces of a leaf, each added to the tree of its replica sets.
-//! 3. Keyspaces that became known, were replaced, or change their replicas, put their keys into other trees: everything is hashed
-//!    again then.
+//! 2. One scan covers all keyspaces in a leaf. Each key is added to the tree of its placement group.
+//! 3. When a keyspace is added, is replaced or changes its replicas, its keys move to other trees, so everything is rehashed.
 //!
-//! Trees live in memory: 3 KiB per partition and replica sets that hold a key. A restart hashes everything once.
+//! Trees are kept in memory: 3 KiB per partition and non-empty placement group. A restart hashes everything once.
 //!
 //! Invariant: a tree is returned only if every leaf of it was hashed after its last mark was taken; an error puts the
 //! marks back.
@@ -21,7 +20,7 @@ use super::ranges::{runs_of, sets_of, tokens_of};
 use crate::cluster::state::View;
 use crate::store::replica::{Replica, ReplicaError, StoredKey};
 
-/// Bytes of keys read at once: some thousand of them, a few milliseconds.
+/// Key bytes per scan page: a few thousand keys, or a few milliseconds.
 const PAGE_BYTES: usize = 256 * 1_024;
 
 /// The trees of all partitions.
@@ -39,22 +38,22 @@ struct PartitionTrees {
 }
 
 impl Trees {
-    /// No tree yet, for so many partitions.
+    /// Creates empty state for `count` partitions.
     pub(super) fn new(count: u32) -> Self {
         Self { partitions: (0..count).map(|_| Mutex::default()).collect() }
     }
 
-    /// The tree of `partition` over the keyspaces with these replica sets, as of now. Blocks on disk.
+    /// The up-to-date tree of `partition` for `group`; `None` if there is no such partition. Blocks on disk.
     ///
     /// # Errors
-    /// What the replica says of a leaf that cannot be read; `None` if there is no such partition.
+    /// The replica's error if a leaf cannot be read.
     pub(super) fn tree(
         &self,
         (view, replica): (&View, &Replica),
         group: PlacementGroup,
         partition: Partition,
     ) -> Option<Result<Tree, ReplicaError>> {
-        // Held while the disk is read: two who want one tree hash it once.
+        // Hold the lock during the disk reads, so that concurrent callers hash a tree only once.
         let mut trees = self.partitions.get(partition.0 as usize)?.lock();
         let updated = trees.update((view, replica), partition);
         Some(updated.map(|()| trees.by_sets.get(&group).cloned().unwrap_or_default()))
@@ -68,12 +67,12 @@ impl Trees {
             .unwrap_or([0; LEAVES])
     }
 
-    /// Whether the trees of `partition`, brought up to date, are what hashing everything anew gives. Blocks on disk.
+    /// Updates the trees of `partition`, and checks them against a full rebuild. Blocks on disk.
     ///
-    /// A write that can be read and has not marked its leaf yet looks like a wrong tree: ask again after a while.
+    /// A write that is readable but has not yet marked its leaf causes a false mismatch, so retry after a delay.
     ///
     /// # Errors
-    /// What the replica says of a leaf that cannot be read.
+    /// The replica's error if a leaf cannot be read.
     pub(super) fn verify(
         &self,
         (view, replica): (&View, &Replica),
@@ -90,7 +89,7 @@ impl Trees {
         if replica.marks().has_any(partition) {
             return Ok(Purity::Written);
         }
-        // A tree without a key is as good as none.
+        // An empty tree is equivalent to a missing one.
         trees.by_sets.retain(|_, tree| tree.root() != 0);
         if trees.by_sets == fresh.by_sets {
             return Ok(Purity::Pure);
@@ -99,14 +98,14 @@ impl Trees {
     }
 }
 
-/// What a second look at the trees of a partition has shown.
+/// The result of verifying a partition's trees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purity {
-    /// They are those of what is stored.
+    /// The trees match the stored data.
     Pure,
-    /// They are not.
+    /// The trees differ from the stored data.
     Impure,
-    /// The partition was written meanwhile; nothing is known.
+    /// Inconclusive: the partition was written during the check.
     Written,
 }
 
@@ -184,7 +183,7 @@ struct OpenLeaf {
 }
 
 impl OpenLeaf {
-    /// Goes on to `leaf`, if that is another one.
+    /// Finishes the current leaf and starts `leaf`, unless they are the same.
     fn enter(&mut self, leaf: Leaf, trees: &mut PartitionTrees) {
         if self.leaf != Some(leaf) {
             self.close(trees);

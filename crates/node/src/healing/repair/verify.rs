@@ -1,6 +1,6 @@
-//! The slow safety net: every tree is built anew from time to time, and compared with the one that was kept up to date.
+//! Periodically rebuilds each Merkle tree, and checks it against the incrementally maintained one.
 //!
-//! A tree that is wrong while the data is right hides differences, or finds some for ever (riak_kv PR#473).
+//! An incorrect tree over correct data hides real differences, or reports false ones forever (riak_kv PR#473).
 
 use std::sync::Arc;
 
@@ -15,27 +15,28 @@ use super::trees::Purity;
 use crate::store::replica::ReplicaError;
 use crate::telemetry::counters::Counter;
 
-/// Rounds in which every tree is built anew once: once a day at a cycle of an hour.
+/// Each tree is rebuilt once in this many rounds: daily with a one-hour cycle.
 const REBUILD_ROUNDS: u32 = 24;
 
-/// Looks at a tree that seems wrong before it is called wrong: a write may be readable before it has marked its leaf.
+/// Consecutive mismatches before a tree is reported as wrong. A write may be readable before it has marked its leaf.
 const LOOKS_MAX: u32 = 3;
 
 impl LocalReplica {
-    /// Partitions whose trees are not those of what is stored: for tests, while nothing is written. Blocks on disk.
+    /// The partitions whose trees do not match the stored data. For tests without concurrent writes. Blocks on disk.
     pub(super) fn impure_partitions(&self) -> Vec<Partition> {
         let partitions = self.cluster.view().topology.partitions().iter();
         // A tree that cannot be read is not compared.
         partitions.filter(|p| matches!(self.look_at_tree(*p), Ok(Purity::Impure))).collect()
     }
 
-    /// Builds the trees anew whose turn it is, and says so where they were wrong: a defect, or damage that no checksum saw.
+    /// Verifies the trees that are due in `round`. A mismatch raises an alarm: it means a bug, or corruption that no checksum
+    /// detected.
     pub(super) async fn verify_trees(self: &Arc<Self>, trees: &[MerkleTreeId], round: u32) {
         let is_due =
             |tree: &&MerkleTreeId| (tree.partition.0 + round).is_multiple_of(REBUILD_ROUNDS);
         for partition in trees.iter().filter(is_due).map(|tree| tree.partition) {
             let mut looks = 0;
-            // What cannot be read fails the comparison that follows.
+            // Read errors are left to the comparison that follows.
             while matches!(self.verify_tree(partition).await, Ok(Purity::Impure)) {
                 looks += 1;
                 if looks == LOOKS_MAX {
@@ -49,7 +50,7 @@ impl LocalReplica {
         }
     }
 
-    /// Has everything hashed again that `ranges` touch.
+    /// Marks all partitions that overlap `ranges` for rehashing.
     pub(super) fn rehash(&self, ranges: &[KeyRange]) {
         let partitions = self.replica.partitions();
         for partition in ranges.iter().flat_map(|range| partitions_of(partitions, range)) {

@@ -1,4 +1,4 @@
-//! The scrub: reads every live file again and again, and has what is damaged repaired from other replicas.
+//! The scrub: continuously verifies all live files, and repairs damaged ones from other replicas.
 //!
 //! ```text
 //! scrub, reads ─▶ damaged files ─▶ survey: which keys? ─▶ gather from all other replicas ─▶ new incarnation ─▶ salvage
@@ -6,17 +6,16 @@
 //!                      └────────────── later ◀──────────────────┴───────── more was lost than was gathered ◀─────┘
 //! ```
 //!
-//! 1. One file after the other is checked, at most `bytes_per_second_max`: between two files it waits. A cycle takes
-//!    at least [`CYCLE_MIN`].
-//! 2. Files that a read or a hashing found damaged (`replica::Suspects`) are looked into at once.
-//! 3. A damaged file is repaired (`repair.rs`): what it has lost is joined from all other replicas of each key, in every
-//!    datacenter; then the engine writes its tables anew without it.
-//! 4. What cannot be repaired yet is tried again; reads of it go on failing, so that others are asked.
+//! 1. Files are checked one at a time, with pauses that enforce `bytes_per_second_max`. A cycle takes at least [`CYCLE_MIN`].
+//! 2. Files that a read or tree hashing found damaged (`replica::Suspects`) are examined immediately.
+//! 3. A damaged file is repaired (`repair.rs`): its lost keys are fetched from all other replicas in every datacenter, and the
+//!    engine then rewrites the affected tables without it.
+//! 4. A failed repair is retried. Meanwhile reads of the damaged data keep failing, so coordinators use other replicas.
 //!
 //! Invariants
-//! - Nothing is given up before every other replica has answered and its records are durable here.
-//! - A file that the disk refuses to read is damage, too, and counted; it is not repaired: the next one may be refused as well.
-//! - At most [`DAMAGED_FILES_MAX`] damaged files are known; more are found again.
+//! - No data is discarded until every other replica has replied and its records are durable locally.
+//! - A file with an I/O read error also counts as damaged, but is not repaired, because the disk may fail on the next file too.
+//! - At most [`DAMAGED_FILES_MAX`] damaged files are tracked. Further ones are found again later.
 //!
 //! Source: Bairavasundaram et al., "An Analysis of Latent Sector Errors in Disk Drives", SIGMETRICS 2007.
 
@@ -36,22 +35,22 @@ use crate::healing::repair::Repair;
 use crate::runtime::throttle::RateLimit;
 use crate::runtime::workers::{Next, Report, Worker};
 
-/// Shortest time of a cycle: a small store is not read all day long.
+/// The minimum duration of a cycle, so that a small store is not read constantly.
 const CYCLE_MIN: Duration = Duration::from_secs(10 * 60);
 
-/// Damaged files that are known at once: a disk with more is to be replaced.
+/// The maximum number of tracked damaged files. A disk with more should be replaced.
 const DAMAGED_FILES_MAX: usize = 1_024;
 
 /// Longest wait of the worker.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the scrub works with.
+/// The scrub's dependencies.
 struct Inner {
     deps: Deps,
     engine: Arc<Engine>,
-    /// Gathers from other replicas what was lost.
+    /// Fetches lost records from other replicas.
     repair: Repair,
-    /// What may be read; 0 does not scrub, and what reads find damaged is repaired all the same.
+    /// The read rate limit. Zero disables scrubbing, but damage found by reads is still repaired.
     limit: RateLimit,
 }
 
@@ -71,24 +70,24 @@ struct State {
 /// A damaged file that is in use.
 struct DamagedFile {
     evidence: Evidence,
-    /// When it is repaired, or tried again.
+    /// When the next repair attempt is due.
     due: MonoTime,
-    /// Times that it was tried.
+    /// The number of repair attempts so far.
     attempts: u32,
-    /// Of its keys there is no other replica.
+    /// Whether some of its keys have no other replica.
     is_alone: bool,
 }
 
-/// How well it is known that a file is damaged.
+/// The evidence that a file is damaged, weakest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Evidence {
-    /// A read failed: at that moment, of a file that may have been repaired since.
+    /// A read failed. The file may have been repaired since.
     Read,
-    /// All of the file was checked, or it was surveyed.
+    /// A full check or a survey confirmed the damage.
     Checked,
 }
 
-/// Where in a cycle the scrub is.
+/// The scrub's position in the current cycle.
 struct Cycle {
     position: ScrubPosition,
     began: MonoTime,
@@ -96,7 +95,7 @@ struct Cycle {
 }
 
 impl Scrub {
-    /// Starts scrubbing what `engine` has stored.
+    /// Starts scrubbing the files of `engine`.
     pub fn start(deps: &Deps, engine: Arc<Engine>, repair: Repair, limit: RateLimit) -> Self {
         let now = deps.env.mono();
         let inner = Inner { deps: deps.clone(), engine, repair, limit };
@@ -106,7 +105,7 @@ impl Scrub {
         scrub
     }
 
-    /// How it goes.
+    /// The scrub's progress and damage counts.
     pub fn status(&self) -> ScrubStatus {
         let state = self.state.lock();
         let certain = state.damaged.values().filter(|file| file.evidence == Evidence::Checked);
@@ -114,12 +113,12 @@ impl Scrub {
         ScrubStatus { damaged: certain.count() as u64, unmendable: alone as u64, ..state.status }
     }
 
-    /// Checks the next file; false once the engine does not serve any more.
+    /// Checks the next file. Returns false if the engine has failed or is closed.
     async fn check_next(&self, cycle: &mut Cycle) -> bool {
         let (engine, position) = (self.inner.engine.clone(), cycle.position);
         let step =
             self.inner.deps.env.background(move || engine.scrub(position, &mut |_| {})).await;
-        // Whatever writes finds out by itself, and stops the node.
+        // The write path detects a failed engine itself, and stops the node.
         let Ok(ScrubStep { file, bytes, damages, next }) = step else { return false };
         {
             let status = &mut self.state.lock().status;
@@ -144,7 +143,7 @@ impl Scrub {
         true
     }
 
-    /// `file` is damaged.
+    /// Records that `file` is damaged.
     fn note(&self, file: &str, evidence: Evidence, due: MonoTime) {
         let mut state = self.state.lock();
         if !state.damaged.contains_key(file) && state.damaged.len() >= DAMAGED_FILES_MAX {
@@ -167,7 +166,7 @@ impl Scrub {
     }
 }
 
-/// Goes through the files again and again, and repairs what is damaged.
+/// The worker that cycles through the files and repairs damaged ones.
 struct Scrubber {
     scrub: Scrub,
     cycle: Cycle,

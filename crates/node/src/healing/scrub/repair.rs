@@ -1,13 +1,13 @@
-//! Repairs one damaged file: what it has lost is gathered from all other replicas, and then given up here.
+//! Repairs one damaged file: fetches its lost records from all other replicas, then discards the damaged data.
 //!
-//! 1. Survey: which keys cannot be read because of it. Of a file that only a read complained of, and that can be read now,
-//!    nothing is done: the scrub will see.
-//! 2. Gather: every other replica's records of these keys are joined here, durably. Reads go on failing meanwhile.
-//! 3. A new incarnation: what this node minted for a lost key may be on its way to others still, or wait in a hint, and a
-//!    later counter of the same incarnation would claim to have seen it.
-//! 4. Salvage, one table after the other, and hash again what changed.
+//! 1. Survey: find the keys that the damage makes unreadable. If only a read reported the file and it is readable now, leave it
+//!    to the regular scrub.
+//! 2. Gather: durably join every other replica's records for these keys. Reads keep failing meanwhile.
+//! 3. Begin a new incarnation. A cell minted here for a lost key may still be in transit or in a hint, and a later counter of the
+//!    same incarnation would claim to have seen it.
+//! 4. Salvage the tables one at a time, and rehash the affected partitions.
 //!
-//! Invariant: a key is given up only behind its gathering; the engine refuses to give up another.
+//! Invariant: a key is discarded only after it was gathered. The engine refuses to discard any other key.
 
 use std::time::Duration;
 
@@ -18,29 +18,29 @@ use crate::healing::repair::Gathered;
 use crate::runtime::pacer::WorkClass;
 use crate::runtime::workers::Report;
 
-/// Pause before a file is tried again for the first time: a peer may be busy, or not connected yet.
+/// The initial retry delay. A peer may be busy or not yet connected.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Longest pause before a file is tried again: a survey reads tables, and what is missing may stay so for days.
+/// The maximum retry delay. Each survey reads tables, and a replica may stay unavailable for days.
 const AGAIN_AFTER_MAX: Duration = Duration::from_secs(16);
 
-/// What became of a damaged file.
+/// The outcome of a repair attempt.
 #[derive(Debug, PartialEq, Eq)]
 enum Outcome {
-    /// It is not in use any more: salvaged here, or emptied by a compaction of what was left.
+    /// The file is no longer in use: it was salvaged or compacted away.
     Gone,
-    /// It can be read.
+    /// The file is readable.
     Sound,
-    /// Others have to answer first, or more was lost.
+    /// Retry: a replica was busy, or more damage was found.
     Again,
-    /// Something is missing.
+    /// Retry, and report this error.
     Later(String),
-    /// Of its keys there is no other replica.
+    /// Some of the keys have no other replica.
     Alone,
 }
 
 impl Scrub {
-    /// Repairs `file`, or has it tried again.
+    /// Repairs `file`, or schedules a retry.
     pub(super) async fn repair(&self, file: &str, evidence: Evidence, report: &Report) {
         let outcome = self.try_repair(file, evidence).await;
         let now = self.inner.deps.env.mono();
@@ -109,7 +109,7 @@ impl Scrub {
         self.salvage(file, lost).await
     }
 
-    /// Has every table written anew that needs `file`.
+    /// Rewrites every table that depends on `file`.
     async fn salvage(&self, file: &str, lost: Vec<KeyRange>) -> Outcome {
         loop {
             let (engine, name, given_up) =
@@ -129,7 +129,7 @@ impl Scrub {
         }
     }
 
-    /// What an engine's error means for `file`: another file may have to be repaired first.
+    /// Maps an engine error to an outcome for `file`. Another file may need repair first.
     fn failed(&self, file: &str, error: &Error) -> Outcome {
         match error {
             Error::Corrupt { file: other, .. } => {
@@ -143,7 +143,7 @@ impl Scrub {
     }
 }
 
-/// The pause after so many attempts.
+/// The exponential backoff after `attempts` attempts.
 fn pause_after(attempts: u32) -> Duration {
     RETRY_DELAY.saturating_mul(1 << attempts.saturating_sub(1).min(16)).min(AGAIN_AFTER_MAX)
 }

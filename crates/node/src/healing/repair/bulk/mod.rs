@@ -58,11 +58,11 @@ pub(crate) enum Transfer {
     Records,
     /// In bulk first.
     Bulk,
-    /// The same, and compressed values are sent as stored.
+    /// In bulk first, with compressed values sent as stored.
     Packed,
 }
 
-/// The rest of one transfer.
+/// The state of a transfer in progress.
 struct Source {
     peer: NodeIndex,
     group: PlacementGroup,
@@ -86,7 +86,7 @@ struct Piece {
 }
 
 impl Initiator {
-    /// Copies what this node mostly lacks of `partitions`. Returns whether there was such data.
+    /// Copies the ranges of `partitions` in which this node lacks most keys. Returns whether there were any.
     pub(super) async fn copy_in_bulk(
         &self,
         transfer: Transfer,
@@ -143,7 +143,7 @@ impl Initiator {
             let (fetched, written) = join(fetching, self.write_piece(ingest, piece)).await;
             (ingest, next) = (written?, fetched);
         }
-        // What has arrived is kept even if the peer is gone.
+        // Commit the received pieces even if the peer has disconnected.
         self.commit(ingest).await?;
         next.transpose().map(|_| true)
     }

@@ -38,7 +38,7 @@ impl LocalReplica {
 }
 
 impl Initiator {
-    /// Copies what this node mostly lacks from the owners whose `transfer` allows it.
+    /// Copies the ranges in which this node lacks most keys, from owners that support bulk `transfer`.
     pub(in crate::healing::repair) async fn refill(
         &self,
         transfer: impl Fn(NodeIndex) -> Transfer,

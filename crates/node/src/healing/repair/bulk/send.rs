@@ -17,7 +17,7 @@ use crate::store::replica::{Replica, ReplicaError, StoredKey};
 /// Keys of one read. Their values are requested from the device together.
 const PAGE_KEYS: usize = 1_024;
 
-/// What examining a key counts against the size of a piece, so that a piece over other keyspaces ends too.
+/// The bytes charged per examined key, so that a piece ends even if it skips only keys of other keyspaces.
 const EXAMINED_KEY_BYTES: usize = 16;
 
 /// A request for the records of `ranges` from the stored key `start`, up to about `bytes_max`.

@@ -1,4 +1,4 @@
-//! What a leader remembers of each sync, in memory only.
+//! A leader's in-memory state for each sync.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
