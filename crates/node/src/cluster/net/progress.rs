@@ -51,8 +51,8 @@ impl Peers {
         })
     }
 
-    /// The same for a node that is already isolated. A probe is forgotten when its connection times out, even if a second
-    /// connection to `peer` is still open.
+    /// Like `is_unresponsive`, for use while this node is isolated. Silence also counts, because a probe is forgotten when its
+    /// connection times out, even if a second connection to `peer` is still open.
     pub(crate) fn is_still_unresponsive(&self, peer: NodeIndex, now: MonoTime) -> bool {
         self.is_unresponsive(peer, now) || now.since(self.last_heard(peer)) > QUIET_AFTER
     }
