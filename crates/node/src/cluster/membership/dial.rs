@@ -32,7 +32,7 @@ const YIELD_TO_SMALLER: Duration = Duration::from_millis(50);
 const REMOVED_LINGER: Duration = Duration::from_secs(5);
 
 /// How often a connected peer's links are checked, in addition to change notifications.
-const LOOK_PERIOD: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Membership {
     /// Connects to nodes that join, until this one stops.
@@ -75,7 +75,7 @@ impl Membership {
                     biased;
                     () = self.tasks.cancelled() => return,
                     () = changed => {}
-                    () = self.env.sleep(LOOK_PERIOD) => {}
+                    () = self.env.sleep(CHECK_INTERVAL) => {}
                 }
                 continue;
             }
@@ -92,8 +92,8 @@ impl Membership {
             return;
         }
         // The gossip carries the epoch of the removal, which makes the peer fetch the topology.
-        let is_told = self.peers.notify(peer, &self.gossip(), Bytes::new()).is_ok();
-        if is_told && !self.pause(REMOVED_LINGER).await {
+        let is_notified = self.peers.notify(peer, &self.gossip(), Bytes::new()).is_ok();
+        if is_notified && !self.pause(REMOVED_LINGER).await {
             return;
         }
         let reason = "the node was removed from the cluster".to_owned();

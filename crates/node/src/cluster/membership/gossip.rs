@@ -35,7 +35,7 @@ const REFRESH_PERIOD: Duration = Duration::from_secs(10);
 pub(super) struct Gossiper {
     membership: Membership,
     /// The epoch last announced to the peers.
-    told: Epoch,
+    announced: Epoch,
     remote: BTreeMap<NodeIndex, Sent>,
 }
 
@@ -49,8 +49,8 @@ struct Sent {
 
 impl Gossiper {
     pub(super) fn new(membership: Membership) -> Self {
-        let told = membership.cluster.view().topology.epoch();
-        Self { membership, told, remote: BTreeMap::new() }
+        let announced = membership.cluster.view().topology.epoch();
+        Self { membership, announced, remote: BTreeMap::new() }
     }
 
     /// Applies the link settings, and returns this node's demands on the limited links.
@@ -146,7 +146,7 @@ impl Worker for Gossiper {
             biased;
             () = self.membership.detection.silence_changed() => {}
             () = self.membership.cluster.health.changed() => {}
-            epoch = self.membership.cluster.later_epoch(self.told) => self.told = epoch,
+            epoch = self.membership.cluster.later_epoch(self.announced) => self.announced = epoch,
         }
         Duration::ZERO
     }

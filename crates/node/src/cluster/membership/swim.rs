@@ -105,7 +105,7 @@ impl Swim {
         let own = self.foca.identity().node;
         let others = self.codec.nodes().filter(|&node| node != own);
         let unmet = others.map(|node| foca::Member::alive(Member::unmet(node)));
-        note(self.foca.apply_many(unmet, false, out));
+        log_error(self.foca.apply_many(unmet, false, out));
     }
 
     pub(super) fn timing(&self) -> Timing {
@@ -129,37 +129,37 @@ impl Swim {
             tracing::debug!(%from, sender = sender.ok().map(tracing::field::display), "packet of failure detection dropped");
             return;
         }
-        self.outgrow(known, out);
-        note(self.foca.handle_data(packet, out));
+        self.skip_generation(known, out);
+        log_error(self.foca.handle_data(packet, out));
     }
 
     /// Skips past generation `known` if it is ahead of the local one, as after a restart or when the clock was set back.
-    fn outgrow(&mut self, known: u64, out: &mut Runtime) {
+    fn skip_generation(&mut self, known: u64, out: &mut Runtime) {
         let own = *self.foca.identity();
         if known <= own.generation || seeded_bug(Mutant::GenerationNotOutgrown) {
             return;
         }
         if let Some(next) = (Member { generation: known, ..own }).next() {
-            note(self.foca.change_identity(next, &mut *out));
+            log_error(self.foca.change_identity(next, &mut *out));
             foca::Runtime::notify(out, foca::Notification::Rejoin(&next));
         }
     }
 
     /// Passes an expired timer back to foca.
     pub(super) fn fire(&mut self, timer: Timer<Member>, out: &mut Runtime) {
-        note(self.foca.handle_timer(timer, out));
+        log_error(self.foca.handle_timer(timer, out));
     }
 
     /// Announces this node to `node`, which replies with its member list.
     pub(super) fn announce(&mut self, node: NodeIndex, out: &mut Runtime) {
         let known =
             self.member_state(node).map_or(Member::unmet(node), |member_state| member_state.member);
-        note(self.foca.announce(known, out));
+        log_error(self.foca.announce(known, out));
     }
 
     /// Sends pending updates to a few members.
     pub(super) fn gossip(&mut self, out: &mut Runtime) {
-        note(self.foca.gossip(out));
+        log_error(self.foca.gossip(out));
     }
 
     /// Whether any updates are pending.
@@ -237,7 +237,7 @@ fn config(pool: Pool) -> Config {
 }
 
 /// Logs a foca error. None of them is fatal.
-fn note(result: Result<(), foca::Error>) {
+fn log_error(result: Result<(), foca::Error>) {
     if let Err(error) = result {
         tracing::debug!(%error, "failure detection");
     }

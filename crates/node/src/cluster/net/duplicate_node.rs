@@ -47,7 +47,7 @@ enum Contest {
     /// Another process is or was connected on this link.
     With(PeerLink),
     /// Another task is already probing the other process.
-    UnderWay,
+    Probing,
 }
 
 impl SlotState {
@@ -76,7 +76,7 @@ impl Peers {
         let has_other = state.older_process(link.id, boot).is_some();
         let Some(own) = state.links.iter_mut().find(|open| open.id == link.id) else { return true };
         own.trial = match own.trial {
-            Trial::UnderWay => Trial::UnderWay,
+            Trial::Probing => Trial::Probing,
             Trial::Over | Trial::Open if has_other => Trial::Open,
             Trial::Over | Trial::Open => Trial::Over,
         };
@@ -93,7 +93,7 @@ impl Peers {
             match self.contest(link, boot) {
                 Contest::None => return Admission::Admitted,
                 Contest::With(older) => return self.settle(&older, link).await,
-                Contest::UnderWay => self.env.sleep(POLL_INTERVAL).await,
+                Contest::Probing => self.env.sleep(POLL_INTERVAL).await,
             }
         }
     }
@@ -106,13 +106,13 @@ impl Peers {
         };
         match (own.trial, other) {
             (Trial::Over, _) => Contest::None,
-            (Trial::UnderWay, _) => Contest::UnderWay,
+            (Trial::Probing, _) => Contest::Probing,
             (Trial::Open, None) => {
                 own.trial = Trial::Over;
                 Contest::None
             }
             (Trial::Open, Some(other)) => {
-                own.trial = Trial::UnderWay;
+                own.trial = Trial::Probing;
                 Contest::With(PeerLink { peer: link.peer, id: other.id, link: other.link })
             }
         }

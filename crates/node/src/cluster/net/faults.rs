@@ -93,7 +93,7 @@ impl EmulatedLinks {
         let before = std::mem::take(&mut *links);
         for (name, peer) in peers {
             let fault = before.get(&name).map(|(_, fault)| *fault).unwrap_or_default();
-            self.put_in_force(&peer, fault);
+            self.install_rule(&peer, fault);
             links.insert(name, (peer, fault));
         }
         let is_used = |address: &&SocketAddr| {
@@ -129,7 +129,7 @@ impl EmulatedLinks {
             LinkFault::Delay(delay) => rule.delay = delay,
             LinkFault::LossPerMille(loss) => rule.loss_per_mille = loss,
         }
-        self.put_in_force(peer, *rule);
+        self.install_rule(peer, *rule);
         Ok(())
     }
 
@@ -139,12 +139,12 @@ impl EmulatedLinks {
         for (peer, fault) in links.values_mut() {
             self.emulator.set_rate(&peer.addresses, None);
             *fault = LinkRule::default();
-            self.put_in_force(peer, *fault);
+            self.install_rule(peer, *fault);
         }
     }
 
     /// Installs the emulator rule for `peer`: the fault plus the WAN delay.
-    fn put_in_force(&self, peer: &Peer, fault: LinkRule) {
+    fn install_rule(&self, peer: &Peer, fault: LinkRule) {
         let rule = LinkRule { delay: peer.wan_delay + fault.delay, ..fault };
         for &address in &peer.addresses {
             if rule == LinkRule::default() {

@@ -108,7 +108,7 @@ pub(super) enum Trial {
     /// The peer has another open link, which may belong to a different process.
     Open,
     /// The older process is being probed.
-    UnderWay,
+    Probing,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -350,9 +350,9 @@ impl Peers {
     pub fn note_trouble(&self, peer: NodeIndex, detail: &str) -> bool {
         let mut state = self.slots[peer].state.write();
         state.was_tried = true;
-        let is_news = state.trouble != detail;
+        let has_changed = state.trouble != detail;
         detail.clone_into(&mut state.trouble);
-        is_news
+        has_changed
     }
 
     /// Whether any attempt to connect to `peer` has succeeded or failed yet.
@@ -398,11 +398,11 @@ impl Peers {
     pub(super) fn with_newest<T>(
         &self,
         peer: NodeIndex,
-        look: impl FnOnce(&OpenLink) -> T,
+        inspect: impl FnOnce(&OpenLink) -> T,
     ) -> Option<T> {
         let state = self.slots[peer].state.read();
         let is_usable = |open: &&OpenLink| open.trial == Trial::Over && !open.link.is_closed();
-        state.links.iter().rev().find(is_usable).map(look)
+        state.links.iter().rev().find(is_usable).map(inspect)
     }
 }
 

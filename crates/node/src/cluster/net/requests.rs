@@ -83,12 +83,12 @@ impl Peers {
         deadline: MonoTime,
         read: impl FnOnce(PeerReply) -> Option<T>,
     ) -> Result<T, String> {
-        let told = match self.call(to, request, Bytes::new(), deadline).await {
+        let result = match self.call(to, request, Bytes::new(), deadline).await {
             Ok((PeerReply::Failed(failure), _)) => Err(failure.to_string()),
             Ok((reply, _)) => read(reply).ok_or_else(|| "it answered something else".to_owned()),
             Err(error) => Err(error.to_string()),
         };
-        told.map_err(cut_reason)
+        result.map_err(cut_reason)
     }
 
     /// Like [`call`](Peers::call), but also returns the number of bytes transferred.

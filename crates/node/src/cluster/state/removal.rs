@@ -28,9 +28,9 @@ impl Cluster {
     /// Checks the close reason of a peer connection. Returns true if it is the first report of this node's removal.
     pub fn hear_of_removal(&self, reason: &str) -> bool {
         let view = self.view.load();
-        let told = view.node_name(self.own).and_then(|own| removal_in(reason, own));
+        let reported = view.node_name(self.own).and_then(|own| removal_in(reason, own));
         let was_removed = self.is_removed();
-        self.removed_in.fetch_max(told.unwrap_or_default().0, Ordering::Relaxed);
+        self.removed_in.fetch_max(reported.unwrap_or_default().0, Ordering::Relaxed);
         self.is_removed() && !was_removed
     }
 

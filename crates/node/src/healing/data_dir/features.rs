@@ -108,11 +108,11 @@ impl Directory {
             PeerReply::Features(features) => Some(features),
             _ => None,
         };
-        let told = deps
+        let reported = deps
             .peers
             .query(peer, &PeerRequest::Features, deps.env.mono().after(REPLY_TIMEOUT), read)
             .await;
-        self.take_reports(told.unwrap_or_default()).await;
+        self.take_reports(reported.unwrap_or_default()).await;
     }
 
     /// Records what a peer knows of the features of other nodes.

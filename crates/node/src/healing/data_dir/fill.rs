@@ -90,7 +90,7 @@ impl Directory {
 
     async fn begin_filling(&self) {
         let deps = &self.inner.deps;
-        self.tell_filling();
+        self.report_filling();
         // Do this even if the directory is already marked as refilling: it may be a copy taken during an earlier refill.
         let generation = self.inner.own.lock().directory.generation;
         self.store(ServingState::Filling, generation).await;
@@ -105,8 +105,8 @@ impl Directory {
     }
 
     /// Raises the refill condition with zero progress.
-    pub(super) fn tell_filling(&self) {
-        self.tell(&self.caught_up(&Passes::new()));
+    pub(super) fn report_filling(&self) {
+        self.report_progress(&self.caught_up(&Passes::new()));
     }
 
     /// Whether it is certain that no put in flight still counts an acknowledgement from the previous directory.
@@ -146,7 +146,7 @@ impl Directory {
             for tree in trees {
                 *passes.entry((node, tree)).or_default() += 1;
             }
-            self.tell(&self.caught_up(passes));
+            self.report_progress(&self.caught_up(passes));
         }
     }
 
@@ -181,13 +181,13 @@ impl Directory {
 
     async fn end_filling(&self, progress: FillProgress) {
         let deps = &self.inner.deps;
-        let told =
+        let generations =
             self.inner.others.opinions().into_iter().filter_map(|(_, opinion)| match opinion {
                 Opinion::Said(Verdict::Outdated { generation }) => Some(generation),
                 _ => None,
             });
         let own = self.inner.own.lock().directory.generation;
-        self.store(ServingState::Serving, told.fold(own + 1, u64::max)).await;
+        self.store(ServingState::Serving, generations.fold(own + 1, u64::max)).await;
         self.inner.others.expect_opinions();
         deps.replica.set_standing(ServingState::Serving);
         deps.conditions.clear(ConditionKind::Filling, "");
@@ -199,7 +199,7 @@ impl Directory {
         }
     }
 
-    fn tell(&self, progress: &FillProgress) {
+    fn report_progress(&self, progress: &FillProgress) {
         let detail = format!(
             "the data directory is new, or older than what the other nodes remember. It takes writes, and answers reads once \
              it has caught up with the other replicas: {} of {} partitions have",

@@ -227,7 +227,7 @@ impl Others {
 
     /// Persists the peers' sequence numbers that have advanced. Blocks on disk.
     pub(super) fn flush(&self, deps: &Deps) {
-        let mut news = Vec::new();
+        let mut updates = Vec::new();
         for (index, other) in self.others() {
             let mut other = other.lock();
             let sequence = deps.peers.sequence_of(index);
@@ -236,11 +236,11 @@ impl Others {
             if directory.note_sequence(boot, sequence)
                 && let Some(name) = other.name.clone()
             {
-                news.push((name, other.known));
+                updates.push((name, other.known));
             }
         }
-        if !news.is_empty() {
-            store(deps, deps.meta.store_known_nodes(&news));
+        if !updates.is_empty() {
+            store(deps, deps.meta.store_known_nodes(&updates));
         }
     }
 

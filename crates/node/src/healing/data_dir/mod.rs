@@ -57,8 +57,8 @@ use memory::Others;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The poll intervals while the node waits for verdicts, and afterwards.
-const LOOK_UNDECIDED: Duration = Duration::from_millis(50);
-const LOOK_SETTLED: Duration = Duration::from_secs(5);
+const POLL_UNDECIDED: Duration = Duration::from_millis(50);
+const POLL_SETTLED: Duration = Duration::from_secs(5);
 
 /// The interval between introductions to all peers, which also compare clocks.
 const INTRODUCE_EVERY: Duration = Duration::from_secs(30);
@@ -122,7 +122,7 @@ struct Own {
 struct Watcher {
     directory: Directory,
     /// The serving state and generation last announced to the peers.
-    told: Option<(ServingState, u64)>,
+    announced: Option<(ServingState, u64)>,
 
     /// When the peers' state was last persisted.
     flushed_at: MonoTime,
@@ -132,28 +132,28 @@ impl Worker for Watcher {
     async fn step(&mut self, _report: &Report) -> Next {
         let directory = &self.directory;
         let deps = &directory.inner.deps;
-        directory.look();
+        directory.apply_verdicts();
         directory.store_confirmed().await;
         directory.resume().await;
         if deps.replica.standing() == ServingState::Filling {
             directory.fill().await;
         }
         let now = (deps.replica.standing(), directory.inner.own.lock().directory.generation);
-        if self.told != Some(now) {
+        if self.announced != Some(now) {
             // Refilling peers need to know which nodes have complete data.
             directory.introduce_again().await;
-            self.told = Some(now);
+            self.announced = Some(now);
         }
         directory.report_clocks();
         if deps.replica.standing() == ServingState::Undecided {
-            return Next::Wait(LOOK_UNDECIDED);
+            return Next::Wait(POLL_UNDECIDED);
         }
-        if deps.env.mono().since(self.flushed_at) >= LOOK_SETTLED {
+        if deps.env.mono().since(self.flushed_at) >= POLL_SETTLED {
             let directory = directory.clone();
             deps.env.blocking(move || directory.flush()).await;
             self.flushed_at = deps.env.mono();
         }
-        Next::Wait(LOOK_SETTLED)
+        Next::Wait(POLL_SETTLED)
     }
 
     async fn woken(&mut self) -> Duration {
@@ -198,7 +198,7 @@ impl Directory {
                 "ALARM: {lost} of this data directory was lost or replaced; it is filled from other replicas"
             );
         }
-        this.look();
+        this.apply_verdicts();
         this
     }
 
@@ -206,7 +206,7 @@ impl Directory {
     pub fn start(&self) {
         let Deps { env, workers, tasks, .. } = &self.inner.deps;
         let now = env.mono();
-        let watcher = Watcher { directory: self.clone(), told: None, flushed_at: now };
+        let watcher = Watcher { directory: self.clone(), announced: None, flushed_at: now };
         workers.start(tasks, "data-directory", watcher);
         self.update_clock();
         tasks.spawn_until_stopped("clock", self.clone().watch_clock());
@@ -260,7 +260,7 @@ impl Directory {
     }
 
     /// Updates the serving state from the verdicts received so far.
-    fn look(&self) {
+    fn apply_verdicts(&self) {
         let deps = &self.inner.deps;
         self.forget_claims();
         // Locked until the serving state is set, so that a concurrent hold is not overwritten.
@@ -283,7 +283,7 @@ impl Directory {
         }
         match next {
             ServingState::Filling => {
-                self.tell_filling();
+                self.report_filling();
                 tracing::warn!(
                     "other nodes know more of this node than its data directory holds: it is filled from them"
                 );

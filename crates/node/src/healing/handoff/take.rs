@@ -46,7 +46,7 @@ pub(super) struct Awaited {
 
 /// Which holder should deliver a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Bringer {
+enum Holder {
     /// The holder that made this offer.
     This,
     /// Another holder, whose lease is still valid.
@@ -56,19 +56,19 @@ enum Bringer {
 }
 
 impl Awaited {
-    fn ask(&self, from: NodeIndex, key: &StoredKey, now: MonoTime) -> Bringer {
+    fn ask(&self, from: NodeIndex, key: &StoredKey, now: MonoTime) -> Holder {
         let mut awaited = self.from.lock();
         if awaited.get(key).is_some_and(|(other, until)| *other != from && *until > now) {
-            return Bringer::Other;
+            return Holder::Other;
         }
         if awaited.len() >= AWAITED_MAX {
             awaited.retain(|_, (_, until)| *until > now);
         }
         if awaited.len() >= AWAITED_MAX && !awaited.contains_key(key) {
-            return Bringer::None;
+            return Holder::None;
         }
         awaited.insert(key.clone(), (from, now.after(LEASE)));
-        Bringer::This
+        Holder::This
     }
 
     fn forget<'a>(&self, keys: impl IntoIterator<Item = &'a StoredKey>) {
@@ -145,9 +145,9 @@ impl Handoff {
                 continue;
             }
             match inner.awaited.ask(from, &key, began) {
-                Bringer::This => lacks.push(place),
-                Bringer::Other => coming.push(place),
-                Bringer::None => return Ok((HandoffReply::Busy, Vec::new())),
+                Holder::This => lacks.push(place),
+                Holder::Other => coming.push(place),
+                Holder::None => return Ok((HandoffReply::Busy, Vec::new())),
             }
         }
         Ok((HandoffReply::Wanted { lacks, coming, rest: self.rest_after(began) }, present))
@@ -201,14 +201,14 @@ mod tests {
     fn a_record_is_awaited_from_one_holder_until_it_comes_or_is_silent() {
         let awaited = Awaited::default();
         let start = MonoTime::ZERO;
-        assert_eq!(awaited.ask(A, &key(1), start), Bringer::This);
-        assert_eq!(awaited.ask(A, &key(1), start), Bringer::This, "asked once more");
-        assert_eq!(awaited.ask(B, &key(1), start), Bringer::Other);
-        assert_eq!(awaited.ask(B, &key(2), start), Bringer::This);
-        assert_eq!(awaited.ask(B, &key(1), start.after(LEASE)), Bringer::This, "A is silent");
-        assert_eq!(awaited.ask(A, &key(1), start.after(LEASE)), Bringer::Other);
+        assert_eq!(awaited.ask(A, &key(1), start), Holder::This);
+        assert_eq!(awaited.ask(A, &key(1), start), Holder::This, "asked once more");
+        assert_eq!(awaited.ask(B, &key(1), start), Holder::Other);
+        assert_eq!(awaited.ask(B, &key(2), start), Holder::This);
+        assert_eq!(awaited.ask(B, &key(1), start.after(LEASE)), Holder::This, "A is silent");
+        assert_eq!(awaited.ask(A, &key(1), start.after(LEASE)), Holder::Other);
         awaited.forget([&key(1)]);
-        assert_eq!(awaited.ask(A, &key(1), start.after(LEASE)), Bringer::This);
+        assert_eq!(awaited.ask(A, &key(1), start.after(LEASE)), Holder::This);
     }
 
     #[test]
@@ -216,10 +216,10 @@ mod tests {
         let awaited = Awaited::default();
         let start = MonoTime::ZERO;
         let all =
-            |now| (0..AWAITED_MAX).all(|number| awaited.ask(A, &key(number), now) == Bringer::This);
+            |now| (0..AWAITED_MAX).all(|number| awaited.ask(A, &key(number), now) == Holder::This);
         assert!(all(start));
-        assert_eq!(awaited.ask(B, &key(AWAITED_MAX), start), Bringer::None);
-        assert_eq!(awaited.ask(A, &key(0), start), Bringer::This, "it has its place");
-        assert_eq!(awaited.ask(B, &key(AWAITED_MAX), start.after(LEASE)), Bringer::This);
+        assert_eq!(awaited.ask(B, &key(AWAITED_MAX), start), Holder::None);
+        assert_eq!(awaited.ask(A, &key(0), start), Holder::This, "it has its place");
+        assert_eq!(awaited.ask(B, &key(AWAITED_MAX), start.after(LEASE)), Holder::This);
     }
 }

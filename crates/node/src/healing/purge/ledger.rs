@@ -81,14 +81,14 @@ impl TreeState {
 /// The purge state of the partitions that this node leads.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
-    standings: BTreeMap<MerkleTreeId, TreeState>,
+    states: BTreeMap<MerkleTreeId, TreeState>,
 }
 
 impl Ledger {
     /// Queues `leaves` of `tree` for the next count.
     pub(super) fn add_pending(&mut self, tree: MerkleTreeId, leaves: &[Leaf]) {
         if !leaves.is_empty() {
-            self.standings.entry(tree).or_default().pending.extend(leaves);
+            self.states.entry(tree).or_default().pending.extend(leaves);
         }
     }
 
@@ -99,23 +99,23 @@ impl Ledger {
         now: MonoTime,
         pause: Duration,
     ) -> BTreeSet<Leaf> {
-        let Some(standing) = self.standings.get_mut(tree) else { return BTreeSet::new() };
-        let is_early = standing.counted.is_some_and(|counted| now.since(counted) < pause);
-        if is_early && !standing.is_stale {
+        let Some(tree_state) = self.states.get_mut(tree) else { return BTreeSet::new() };
+        let is_early = tree_state.counted.is_some_and(|counted| now.since(counted) < pause);
+        if is_early && !tree_state.is_stale {
             return BTreeSet::new();
         }
-        std::mem::take(&mut standing.pending)
+        std::mem::take(&mut tree_state.pending)
     }
 
     /// The total over all leaves of `tree`.
     pub(super) fn dead(&self, tree: &MerkleTreeId) -> DeadCount {
-        self.standings.get(tree).map(TreeState::total).unwrap_or_default()
+        self.states.get(tree).map(TreeState::total).unwrap_or_default()
     }
 
     /// The leaves of `tree` with dead records.
     pub(super) fn dead_leaves(&self, tree: &MerkleTreeId) -> Vec<Leaf> {
-        let standing = self.standings.get(tree);
-        standing.into_iter().flat_map(|standing| standing.dead.keys().copied()).collect()
+        let tree_state = self.states.get(tree);
+        tree_state.into_iter().flat_map(|tree_state| tree_state.dead.keys().copied()).collect()
     }
 
     /// Updates the counts of the given leaves.
@@ -125,66 +125,66 @@ impl Ledger {
         counts: BTreeMap<Leaf, DeadCount>,
         now: MonoTime,
     ) {
-        let standing = self.standings.entry(tree).or_default();
+        let tree_state = self.states.entry(tree).or_default();
         for (leaf, dead) in counts {
             match dead.keys {
-                0 => drop(standing.dead.remove(&leaf)),
-                _ => drop(standing.dead.insert(leaf, dead)),
+                0 => drop(tree_state.dead.remove(&leaf)),
+                _ => drop(tree_state.dead.insert(leaf, dead)),
             }
         }
-        (standing.counted, standing.is_stale) = (Some(now), false);
-        if standing.dead.is_empty() && standing.pending.is_empty() {
-            standing.obstacle = None;
+        (tree_state.counted, tree_state.is_stale) = (Some(now), false);
+        if tree_state.dead.is_empty() && tree_state.pending.is_empty() {
+            tree_state.obstacle = None;
         }
     }
 
     /// Whether `tree` waits for its owners to agree.
     pub(super) fn wants_round(&self, tree: &MerkleTreeId) -> bool {
-        let standing = self.standings.get(tree);
-        standing.is_some_and(|standing| {
-            !standing.dead.is_empty() && !standing.is_stale && standing.agreed.is_none()
+        let tree_state = self.states.get(tree);
+        tree_state.is_some_and(|tree_state| {
+            !tree_state.dead.is_empty() && !tree_state.is_stale && tree_state.agreed.is_none()
         })
     }
 
     /// The agreed frontier of `tree`, if any.
     pub(super) fn agreed(&self, tree: &MerkleTreeId) -> Option<Agreed> {
-        self.standings.get(tree)?.agreed.clone()
+        self.states.get(tree)?.agreed.clone()
     }
 
     /// Sets or clears the frontier that all owners have stored.
     pub(super) fn set_agreed(&mut self, tree: MerkleTreeId, agreed: Option<Agreed>) {
-        let standing = self.standings.entry(tree).or_default();
-        standing.obstacle = None;
-        standing.agreed = agreed;
+        let tree_state = self.states.entry(tree).or_default();
+        tree_state.obstacle = None;
+        tree_state.agreed = agreed;
     }
 
     /// Records a completed sweep, and queues its leaves for a recount.
     pub(super) fn note_swept(&mut self, tree: MerkleTreeId, leaves: &[Leaf]) {
         self.set_agreed(tree, None);
         self.add_pending(tree, leaves);
-        self.standings.entry(tree).or_default().is_stale = true;
+        self.states.entry(tree).or_default().is_stale = true;
     }
 
     /// Records the obstacle that blocks `tree`.
     pub(super) fn block(&mut self, tree: MerkleTreeId, obstacle: Obstacle, now: MonoTime) {
-        let standing = self.standings.entry(tree).or_default();
-        let since = match &standing.obstacle {
+        let tree_state = self.states.entry(tree).or_default();
+        let since = match &tree_state.obstacle {
             Some((before, since)) if before.node == obstacle.node => *since,
             _ => now,
         };
-        standing.obstacle = Some((obstacle, since));
+        tree_state.obstacle = Some((obstacle, since));
     }
 
     /// Whether `tree` has leaves that were never counted, which a sweep would miss.
     pub(super) fn is_uncounted(&self, tree: &MerkleTreeId) -> bool {
-        self.standings
+        self.states
             .get(tree)
             .is_some_and(|state| state.counted.is_none() && !state.pending.is_empty())
     }
 
     /// Forgets all counts, and returns the leaves that must be counted again.
     pub(super) fn take_leaves(&mut self) -> Vec<(Partition, Leaf)> {
-        let leaves = self.standings.iter_mut().flat_map(|(tree, state)| {
+        let leaves = self.states.iter_mut().flat_map(|(tree, state)| {
             let TreeState { dead, pending, agreed, .. } = std::mem::take(state);
             state.agreed = agreed;
             dead.into_keys().chain(pending).map(|leaf| (tree.partition, leaf))
@@ -199,12 +199,12 @@ pub(super) fn status<'a>(
     mono: MonoTime,
     wall: WallTime,
 ) -> TombstonesStatus {
-    let trees = ledgers.flat_map(|ledger| ledger.standings.values());
+    let trees = ledgers.flat_map(|ledger| ledger.states.values());
     let mut obstacles = BTreeMap::<&Obstacle, (u64, BTreeSet<MonoTime>)>::new();
-    for standing in trees.clone() {
-        let Some((obstacle, since)) = &standing.obstacle else { continue };
+    for tree_state in trees.clone() {
+        let Some((obstacle, since)) = &tree_state.obstacle else { continue };
         let (keys, times) = obstacles.entry(obstacle).or_default();
-        *keys += standing.total().keys;
+        *keys += tree_state.total().keys;
         times.insert(*since);
     }
     let mut obstacles: Vec<PurgeObstacle> = obstacles
@@ -217,7 +217,7 @@ pub(super) fn status<'a>(
         .collect();
     obstacles.sort_by_key(|obstacle| std::cmp::Reverse(obstacle.keys));
     obstacles.truncate(OBSTACLES_MAX);
-    let dead = || trees.clone().flat_map(|standing| standing.dead.values());
+    let dead = || trees.clone().flat_map(|tree_state| tree_state.dead.values());
     let oldest = dead().filter_map(|dead| dead.oldest).min();
     let age = |at: WallTime| wall.as_micros().saturating_sub(at.as_micros());
     TombstonesStatus {

@@ -61,7 +61,7 @@ use ledger::Ledger;
 const CALL_DEADLINE: Duration = Duration::from_secs(10);
 
 /// The number of checks for due work per `purge_after`.
-const LOOKS: u32 = 4;
+const CHECKS: u32 = 4;
 
 /// The minimum and maximum interval between checks.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(60));
@@ -150,7 +150,7 @@ impl Purge {
     }
 
     fn pause(&self) -> Next {
-        let pause = (self.inner.pacing.after / LOOKS).clamp(PAUSE.0, PAUSE.1);
+        let pause = (self.inner.pacing.after / CHECKS).clamp(PAUSE.0, PAUSE.1);
         Next::Rest(self.deps().env.jitter(pause))
     }
 
@@ -166,7 +166,7 @@ impl Purge {
 
     /// Runs the due sweeps, counts and rounds for the partitions of `family` that this node leads. Returns how many needed a
     /// round.
-    async fn look_at(&self, view: &View, family: &Family) -> u64 {
+    async fn run_due_steps(&self, view: &View, family: &Family) -> u64 {
         let led: Vec<MerkleTreeId> =
             family.led.iter().filter_map(|partition| family.tree(*partition)).collect();
         for &tree in &led {
@@ -217,7 +217,7 @@ impl Worker for Purge {
         self.take_due(&view, &families);
         let mut waiting = 0;
         for family in &families {
-            waiting += self.look_at(&view, family).await;
+            waiting += self.run_due_steps(&view, family).await;
         }
         self.store_waits(&families).await;
         report.pending(waiting);

@@ -76,9 +76,9 @@ impl Purge {
     /// Runs a round for `partitions`, and records the agreed frontier or the obstacle of each.
     pub(super) async fn agree(&self, view: &View, family: &Family, partitions: &[Partition]) {
         let mut round = Round::new(view, family, partitions);
-        self.wait_for_none(&mut round);
+        self.check_preconditions(&mut round);
         self.cut_all(&mut round).await;
-        self.look_for_hints(&mut round).await;
+        self.wait_for_hints(&mut round).await;
         if !seeded_bug(Mutant::PurgeUnrepaired) {
             for _ in 0..2 {
                 self.repair_all(&mut round).await;
@@ -105,7 +105,7 @@ impl Purge {
         partition: Partition,
     ) -> bool {
         let mut round = Round::new(view, family, &[partition]);
-        self.wait_for_none(&mut round);
+        self.check_preconditions(&mut round);
         self.cut_all(&mut round).await;
         self.repair_all(&mut round).await;
         !round.left.is_empty()
@@ -135,7 +135,7 @@ impl Purge {
 
     /// Blocks moving partitions, and all partitions if repair is paused or a node with data is down. Nodes without data are not
     /// needed: they receive no new hints, and their gets end in time.
-    fn wait_for_none(&self, round: &mut Round<'_>) {
+    fn check_preconditions(&self, round: &mut Round<'_>) {
         let (peers, own) = (&self.deps().peers, self.deps().cluster.own());
         if self.inner.repair.is_paused() {
             self.block(round, own, |_| true, "its repair is paused");
@@ -192,7 +192,7 @@ impl Purge {
     }
 
     /// Waits for the current hints and writes in flight, and blocks the partitions of owners that still lack some.
-    async fn look_for_hints(&self, round: &mut Round<'_>) {
+    async fn wait_for_hints(&self, round: &mut Round<'_>) {
         if round.left.is_empty() || seeded_bug(Mutant::HintsForgottenInPurge) {
             return;
         }

@@ -164,16 +164,16 @@ impl Initiator {
             let RepairReply::Everything { keys, lengths, more } = reply else {
                 return Err(unexpected());
             };
-            let goes_on = keys.first().is_none_or(|first| Some(first) > after.as_ref());
-            if !goes_on || !keys.is_sorted_by(|left, right| left < right) {
+            let advances = keys.first().is_none_or(|first| Some(first) > after.as_ref());
+            if !advances || !keys.is_sorted_by(|left, right| left < right) {
                 return Err(unexpected());
             }
             let mut records = split(&keys, &lengths, payload).ok_or_else(malformed)?;
             records.retain(|(key, _)| wanted.is_none_or(|wanted| is_within(wanted, key)));
-            let came: Vec<(Bytes, usize)> =
+            let sizes: Vec<(Bytes, usize)> =
                 records.iter().map(|(key, record)| (key.clone(), record.len())).collect();
             let joined = self.local.join_records(records).await?;
-            self.finish_fetch(peer, came, joined, repaired).await?;
+            self.finish_fetch(peer, sizes, joined, repaired).await?;
             if !more || keys.is_empty() {
                 break;
             }
@@ -224,11 +224,11 @@ impl Initiator {
     async fn finish_fetch(
         &self,
         peer: NodeIndex,
-        came: Vec<(Bytes, usize)>,
+        sizes: Vec<(Bytes, usize)>,
         joined: Joined,
         repaired: &mut Repaired,
     ) -> Result<(), RepairError> {
-        self.fetch_rest(peer, came).await?;
+        self.fetch_rest(peer, sizes).await?;
         let kept = joined.records - joined.purged.len();
         self.counters.add(Counter::RecordsFetched, kept as u64);
         repaired.fetched += joined.records;
@@ -254,9 +254,10 @@ impl Initiator {
                     return Err(unexpected());
                 }
                 let joined = self.local.join(these, &lengths, payload).await?;
-                let came = these.iter().cloned().zip(lengths.iter().map(|length| *length as usize));
-                let came: Vec<(Bytes, usize)> = came.collect();
-                self.finish_fetch(peer, came, joined, repaired).await?;
+                let sizes =
+                    these.iter().cloned().zip(lengths.iter().map(|length| *length as usize));
+                let sizes: Vec<(Bytes, usize)> = sizes.collect();
+                self.finish_fetch(peer, sizes, joined, repaired).await?;
                 left = rest;
             }
         }

@@ -23,9 +23,9 @@ impl Initiator {
     pub(super) async fn fetch_rest(
         &self,
         peer: NodeIndex,
-        came: Vec<(Bytes, usize)>,
+        sizes: Vec<(Bytes, usize)>,
     ) -> Result<(), RepairError> {
-        for (key, length) in came {
+        for (key, length) in sizes {
             if length >= PIECE_BYTES_MIN {
                 let key = StoredKey::parse(key).ok_or_else(malformed)?;
                 self.fetch_pieces(peer, &key).await?;

@@ -31,7 +31,7 @@ impl Initiator {
         let differing = match self.differing(peer, group, partitions.clone()).await {
             Ok(compared) => compared.differing,
             Err(trouble) => {
-                let reason = in_words(trouble);
+                let reason = describe(trouble);
                 return partitions.into_iter().map(|of| (of, reason.clone())).collect();
             }
         };
@@ -43,7 +43,7 @@ impl Initiator {
                 .repair_soon(peer, MerkleTreeId { sets: group, partition }, Urgency::Paced)
                 .await
             {
-                failed.insert(partition, in_words(trouble));
+                failed.insert(partition, describe(trouble));
             }
             self.rest_after(step).await;
         }
@@ -80,7 +80,7 @@ impl Initiator {
     }
 }
 
-pub(super) fn in_words(trouble: RepairError) -> String {
+pub(super) fn describe(trouble: RepairError) -> String {
     match trouble {
         RepairError::Busy => {
             "it waits for hints, or is being repaired with another node".to_owned()

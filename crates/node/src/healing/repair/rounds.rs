@@ -30,7 +30,7 @@ const _: () = assert!(STEP_PARTITIONS <= ROOTS_MAX);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The retry delay after a failed comparison. Damage tends to persist, and must not hold up other partitions.
-const LATER_AFTER: Duration = Duration::from_secs(10);
+const FAILURE_DELAY: Duration = Duration::from_secs(10);
 
 /// How long a missed put may still be on its way: comparing at once would ship what is about to arrive.
 const PENDING_DELAY: Duration = Duration::from_millis(500);
@@ -223,7 +223,7 @@ impl Initiator {
                     Err(trouble) => {
                         // A peer that is busy would be so for all other partitions, too.
                         is_busy = matches!(trouble, RepairError::Busy);
-                        self.put_off(peer, step, &trouble, due);
+                        self.retry_later(peer, step, &trouble, due);
                         continue;
                     }
                 };
@@ -280,9 +280,9 @@ impl Initiator {
             match self.repair_and_watch(peer, tree).await {
                 Ok(Convergence::Reached) => repaired.push(partition),
                 Ok(Convergence::Refused) => {
-                    due.postpone(&[tree], self.env.mono().after(LATER_AFTER))
+                    due.postpone(&[tree], self.env.mono().after(FAILURE_DELAY))
                 }
-                Err(trouble) => self.put_off(peer, &[tree], &trouble, due),
+                Err(trouble) => self.retry_later(peer, &[tree], &trouble, due),
             }
             self.rest_after(step).await;
         }
@@ -290,7 +290,7 @@ impl Initiator {
     }
 
     /// Schedules a retry of `trees`. It is delayed if the error may persist, so that other trees make progress.
-    fn put_off(
+    fn retry_later(
         &self,
         peer: NodeIndex,
         trees: &[MerkleTreeId],
@@ -304,7 +304,7 @@ impl Initiator {
                 if self.schedule.progress.note_failure(peer) {
                     tracing::warn!(peer = %self.cluster.view().label(peer), detail, "repair failed; trying again until it works");
                 }
-                due.postpone(trees, self.env.mono().after(LATER_AFTER));
+                due.postpone(trees, self.env.mono().after(FAILURE_DELAY));
                 due.errors.push(detail.clone());
             }
         }

@@ -227,25 +227,25 @@ impl LocalReplica {
         stamp: Stamp,
     ) -> Result<(), RepairError> {
         let (view, replica) = (self.cluster.view(), &self.replica);
-        let news = theirs.into_iter().filter(|known| {
+        let newer = theirs.into_iter().filter(|known| {
             let own = replica.frontiers().get(known.keyspace, known.partition);
             view.replica_sets_by_id(known.keyspace) == Some(group)
                 && own.is_none_or(|own| !own.includes(&known.frontier))
         });
-        let news: Vec<_> =
-            news.map(|known| ((known.keyspace, known.partition), known.frontier)).collect();
-        if news.is_empty() {
+        let newer: Vec<_> =
+            newer.map(|known| ((known.keyspace, known.partition), known.frontier)).collect();
+        if newer.is_empty() {
             return Ok(());
         }
         let partitions: Vec<Partition> =
-            news.iter().map(|((_, partition), _)| *partition).collect();
+            newer.iter().map(|((_, partition), _)| *partition).collect();
         let is_true = || match partitions.iter().all(|partition| self.is_valid(stamp, *partition)) {
             true => Ok(()),
             false => {
                 Err("records were lost, dropped or regrouped during the comparison".to_owned())
             }
         };
-        self.frontiers.adopt(news, is_true).await.map_err(RepairError::Failed)
+        self.frontiers.adopt(newer, is_true).await.map_err(RepairError::Failed)
     }
 }
 

@@ -77,9 +77,9 @@ impl Trees {
         &self,
         (view, replica): (&View, &Replica),
         partition: Partition,
-    ) -> Result<Purity, ReplicaError> {
+    ) -> Result<TreeCheck, ReplicaError> {
         let Some(slot) = self.partitions.get(partition.0 as usize) else {
-            return Ok(Purity::Pure);
+            return Ok(TreeCheck::Match);
         };
         let mut trees = slot.lock();
         trees.update((view, replica), partition)?;
@@ -87,24 +87,24 @@ impl Trees {
         let leaves: Vec<Leaf> = Leaf::all().collect();
         fresh.hash((view, replica), partition, &leaves)?;
         if replica.marks().has_any(partition) {
-            return Ok(Purity::Written);
+            return Ok(TreeCheck::Written);
         }
         // An empty tree is equivalent to a missing one.
         trees.by_sets.retain(|_, tree| tree.root() != 0);
         if trees.by_sets == fresh.by_sets {
-            return Ok(Purity::Pure);
+            return Ok(TreeCheck::Match);
         }
-        Ok(Purity::Impure)
+        Ok(TreeCheck::Mismatch)
     }
 }
 
 /// The result of verifying a partition's trees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Purity {
+pub(super) enum TreeCheck {
     /// The trees match the stored data.
-    Pure,
+    Match,
     /// The trees differ from the stored data.
-    Impure,
+    Mismatch,
     /// Inconclusive: the partition was written during the check.
     Written,
 }
@@ -234,17 +234,17 @@ mod tests {
         let (trees, eyes) = (Trees::new(partitions.count()), (&view, &replica));
         let key = StoredKey::new(KeyspaceId(1), b"key");
         let partition = key.partition(partitions);
-        assert_eq!(trees.verify(eyes, partition).unwrap(), Purity::Pure);
+        assert_eq!(trees.verify(eyes, partition).unwrap(), TreeCheck::Match);
 
         let mut batch = Batch::new();
         batch.put(key.as_bytes(), &Record::empty(Conflict::Siblings).encode());
         engine.write(batch).unwrap();
-        assert_eq!(trees.verify(eyes, partition).unwrap(), Purity::Impure);
-        assert_eq!(trees.verify(eyes, partition).unwrap(), Purity::Impure, "it stays so");
+        assert_eq!(trees.verify(eyes, partition).unwrap(), TreeCheck::Mismatch);
+        assert_eq!(trees.verify(eyes, partition).unwrap(), TreeCheck::Mismatch, "it stays so");
         replica.marks().mark(key.token());
         let group = view.replica_sets_by_id(KeyspaceId(1)).unwrap();
         let tree = trees.tree(eyes, group, partition).unwrap().unwrap();
         assert_ne!(tree.root(), 0);
-        assert_eq!(trees.verify(eyes, partition).unwrap(), Purity::Pure);
+        assert_eq!(trees.verify(eyes, partition).unwrap(), TreeCheck::Match);
     }
 }

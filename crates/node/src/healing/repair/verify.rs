@@ -11,7 +11,7 @@ use super::POLL_INTERVAL;
 use super::plan::MerkleTreeId;
 use super::ranges::partitions_of;
 use super::state::LocalReplica;
-use super::trees::Purity;
+use super::trees::TreeCheck;
 use crate::store::replica::ReplicaError;
 use crate::telemetry::counters::Counter;
 
@@ -19,14 +19,14 @@ use crate::telemetry::counters::Counter;
 const REBUILD_ROUNDS: u32 = 24;
 
 /// Consecutive mismatches before a tree is reported as wrong. A write may be readable before it has marked its leaf.
-const LOOKS_MAX: u32 = 3;
+const MISMATCHES_MAX: u32 = 3;
 
 impl LocalReplica {
     /// The partitions whose trees do not match the stored data. For tests without concurrent writes. Blocks on disk.
     pub(super) fn impure_partitions(&self) -> Vec<Partition> {
         let partitions = self.cluster.view().topology.partitions().iter();
         // A tree that cannot be read is not compared.
-        partitions.filter(|p| matches!(self.look_at_tree(*p), Ok(Purity::Impure))).collect()
+        partitions.filter(|p| matches!(self.check_tree(*p), Ok(TreeCheck::Mismatch))).collect()
     }
 
     /// Verifies the trees that are due in `round`. A mismatch raises an alarm: it means a bug, or corruption that no checksum
@@ -35,11 +35,11 @@ impl LocalReplica {
         let is_due =
             |tree: &&MerkleTreeId| (tree.partition.0 + round).is_multiple_of(REBUILD_ROUNDS);
         for partition in trees.iter().filter(is_due).map(|tree| tree.partition) {
-            let mut looks = 0;
+            let mut mismatches = 0;
             // Read errors are left to the comparison that follows.
-            while matches!(self.verify_tree(partition).await, Ok(Purity::Impure)) {
-                looks += 1;
-                if looks == LOOKS_MAX {
+            while matches!(self.verify_tree(partition).await, Ok(TreeCheck::Mismatch)) {
+                mismatches += 1;
+                if mismatches == MISMATCHES_MAX {
                     self.counters.increment(Counter::WrongTrees);
                     tracing::error!(%partition, "ALARM: a Merkle tree was not that of what is stored");
                     self.replica.marks().mark_all(partition);
@@ -58,13 +58,16 @@ impl LocalReplica {
         }
     }
 
-    async fn verify_tree(self: &Arc<Self>, partition: Partition) -> Result<Purity, ReplicaError> {
+    async fn verify_tree(
+        self: &Arc<Self>,
+        partition: Partition,
+    ) -> Result<TreeCheck, ReplicaError> {
         let local = self.clone();
-        let job = move || local.look_at_tree(partition);
+        let job = move || local.check_tree(partition);
         self.env.background(job).await
     }
 
-    fn look_at_tree(&self, partition: Partition) -> Result<Purity, ReplicaError> {
+    fn check_tree(&self, partition: Partition) -> Result<TreeCheck, ReplicaError> {
         self.trees.verify((&self.cluster.view(), &self.replica), partition)
     }
 }

@@ -209,8 +209,8 @@ impl Meta {
         }
         // Both seeded bugs need the marker to be trusted despite later writes.
         let is_unbound = is_kept || seeded_bug(Mutant::CleanMarkerEarly);
-        let is_of_now = |marker: &CleanMarker| Some(marker.sequence) == sequence || is_unbound;
-        let (incarnation, minted, last_stop) = match (marker.filter(is_of_now), last) {
+        let is_current = |marker: &CleanMarker| Some(marker.sequence) == sequence || is_unbound;
+        let (incarnation, minted, last_stop) = match (marker.filter(is_current), last) {
             (Some(marker), Some(last)) if marker.incarnation == last => {
                 let minted = marker.minted.into_iter().map(|(p, count)| (Partition(p), count));
                 (last, minted.collect(), LastStop::Clean)

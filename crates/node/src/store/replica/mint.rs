@@ -112,7 +112,8 @@ pub(super) fn mint(
     let timestamp = timestamp(record, request, time)?;
     let incarnation = record.actor_of(life, &request.context);
     let incarnation = incarnation.ok_or_else(|| too_many(record))?;
-    let seen = last_of(life, record.counters()).max(last_of(life, request.context.entries()));
+    let seen = highest_counter(life, record.counters())
+        .max(highest_counter(life, request.context.entries()));
     let history = if seen > *counter {
         *counter = seen;
         CounterHistory::RolledBack
@@ -163,7 +164,7 @@ fn timestamp_of_copy(record: &Record, request: &MintRequest, time: MintTime) -> 
 
 /// Contexts carry a checksum, not a signature, so a forged one must not be able to exhaust the counter.
 fn check_context(context: &Context, life: Incarnation, counter: u64) -> Result<(), MintError> {
-    let seen = last_of(life, context.entries());
+    let seen = highest_counter(life, context.entries());
     if seen.saturating_sub(counter) > ROLLBACK_COUNTERS_MAX {
         let detail = "the context names a write that this node cannot have made".to_owned();
         return Err(MintError::Context { detail });
@@ -219,7 +220,7 @@ fn too_many(record: &Record) -> MintError {
 }
 
 /// The highest counter in `seen` of the incarnation `life` and those derived from it.
-fn last_of(life: Incarnation, seen: impl Iterator<Item = (Incarnation, u64)>) -> u64 {
+fn highest_counter(life: Incarnation, seen: impl Iterator<Item = (Incarnation, u64)>) -> u64 {
     let own = seen.filter(|(incarnation, _)| is_of_life(*incarnation, life));
     own.map(|(_, counter)| counter).max().unwrap_or(0)
 }

@@ -223,21 +223,22 @@ impl Replica {
         tasks: &Tasks,
         engine: Arc<Engine>,
         partitions: Partitions,
-        life: ReplicaStart,
+        state: ReplicaStart,
     ) -> Self {
-        let lived = RwLock::new(CurrentIncarnation::new(life.incarnation, life.minted, partitions));
+        let initial =
+            RwLock::new(CurrentIncarnation::new(state.incarnation, state.minted, partitions));
         let inner = Arc::new(Inner {
             env,
             engine,
             partitions,
             counters: Counters::default(),
             unwritten: AtomicUsize::default(),
-            current: lived,
+            current: initial,
             suspects: Suspects::default(),
             writes: Arc::default(),
             marks: DirtyLeaves::new(partitions),
             deletions: DeletionMarks::new(partitions),
-            frontiers: Frontiers::new(life.frontiers),
+            frontiers: Frontiers::new(state.frontiers),
             pacer: Arc::default(),
             refusal: Refusal::default(),
             standing: AtomicU8::new(ServingState::Serving as u8),

@@ -90,12 +90,12 @@ impl Inner {
         let indexed = self.read_indexed(*keyspace, &range, limit, &takes);
         let (entries, next) = if *told == Told::Digests && indexed.is_none() {
             let page = self.engine.scan_some_digests(range, limit, &takes);
-            let page = page.map_err(|error| self.unread(&error))?;
+            let page = page.map_err(|error| self.read_error(&error))?;
             let entry = |(key, digest)| RangeEntry { key, digest, bytes: None };
             (page.entries.into_iter().map(entry).collect(), page.next)
         } else {
             let page = indexed.unwrap_or_else(|| self.engine.scan_some(range, limit, &takes));
-            let page = page.map_err(|error| self.unread(&error))?;
+            let page = page.map_err(|error| self.read_error(&error))?;
             let entry = |(key, record): (Bytes, Bytes)| {
                 let mut digest = record_digest(&record);
                 if keyspace.is_serial()

@@ -143,7 +143,7 @@ impl Replica {
 
 impl Inner {
     /// Converts a storage read error, and reports a damaged file to the scrub.
-    pub(super) fn unread(&self, error: &atoll_storage::Error) -> ReplicaError {
+    pub(super) fn read_error(&self, error: &atoll_storage::Error) -> ReplicaError {
         match error {
             atoll_storage::Error::Corrupt { file, .. } => {
                 self.suspects.note(file);
@@ -215,6 +215,6 @@ impl Inner {
             }
             error => Err(error),
         });
-        stored.map_err(|error| self.unread(&error))
+        stored.map_err(|error| self.read_error(&error))
     }
 }

@@ -73,7 +73,7 @@ impl Replica {
         let mut holdings = Vec::new();
         loop {
             let page = self.inner.engine.scan_digests(&range.start..&range.end, limit);
-            let page = page.map_err(|error| self.inner.unread(&error))?;
+            let page = page.map_err(|error| self.inner.read_error(&error))?;
             let found = page.entries.into_iter();
             holdings.extend(found.map(|(key, digest)| Holding { key, digest }));
             match page.next {
@@ -96,7 +96,7 @@ impl Replica {
             Some(packer) => self.inner.engine.scan_packed(range, limit, takes, packer),
             None => self.inner.engine.scan_some(range, limit, takes),
         };
-        page.map_err(|error| self.inner.unread(&error))
+        page.map_err(|error| self.inner.read_error(&error))
     }
 
     /// Reads the records in the inclusive token `range`, starting after the key `after`. Returns a page of about `bytes_max`
@@ -117,7 +117,7 @@ impl Replica {
         let mut records = Vec::new();
         loop {
             let page = self.inner.engine.scan(&range.start..&range.end, limit);
-            let page = page.map_err(|error| self.inner.unread(&error))?;
+            let page = page.map_err(|error| self.inner.read_error(&error))?;
             for (key, bytes) in page.entries {
                 let record = Record::decode(bytes);
                 let record = record.map_err(|error| ReplicaError::Storage(error.to_string()))?;

@@ -64,15 +64,17 @@ impl Bench {
         let (conflict, context) = (Conflict::Siblings, blind(&key));
         let request = MintRequest { conflict, body, context, expiry: None, deadline: FAR };
         let steps = steps.clone();
-        let tell = move |told| {
-            let step = match told {
-                Told::Minted(minted) => Step::Minted(name, minted.unwrap().record.sibling_count()),
-                Told::Settled(WriteOutcome::Durable) => Step::Durable(name),
-                Told::Settled(refused) => panic!("{name}: {refused:?}"),
+        let on_event = move |event| {
+            let step = match event {
+                MintEvent::Minted(minted) => {
+                    Step::Minted(name, minted.unwrap().record.sibling_count())
+                }
+                MintEvent::Settled(WriteOutcome::Durable) => Step::Durable(name),
+                MintEvent::Settled(refused) => panic!("{name}: {refused:?}"),
             };
             steps.try_send(step).unwrap();
         };
-        self.replica.mint(key, request, Arc::new(Listener(tell))).unwrap();
+        self.replica.mint(key, request, Arc::new(Listener(on_event))).unwrap();
     }
 
     pub(super) async fn put(
@@ -92,12 +94,12 @@ impl Bench {
             expiry: None,
             deadline: FAR,
         };
-        let (minter, mut told) = told();
+        let (minter, mut events) = recording_minter();
         self.replica.mint(key.clone(), request, minter).unwrap();
-        let minted = told.recv().await;
-        assert!(matches!(told.recv().await, Some(Told::Settled(WriteOutcome::Durable))));
+        let minted = events.recv().await;
+        assert!(matches!(events.recv().await, Some(MintEvent::Settled(WriteOutcome::Durable))));
         match minted {
-            Some(Told::Minted(minted)) => minted.unwrap(),
+            Some(MintEvent::Minted(minted)) => minted.unwrap(),
             other => panic!("not minted first: {other:?}"),
         }
     }
@@ -105,7 +107,7 @@ impl Bench {
 
 /// The callbacks that a put receives from its stripe, in order.
 #[derive(Debug)]
-enum Told {
+enum MintEvent {
     Minted(Result<Minted, MintError>),
     Settled(WriteOutcome),
 }
@@ -120,19 +122,19 @@ pub(super) enum Step {
 
 struct Listener<F>(F);
 
-impl<F: Fn(Told) + Send + Sync> Minter for Listener<F> {
+impl<F: Fn(MintEvent) + Send + Sync> Minter for Listener<F> {
     fn minted(self: Arc<Self>, minted: Result<Minted, MintError>) {
-        self.0(Told::Minted(minted));
+        self.0(MintEvent::Minted(minted));
     }
 
     fn settled(self: Arc<Self>, outcome: WriteOutcome) {
-        self.0(Told::Settled(outcome));
+        self.0(MintEvent::Settled(outcome));
     }
 }
 
-fn told() -> (Arc<dyn Minter>, mpsc::Receiver<Told>) {
-    let (sender, told) = mpsc::channel(2);
-    (Arc::new(Listener(move |told| sender.try_send(told).unwrap())), told)
+fn recording_minter() -> (Arc<dyn Minter>, mpsc::Receiver<MintEvent>) {
+    let (sender, events) = mpsc::channel(2);
+    (Arc::new(Listener(move |event| sender.try_send(event).unwrap())), events)
 }
 
 pub(super) fn key(name: &str) -> StoredKey {
@@ -342,10 +344,10 @@ async fn an_expired_put_is_dropped_at_dequeue() {
         expiry: None,
         deadline: MonoTime::ZERO,
     };
-    let (minter, mut told) = told();
+    let (minter, mut events) = recording_minter();
     bench.replica.mint(key.clone(), request, minter).unwrap();
-    assert!(matches!(told.recv().await, Some(Told::Minted(Err(MintError::Expired)))));
-    assert!(told.recv().await.is_none(), "nothing was written that could settle");
+    assert!(matches!(events.recv().await, Some(MintEvent::Minted(Err(MintError::Expired)))));
+    assert!(events.recv().await.is_none(), "nothing was written that could settle");
     assert_eq!(bench.replica.read(&key, ReadSource::Disk).unwrap(), None);
 }
 
@@ -422,11 +424,13 @@ async fn a_key_that_outgrew_a_frame_can_be_merged_and_never_grows() {
         expiry: None,
         deadline: FAR,
     };
-    let (minter, mut told) = told();
+    let (minter, mut events) = recording_minter();
     replica.mint(key.clone(), grows, minter).unwrap();
-    let refused = told.recv().await;
-    let is_refused =
-        matches!(refused, Some(Told::Minted(Err(MintError::TooManySiblings { siblings: 21 }))));
+    let refused = events.recv().await;
+    let is_refused = matches!(
+        refused,
+        Some(MintEvent::Minted(Err(MintError::TooManySiblings { siblings: 21 })))
+    );
     assert!(is_refused, "{refused:?}");
 
     // The context covers three siblings; the rest still exceed a frame.
@@ -547,12 +551,12 @@ fn nearly_full() -> Bench {
     Bench::with(folder, Options { free_bytes_min: free / 7 * 8, ..Options::default() })
 }
 
-fn try_put(bench: &Bench, key: &StoredKey) -> mpsc::Receiver<Told> {
+fn try_put(bench: &Bench, key: &StoredKey) -> mpsc::Receiver<MintEvent> {
     let (conflict, body) = (Conflict::Siblings, CellBody::Value(Bytes::from_static(b"v")));
     let request = MintRequest { conflict, body, context: blind(key), expiry: None, deadline: FAR };
-    let (minter, told) = told();
+    let (minter, events) = recording_minter();
     bench.replica.mint(key.clone(), request, minter).unwrap();
-    told
+    events
 }
 
 #[tokio::test]
@@ -562,7 +566,10 @@ async fn a_full_disk_accepts_deletes_and_refuses_values() {
     assert!(bench.replica.apply(key("a"), value.encode()).await.is_err());
     assert!(bench.replica.is_refusing());
     let answer = try_put(&bench, &key("a")).recv().await;
-    assert!(matches!(answer, Some(Told::Minted(Err(MintError::Storage { .. })))), "{answer:?}");
+    assert!(
+        matches!(answer, Some(MintEvent::Minted(Err(MintError::Storage { .. })))),
+        "{answer:?}"
+    );
     let deleted = bench.write(&key("a"), CellBody::Tombstone, blind(&key("a"))).await;
     let (refused, applied) = tokio::join!(
         bench.replica.apply(key("b"), value.encode()),
@@ -575,9 +582,9 @@ async fn a_full_disk_accepts_deletes_and_refuses_values() {
 #[tokio::test]
 async fn a_refused_put_does_not_block_cuts_on_a_full_disk() {
     let bench = nearly_full();
-    let mut told = try_put(&bench, &key("a"));
-    assert!(matches!(told.recv().await, Some(Told::Minted(Ok(_)))));
-    assert!(matches!(told.recv().await, Some(Told::Settled(WriteOutcome::Refused))));
+    let mut events = try_put(&bench, &key("a"));
+    assert!(matches!(events.recv().await, Some(MintEvent::Minted(Ok(_)))));
+    assert!(matches!(events.recv().await, Some(MintEvent::Settled(WriteOutcome::Refused))));
     let partition = key("a").partition(bench.replica.partitions());
     assert!(bench.replica.minted_durably(partition).await.is_err());
     bench.replica.write_refused().await;

@@ -20,7 +20,7 @@ impl Detector {
             let observers = self.silence.observers(node).len();
             let is_enough = observers >= observers_needed(self.others().count() + 1);
             if is_enough || seeded_bug(Mutant::OneObserverMarksDown) {
-                self.within(now, pool, effects, |swim, out| swim.fire(timer, out));
+                self.with_pool(now, pool, effects, |swim, out| swim.fire(timer, out));
             } else {
                 self.held.insert((pool, node), timer);
             }
@@ -36,7 +36,9 @@ impl Detector {
                 if let Some(suspect) =
                     member_state.filter(|member_state| member_state.state == State::Suspect)
                 {
-                    self.within(now, pool, effects, |swim, out| swim.notify_suspect(suspect, out));
+                    self.with_pool(now, pool, effects, |swim, out| {
+                        swim.notify_suspect(suspect, out)
+                    });
                 }
             }
         }

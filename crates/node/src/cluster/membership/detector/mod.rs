@@ -41,7 +41,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::per_node::PerNode;
 
 /// The interval between checks for disconnected and silent peers.
-const LOOK_PERIOD: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A wake-up later than this means that the process was paused.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -108,7 +108,7 @@ pub(super) struct Detector {
 /// The kind of a timer.
 #[derive(Clone, Debug)]
 enum Timeout {
-    Look,
+    CheckPeers,
     Gossip(Pool),
     Swim(Pool, Timer<Member>),
 }
@@ -131,7 +131,7 @@ impl Detector {
     pub(super) fn new(
         place: &OwnPlace,
         (now, wall): (MonoTime, WallTime),
-        mut chance: impl FnMut() -> u64,
+        mut random: impl FnMut() -> u64,
     ) -> Self {
         let own = place.own;
         let own_dc = place.dcs.get(usize::from(own.0)).copied().flatten();
@@ -142,10 +142,10 @@ impl Detector {
         let mut pools = BTreeMap::new();
         let member = Member::starting(own, wall);
         if near > 1 {
-            pools.insert(Pool::Lan, Swim::new(Pool::Lan, member, is_near.clone(), chance()));
+            pools.insert(Pool::Lan, Swim::new(Pool::Lan, member, is_near.clone(), random()));
         }
         if near < all {
-            pools.insert(Pool::Wan, Swim::new(Pool::Wan, member, members.clone(), chance()));
+            pools.insert(Pool::Wan, Swim::new(Pool::Wan, member, members.clone(), random()));
         }
         let is_own_dc = move |node: NodeIndex| is_near.get(usize::from(node.0)) == Some(&true);
         let subject = move |node| Subject {
@@ -190,7 +190,7 @@ impl Detector {
         let timers = std::mem::take(&mut self.timers);
         for ((at, number), timeout) in timers {
             let shifted = match timeout {
-                Timeout::Look | Timeout::Gossip(_) => now,
+                Timeout::CheckPeers | Timeout::Gossip(_) => now,
                 Timeout::Swim(..) => at.after(late).after(GRACE_PERIOD),
             };
             self.timers.insert((shifted, number), timeout);
@@ -221,9 +221,9 @@ impl Detector {
     ) {
         while let Some(due) = self.timers.first_entry().filter(|due| due.key().0 <= now) {
             match due.remove() {
-                Timeout::Look => self.look(now, &last_contact, effects),
+                Timeout::CheckPeers => self.check_peers(now, &last_contact, effects),
                 Timeout::Gossip(pool) => {
-                    self.within(now, pool, effects, |swim, out| swim.gossip(out))
+                    self.with_pool(now, pool, effects, |swim, out| swim.gossip(out))
                 }
                 Timeout::Swim(pool, timer) => self.on_timer(now, pool, timer, effects),
             }
@@ -232,11 +232,11 @@ impl Detector {
     }
 
     fn begin(&mut self, now: MonoTime) {
-        self.set(now, Timeout::Look);
+        self.set(now, Timeout::CheckPeers);
         let pools: Vec<Pool> = self.pools.keys().copied().collect();
         for pool in pools {
             // No peer is connected yet, so outgoing packets are discarded.
-            self.within(now, pool, &mut Vec::new(), |swim, out| swim.begin(out));
+            self.with_pool(now, pool, &mut Vec::new(), |swim, out| swim.begin(out));
         }
     }
 
@@ -249,7 +249,7 @@ impl Detector {
     ) {
         match Datagram::decode(bytes) {
             Ok(Datagram { pool, known, packet }) => {
-                self.within(now, pool, effects, |swim, out| {
+                self.with_pool(now, pool, effects, |swim, out| {
                     swim.handle_packet((from, known), &packet, out);
                 });
             }
@@ -270,7 +270,7 @@ impl Detector {
     }
 
     fn announce(&mut self, now: MonoTime, pool: Pool, node: NodeIndex, effects: &mut Vec<Effect>) {
-        self.within(now, pool, effects, |swim, out| {
+        self.with_pool(now, pool, effects, |swim, out| {
             if swim.has(node) {
                 swim.announce(node, out);
             }
@@ -278,13 +278,13 @@ impl Detector {
     }
 
     /// Updates each peer's link and silence state, and asks connected peers to join the pools that they are missing from.
-    fn look(
+    fn check_peers(
         &mut self,
         now: MonoTime,
         last_contact: impl Fn(NodeIndex) -> LastContact,
         effects: &mut Vec<Effect>,
     ) {
-        self.set(now.after(LOOK_PERIOD), Timeout::Look);
+        self.set(now.after(CHECK_INTERVAL), Timeout::CheckPeers);
         for node in self.others() {
             let last_contact = last_contact(node);
             self.silence.listen(node, last_contact, now);
@@ -308,27 +308,27 @@ impl Detector {
         effects: &mut Vec<Effect>,
     ) {
         let Timer::ChangeSuspectToDown { member_id, .. } = &timer else {
-            return self.within(now, pool, effects, |swim, out| swim.fire(timer, out));
+            return self.with_pool(now, pool, effects, |swim, out| swim.fire(timer, out));
         };
         self.held.insert((pool, member_id.node), timer);
         self.try_held(now, effects);
     }
 
     /// Runs an operation on a pool, then handles the resulting notifications, packets and timers.
-    fn within(
+    fn with_pool(
         &mut self,
         now: MonoTime,
         pool: Pool,
         effects: &mut Vec<Effect>,
-        deed: impl FnOnce(&mut Swim, &mut Runtime),
+        operation: impl FnOnce(&mut Swim, &mut Runtime),
     ) {
         let Some(swim) = self.pools.get_mut(&pool) else { return };
         let mut out = Runtime::new();
-        deed(swim, &mut out);
+        operation(swim, &mut out);
         swim.update_states();
         let mut has_returned = false;
-        while let Some(news) = out.to_notify() {
-            match news {
+        while let Some(notification) = out.to_notify() {
+            match notification {
                 OwnedNotification::MemberDown(member) => self.on_down(now, pool, member.node),
                 OwnedNotification::Rejoin(_) => has_returned = true,
                 OwnedNotification::MemberUp(_)

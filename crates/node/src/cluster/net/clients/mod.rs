@@ -162,7 +162,7 @@ impl ClientLink {
     pub fn enter(self: &Arc<Self>, bytes: usize) -> (RequestPermit, Result<(), Limit>) {
         self.totals.requests.fetch_add(1, Ordering::Relaxed);
         let requests = self.requests.fetch_add(1, Ordering::Relaxed);
-        let place = RequestPermit { client: Arc::clone(self), bytes };
+        let permit = RequestPermit { client: Arc::clone(self), bytes };
         let mut admitted = Ok(());
         if bytes > 0 {
             let here = self.bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -182,7 +182,7 @@ impl ClientLink {
         if requests >= self.requests_max {
             admitted = Err(Limit::ConnectionRequests);
         }
-        (place, admitted)
+        (permit, admitted)
     }
 
     /// Acquires a permit for a cluster-wide query.

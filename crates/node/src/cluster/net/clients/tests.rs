@@ -131,11 +131,11 @@ async fn every_request_of_a_burst_has_a_slot_for_its_answer() {
 async fn requests_beyond_the_bound_are_refused_and_those_under_way_keep_their_slots() {
     let link = narrow(application, 100);
     let client = Clients::default().link(link.clone());
-    let under_way = Mutex::new(Vec::new());
+    let in_flight = Mutex::new(Vec::new());
     let serve = |frame: Frame| {
-        let (place, admitted) = client.enter(0);
+        let (permit, admitted) = client.enter(0);
         match admitted {
-            Ok(()) => under_way.lock().push((place, frame)),
+            Ok(()) => in_flight.lock().push((permit, frame)),
             Err(limit) => {
                 assert_eq!(limit, Limit::ConnectionRequests);
                 link.send(frame).unwrap();
@@ -143,12 +143,12 @@ async fn requests_beyond_the_bound_are_refused_and_those_under_way_keep_their_sl
         }
     };
     client.read_requests(serve).await;
-    let under_way = under_way.into_inner();
-    assert_eq!(under_way.len(), SLOTS * 3 / 4);
-    assert_eq!(answered(&link).len(), 100 - under_way.len());
-    for (place, frame) in under_way {
+    let in_flight = in_flight.into_inner();
+    assert_eq!(in_flight.len(), SLOTS * 3 / 4);
+    assert_eq!(answered(&link).len(), 100 - in_flight.len());
+    for (permit, frame) in in_flight {
         link.send(frame).unwrap();
-        drop(place);
+        drop(permit);
     }
     assert_eq!(answered(&link), Vec::from_iter(0..100));
     client.enter(0).1.unwrap();
@@ -162,9 +162,9 @@ fn values_under_way_are_bounded_on_each_connection_and_in_all() {
     let mut places = Vec::new();
     for client in all.iter().take(2) {
         for _ in 0..4 {
-            let (place, admitted) = enter(client);
+            let (permit, admitted) = enter(client);
             admitted.unwrap();
-            places.push(place);
+            places.push(permit);
         }
         assert_eq!(enter(client).1, Err(Limit::ConnectionRequests));
     }

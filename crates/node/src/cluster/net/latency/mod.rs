@@ -39,7 +39,7 @@ const FORGET_AFTER: Duration = Duration::from_secs(5);
 /// The read statistics of one peer.
 #[derive(Debug)]
 pub(super) struct ReadLatency {
-    under_way: AtomicU32,
+    in_flight: AtomicU32,
     state: RwLock<State>,
 }
 
@@ -57,7 +57,7 @@ impl ReadLatency {
         let counts = [0; BUCKETS_PER_DOUBLING * DOUBLINGS];
         let burst = Burst::default();
         let state = State { counts, total: 0, smoothed: None, last: MonoTime::ZERO, burst };
-        Self { under_way: AtomicU32::new(0), state: RwLock::new(state) }
+        Self { in_flight: AtomicU32::new(0), state: RwLock::new(state) }
     }
 
     /// Records the start of a read.
@@ -65,18 +65,18 @@ impl ReadLatency {
         if let Some(mut state) = self.state.try_write() {
             state.burst.add(now);
         }
-        self.under_way.fetch_add(1, Ordering::Relaxed);
+        self.in_flight.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Records that a read has completed or was abandoned.
     pub(super) fn end(&self) {
-        self.under_way.fetch_sub(1, Ordering::Relaxed);
+        self.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 
     /// The number of reads in flight.
     #[cfg(test)]
-    pub(super) fn under_way(&self) -> u32 {
-        self.under_way.load(Ordering::Relaxed)
+    pub(super) fn in_flight(&self) -> u32 {
+        self.in_flight.load(Ordering::Relaxed)
     }
 
     /// Records a latency sample, which is a lower bound if the read was abandoned.
@@ -121,8 +121,8 @@ impl ReadLatency {
         let burst = u32::try_from(state.burst.open_requests(now)).unwrap_or(0);
         drop(state);
         let excess = excess / 2u32.saturating_pow(u32::try_from(age).unwrap_or(u32::MAX));
-        let under_way = self.under_way.load(Ordering::Relaxed).saturating_sub(burst);
-        (rtt + excess).saturating_mul(under_way.saturating_add(1))
+        let in_flight = self.in_flight.load(Ordering::Relaxed).saturating_sub(burst);
+        (rtt + excess).saturating_mul(in_flight.saturating_add(1))
     }
 }
 

@@ -69,9 +69,10 @@ impl Peers {
         let began = self.env.mono();
         let peers = self.clone();
         self.reads_of(to).begin(began);
-        let id = self
-            .calls
-            .register(open.id, Box::new(move |frame| then(peers.read_over((to, began), frame))));
+        let id = self.calls.register(
+            open.id,
+            Box::new(move |frame| then(peers.complete_read((to, began), frame))),
+        );
         // From here on, dropping `call` unregisters it and decrements the in-flight count.
         let call = ReadCall { peers: self.clone(), to, id, began, deadline, link: open.link };
         let envelope = Envelope {
@@ -91,7 +92,11 @@ impl Peers {
     }
 
     /// Completes a read: updates the peer's statistics and decodes the reply.
-    fn read_over(&self, (to, began): (NodeIndex, MonoTime), frame: Option<Frame>) -> ReadAnswer {
+    fn complete_read(
+        &self,
+        (to, began): (NodeIndex, MonoTime),
+        frame: Option<Frame>,
+    ) -> ReadAnswer {
         self.reads_of(to).end();
         let frame = frame.ok_or(CallError::Lost)?;
         self.note_read(to, began);
@@ -130,11 +135,11 @@ impl ReadCall {
 
     /// Unregisters the read. Returns false if it had already ended.
     fn forget(&self) -> bool {
-        let was_under_way = self.peers.calls.forget(self.id);
-        if was_under_way {
+        let was_in_flight = self.peers.calls.forget(self.id);
+        if was_in_flight {
             self.peers.reads_of(self.to).end();
         }
-        was_under_way
+        was_in_flight
     }
 }
 

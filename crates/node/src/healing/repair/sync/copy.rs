@@ -15,7 +15,7 @@ use super::{OTHER_TOPOLOGY, Syncs};
 use crate::healing::repair::error::RepairError;
 use crate::healing::repair::exchange::Compared;
 use crate::healing::repair::pace::Step;
-use crate::healing::repair::reconcile::in_words;
+use crate::healing::repair::reconcile::describe;
 use crate::healing::repair::scope::Scope;
 use crate::healing::repair::state::Initiator;
 use crate::healing::repair::{EXCHANGES_MAX, MerkleTreeId, Urgency};
@@ -110,7 +110,7 @@ impl Pass<'_> {
         let wanted = partitions.len();
         let confirmed = async move {
             if node != self.syncs.deps.cluster.own() {
-                partitions = self.compare(node, group, partitions).await.map_err(in_words)?;
+                partitions = self.compare(node, group, partitions).await.map_err(describe)?;
             }
             self.confirm(node, group, partitions).await
         };
@@ -149,7 +149,7 @@ impl Pass<'_> {
                 }
                 Ok(_) => equal.push(partition),
                 Err(RepairError::Gone) => return Err(RepairError::Gone),
-                Err(error) => self.blame(peer, in_words(error)),
+                Err(error) => self.blame(peer, describe(error)),
             }
             initiator.pace(WorkClass::Transfer, step).await;
         }

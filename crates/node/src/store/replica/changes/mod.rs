@@ -134,7 +134,7 @@ impl Replica {
         let inner = self.inner.clone();
         env.blocking(move || {
             let _permit = permit;
-            job(&inner.engine).map_err(|error| inner.unread(&error))
+            job(&inner.engine).map_err(|error| inner.read_error(&error))
         })
         .await
     }

@@ -160,6 +160,6 @@ impl Inner {
             // The engine is poisoned, as after a failed write.
             self.env.exit(&format!("storage failed: {error}"));
         }
-        self.unread(error)
+        self.read_error(error)
     }
 }

@@ -49,17 +49,17 @@ async fn a_frontier_that_arrives_during_the_transfer_discards_it() {
 #[tokio::test]
 async fn a_commit_waits_for_the_stripes() {
     let (bench, key) = (Bench::new(), key("a"));
-    let (ingest, (steps, mut told)) = (foreign_tombstone(&bench, &key).await, mpsc::channel(2));
+    let (ingest, (steps, mut events)) = (foreign_tombstone(&bench, &key).await, mpsc::channel(2));
     let busy = bench.replica.pause_stripes().await.unwrap();
     bench.begin_put("a", key.clone(), &steps);
     let mut commit = Box::pin(bench.replica.commit_ingest(ingest));
     // Correct code passes however long this takes.
     assert!(tokio::time::timeout(Duration::from_millis(500), &mut commit).await.is_err());
-    assert!(told.is_empty(), "a paused stripe mints nothing");
+    assert!(events.is_empty(), "a paused stripe mints nothing");
     drop(busy);
     commit.await.unwrap();
     assert_eq!(
-        [told.recv().await, told.recv().await],
+        [events.recv().await, events.recv().await],
         [Step::Minted("a", 1), Step::Durable("a")].map(Some)
     );
     assert_eq!(bench.replica.read(&key, ReadSource::Disk).unwrap().unwrap().cells().count(), 2);
