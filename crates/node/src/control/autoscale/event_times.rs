@@ -1,24 +1,23 @@
-//! When servers came and left, whatever the clocks of the nodes said that decided it.
+//! Maps scaling events to this node's monotonic clock, because the node that recorded them may have had a wrong wall clock.
 //!
-//! 1. An event that appears while this node watches was when it appeared.
-//! 2. Of earlier ones it knows the time that was written down. If that is still to come, some clock was wrong: then it counts as just
-//!    now.
+//! 1. An event that appears while this node is watching is dated to the time it appeared.
+//! 2. An earlier event keeps its recorded time. A time in the future means that a clock was wrong, and is clamped to now.
 //!
-//! So a clock that was once days ahead holds nothing up for days.
+//! A clock that was once days ahead therefore cannot block scaling for days.
 
 use std::time::Duration;
 
 use atoll_protocol::scale::{ScaleChange, ScaleEvent};
 use atoll_protocol::time::{MonoTime, WallTime};
 
-/// The events of a datacenter, each with its moment.
+/// The scaling events of a datacenter, with their monotonic times.
 #[derive(Default)]
 pub(super) struct EventTimes {
     known: Option<Vec<(ScaleEvent, MonoTime)>>,
 }
 
 impl EventTimes {
-    /// Takes note of what happened; it is `now` by the clock that never jumps, and `wall` by that of the wall.
+    /// Records `events`. `now` and `wall` are the current monotonic and wall-clock times.
     pub(super) fn note(&mut self, events: &[ScaleEvent], now: MonoTime, wall: WallTime) {
         let is_watching = self.known.is_some();
         let known = self.known.take().unwrap_or_default();
@@ -33,7 +32,7 @@ impl EventTimes {
         self.known = Some(events.iter().map(|event| (event.clone(), moment(event))).collect());
     }
 
-    /// When there were changes of this kind.
+    /// The times of the events that match the predicate.
     pub(super) fn of(&self, is_it: fn(ScaleChange) -> bool) -> Vec<MonoTime> {
         let known = self.known.iter().flatten();
         known.filter(|(event, _)| is_it(event.change)).map(|(_, moment)| *moment).collect()
@@ -58,7 +57,7 @@ mod tests {
             moments.note(events, second(now), wall(at));
             moments.of(|change| matches!(change, ScaleChange::Out(_)))
         };
-        // A minute ago, and by a clock that was days ahead.
+        // One event is a minute old; the other was recorded by a clock that was days ahead.
         let events = [out(40), out(900_000)];
         assert_eq!(noted(&events, 500, 100), [second(440), second(500)]);
         assert_eq!(noted(&events, 600, 200), [second(440), second(500)], "it does not stay new");

@@ -1,10 +1,10 @@
-//! How busy this node is.
+//! Measures this node's load for autoscaling.
 //!
-//! 1. A node that asks gets what was measured since the last question, a second ago or more.
-//! 2. Its load is the part of its processors that its process takes. While data is copied, that says little about requests: then they
-//!    count with what each of them took before.
+//! 1. Each measurement covers the time since the previous one, which is at least a second.
+//! 2. Load is the CPU utilization of the process. Copying data inflates it, so during a copy the load is estimated from the
+//!    request rate and the earlier CPU time per request.
 //!
-//! Syncs are no load: a log that is synced all the time takes more records with each sync.
+//! Time spent in fsync does not count as load: a log that syncs continuously just commits more records per sync.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,13 +22,13 @@ use crate::telemetry::request_latency::{RequestDurations, RequestTotals, Scope};
 /// Shortest time between two measurements.
 const WINDOW_MIN: Duration = Duration::from_secs(1);
 
-/// A measurement that is older than that tells nothing of the present.
+/// The age at which a measurement is stale.
 const RECENT: Duration = Duration::from_secs(10);
 
-/// Copied bytes a second from which on they show in the load.
+/// The copy rate, in bytes per second, at which copying starts to distort the load.
 const COPYING: u64 = 1 << 20;
 
-/// Fewer requests a second tell nothing of how much each one takes, or how long.
+/// The minimum requests per second for a meaningful estimate of their CPU time and latency.
 const REQUESTS_MIN: u64 = 20;
 
 /// Measures one node.
@@ -40,7 +40,7 @@ pub(super) struct LoadMeter {
     state: Mutex<State>,
 }
 
-/// A limit of the requests that a node carries out in a second: so a machine can stand for a smaller one.
+/// Limits a node's requests per second, to emulate a smaller machine.
 #[derive(Debug)]
 pub struct RequestCap {
     per_second: u32,
@@ -50,12 +50,12 @@ pub struct RequestCap {
 #[derive(Default)]
 struct State {
     before: Totals,
-    /// Processor time of one request while nothing was copied, in nanoseconds.
+    /// CPU time per request, in nanoseconds, measured while no data was being copied.
     each: Option<u64>,
     told: Signals,
 }
 
-/// What was counted up to some moment.
+/// A snapshot of the cumulative counters.
 #[derive(Clone, Debug, Default)]
 struct Totals {
     at: MonoTime,
@@ -65,7 +65,7 @@ struct Totals {
 }
 
 impl RequestCap {
-    /// One that admits so many requests in a second.
+    /// Creates a cap of `per_second` requests per second.
     pub fn new(per_second: u32) -> Self {
         Self { per_second: per_second.max(1), second: Mutex::default() }
     }
@@ -105,7 +105,7 @@ impl LoadMeter {
         Signals { data, disk: disk.unwrap_or(0), copy_rate, ..signals }
     }
 
-    /// The part of its processors that requests took in the last seconds. Called now and then, so that these are few.
+    /// The recent CPU utilization of requests, in thousandths. Called periodically to keep the measurement window short.
     pub(super) fn load_lately(&self) -> u64 {
         let (measured, told) = {
             let state = self.state.lock();
@@ -143,7 +143,7 @@ impl LoadMeter {
 }
 
 impl State {
-    /// What happened in each second since the last measurement, on a machine with so many processors.
+    /// Computes the rates since the last measurement, for a machine with `processors` CPUs.
     fn measure(&mut self, now: Totals, processors: usize) -> Signals {
         let before = std::mem::replace(&mut self.before, now);
         let now = &self.before;
@@ -187,7 +187,7 @@ mod tests {
             let signals = state.measure(totals, 2);
             (signals.processors, signals.served)
         };
-        // A second of two processors: 400 ms for 100 requests.
+        // In one second on two CPUs, 100 requests take 400 ms of CPU time.
         assert_eq!(load(totals(1, 400, 100, 0)), (200, 100));
         assert_eq!(load(totals(2, 1_800, 200, 50 << 20)), (200, 100), "the rest was for copies");
         assert_eq!(load(totals(3, 2_000, 250, 100 << 20)), (100, 50));

@@ -1,4 +1,4 @@
-//! Servers come and go with the traffic of a datacenter.
+//! Autoscaling: adds and removes servers as the traffic of a datacenter changes.
 //!
 //! ```text
 //! every node: meter.rs, how busy it is ◀─asked─ watch.rs ─▶ protocol::scale::decide ─▶ topology: servers wanted, leaving
@@ -6,15 +6,15 @@
 //! provider.rs: the operator's command ◀── supply.rs ─▶ servers join, hand their data over, end ◀┘
 //! ```
 //!
-//! 1. The first nodes of a datacenter that live watch how busy all of them are, for a day. The very first one decides; another one takes
-//!    over at once if that dies, and knows the past.
-//! 2. What is decided stands in the topology before anything is done. So a node that dies in the middle of it leaves nothing behind that
-//!    the next one does not know.
-//! 3. The operator's command starts and ends servers. It is told what there is to be, again and again, until it says that it is so.
+//! 1. The first few live nodes of a datacenter poll the load of all its nodes and keep a day of history. Only the first one
+//!    decides. If it dies, the next one already has the history and takes over immediately.
+//! 2. Each decision is committed to the topology before it is executed, so a successor can finish whatever a crashed node
+//!    started.
+//! 3. The operator's command starts and terminates servers. It is called with the desired state until it reports that state.
 //!
 //! Invariants
 //! - A datacenter whose operator has given it no rules (`atoll scale set`) never changes by itself.
-//! - A server is ended only after the topology has removed its node, which then has no data.
+//! - A server is terminated only after its node has handed over its data and been removed from the topology.
 
 pub mod model;
 mod meter;
@@ -49,18 +49,18 @@ pub use provider::{
     Command, Machine, Order, Orders, PROVIDER_VERSION, Provider, ProviderAnswer, WantedMachine,
 };
 
-/// Nodes of a datacenter that watch it: if the first one dies, the next one knows the past.
+/// The number of nodes per datacenter that keep a load history, so that one can take over if the first dies.
 const WATCHERS: usize = 3;
 
 /// Longest wait for the voters.
 const DECISION_MAX: Duration = Duration::from_secs(5);
 
-/// What scaling works with.
+/// The node-specific inputs of autoscaling.
 #[derive(Clone, Default)]
 pub struct ScalingParts {
-    /// Starts and ends servers; `None` if this node has no command for that.
+    /// Starts and terminates servers; `None` if no command is configured on this node.
     pub provider: Option<Arc<dyn Provider>>,
-    /// Requests that this node carries out in a second, if that is limited.
+    /// An optional limit on this node's requests per second.
     pub cap: Option<Arc<RequestCap>>,
     /// The data directory, if it is on a real disk.
     pub data_dir: Option<PathBuf>,
@@ -80,14 +80,14 @@ struct Inner {
     cap: Option<Arc<RequestCap>>,
     meter: LoadMeter,
     provider: Option<Arc<dyn Provider>>,
-    /// What was decided last, and by what; `None` while another node decides.
+    /// The latest decision and its inputs; `None` while another node decides.
     status: Mutex<Option<ScalingStatus>>,
-    /// Why servers cannot be started or ended, if so.
+    /// The current provider error, if any.
     trouble: Mutex<Option<String>>,
 }
 
 impl Scaling {
-    /// Watches this node's datacenter from now on, if that is to scale.
+    /// Starts the autoscaling workers. They are idle while this node's datacenter has no scaling rules.
     pub fn start(deps: &Deps, epochs: Epochs, handoff: Handoff, parts: ScalingParts) -> Self {
         let (ScalingParts { provider, cap, data_dir }, durations) = (parts, Arc::default());
         let inner = Inner {
@@ -107,12 +107,12 @@ impl Scaling {
         scaling
     }
 
-    /// How long the requests of clients take: the service tells it.
+    /// The latencies of client requests, which the service records.
     pub fn durations(&self) -> &RequestDurations {
         &self.inner.durations
     }
 
-    /// Whether this node is to carry out one more request of a client that came at `at`.
+    /// Whether the request cap admits a client request that arrived at `at`.
     pub fn admits(&self, at: MonoTime) -> bool {
         self.inner.cap.as_ref().is_none_or(|cap| cap.admits(at))
     }
@@ -125,7 +125,7 @@ impl Scaling {
         }
     }
 
-    /// The part of its processors that requests took in the last seconds, in thousandths.
+    /// The recent CPU utilization of requests, in thousandths.
     pub fn load_lately(&self) -> u64 {
         self.inner.meter.load_lately()
     }
@@ -135,19 +135,19 @@ impl Scaling {
         self.inner.meter.signals().await
     }
 
-    /// How its datacenter scales; `None` if another node decides that, or none.
+    /// The scaling status of this datacenter; `None` unless this node makes the decisions.
     pub fn status(&self) -> Option<ScalingStatus> {
         let status = self.inner.status.lock().clone()?;
         Some(ScalingStatus { trouble: self.inner.trouble.lock().clone(), ..status })
     }
 
-    /// What was agreed for this node's datacenter.
+    /// The scaling rules and state that the topology holds for this node's datacenter.
     fn agreed<'a>(&self, topology: &'a Topology) -> Option<&'a DcScaling> {
         let dc = topology.dc(self.inner.deps.cluster.own_dc())?;
         topology.scaling().of(&dc.name)
     }
 
-    /// This node's place among those of its datacenter that live.
+    /// This node's position among the live nodes of its datacenter.
     fn rank(&self, topology: &Topology) -> Option<usize> {
         let cluster = &self.inner.deps.cluster;
         let mut living = topology.nodes_in(cluster.own_dc()).filter(|node| self.lives(*node));
@@ -159,8 +159,8 @@ impl Scaling {
         node == cluster.own() || peers.liveness(node) == Liveness::Alive
     }
 
-    /// Has the voters decide on `edits`, if there are any. They follow from `planned`: a server that this node asks for may have been
-    /// given up by another one meanwhile.
+    /// Proposes `edits`, if any, provided that the topology is still `planned`. Otherwise they may be stale: another node may
+    /// have cancelled a server that this node is requesting.
     async fn change(&self, planned: &Topology, edits: Vec<Edit>) -> Result<(), ChangeError> {
         if edits.is_empty() {
             return Ok(());

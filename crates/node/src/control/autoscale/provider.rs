@@ -1,14 +1,14 @@
-//! The provider: an operator's command that starts and ends servers.
+//! The provider: an operator's command that starts and terminates servers.
 //!
 //! ```text
 //! stdin   {"version":1,"cluster":"shop","dc":"eu","servers":[{"request":7,"rack":"a","wanted":true,"node":null}]}
 //! stdout  {"servers":[{"request":7,"node":"eu-s7","address":"10.0.1.7:7411","ending":false}]}
 //! ```
 //!
-//! 1. It is told of every server that is wanted, and of those that are to end. It starts what is missing, ends what is not wanted, and
-//!    says what there is, also if it starts still. Servers of which it is told nothing it leaves alone.
-//! 2. It is called again and again. It may fail or be ended at any moment: the next call says the same, and a request never gets a second
-//!    server.
+//! 1. Its input lists the servers that should run and those to terminate. It starts the missing ones, terminates the unwanted
+//!    ones, and prints those that exist, even if they are still starting. It must not touch unlisted servers.
+//! 2. It must be idempotent. It may fail or be killed at any time, and is then called with the same input. It must never start
+//!    two servers for one request.
 //!
 //! Invariant: a call takes at most [`CALL_MAX`]; its answer has at most [`ANSWER_BYTES_MAX`] bytes.
 
@@ -25,28 +25,28 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
 use crate::runtime::env::BoxFuture;
 
-/// The version of what is written to the command.
+/// The version of the command's input format.
 pub const PROVIDER_VERSION: u32 = 1;
 
-/// Longest time of a call.
+/// The timeout of one call.
 const CALL_MAX: Duration = Duration::from_secs(60);
 
-/// Time to read what a command has written, once it has ended.
+/// The time allowed for reading a command's remaining output after it exits.
 const DRAIN_MAX: Duration = Duration::from_secs(1);
 
-/// Longest answer, and longest complaint.
+/// The maximum bytes read from each of stdout and stderr.
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
 
-/// Starts and ends servers.
+/// Starts and terminates servers.
 pub trait Provider: Send + Sync + 'static {
-    /// Has the servers be as `orders` say; the answer is what there is.
+    /// Reconciles the servers with `orders`, and returns those that exist.
     ///
     /// # Errors
-    /// In words; some of it may have been done.
+    /// An error message. The orders may have been partly applied.
     fn apply(&self, orders: Orders) -> BoxFuture<'static, Result<ProviderAnswer, String>>;
 }
 
-/// What a provider is asked.
+/// The input of a provider: the desired state of a datacenter's servers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Orders {
     /// [`PROVIDER_VERSION`].
@@ -59,46 +59,46 @@ pub struct Orders {
     pub servers: Vec<Order>,
 }
 
-/// What is to be with one server.
+/// The desired state of one server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
-    /// Its number, which no other server of the datacenter ever has.
+    /// The request ID, which is never reused within the datacenter.
     pub request: u64,
-    /// Its rack; none for one of which nothing else is known any more.
+    /// The server's rack; `None` if the topology no longer lists the server.
     pub rack: Option<Name>,
-    /// Whether it is to run, or to end.
+    /// Whether the server should run or be terminated.
     pub wanted: WantedMachine,
     /// Its node, once it has joined.
     pub node: Option<Name>,
 }
 
-/// Whether a machine is to run. In JSON it is true or false.
+/// Whether a machine should run. Serialized as a boolean.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "bool", into = "bool")]
 pub enum WantedMachine {
-    /// It is to run.
+    /// Start it, or keep it running.
     Runs,
-    /// It is to end.
+    /// Terminate it.
     Ends,
 }
 
-/// What a provider answers.
+/// The output of a provider.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProviderAnswer {
-    /// The servers that there are.
+    /// The existing servers.
     pub servers: Vec<Machine>,
 }
 
-/// A server that there is.
+/// An existing server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Machine {
-    /// Which request it is for.
+    /// The ID of the request that it was started for.
     pub request: u64,
     /// Its node, as its certificate names it.
     pub node: Name,
     /// Where the other nodes reach it, `host:port`.
     pub address: String,
-    /// Whether its owner takes it back, and waits until its node has handed its data over.
+    /// Whether the provider is reclaiming the machine, and waiting for its node to hand over its data.
     #[serde(default, rename = "ending")]
     pub is_ending: bool,
 }
@@ -108,7 +108,7 @@ pub struct Machine {
 pub struct Command {
     /// The program.
     pub program: PathBuf,
-    /// What comes behind it.
+    /// The program's arguments.
     pub arguments: Vec<String>,
 }
 
@@ -138,7 +138,7 @@ impl Provider for Command {
 }
 
 impl Command {
-    /// The program that comes first in `words`, with the others as its arguments; `None` if there is none.
+    /// Splits `words` into a program and its arguments; `None` if `words` is empty.
     pub fn of(words: &[String]) -> Option<Self> {
         let (program, arguments) = words.split_first()?;
         Some(Self { program: program.into(), arguments: arguments.to_vec() })
@@ -158,7 +158,7 @@ impl Command {
         let question = serde_json::to_vec(orders).map_err(|error| error.to_string())?;
         let ask = async {
             if let Some(mut stdin) = stdin {
-                // One that does not read its orders says so with what it answers.
+                // Ignore write errors: if the command does not read its input, its output or exit status shows that.
                 let _ = stdin.write_all(&question).await;
             }
         };
@@ -190,10 +190,10 @@ impl Command {
     }
 }
 
-/// Adds all that comes to `bytes`, up to [`ANSWER_BYTES_MAX`].
+/// Appends the stream to `bytes`, up to [`ANSWER_BYTES_MAX`].
 async fn read(from: Option<impl AsyncRead + Unpin>, bytes: &mut Vec<u8>) {
     if let Some(from) = from {
-        // What came until an error is judged as it is.
+        // After a read error, use the output received so far.
         let _ = from.take(ANSWER_BYTES_MAX).read_to_end(bytes).await;
     }
 }

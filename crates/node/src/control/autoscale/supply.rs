@@ -1,4 +1,4 @@
-//! Has the operator's command start and end servers, and takes them through their lives ([`Topology::due_changes`]).
+//! Calls the provider to start and terminate servers, and advances their lifecycle ([`Topology::due_changes`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,23 +14,23 @@ use crate::healing::handoff::due_before_leaving;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 
-/// Between two looks at the topology.
+/// How often the topology is checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Between two calls of the command while a server is to start or to end, or after it has failed.
+/// The interval between provider calls while a server is starting or terminating, or after a failed call.
 const CALL_EVERY: Duration = Duration::from_secs(5);
 
-/// The same while all is as it should be: a server may be there that the topology has forgotten.
+/// The interval in the steady state. These calls find orphaned servers that the topology no longer lists.
 const CALL_WHEN_QUIET: Duration = Duration::from_mins(5);
 
-/// Longest wait for a node that leaves.
+/// The timeout for asking a leaving node about its hints.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Has servers started and ended.
+/// The worker that calls the provider.
 pub(super) struct Supplier {
     scaling: Scaling,
     called: Option<MonoTime>,
-    /// What the command has said last.
+    /// The servers in the provider's latest reply.
     told: Option<Vec<Provided>>,
 }
 
@@ -39,7 +39,7 @@ impl Supplier {
         Self { scaling, called: None, told: None }
     }
 
-    /// Calls the command if it is time.
+    /// Calls the provider if a call is due.
     async fn call(&mut self, provider: Arc<dyn Provider>, topology: &Topology, dc: &Name) {
         let Some(agreed) = topology.scaling().of(dc) else { return };
         let is_settled = |of: &DcScaling| {
@@ -104,7 +104,7 @@ impl Worker for Supplier {
                 due.push(change);
             }
         }
-        // All at once, so that data moves once. If one is refused, the others are made without it.
+        // Propose all changes together, so that data moves only once. If that is refused, propose them one by one.
         let changed = self.scaling.change(&topology, due.concat()).await;
         if matches!(changed, Err(ChangeError::Refused(_))) {
             for change in due {
@@ -117,7 +117,7 @@ impl Worker for Supplier {
     }
 }
 
-/// What the command is told: every server, and those that it has and that ended long ago.
+/// Builds the provider's input: all servers in the topology, plus orders to terminate orphans that the provider still reports.
 fn orders(topology: &Topology, dc: &Name, agreed: &DcScaling, told: &[Provided]) -> Orders {
     let is_wanted = |stage| match stage {
         Stage::Unwanted => false,

@@ -17,27 +17,27 @@ use super::{Scaling, WATCHERS};
 use crate::cluster::state::View;
 use crate::runtime::workers::{Next, Report, Worker};
 
-/// Between two looks at the nodes.
+/// How often the nodes are polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The same however hasty the rules are: nodes measure a second at least.
+/// The minimum poll interval under any `haste`, because a load measurement covers at least a second.
 const LOOK_EVERY_LEAST: Duration = Duration::from_secs(1);
 
-/// Between two looks at the topology while it has no rules for this datacenter.
+/// How often the topology is checked while it has no rules for this datacenter.
 const LOOK_FOR_RULES: Duration = Duration::from_secs(1);
 
 /// Longest wait for a node's answer.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The first moment is that long after nothing, so that changes before the start of this process have their moments, too.
+/// An offset added to the monotonic clock, so that it can represent events from before this process started.
 const PAST: Duration = Duration::from_hours(48);
 
 /// Watches one datacenter.
 pub(super) struct Watcher {
     scaling: Scaling,
-    /// By the rules that stand beside it: with others, spans are longer or shorter.
+    /// The load history and the `haste` that it was built for. Another `haste` changes the window lengths, and so resets it.
     history: Option<(u32, History)>,
-    /// When servers came and left.
+    /// The times of past scale-outs and scale-ins.
     moments: EventTimes,
 }
 
@@ -46,7 +46,7 @@ impl Watcher {
         Self { scaling, history: None, moments: EventTimes::default() }
     }
 
-    /// How busy the nodes of this datacenter are that say so.
+    /// Polls the load of this datacenter's nodes, omitting those that do not reply.
     async fn ask(&self, topology: &Topology) -> BTreeMap<NodeIndex, Signals> {
         let deps = &self.scaling.inner.deps;
         let (own, until) = (deps.cluster.own(), deps.env.mono().after(REPLY_TIMEOUT));
@@ -65,7 +65,7 @@ impl Watcher {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// The datacenter, and what is to change there.
+    /// Returns the state of the datacenter and the scaling decision for it.
     fn decide(
         &mut self,
         view: &View,
@@ -98,7 +98,7 @@ impl Watcher {
         (group, decision)
     }
 
-    /// Why nothing changes whatever was decided, if so.
+    /// The reason why decisions cannot be executed now, if any.
     fn hold(&self, topology: &Topology, agreed: &DcScaling) -> Option<String> {
         if let Some(paused) = &agreed.paused {
             return Some(format!("scaling is paused: {paused}"));
@@ -113,7 +113,7 @@ impl Watcher {
 impl Worker for Watcher {
     async fn step(&mut self, report: &Report) -> Next {
         let deps = self.scaling.inner.deps.clone();
-        // So that a plan, which asks for it later, hears of the present.
+        // Keep the measurement window short, so that a topology plan sees the current load.
         self.scaling.load_lately();
         let view = deps.cluster.view();
         let topology = &view.topology;
@@ -159,7 +159,7 @@ impl Worker for Watcher {
     }
 }
 
-/// What `decision` changes, and how that is said.
+/// Translates `decision` into topology edits and a status message.
 fn plan(
     (topology, dc): (&Topology, &Name),
     (group, decision): (&Group, Decision),

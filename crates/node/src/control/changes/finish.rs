@@ -16,7 +16,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::telemetry::conditions::ConditionKind;
 
-/// How often due steps are looked for: little beside the seconds that a move takes.
+/// How often to check for due steps. This is short compared with the duration of a move.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Longest wait for the voters.
@@ -25,7 +25,7 @@ const DECISION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest wait for the hints of a departing node. One that does not answer cannot deliver them.
 const HINTS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Takes the due steps at the first live voter.
+/// The worker that proposes due steps if this node is the first live voter.
 pub(super) struct Finisher(pub(super) Changes);
 
 impl Worker for Finisher {
@@ -71,7 +71,7 @@ impl Changes {
         conditions.raise(ConditionKind::DataLost, "", detail);
     }
 
-    /// Ends what is shrinking, and removes `departing` nodes that have neither data nor hints, as far as that is due.
+    /// Proposes the steps that are due: completes shrinking, and removes `departing` nodes that have neither data nor hints left.
     pub(super) async fn take_due_steps(
         &self,
         departing: &[NodeIndex],

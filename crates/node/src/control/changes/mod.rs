@@ -41,7 +41,7 @@ impl Changes {
         changes
     }
 
-    /// Carries out a change of the topology; returns what it has done, and the topology afterwards.
+    /// Executes a topology change. Returns a report and the resulting topology.
     ///
     /// # Errors
     /// [`ChangeError`].
@@ -68,7 +68,7 @@ impl Changes {
         };
         let (plan, mut topology) = self.decide(plan, deadline).await?;
         if !plan.departing.is_empty() {
-            // The command stands. If these steps fail, they are taken later.
+            // The command is committed. If these steps fail, they are retried later.
             topology = self.take_due_steps(&plan.departing, deadline).await.unwrap_or(topology);
         }
         let departing = plan.departing.iter().filter(|node| topology.has(**node));
@@ -77,10 +77,10 @@ impl Changes {
         Ok((ChangeReport { actions: plan.actions, departing, keyspace: None }, topology))
     }
 
-    /// Has the voters decide on what `plan` makes of the current view; returns that plan, and the topology that has it.
+    /// Calls `plan` on the current view and proposes the result to the voters. Returns the plan and the resulting topology.
     ///
     /// # Errors
-    /// What `plan` returns, and the other [`ChangeError`]s.
+    /// Any error from `plan`, or another [`ChangeError`].
     pub async fn decide(
         &self,
         plan: impl Fn(&View) -> Result<Plan, ChangeError>,
@@ -125,7 +125,7 @@ impl Changes {
         Err(Rejection::new(Reason::NeedsUpgrade, detail))
     }
 
-    /// Checks that all nodes understand `plan`, and leaves out what older releases can do without.
+    /// Checks that all nodes support `plan`, and drops optional edits that older releases do not.
     fn check_releases(&self, plan: &mut Plan) -> Result<(), Rejection> {
         let needed = [
             (plan.edits.iter().any(Edit::changes_keyspace), Feature::Keyspaces),

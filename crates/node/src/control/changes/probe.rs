@@ -1,4 +1,4 @@
-//! Whether a node that is to be declared lost still answers, this node or another one.
+//! Checks whether a node that is about to be declared lost is still reachable from this node or others.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::mutants::{Mutant, seeded_bug};
 /// Longest wait for a probe: a round trip of 300 ms, and as much again for a busy machine.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(600);
 
-/// Other nodes that probe, too. Only the link from this node may be cut.
+/// The maximum number of other nodes asked to probe, in case only this node's link is down.
 const WITNESSES_MAX: usize = 8;
 
 impl Changes {

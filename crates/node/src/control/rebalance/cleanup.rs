@@ -17,7 +17,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::pacer::WorkClass;
 use crate::store::replica::{Replica, ReplicaError, StoredKey};
 
-/// Bytes of keys looked at before requests get their turn.
+/// Bytes of keys scanned before yielding to requests.
 const PAGE_BYTES: usize = 64 * 1_024;
 
 impl Moves {
@@ -48,7 +48,7 @@ impl Moves {
     }
 }
 
-/// Drops the records of `keyspaces` among the next ones of `partition`; the last key that was looked at, if there are more.
+/// Drops the records of `keyspaces` from the next page of `partition`. Returns the last key scanned, if more pages follow.
 fn drop_page(
     replica: &Replica,
     keyspaces: &BTreeSet<KeyspaceId>,

@@ -9,13 +9,12 @@ use atoll_protocol::topology::{Edit, KeyspaceEdit};
 use super::Moves;
 use crate::runtime::workers::{Next, Report, Worker};
 
-/// Between two looks.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Longest wait for the voters.
 const DECISION_MAX: Duration = Duration::from_secs(5);
 
-/// Has the voters decide.
+/// The worker that proposes erasures to the voters.
 pub(super) struct Eraser {
     moves: Moves,
 }
@@ -30,7 +29,7 @@ impl Worker for Eraser {
     async fn step(&mut self, report: &Report) -> Next {
         let topology = self.moves.inner.deps.cluster.view().topology.clone();
         let now = self.moves.inner.deps.env.wall();
-        // What changes its replicas ends that first.
+        // A replication factor change in progress must finish first.
         let is_due = |id| topology.next_factors(id).is_none();
         let dropped = topology.dropped_keyspaces();
         let due = dropped.filter(|(id, dropped)| dropped.until <= now && is_due(*id));
@@ -40,7 +39,7 @@ impl Worker for Eraser {
         if edits.is_empty() || !self.moves.inner.deps.is_first_live_voter(&topology) {
             return Next::Wait(POLL_INTERVAL);
         }
-        // Not if it was restored meanwhile, or is to be kept longer.
+        // The proposal fails if the keyspace has been restored or its retention extended in the meantime.
         let deadline = self.moves.inner.deps.env.mono().after(DECISION_MAX);
         let erased = self.moves.inner.epochs.change_keyspaces(&topology, edits, deadline);
         if let Err(error) = erased.await {

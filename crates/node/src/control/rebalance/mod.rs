@@ -49,10 +49,10 @@ use crate::telemetry::counters::Counter;
 use factors::KeyspaceCopies;
 use take_over::TakenOver;
 
-/// The worker that copies new replicas of keyspaces. What waits for it are partitions.
+/// The name of the worker that copies new replicas of keyspaces. Its pending count is in partitions.
 pub const REPLICAS_COPY: &str = "replicas-copy";
 
-/// Partitions that change their owners, at one node. Cheap to clone.
+/// The rebalancing state of one node. Cheap to clone.
 #[derive(Clone)]
 pub struct Moves {
     inner: Arc<Inner>,
@@ -65,7 +65,7 @@ struct Inner {
     directory: Directory,
     taken_over: TakenOver,
     keyspace_copies: KeyspaceCopies,
-    /// Held while data is dropped, and while what is taken over is finished: of the two that came last counts.
+    /// Serializes dropping data with finishing a takeover, so that the later of the two wins.
     exclusive: tokio::sync::Mutex<()>,
 }
 
@@ -83,7 +83,7 @@ impl Moves {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Starts what moves data to and from this node.
+    /// Starts the workers that move data to and from this node.
     pub fn start(deps: &Deps, repair: Repair, epochs: Epochs, directory: Directory) -> Self {
         let moves = Self::new(deps, repair, epochs, directory);
         let Deps { workers, tasks, .. } = &moves.inner.deps;
@@ -114,7 +114,7 @@ impl Moves {
         }
     }
 
-    /// Copies `trees` from another node; those of which this node now has all that the other one had.
+    /// Copies `trees` from another node, and returns those that were copied completely.
     async fn copy(
         &self,
         from: NodeIndex,
@@ -127,7 +127,7 @@ impl Moves {
             .await
     }
 
-    /// Notes how much the copies `under_way` bring, and in which time: a plan tells by that how long the next change takes.
+    /// Awaits a copy and records its bytes and duration, from which topology plans estimate how long a change will take.
     async fn measured<T>(&self, under_way: impl Future<Output = T>) -> T {
         let Deps { env, counters, replica, .. } = &self.inner.deps;
         let uncompressed =
@@ -145,7 +145,7 @@ impl Moves {
         copied
     }
 
-    /// How far this node is with what it takes over. While it has just started and answers no reads, it takes nothing over.
+    /// This node's progress on incoming partitions. It reports none until it serves reads after startup.
     fn progress(&self) -> MoveProgress {
         if self.inner.deps.replica.standing() == ServingState::Undecided {
             return MoveProgress::default();

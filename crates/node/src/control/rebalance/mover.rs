@@ -14,17 +14,15 @@ use crate::cluster::state::View;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 
-/// Between two looks.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Partitions that are joint at once: for these, requests ask one replica more, and one that is down costs more.
+/// The maximum number of joint partitions. Their requests involve an extra replica, and are more exposed to a node failure.
 const JOINT_MAX: usize = 256;
 
-/// How long a partition may be joint while one of its owners is away. Then it is taken back: until it is joint again, the owners
-/// that it had are enough.
+/// How long a partition may stay joint if an owner is down. It is then rolled back, so that requests need only its old owners.
 pub(super) const JOINT_AWAY_MAX: Duration = Duration::from_secs(5);
 
-/// Has the voters decide.
+/// The worker that proposes the steps of moves to the voters.
 pub(super) struct Mover {
     moves: Moves,
     planner: StepPlanner,
@@ -44,7 +42,8 @@ impl Mover {
 }
 
 impl StepPlanner {
-    /// The steps that can be taken `now`, by what new owners have `told`. A step waits for an owner that `is_missing`.
+    /// The steps that are possible `now`, given the progress reported by the new owners. A step waits for an owner that
+    /// `is_missing`.
     pub(super) fn next_steps(
         &mut self,
         topology: &Topology,
@@ -95,8 +94,8 @@ impl StepPlanner {
     }
 }
 
-/// Whether a move of `place` needs `node`: it comes, or it replicates a keyspace there. Owners are written down for replication
-/// factors that no keyspace has, too, and a node that has never started can be one of those.
+/// Whether the move of `place` needs `node`, as a new owner or as a replica of some keyspace. The topology also lists owners for
+/// unused replication factors, and these may include a node that has never started.
 pub(super) fn is_needed(view: &View, node: NodeIndex, place: DcPartition) -> bool {
     let replicas = view.keyspaces.iter().flat_map(|of| view.replicas(of, place.1).nodes);
     replicas.map(|(replica, _)| replica).chain(view.topology.newcomers(place)).any(|of| of == node)

@@ -8,7 +8,7 @@ use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 
-/// How long records are kept that other nodes own. Requests that were planned before are over by then, or refused.
+/// How long records are kept after a handover. By then, requests planned before it have finished or are rejected.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
 /// Longest wait for more partitions to drop together. A drop costs a flush and a compaction, however few partitions it has.
@@ -17,20 +17,21 @@ const BATCH_WAIT_MAX: Duration = Duration::from_secs(300);
 /// Longest wait for the next partition: a move may be stuck, for example while its new owner is down.
 const NEXT_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// The partitions that a node owns for each keyspace, or takes over. Keyspaces with the same replicas share them.
+/// The partitions that a node owns or is taking over, by keyspace. Keyspaces with the same replicas share one set.
 pub(super) type Owned = BTreeMap<KeyspaceId, Arc<BTreeSet<Partition>>>;
 
-/// Partitions in which something may have to be dropped.
+/// Partitions that may contain records to drop.
 #[derive(Default)]
 pub(super) struct PendingCleanup {
-    /// What was owned at the last look.
+    /// The ownership at the last poll.
     owned: Owned,
-    /// Since when others own something in each.
+    /// When each partition was last queued for cleanup.
     since: BTreeMap<Partition, MonoTime>,
 }
 
 impl PendingCleanup {
-    /// Notes what is owned now. In the partitions `received` records of any keyspace may have been stored since the last look.
+    /// Updates the ownership, and queues the partitions that need cleanup. Those in `received` may have received records of any
+    /// keyspace since the last poll.
     pub(super) fn note(&mut self, owned: Owned, received: &BTreeSet<Partition>, now: MonoTime) {
         let is_lost = |of: &Partition| owned.values().any(|partitions| !partitions.contains(of));
         let mut lost: BTreeSet<Partition> = received.iter().copied().filter(is_lost).collect();
@@ -43,35 +44,35 @@ impl PendingCleanup {
         self.owned = owned;
     }
 
-    /// Whether `keyspace` was there at the last look.
+    /// Whether `keyspace` existed at the last poll.
     pub(super) fn knows(&self, keyspace: KeyspaceId) -> bool {
         self.owned.contains_key(&keyspace)
     }
 
-    /// How many partitions there are.
+    /// The number of queued partitions.
     pub(super) fn len(&self) -> usize {
         self.since.len()
     }
 
-    /// Those where it happened long enough ago: first the ones of which nothing is owned, then the others.
+    /// The partitions whose delay has passed: those owned for no keyspace, and those still owned for some.
     pub(super) fn due(&self, now: MonoTime) -> (Vec<Partition>, Vec<Partition>) {
         let due = self.since.iter().filter(|(_, since)| now.since(**since) >= KEPT_FOR);
         let is_foreign = |of: &Partition| self.owned.values().all(|owned| !owned.contains(of));
         due.map(|(partition, _)| *partition).partition(is_foreign)
     }
 
-    /// Whether all may still wait for more partitions.
+    /// Whether the drop may be delayed further to batch more partitions.
     pub(super) fn may_wait(&self, now: MonoTime) -> bool {
         let waited = || self.since.values().map(|since| now.since(*since));
         waited().any(|span| span < NEXT_WAIT_MAX) && waited().all(|span| span < BATCH_WAIT_MAX)
     }
 
-    /// Has them dropped once more after [`KEPT_FOR`].
+    /// Schedules another drop of these partitions after [`KEPT_FOR`].
     pub(super) fn postpone(&mut self, dropped: &[Partition], now: MonoTime) {
         self.since.extend(dropped.iter().map(|partition| (*partition, now)));
     }
 
-    /// Forgets those that hold nothing of others any more.
+    /// Removes cleaned partitions from the queue.
     pub(super) fn forget(&mut self, dropped: &[Partition]) {
         dropped.iter().for_each(|partition| _ = self.since.remove(partition));
     }
@@ -93,7 +94,7 @@ mod tests {
         BTreeMap::from([(A, shared(of_a)), (B, shared(of_b))])
     }
 
-    /// What is due after 17 s if the node owned this for the keyspaces `A` and `B` at 0 s, at 5 s and at 8 s.
+    /// The partitions due at 17 s, given the ownership for keyspaces `A` and `B` at 0 s, 5 s and 8 s.
     fn due_after(
         looks: [(&[u32], &[u32]); 3],
         received: &[u32],

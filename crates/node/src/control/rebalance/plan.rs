@@ -16,7 +16,7 @@ pub(super) struct Incoming {
     pub(super) partition: Partition,
     /// The epoch in which it became joint, if it is.
     pub(super) joint: Option<Epoch>,
-    /// What is to be copied; nothing if no keyspace is concerned.
+    /// The trees to copy; empty if the move affects no keyspace.
     pub(super) trees: Vec<IncomingTree>,
 }
 
@@ -27,16 +27,16 @@ pub(super) struct IncomingTree {
     pub(super) from: From,
 }
 
-/// Who has it.
+/// The source of a tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum From {
-    /// The owner that this node follows.
+    /// The owner that this node replaces.
     Owner(NodeIndex),
-    /// That one is gone for good.
+    /// The replaced owner is permanently lost.
     Others {
         /// The other owners in all datacenters.
         left: Vec<(NodeIndex, DcIndex)>,
-        /// Where further owners are gone for good.
+        /// The datacenter of each other owner that is also lost.
         lost: Vec<DcIndex>,
     },
 }
@@ -53,13 +53,13 @@ impl IncomingTree {
         }
     }
 
-    /// Whether this node, which is in `dc`, has all of it that can be had.
+    /// Whether this node, which is in `dc`, has copied all recoverable data of the tree.
     pub(super) fn is_copied(&self, dc: DcIndex, copied: &Copied) -> bool {
         let is_copied_from = |node: NodeIndex| copied.contains(&(self.tree, node));
         match &self.from {
             From::Owner(node) => is_copied_from(*node),
             From::Others { left, lost } => {
-                // Whatever a quorum has acknowledged is at one of these.
+                // Every write acknowledged by a quorum is on one of these sources.
                 let source = |&(node, dc): &(NodeIndex, DcIndex)| Source {
                     dc,
                     standing: ServingState::Serving,
@@ -72,7 +72,7 @@ impl IncomingTree {
     }
 }
 
-/// What this node takes over by the present topology.
+/// The partitions that this node takes over in the current topology.
 pub(super) fn incoming(cluster: &Cluster) -> Vec<Incoming> {
     let (view, own, dc) = (cluster.view(), cluster.own(), cluster.own_dc());
     let mut incoming = Vec::new();
@@ -106,12 +106,12 @@ pub(super) fn incoming(cluster: &Cluster) -> Vec<Incoming> {
     incoming
 }
 
-/// Replicas that `keyspace` has in `dc`.
+/// The replication factor of `keyspace` in `dc`.
 pub(super) fn factor_in(view: &View, keyspace: &Keyspace, dc: DcIndex) -> u8 {
     keyspace.pairs(&view.topology).find(|(of, _)| *of == dc).map_or(0, |(_, factor)| factor)
 }
 
-/// The trees by the node that has them, each group in the order of its trees, without those that were `copied`.
+/// Groups the trees not yet `copied` by source node. Each group is sorted.
 pub(super) fn by_source<'a>(
     trees: impl IntoIterator<Item = &'a IncomingTree>,
     copied: &Copied,
@@ -128,7 +128,8 @@ pub(super) fn by_source<'a>(
     by_source
 }
 
-/// Takes out of `left` what a source that `is_near` still has to bring, for all others: it then crosses no ocean.
+/// Removes from the remote sources in `left` the trees still pending at a source that `is_near`. Copying locally first saves WAN
+/// traffic.
 pub(super) fn near_first(
     left: &mut BTreeMap<NodeIndex, Vec<MerkleTreeId>>,
     is_near: impl Fn(NodeIndex) -> bool,

@@ -28,14 +28,13 @@ use crate::runtime::workers::{Next, Report, Worker};
 use crate::store::replica::{Replica, ReplicaError};
 use crate::telemetry::conditions::ConditionKind;
 
-/// Between two looks.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Drops what is not this node's any more.
+/// The worker that drops data which this node no longer owns.
 pub(super) struct Releaser {
     moves: Moves,
     leftovers: PendingCleanup,
-    /// The topology and the replica sets that were looked at last.
+    /// The placement version at the last poll.
     seen: Option<(Epoch, u64)>,
 }
 
@@ -44,7 +43,7 @@ impl Releaser {
         Self { moves, leftovers: PendingCleanup::default(), seen: None }
     }
 
-    /// Notes what this node has lost since the last look.
+    /// Queues the partitions that this node has stopped owning since the last poll.
     async fn look(&mut self, replaced: &[Arc<View>], view: &View) -> Result<(), String> {
         let Deps { env, replica, frontiers, .. } = &self.moves.inner.deps;
         let mut received = self.moves.inner.repair.take_received();
@@ -61,7 +60,7 @@ impl Releaser {
         }
         let owned = self.moves.owned(view);
         if self.seen.is_none() {
-            // Earlier releases left them when they dropped single records.
+            // Earlier releases left these purge frontiers behind when they dropped records key by key.
             let mut foreign = replica.frontiers().in_partitions(|_| true);
             foreign.retain(|(keyspace, partition)| {
                 owned.get(keyspace).is_none_or(|owned| !owned.contains(partition))
@@ -77,14 +76,14 @@ impl Releaser {
         Ok(())
     }
 
-    /// Drops some of it; whether there was anything to drop.
+    /// Drops the next batch of due partitions. Returns whether there was one.
     async fn drop_some(&mut self, view: &View) -> Result<bool, String> {
         let Deps { env, replica, conditions, .. } = &self.moves.inner.deps;
         let has_room = !conditions.has(ConditionKind::DiskFull);
         if has_room && self.leftovers.may_wait(env.mono()) && self.moves.is_handing_over(view) {
             return Ok(false);
         }
-        // A full disk has refused them. They are written once it has room, in partitions that were dropped before, too.
+        // Writes that failed on a full disk are retried later, and can put records back into a dropped partition.
         let may_return = replica.has_unwritten();
         let (foreign, shared) = self.leftovers.due(env.mono());
         let dropped = match shared.first() {
@@ -133,7 +132,7 @@ impl Worker for Releaser {
 }
 
 impl Moves {
-    /// What this node owns, or takes over.
+    /// The partitions that this node owns or is taking over, by keyspace.
     fn owned(&self, view: &View) -> Owned {
         let mut by_sets = BTreeMap::new();
         for (group, keyspace) in view.representatives() {
@@ -168,11 +167,11 @@ impl Moves {
         !view.topology.is_paused() && view.representatives().any(|(_, of)| hands_over(of))
     }
 
-    /// Drops all data of `partitions`, which ascend, but for those that this node owns again.
+    /// Drops all data of `partitions`, which must be sorted, except those that this node owns again.
     async fn drop_all(&self, partitions: &[Partition]) -> Result<(), String> {
         let _alone = self.inner.exclusive.lock().await;
         let Deps { env, cluster, replica, frontiers, .. } = &self.inner.deps;
-        // It may have got some back meanwhile.
+        // This node may have regained some of them in the meantime.
         let view = cluster.view();
         let mut partitions = partitions.to_vec();
         partitions.retain(|of| {
@@ -181,7 +180,7 @@ impl Moves {
         if seeded_bug(Mutant::LeaverKeepsData) {
             return Ok(());
         }
-        // From here on requests are refused that still counted on the data.
+        // From here on, requests that still rely on this data are rejected.
         partitions.iter().for_each(|partition| cluster.forget_seal(*partition));
         let _dropping = frontiers.begin_drop(&partitions, |_| true).await?;
         let (dropping, ranges) = (replica.clone(), ranges_of(replica, &partitions));
@@ -198,19 +197,19 @@ impl Moves {
 /// Waits for the writes to `partitions` that are queued: a slow disk would store them after the drop.
 async fn wait_for_writes(replica: &Replica, partitions: &[Partition]) {
     for &partition in partitions {
-        // A disk that refuses writes needs the drop most.
+        // Ignore errors: a full disk needs the drop most.
         let _ = replica.minted_durably(partition).await;
     }
 }
 
-/// The stored keys of `partitions`; neighbours in one range.
+/// The key ranges of `partitions`, with adjacent partitions merged.
 fn ranges_of(replica: &Replica, partitions: &[Partition]) -> Vec<Range<Vec<u8>>> {
     let are_neighbours = |left: &Partition, right: &Partition| left.0 + 1 == right.0;
     let runs = partitions.chunk_by(are_neighbours);
     runs.filter_map(|run| replica.stored_range(*run.first()?, *run.last()?)).collect()
 }
 
-/// The partitions of which anything is stored. Blocks on disk.
+/// The partitions that contain any data. Blocks on disk I/O.
 fn found(replica: &Replica) -> Result<BTreeSet<Partition>, ReplicaError> {
     let mut found = BTreeSet::new();
     for partition in replica.partitions().iter() {

@@ -11,8 +11,8 @@ use futures_util::future::join_all;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// Refuses from now on what was planned before these partitions became joint. Returns those for which everything is durable that was
-/// accepted before. A node that may lack records seals none.
+/// Starts rejecting requests planned before these partitions became joint. Returns the partitions whose previously accepted
+/// writes are all durable. A node that may be missing records seals none.
 pub(super) async fn seal(deps: &Deps, partitions: Vec<(Partition, Epoch)>) -> Vec<Partition> {
     let Deps { cluster, replica, .. } = deps;
     if replica.standing() != ServingState::Serving && !seeded_bug(Mutant::EmptySource) {

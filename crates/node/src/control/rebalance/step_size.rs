@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-/// Steps that take longer copy fewer partitions. What one step of a move has copied becomes joint together, and must catch up with what
-/// was written meanwhile.
+/// The step size shrinks if a step takes longer than this. The partitions of one step become joint together, and must then catch
+/// up on the writes made during the step.
 const STEP_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy)]

@@ -19,7 +19,6 @@ use crate::healing::repair::{MerkleTreeId, Urgency};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 
-/// Between two looks.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The first wait of the copier. A new node connects to its sources within milliseconds.
@@ -38,16 +37,16 @@ const SPREAD_ROUND_TRIPS: u32 = 4;
 /// Longest wait for an old owner: it syncs first.
 pub(super) const SEAL_MAX: Duration = Duration::from_secs(5);
 
-/// What this node has taken over so far.
+/// This node's progress on incoming partitions.
 #[derive(Default)]
 pub(super) struct TakenOver {
     copied: Mutex<Copied>,
-    /// By partition, the epoch in which it became joint, and the trees that this node has taken over since.
+    /// For each partition, its joint epoch and the trees whose final comparison has completed since then.
     complete: Mutex<BTreeMap<Partition, (Epoch, Vec<MerkleTreeId>)>>,
 }
 
 impl TakenOver {
-    /// How far that is by the present topology.
+    /// The progress of the moves in the current topology.
     pub(super) fn progress(&self, cluster: &Cluster) -> MoveProgress {
         let (copied, complete) = (self.copied.lock(), self.complete.lock());
         let dc = cluster.own_dc();
@@ -60,7 +59,7 @@ impl TakenOver {
         }
     }
 
-    /// Forgets what this node does not take over any more.
+    /// Discards the progress of moves that are no longer in `incoming`.
     fn retain(&self, incoming: &[Incoming]) {
         let trees = incoming.iter().flat_map(|of| &of.trees);
         let sources = trees.flat_map(|of| of.nodes().into_iter().map(|node| (of.tree, node)));
@@ -75,7 +74,7 @@ impl TakenOver {
     }
 }
 
-/// Whether all was taken over that `incoming` names: a keyspace may have been created meanwhile.
+/// Whether every tree of `incoming` is complete. A keyspace created in the meantime may have added one.
 fn is_complete(
     incoming: &Incoming,
     complete: &BTreeMap<Partition, (Epoch, Vec<MerkleTreeId>)>,
@@ -85,7 +84,7 @@ fn is_complete(
     })
 }
 
-/// Copies partitions that count for nothing yet.
+/// The worker that copies incoming partitions before this node counts towards their quorums.
 pub(super) struct Copier {
     moves: Moves,
     size: StepSize,
@@ -142,10 +141,10 @@ impl Worker for Copier {
     }
 }
 
-/// Finishes partitions that are joint.
+/// The worker that runs the final comparison of joint partitions.
 pub(super) struct Finisher {
     moves: Moves,
-    /// When this node heard that each became joint.
+    /// When this node learned that each partition is joint.
     heard: BTreeMap<(Partition, Epoch), MonoTime>,
     /// The epoch at the start of the last step.
     epoch: Epoch,
@@ -201,7 +200,7 @@ impl Worker for Finisher {
 }
 
 impl Moves {
-    /// Copies what is left of `joint` partitions, once their old owners accept no more for themselves.
+    /// Seals the `joint` partitions on their old owners, and then copies the remaining differences.
     async fn finish(&self, joint: Vec<Incoming>) {
         let _alone = self.inner.exclusive.lock().await;
         let since: BTreeMap<Partition, Epoch> =
@@ -239,7 +238,7 @@ impl Moves {
         self.inner.taken_over.complete.lock().extend(complete);
     }
 
-    /// Has `from` refuse what was planned before these partitions became joint; those for which it does.
+    /// Asks `from` to seal these joint partitions. Returns those that it sealed.
     async fn have_sealed(
         &self,
         from: NodeIndex,
@@ -260,8 +259,8 @@ impl Moves {
         }
     }
 
-    /// Mints under another incarnation, if this node owned one of these partitions before and minted there: a write of its own may
-    /// be missing here that two others have, and the next counter would claim to have seen it.
+    /// Renews the incarnation if this node minted dots in one of these partitions as an earlier owner. One of those writes may be
+    /// on two other replicas but missing here, and the next counter would wrongly claim to have seen it.
     pub(super) async fn forget_counters(&self, taken: &BTreeSet<Partition>) -> Result<(), String> {
         let minted = self.inner.deps.replica.minted();
         let is_known = taken.iter().any(|partition| minted.contains_key(partition));

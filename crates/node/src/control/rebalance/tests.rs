@@ -70,7 +70,7 @@ fn a_joint_partition_is_taken_back_if_an_owner_stays_away() {
     assert_eq!(steps(5, Some(NEWCOMER)), [Edit::TakeBack(vec![(place, joint.epoch())])]);
 }
 
-/// The second addition writes owners down for four replicas, and `eu-4` is among them although it has copied nothing.
+/// The second addition assigns owners for four replicas. They include `eu-4`, although it has copied nothing.
 #[tokio::test]
 async fn no_move_waits_for_a_node_that_never_started_and_is_to_leave() {
     let folder = tempfile::TempDir::new().unwrap();
@@ -133,7 +133,7 @@ async fn only_an_owner_that_has_everything_seals() {
     assert_eq!(seal(&deps, asked).await, [partition]);
 }
 
-/// Has each key of the default keyspace lose two of its three replicas.
+/// Lowers the replication factor of the default keyspace from three to one.
 fn keep_one_replica(deps: &Deps) {
     let keyspace = DEFAULT_KEYSPACE_ID;
     for edit in [
@@ -145,7 +145,7 @@ fn keep_one_replica(deps: &Deps) {
     }
 }
 
-/// With its frontier, a dropped record would pass for purged once the node owns it again.
+/// If the frontier remained, a dropped record would be mistaken for a purged one when the node owns it again.
 #[tokio::test(flavor = "multi_thread")]
 async fn purge_frontiers_are_dropped_with_their_records() {
     let folder = tempfile::tempdir().unwrap();
@@ -164,10 +164,10 @@ async fn purge_frontiers_are_dropped_with_their_records() {
     }
 }
 
-/// The write that [`receive_value`] brings.
+/// The dot of the write that [`receive_value`] delivers.
 const WRITE: Dot = Dot { incarnation: Incarnation(7), counter: 1 };
 
-/// Has a peer send a value of `key`.
+/// Simulates receiving a value of `key` from a peer.
 async fn receive_value(repair: &Repair, key: &StoredKey) {
     let mut record = Record::empty(Conflict::Siblings);
     let cell =
@@ -178,7 +178,7 @@ async fn receive_value(repair: &Repair, key: &StoredKey) {
     repair.take_in(&[key.bytes().clone()], &[length], record).await.unwrap();
 }
 
-/// A peer with an old topology repairs what this node has dropped.
+/// A peer with a stale topology sends repairs for a partition that this node has dropped.
 #[tokio::test(flavor = "multi_thread")]
 async fn records_that_come_after_the_handover_are_noted_for_a_drop() {
     let folder = tempfile::tempdir().unwrap();
@@ -199,7 +199,7 @@ async fn records_that_come_after_the_handover_are_noted_for_a_drop() {
     assert_eq!(seen.len(), 2, "it owns some of the keys");
 }
 
-/// A keyspace gets its replicas back. Meanwhile the owner has deleted and purged a value of which this node kept a leftover.
+/// The replication factor is raised again. In between, the owner deleted and purged a value of which this node kept a stale copy.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_complete_replica_keeps_a_value_that_a_peer_has_purged() {
     let folder = tempfile::tempdir().unwrap();

@@ -13,11 +13,11 @@ use super::Moves;
 use crate::control::topology::ChangeError;
 use crate::deps::Deps;
 
-/// Longest wait for the nodes that take something over, and for the voters.
+/// The timeout for progress requests and for proposals.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Moves {
-    /// What `node`, which may be this one, answers, as `read` understands it, or in words why it does not.
+    /// Sends `request` to `node`, which may be this node, and extracts the reply with `read`.
     pub(super) async fn ask<T>(
         &self,
         node: NodeIndex,
@@ -38,7 +38,7 @@ impl Moves {
         peers.query(node, &request, until, read).await
     }
 
-    /// The same of several nodes, without those that do not answer.
+    /// Sends `request` to all `nodes` concurrently, and omits those that do not reply.
     pub(super) async fn ask_all<T>(
         &self,
         nodes: impl IntoIterator<Item = NodeIndex>,
@@ -53,7 +53,7 @@ impl Moves {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// Has the voters decide on `edits`, if there are any.
+    /// Proposes `edits` to the voters, unless there are none.
     pub(super) async fn decide(&self, edits: Vec<Edit>) -> Result<(), ChangeError> {
         if edits.is_empty() {
             return Ok(());

@@ -1,8 +1,8 @@
-//! Replaces voters that are gone for good, without their votes: the last resort.
+//! Replaces permanently lost voters without a vote, as a last resort.
 //!
-//! Every node that is not named as lost must answer, so that no decision is forgotten that one of them knows. Nodes that were added and
-//! never came know none. What the lost ones may still decide, should they return, is overruled: the new epoch is far greater than
-//! theirs.
+//! Every node not declared lost must reply, so that no decision known to a survivor is lost. Nodes that were added but never
+//! joined are exempt, because they know none. If the lost voters return, the much higher new epoch overrides anything they
+//! decide.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use super::{ChangeError, Epochs};
 use crate::deps::Deps;
 
 impl Epochs {
-    /// Has others vote from now on in place of `lost` nodes; returns the topology that says so.
+    /// Replaces the `lost` voters with other nodes, and returns the resulting topology.
     ///
     /// # Errors
     /// [`ChangeError`]; nothing was changed, unless it could not be stored.
@@ -52,8 +52,8 @@ impl Epochs {
         Ok(self.install(forced).await?.topology.clone())
     }
 
-    /// The change of `topology` that a voter has accepted, without those that are `lost`: if they have accepted it, too, it is decided, and
-    /// a client may have been told so.
+    /// The latest change of `topology` accepted by a surviving voter. If the `lost` voters accepted it too, it is decided and may
+    /// have been acknowledged to a client.
     async fn accepted_by_others_than(
         &self,
         lost: &[Name],
@@ -81,7 +81,7 @@ impl Epochs {
         last
     }
 
-    /// The topology that `node` has.
+    /// Fetches the topology of `node`.
     async fn topology_of(
         &self,
         node: NodeIndex,

@@ -6,16 +6,16 @@
 //!                follow.rs: fetches what is newer ◀── every notice says the sender's epoch ┘
 //! ```
 //!
-//! 1. Epoch 1 comes from the topology file, and has no data directories. Once all of its voters run a version that knows epochs,
-//!    they decide on the second, which names them ([`follow`]).
+//! 1. Epoch 1 comes from the topology file and lists no data directories. Once all its voters run a release that supports epochs,
+//!    they agree on epoch 2, which records the directories ([`follow`]).
 //! 2. Any node may propose a change. Requests never wait for the voters: without them the cluster serves, and does not change.
-//! 3. A node that hears of a later epoch fetches the topology from the one that it heard it from. That may be a node which its
-//!    own topology does not have ([`strangers`]).
+//! 3. A node that learns of a later epoch fetches the topology from the sender, even if the sender is not in its own topology
+//!    ([`strangers`]).
 //!
 //! Invariants
-//! - A topology is stored before it is published, and a vote before it is told.
+//! - A topology is stored before it is published, and a vote before it is sent.
 //! - While a node runs, a node index never changes its meaning.
-//! - A node votes only while it answers reads: an emptied directory may have forgotten what it said.
+//! - A node votes only while it serves reads, because an emptied data directory may have lost earlier votes.
 
 mod decide;
 mod follow;
@@ -43,11 +43,11 @@ use follow::Follower;
 
 pub use decide::ChangeError;
 
-/// What a node says that was removed.
+/// The condition message of a node that was removed from the cluster.
 const REMOVED: &str = "this node was removed from the cluster: stop it. To have it back, empty its data directory, set `join = true`, \
                        and add it again";
 
-/// Why a node stops whose own index and links were taken from another founding file.
+/// The exit message of a node whose index and links came from a different topology file than the cluster was founded with.
 const RENUMBERED: &str = "the topology file lists other nodes than the cluster was founded with. The cluster's topology is now stored \
                           in the data directory: start the node again";
 
@@ -74,7 +74,7 @@ struct Inner {
 }
 
 impl Epochs {
-    /// Those of a node that starts; it follows the others from now on.
+    /// Creates the state, and starts the worker that fetches newer topologies.
     pub fn start(deps: &Deps, directory: Directory) -> Self {
         let inner = Inner {
             deps: deps.clone(),
@@ -118,7 +118,7 @@ impl Epochs {
         Ok(view)
     }
 
-    /// Notes why a connection to another node ended: that one may know that this node was removed.
+    /// Checks whether a peer closed its connection because this node was removed from the cluster.
     pub fn hear_of_close(&self, reason: &str) {
         let Deps { cluster, conditions, .. } = &self.inner.deps;
         if cluster.hear_of_removal(reason) {

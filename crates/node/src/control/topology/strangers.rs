@@ -21,7 +21,7 @@ use crate::telemetry::conditions::ConditionKind;
 /// Longest wait for the caller's first frame and its topology: two round trips of 300 ms, and the time to send some megabytes.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a node says whose founding file is not the one that the cluster was founded with.
+/// The message for a node that started from a different topology file than the cluster was founded with.
 const OTHER_FILE: &str = "this node started from a topology file that the running cluster was not founded with: stop it, empty its \
                           data directory, and start it with `join = true`";
 

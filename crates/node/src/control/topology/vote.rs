@@ -11,7 +11,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::store::meta::{Meta, MetaError};
 
 impl Epochs {
-    /// Answers a proposer. What the answer says is on disk before it leaves.
+    /// Answers a proposer. The vote is durable before the reply is sent.
     pub async fn vote(&self, request: BallotRequest) -> BallotReply {
         let Deps { env, cluster, meta, .. } = &self.inner.deps;
         let _alone = self.inner.voting.lock().await;
@@ -25,7 +25,7 @@ impl Epochs {
         let meta = meta.clone();
         match env.blocking(move || answer(&meta, request)).await {
             Ok(reply) => reply,
-            // A full disk passes. Whether the vote was stored is read from it next time.
+            // A full disk is temporary. The next request rereads the vote from disk, whether or not this write succeeded.
             Err(error) => {
                 tracing::warn!(%error, "this node cannot vote");
                 BallotReply::NoVote { epoch: Epoch(0) }
@@ -33,7 +33,7 @@ impl Epochs {
         }
     }
 
-    /// Whether this node remembers what it may have said of `topology`, and has not been told that it was removed since.
+    /// Whether this node is a voter of `topology`, cannot have lost an earlier vote, and has not learned of its own removal.
     fn may_vote(&self, topology: &Topology) -> bool {
         let Deps { cluster, replica, .. } = &self.inner.deps;
         let known = topology.member(cluster.own()).directory;

@@ -1,4 +1,4 @@
-//! A datacenter that scales, as numbers: how many servers it has and how fast it answers, under any traffic.
+//! A numerical model of an autoscaling datacenter, which predicts server count and latency for a traffic profile.
 //!
 //! ```text
 //! traffic.rs ─▶ servers: load, latency ─signals─▶ protocol::scale ─▶ servers come and go (world.rs)
@@ -6,10 +6,10 @@
 //!                     └── partitions move ◀── protocol::topology ◀─────┘
 //! ```
 //!
-//! Decisions, placement and the throttle of copying are those of real nodes. A server is a number of requests a second that it can
-//! carry out; how long it takes follows from its load.
+//! Scaling decisions, placement and copy throttling use the production code. A server is modelled by its maximum request rate,
+//! and its latency is a function of its load.
 //!
-//! Limits: all keys are equally busy, the disk is no limit, and requests wait in no queue beyond the present second.
+//! Simplifications: load is uniform over keys, the disk is never the bottleneck, and no backlog carries over to the next second.
 
 #![expect(clippy::cast_precision_loss, reason = "servers, partitions and bytes are far from 2^52")]
 
@@ -28,62 +28,62 @@ use std::time::Duration;
 
 use atoll_protocol::scale::Rules;
 
-/// What is simulated.
+/// The input of a simulation.
 #[derive(Clone, Debug)]
 pub struct Scenario {
-    /// Chance: which servers fail, and when.
+    /// The random seed, which determines which servers fail and when.
     pub seed: u64,
-    /// Requests a second.
+    /// The request rate over time.
     pub traffic: Traffic,
-    /// What servers can do.
+    /// The performance of each server.
     pub server: ServerModel,
-    /// Racks, each with one server that stays.
+    /// The number of racks. Each has one permanent server.
     pub racks: usize,
-    /// Bytes of all records, once.
+    /// The size of the data in bytes, before replication.
     pub data: u64,
-    /// Who decides.
+    /// The scaling policy.
     pub policy: Policy,
-    /// What goes wrong.
+    /// The faults to inject.
     pub faults: Faults,
 }
 
-/// What one server can do.
+/// The performance of one server.
 #[derive(Clone, Copy, Debug)]
 pub struct ServerModel {
-    /// Its part of the requests a second of a cluster that can do no more.
+    /// Requests per second and server in a saturated cluster.
     pub requests_max: f64,
-    /// 99 of 100 requests take less while it is idle.
+    /// The p99 latency of an idle server.
     pub p99_idle: Duration,
-    /// Bytes a second that it copies with all of its processors.
+    /// Bytes copied per second when all CPUs are copying.
     pub copy_rate: f64,
-    /// From the wish for a server to its start.
+    /// The delay between requesting a server and its start.
     pub starts_after: Duration,
 }
 
-/// Who decides how many servers there are.
+/// How the number of servers is chosen.
 #[derive(Clone, Copy, Debug)]
 pub enum Policy {
     /// [`atoll_protocol::scale`].
     Rules(Rules),
-    /// What is usual for stateless services: as many as bring the load to this share, in thousandths, looked at every 15 s, and five
-    /// minutes' patience before any leave.
+    /// The usual rule for stateless services: track this target load, in thousandths. It is evaluated every 15 s, and waits five
+    /// minutes before scaling in.
     Ratio(Rules, u64),
-    /// The number stays: so many in each rack.
+    /// A fixed number of servers per rack.
     Fixed(u16),
 }
 
-/// What goes wrong.
+/// The faults to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Faults {
-    /// Nothing.
+    /// No faults.
     None,
-    /// Servers die and return, start late or never, or do not say how busy they are.
+    /// Servers crash and recover, start late or never, or fail to report their load.
     Some,
 }
 
 impl Default for ServerModel {
-    /// Four processors, each with two thirds of what one does for gets at QUORUM where three nodes and their client share two (22 500 a
-    /// second), and a gigabit of network.
+    /// Four CPUs and a gigabit network. Each CPU serves two thirds of 22,500 requests per second, the per-CPU rate of QUORUM gets
+    /// when three nodes and their client share two CPUs.
     fn default() -> Self {
         Self {
             requests_max: 60_000.0,

@@ -1,4 +1,4 @@
-//! Runs a scenario, and tells what became of it.
+//! Runs a scenario and reports the outcome.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,66 +10,66 @@ use atoll_protocol::time::{MonoTime, WallTime};
 use super::world::World;
 use super::{Policy, Scenario};
 
-/// Between two looks at the servers.
+/// How often the load of the servers is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// While data moves, the throttle counts in seconds.
+/// The time step while data moves, because the throttle works in one-second intervals.
 const LOOK_WHILE_COPYING: Duration = Duration::from_secs(1);
 
-/// Servers that leave so soon after others came were not worth it.
+/// A scale-in this soon after a scale-out counts as flapping.
 const TOO_SOON: Duration = Duration::from_hours(2);
 
-/// Requests of a datacenter that may be slow.
+/// The fraction of a datacenter's requests that may be slow.
 const SLOW_MAX: f64 = 0.01;
 
-/// How the usual ratio rule looks: how often, how patiently, and what it tolerates.
+/// The evaluation interval, scale-in delay and tolerance of the ratio policy.
 const RATIO_EVERY: Duration = Duration::from_secs(15);
 const RATIO_PATIENCE: Duration = Duration::from_mins(5);
 const RATIO_TOLERANCE: f64 = 0.1;
 
-/// What became of a datacenter.
+/// The result of a simulation.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Outcome {
-    /// How long it was simulated.
+    /// The simulated duration.
     pub span: Duration,
-    /// How long more than one request of a hundred was refused or slower than the objective.
+    /// The time during which over 1% of requests were refused or missed the latency objective.
     pub over: Duration,
     /// The 99th percentile of the slowest server at the worst moment.
     pub p99_worst: Duration,
-    /// Servers by their time.
+    /// The total running time of all servers, in hours.
     pub node_hours: f64,
-    /// Most servers at once.
+    /// The peak number of servers.
     pub servers_most: usize,
-    /// Times that servers came.
+    /// The number of scale-outs.
     pub out: usize,
-    /// Times that servers left.
+    /// The number of scale-ins.
     pub back: usize,
-    /// Times that servers left within two hours after others came.
+    /// The number of scale-ins within two hours of a scale-out.
     pub back_too_soon: usize,
-    /// All replicas that were copied, in times of the data.
+    /// The bytes copied, as a multiple of the data size.
     pub moved: f64,
     /// Servers that were removed while they had data.
     pub removed_with_data: usize,
 }
 
-/// Who decides, and what he remembers.
+/// A scaling policy and its state.
 struct Decider {
     policy: Policy,
     history: History,
     outs: Vec<MonoTime>,
     ins: Vec<MonoTime>,
-    /// What the ratio rule wanted in the last minutes.
+    /// The server counts that the ratio policy has recently recommended.
     wishes: VecDeque<(Duration, usize)>,
 }
 
-/// What is to change.
+/// A scaling decision.
 enum Change {
     None,
     Out(u16),
     In(Vec<Name>),
 }
 
-/// Runs `scenario` to the end of its traffic; `None` if the topology refuses it, or a change.
+/// Runs `scenario` to the end of its traffic. Returns `None` if the initial topology or a change to it is invalid.
 pub fn simulate(scenario: &Scenario) -> Option<Outcome> {
     let (rules, per_rack) = match scenario.policy {
         Policy::Rules(rules) | Policy::Ratio(rules, _) => (rules, rules.per_rack_min),
@@ -162,7 +162,7 @@ impl Decider {
         }
     }
 
-    /// As many servers as bring the mean load of those that are heard to `wanted`.
+    /// Scales so that the mean load of the reporting servers reaches `wanted`.
     fn by_ratio(&mut self, world: &World<'_>, (rules, wanted): (&Rules, u64)) -> Change {
         if !world.now.as_secs().is_multiple_of(RATIO_EVERY.as_secs()) {
             return Change::None;

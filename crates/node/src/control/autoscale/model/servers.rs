@@ -1,4 +1,4 @@
-//! Servers that are numbers: their load, and how fast they answer and copy.
+//! The model of one server: its load, latency and copy rate.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use atoll_protocol::time::MonoTime;
 use super::ServerModel;
 use crate::runtime::pacer::{Pacer, WorkClass};
 
-/// A load beyond that is refused.
+/// Caps the load in the latency formula, which diverges at 1. Excess requests are refused.
 const LOAD_MAX: f64 = 0.99;
 
-/// Requests that the pacer is told of in a second, if there are as many.
+/// Latency samples fed to the pacer per second, if the server gets at least that many requests.
 const SAMPLES: u32 = 50;
 
 /// One server.
@@ -21,20 +21,19 @@ pub(super) struct Server {
     pub(super) name: Name,
     pub(super) rack: Name,
     pub(super) kind: Kind,
-    /// Until then it is dead. It returns with its data.
+    /// The server is down until this time, and then recovers with its data.
     pub(super) dead_until: Duration,
-    /// Until then it does not say how busy it is.
+    /// The server does not report its load until this time.
     pub(super) silent_until: Duration,
-    /// Whether it hands its data over, and is gone then.
     pub(super) stage: Stage,
-    /// The requests a second that are for it.
+    /// The requests per second routed to this server.
     pub(super) asked: f64,
-    /// The part of its processors that copied in the last step.
+    /// The fraction of CPU spent on copying in the last step.
     pub(super) copying: f64,
     pacer: Pacer,
 }
 
-/// What a server is about to do.
+/// Whether a server is staying, or handing over its data in order to leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     Serving,
@@ -60,30 +59,30 @@ impl Server {
         self.dead_until <= now
     }
 
-    /// The part of its processors that requests take; more than 1 if it has too few.
+    /// The fraction of CPU that requests need; above 1 under overload.
     pub(super) fn load(&self, model: &ServerModel) -> f64 {
         self.asked / model.requests_max
     }
 
-    /// The part of its requests that it has to refuse.
+    /// The fraction of requests that are refused.
     pub(super) fn refused(&self, model: &ServerModel) -> f64 {
         (1.0 - 1.0 / self.load(model).max(1.0)).clamp(0.0, 1.0)
     }
 
-    /// 99 of 100 of the others take less: they wait for those before them, and for copying.
+    /// The p99 latency of accepted requests, which queue behind other requests and copying.
     pub(super) fn p99(&self, model: &ServerModel) -> Duration {
         let load = (self.load(model) + self.copying).min(LOAD_MAX);
         model.p99_idle.div_f64(1.0 - load)
     }
 
-    /// The part of its requests that are refused, or take longer than `objective`.
+    /// The fraction of requests that are refused or take longer than `objective`.
     pub(super) fn slow(&self, model: &ServerModel, objective: Duration) -> f64 {
         let refused = self.refused(model);
         let late = (-objective.as_secs_f64() / self.p99(model).as_secs_f64() * 100_f64.ln()).exp();
         refused + (1.0 - refused) * late
     }
 
-    /// What it tells of itself; `None` if it says nothing.
+    /// The server's load report; `None` while it is down or silent.
     pub(super) fn signals(&self, model: &ServerModel, now: Duration) -> Option<Signals> {
         if now < self.silent_until || !self.lives(now) {
             return None;
@@ -99,7 +98,7 @@ impl Server {
         })
     }
 
-    /// Tells the pacer how requests fare in this second.
+    /// Feeds this second's request latencies to the pacer.
     pub(super) fn note_requests(&self, model: &ServerModel, now: Duration) {
         let (at, p99) = (MonoTime::ZERO.after(now), self.p99(model));
         let samples = if self.asked < f64::from(SAMPLES) { 0 } else { SAMPLES };
@@ -108,7 +107,7 @@ impl Server {
         }
     }
 
-    /// The part of its processors that it may copy with.
+    /// The fraction of CPU available for copying.
     pub(super) fn may_copy(&self, model: &ServerModel, now: Duration) -> f64 {
         // The model assumes the slower case, in which data is copied record by record.
         let percent = self.pacer.share(WorkClass::Repair, MonoTime::ZERO.after(now));
@@ -117,7 +116,7 @@ impl Server {
     }
 }
 
-/// `number` without its fraction.
+/// Truncates `number` to an integer.
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,

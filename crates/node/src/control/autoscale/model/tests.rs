@@ -1,4 +1,4 @@
-//! What the rules are for, on a day and in a rush.
+//! Tests of the scaling rules under a daily cycle and a traffic spike.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use atoll_protocol::scale::Rules;
 
 use super::{Faults, Outcome, Policy, Scenario, ServerModel, Traffic, simulate};
 
-/// A tenth of what it takes to need all servers that the rules allow.
+/// A tenth of the traffic that needs the maximum number of servers.
 const LOW: f64 = 60_000.0;
 
 fn outcome(traffic: Traffic, policy: Policy, faults: Faults) -> Outcome {

@@ -1,4 +1,4 @@
-//! Requests a second at any time.
+//! Traffic profiles for the model, generated or read from CSV.
 
 use std::time::Duration;
 
@@ -11,20 +11,20 @@ const TIME_NAMES: [&str; 4] = ["seconds", "time", "timestamp", "unixtime"];
 /// The same for the request rate.
 const RATE_NAMES: [&str; 5] = ["requests", "requestspersecond", "rate", "rps", "qps"];
 
-/// Requests a second at any time.
+/// The request rate as a function of time.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Traffic {
-    /// Moments in order, with what is asked then; between two of them it changes evenly.
+    /// Times in ascending order with their request rates, which are interpolated linearly.
     points: Vec<(Duration, f64)>,
 }
 
-/// Why a file is no traffic.
+/// Why a traffic file is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TrafficError {
     /// A line is not a time and a number.
     #[error("line {0} is not `SECONDS,REQUESTS_PER_SECOND` with a later time than the line before")]
     Line(usize),
-    /// One point is no course.
+    /// The file has fewer than two data points.
     #[error("there are fewer than two lines")]
     Short,
 }
@@ -39,7 +39,7 @@ struct Columns {
 }
 
 impl Traffic {
-    /// Nights of `low` and days of `high` requests a second, for so many days.
+    /// A daily cycle between `low` requests per second at night and `high` at noon, repeated `days` times.
     pub fn days(low: f64, high: f64, days: u32) -> Self {
         const STEP: Duration = Duration::from_mins(10);
         let steps = days * 24 * 6;
@@ -51,7 +51,7 @@ impl Traffic {
         Self { points: (0..=steps).map(point).collect() }
     }
 
-    /// `low` for three hours, then within `rise` up to `high`, which lasts for three hours, and down again.
+    /// A spike: three hours at `low`, a ramp of duration `rise`, three hours at `high`, and back down.
     pub fn rise(low: f64, high: f64, rise: Duration) -> Self {
         const CALM: Duration = Duration::from_hours(3);
         let spans = [Duration::ZERO, CALM, rise, CALM, rise, CALM];
@@ -89,17 +89,17 @@ impl Traffic {
         Ok(Self { points })
     }
 
-    /// How long it is known.
+    /// The duration of the profile.
     pub fn span(&self) -> Duration {
         self.points.last().map_or(Duration::ZERO, |(at, _)| *at)
     }
 
-    /// The most that is asked.
+    /// The peak request rate.
     pub fn most(&self) -> f64 {
         self.points.iter().map(|(_, requests)| *requests).fold(0.0, f64::max)
     }
 
-    /// What is asked at a moment.
+    /// The request rate at `moment`.
     pub fn at(&self, moment: Duration) -> f64 {
         let next = self.points.partition_point(|(at, _)| *at <= moment);
         let before = next.checked_sub(1).and_then(|index| self.points.get(index));

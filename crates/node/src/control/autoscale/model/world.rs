@@ -15,19 +15,19 @@ use super::{Faults, Scenario};
 /// Replicas of each record.
 pub(super) const REPLICAS: u8 = 3;
 
-/// Few, so that a thousand days can be simulated: thirty servers have ten each.
+/// Small enough to simulate a thousand days, yet thirty servers still hold about ten partitions each.
 const PARTITIONS: usize = 128;
 
-/// A server that has not started by then is asked for again.
+/// A server that has not started within this time is requested again.
 const START_MAX: Duration = Duration::from_mins(10);
 
-/// What goes wrong with one server in a day, on average.
+/// The mean number of faults per server and day.
 const FAULTS_PER_DAY: f64 = 2.0;
 
 /// The only datacenter.
 const DC: DcIndex = DcIndex(0);
 
-/// A server that was asked for.
+/// A requested server that has not started yet.
 #[derive(Debug)]
 struct Wanted {
     rack: Name,
@@ -36,7 +36,7 @@ struct Wanted {
     again_at: Duration,
 }
 
-/// A replica on its way.
+/// A pending transfer of one replica of a partition.
 #[derive(Clone, Copy, Debug)]
 struct Copy {
     partition: usize,
@@ -49,9 +49,9 @@ pub(super) struct World<'a> {
     prng: Prng,
     pub(super) now: Duration,
     topology: Topology,
-    /// The owners that count, by partition.
+    /// The current owners of each partition.
     rows: Vec<Vec<NodeIndex>>,
-    /// The requests of each server that lives, in partitions. A cache: it is cleared when the rows change.
+    /// Each live server's share of the requests, in partitions. A cache that is cleared when `rows` changes.
     shares: BTreeMap<NodeIndex, f64>,
     pub(super) servers: BTreeMap<NodeIndex, Server>,
     copies: BTreeMap<NodeIndex, VecDeque<Copy>>,
@@ -63,7 +63,7 @@ pub(super) struct World<'a> {
 }
 
 impl<'a> World<'a> {
-    /// One with `per_rack` servers in each rack.
+    /// Creates a datacenter with `per_rack` servers in each rack.
     pub(super) fn new(scenario: &'a Scenario, per_rack: u16) -> Option<Self> {
         let racks: Vec<String> = (0..scenario.racks).map(|rack| format!("r{rack}")).collect();
         let node = |rack: &String| {
@@ -103,12 +103,12 @@ impl<'a> World<'a> {
         })
     }
 
-    /// Whether any data moves, or any server is on its way.
+    /// Whether data is moving or a requested server has yet to start.
     pub(super) fn is_restless(&self) -> bool {
         !self.copies.is_empty() || !self.wanted.is_empty()
     }
 
-    /// Goes on by `step`.
+    /// Advances the simulation by `step`.
     pub(super) fn advance(&mut self, step: Duration) -> Option<()> {
         self.now += step;
         self.go_wrong(step);
@@ -148,7 +148,7 @@ impl<'a> World<'a> {
         Wanted { rack, starts_at, again_at }
     }
 
-    /// Has `names` hand over their data, and leave.
+    /// Starts decommissioning the servers in `names`.
     pub(super) fn dismiss(&mut self, names: &[Name]) -> Option<()> {
         let mut edits = Vec::new();
         for server in self.servers.values_mut().filter(|server| names.contains(&server.name)) {
@@ -187,7 +187,7 @@ impl<'a> World<'a> {
         }
         group.unrest = self.is_restless().then(|| "data moves".to_owned());
         group.data = self.scenario.data * u64::from(REPLICAS);
-        // Beside requests a server rests three times as long as it copies.
+        // While serving requests, a server spends only a quarter of its time copying.
         group.copy_rate = whole(model.copy_rate / 4.0);
         group
     }
@@ -239,7 +239,7 @@ impl<'a> World<'a> {
         Some(())
     }
 
-    /// Makes `edits`; what is not copied yet is planned anew.
+    /// Applies `edits`, and replans the unfinished transfers.
     fn change(&mut self, edits: &[Edit]) -> Option<()> {
         let copying: BTreeSet<usize> =
             self.copies.values().flatten().map(|copy| copy.partition).collect();
@@ -259,7 +259,7 @@ impl<'a> World<'a> {
         Some(())
     }
 
-    /// Gives each server its part: the replicas of a partition that live share its requests.
+    /// Divides each partition's requests evenly among its live replicas.
     fn spread_requests(&mut self) {
         let each = self.scenario.traffic.at(self.now) / self.rows.len() as f64;
         let living = self.servers.iter().filter(|(_, server)| server.lives(self.now));
@@ -272,11 +272,11 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Copies for `step`, as fast as both sides may.
+    /// Advances the transfers by `step`, at the rate that each receiver's pacer allows.
     fn copy(&mut self, step: Duration) {
         let (model, now) = (self.scenario.server, self.now);
         self.servers.values_mut().for_each(|server| server.copying = 0.0);
-        // Once a minute is enough to know how requests fare without copies.
+        // Without transfers, one sample a minute is enough for the pacer's latency baseline.
         if !self.copies.is_empty() || now.as_secs().is_multiple_of(60) {
             self.servers.values().for_each(|server| server.note_requests(&model, now));
         }
@@ -309,7 +309,7 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Settles what was copied, and removes servers that have handed everything over.
+    /// Settles the completed moves, and removes the servers that have handed over all their data.
     fn retire(&mut self) -> Option<()> {
         if !self.copies.is_empty() {
             return Some(());
@@ -332,7 +332,7 @@ impl<'a> World<'a> {
     }
 }
 
-/// For how many partitions each of `living` gets the requests.
+/// The share of the requests that each node in `living` receives, in partitions.
 fn shares_of(
     rows: &[Vec<NodeIndex>],
     living: impl Iterator<Item = NodeIndex>,
@@ -354,14 +354,14 @@ fn addition(rack: &str, number: u32) -> Option<Edit> {
     Some(Edit::Add { node, dc, rack, address, capacity: 100 })
 }
 
-/// The owners that count, by partition.
+/// The current owners of each partition.
 fn rows_of(topology: &Topology) -> Option<Vec<Vec<NodeIndex>>> {
     let placement = Placement::compute(topology, [(DC, REPLICAS)]);
     let row = |partition: Partition| placement.replicas(partition, DC, REPLICAS).map(<[_]>::to_vec);
     topology.partitions().iter().map(row).collect()
 }
 
-/// `topology` with those partitions at their new owners that are `copied`.
+/// Returns `topology` with the moves of the `copied` partitions settled.
 fn settled(topology: Topology, copied: impl Fn(usize) -> bool) -> Option<Topology> {
     let places = topology.moves().map(|(place, _)| place);
     let places: Vec<_> = places.filter(|place| copied(place.1.0 as usize)).collect();

@@ -1,12 +1,12 @@
-//! All certificates of a cluster at once: what is missing is made, and what is there stays as it is.
+//! Creates all missing certificates of a cluster, and keeps the existing ones.
 //!
-//! 1. Every name must make files of its own: two holders of one name, or one called `ca`, are refused.
-//! 2. What is there must be that holder's, and issued by the CA beside it.
-//! 3. If there is neither a CA nor anything that one has issued, make a CA. Then issue what is missing.
+//! 1. Check that file names are unique: reject two holders with the same name, and a holder named `ca`.
+//! 2. Check that each existing certificate belongs to its expected holder and was issued by the CA in the same directory.
+//! 3. Create a CA if neither a CA nor any of the certificates exists. Then issue the missing certificates.
 //!
 //! Invariants
 //! - Steps 1 and 2 come before the first file is created.
-//! - A second run makes nothing.
+//! - A second run creates nothing.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -18,17 +18,17 @@ use atoll_protocol::time::WallTime;
 use super::sign::{CA_CERTIFICATE, ca_paths, create_ca, issue, name_of};
 use super::{CertError, IssuedPaths, Validity, paths_of, show};
 
-/// One certificate of a cluster that has them all.
+/// Whether a certificate was created or already existed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Present {
-    /// It was made now.
+    /// It was just created.
     Made(IssuedPaths),
-    /// It was there, and is valid until then.
+    /// It already existed, and expires at this time.
     Kept(IssuedPaths, WallTime),
 }
 
-/// Makes what `dir` lacks: the CA of `cluster`, valid as usual from `now` on, and a certificate for each of `roles`,
-/// valid for `validity`. The CA is first in the answer.
+/// Creates the certificates missing from `dir`: the CA of `cluster`, with the default lifetime from `now`, and one for each of
+/// `roles`, valid for `validity`. The CA comes first in the result.
 ///
 /// # Errors
 /// [`CertError`]; existing files are never touched.
@@ -62,7 +62,7 @@ pub fn issue_missing(
     Ok(all)
 }
 
-/// No two certificates may have one file.
+/// Checks that no two certificates share a file name.
 fn check_names(dir: &Path, identities: &[Identity]) -> Result<(), CertError> {
     let ca = dir.join(CA_CERTIFICATE);
     let mut holders = BTreeMap::from([(ca, "the CA".to_owned())]);
@@ -75,7 +75,7 @@ fn check_names(dir: &Path, identities: &[Identity]) -> Result<(), CertError> {
     Ok(())
 }
 
-/// The certificate of `identity`, if it is there. Half of a pair is an error, like one of another holder or issuer.
+/// Looks up the certificate of `identity`. Fails if only one of certificate and key exists, or if the holder or issuer is wrong.
 fn find(
     dir: &Path,
     identity: &Identity,

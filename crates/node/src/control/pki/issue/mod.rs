@@ -1,12 +1,11 @@
-//! Certificates of a cluster: a CA, and what it issues to nodes, clients and admins.
+//! Creates a cluster's CA, and issues certificates to nodes, clients and admins.
 //!
-//! Behind `atoll cert` and `atoll dev`. Works on files only; `crates/quic` loads and verifies
-//! what is written here.
+//! Used by `atoll cert` and `atoll dev`. This module only handles files; `crates/quic` loads and verifies them.
 //!
 //! 1. `create_ca` makes a key and a self-signed certificate for one cluster (`sign.rs`).
 //! 2. `issue` makes a key and a certificate for one [`Identity`], signed by that CA (`sign.rs`).
-//! 3. `issue_missing` makes all that a cluster lacks (`missing.rs`).
-//! 4. `revoke` signs a list of certificates that are refused from now on (`revoke.rs`).
+//! 3. `issue_missing` creates all certificates that a cluster lacks (`missing.rs`).
+//! 4. `revoke` signs a certificate revocation list (`revoke.rs`).
 //! 5. `show` reads any certificate back (`show.rs`).
 //!
 //! ```text
@@ -58,10 +57,10 @@ pub use sign::{
     PemPair, cluster_of, create_ca, create_gateway_ca, issue, issue_for_gateway, reissue,
 };
 
-/// Default life of a CA: it is replaced by hand, with both roots trusted for a while.
+/// The default lifetime of a CA. It is rotated manually, with both roots trusted for a while.
 pub const CA_DAYS: u32 = 10 * 365;
 
-/// Default life of a leaf. `atoll status` shows its end long before.
+/// The default lifetime of a leaf certificate. `atoll status` warns well before it expires.
 pub const LEAF_DAYS: u32 = 365;
 
 /// How far before `now` a certificate becomes valid: clocks of other machines may be behind.
@@ -70,12 +69,12 @@ const SKEW_MICROS: u64 = 60 * 60 * 1_000_000;
 /// Length of a day.
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// From when to when a certificate is valid. Certificates carry whole seconds.
+/// The validity period of a certificate. Certificates store whole seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validity {
-    /// The first moment.
+    /// The start (inclusive).
     pub not_before: WallTime,
-    /// The last moment.
+    /// The expiry (inclusive).
     pub not_after: WallTime,
 }
 
@@ -88,7 +87,7 @@ pub struct IssuedPaths {
     pub key: PathBuf,
 }
 
-/// Why a certificate was not made or not read. Nothing is left behind.
+/// An error in creating or reading a certificate. No partial files are left behind.
 #[derive(Debug, thiserror::Error)]
 pub enum CertError {
     /// A file of that name exists.
@@ -97,7 +96,7 @@ pub enum CertError {
         /// The file.
         path: PathBuf,
     },
-    /// Two certificates would have one file.
+    /// Two certificates would share a file name.
     #[error(
         "{} is for {holder}, and cannot be for {identity}; choose another name, or remove that certificate and its key",
         path.display()
@@ -105,19 +104,19 @@ pub enum CertError {
     Taken {
         /// The file.
         path: PathBuf,
-        /// Whose it is.
+        /// The holder that already uses the file.
         holder: String,
-        /// The identity that it was wanted for.
+        /// The identity that the certificate was requested for.
         identity: Box<Identity>,
     },
-    /// The system refused.
+    /// A file system operation failed.
     #[error("cannot {verb} {}: {source}", path.display())]
     Io {
-        /// What was tried: `read`, `write` or `create`.
+        /// The operation: `read`, `write` or `create`.
         verb: &'static str,
         /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
     /// There is no CA in the directory.
@@ -132,7 +131,7 @@ pub enum CertError {
         /// The file that is missing.
         path: PathBuf,
     },
-    /// Others can open the CA's key.
+    /// The CA's key is accessible to other users.
     #[error(
         "{} has mode {mode:04o}, so others can open the CA's key; run `chmod 600 {}`",
         path.display(), path.display()
@@ -143,7 +142,7 @@ pub enum CertError {
         /// Its permission bits.
         mode: u32,
     },
-    /// A file does not hold what it should.
+    /// A file has invalid content.
     #[error("{} is not usable: {problem}", path.display())]
     Content {
         /// The file.
@@ -151,7 +150,7 @@ pub enum CertError {
         /// What is wrong.
         problem: String,
     },
-    /// The CA is another cluster's.
+    /// The CA belongs to another cluster.
     #[error(
         "the CA {} is of cluster `{ca}` and does not issue for cluster `{}`; use that cluster's CA",
         path.display(), identity.cluster
@@ -173,17 +172,17 @@ pub enum CertError {
     OutlivesCa {
         /// The CA's certificate.
         path: PathBuf,
-        /// The CA's end, readable.
+        /// The CA's expiry, formatted for display.
         ca: String,
-        /// The end that was asked for, readable.
+        /// The requested expiry, formatted for display.
         leaf: String,
     },
-    /// It would end before it begins.
+    /// The validity period is empty.
     #[error("a certificate cannot end ({not_after}) before it begins ({not_before})")]
     EmptyValidity {
-        /// Beginning, readable.
+        /// The start, formatted for display.
         not_before: String,
-        /// End, readable.
+        /// The expiry, formatted for display.
         not_after: String,
     },
     /// Another CA has issued the certificate.
@@ -194,7 +193,7 @@ pub enum CertError {
     OtherIssuer {
         /// The certificate.
         path: PathBuf,
-        /// Who has issued it.
+        /// The certificate's issuer.
         issuer: String,
         /// The directory of the CA.
         dir: PathBuf,
@@ -204,7 +203,7 @@ pub enum CertError {
     /// The cryptographic library failed.
     #[error("cannot make the certificate: {problem}")]
     Crypto {
-        /// What it said.
+        /// The library's error message.
         problem: String,
     },
 }
@@ -216,12 +215,12 @@ impl Validity {
         Self { not_before, not_after: now.after(DAY.saturating_mul(days)) }
     }
 
-    /// A CA's default, from `now` on.
+    /// The default validity of a CA created at `now`.
     pub fn of_ca(now: WallTime) -> Self {
         Self::days(now, CA_DAYS)
     }
 
-    /// A leaf's default, from `now` on.
+    /// The default validity of a leaf certificate issued at `now`.
     pub fn of_leaf(now: WallTime) -> Self {
         Self::days(now, LEAF_DAYS)
     }
@@ -240,7 +239,7 @@ fn paths_of(dir: &std::path::Path, name: &Name) -> IssuedPaths {
 pub fn rfc3339(time: WallTime) -> String {
     let since_epoch = Duration::from_micros(time.as_micros());
     match std::time::UNIX_EPOCH.checked_add(since_epoch) {
-        // The formatter knows years up to 9999; so do certificates.
+        // The formatter, like X.509, supports years up to 9999.
         Some(moment) if time.as_micros() < YEAR_10000_MICROS => {
             humantime::format_rfc3339_seconds(moment).to_string()
         }

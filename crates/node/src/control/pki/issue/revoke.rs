@@ -1,10 +1,10 @@
 //! Revokes certificates: signs a list of them with the CA's key.
 //!
-//! 1. Every certificate must be one of the CA; a serial number is taken as it is.
-//! 2. The new list has all that earlier ones of the CA have, and a number above theirs.
+//! 1. Each certificate must have been issued by the CA. Bare serial numbers are not checked.
+//! 2. The new list includes all entries of the CA's earlier lists, and has a higher CRL number.
 //! 3. The file `revoked.crl` beside the CA is replaced as a whole.
 //!
-//! Invariant: a list never lacks what an earlier one has, as far as that is known here.
+//! Invariant: a new list is a superset of all known earlier lists of its CA.
 //!
 //! Source: RFC 5280 §5.
 
@@ -25,7 +25,7 @@ use super::CertError;
 use super::show::{read_certificate, revoked_beside};
 use super::sign::{CA_CERTIFICATE, ca_paths, crypto, open_ca, since_1970};
 
-/// What is to be revoked.
+/// The certificates to revoke.
 #[derive(Clone, Debug, Default)]
 pub struct Revocation {
     /// Files with certificates.
@@ -34,7 +34,7 @@ pub struct Revocation {
     pub serials: Vec<Vec<u8>>,
 }
 
-/// The lists in `dir`; none if there is no file.
+/// Reads the revocation lists in `dir`. The result is empty if the file does not exist.
 ///
 /// # Errors
 /// [`CertError::Io`] and [`CertError::Content`].
@@ -42,7 +42,8 @@ pub fn read_revoked(dir: &Path) -> Result<Revoked, CertError> {
     revoked_beside(&dir.join(CA_CERTIFICATE))
 }
 
-/// `known` and a new list, signed by the CA in `dir`, with all that is revoked by now. Without news, `known` as it is.
+/// Signs a cumulative revocation list with the CA in `dir`, and returns it merged with `known`. Returns `known` unchanged if
+/// there is nothing to add.
 ///
 /// # Errors
 /// [`CertError`]; nothing is written in any case.
@@ -86,7 +87,7 @@ pub fn revoke(
     };
     let list = CertificateRevocationListParams {
         this_update: moment(now),
-        // It holds until the next one, whenever that comes.
+        // There is no update schedule: the list is valid until it is replaced.
         next_update: moment(ca.summary.not_after),
         crl_number: SerialNumber::from_slice(significant(&number.to_be_bytes())),
         issuing_distribution_point: None,
@@ -99,10 +100,10 @@ pub fn revoke(
     joined.map_err(|problem| CertError::Crypto { problem: problem.to_string() })
 }
 
-/// Replaces the file with the lists in `dir`, durably; its path.
+/// Atomically replaces the revocation file in `dir` with a synced copy of `revoked`, and returns its path.
 ///
 /// # Errors
-/// [`CertError::Io`]; the earlier file is then as it was.
+/// [`CertError::Io`]; the existing file is unchanged.
 pub fn write_revoked(dir: &Path, revoked: &Revoked) -> Result<PathBuf, CertError> {
     let path = dir.join(REVOKED_FILE);
     let draft = dir.join(format!("{REVOKED_FILE}.{}", std::process::id()));
@@ -114,7 +115,7 @@ pub fn write_revoked(dir: &Path, revoked: &Revoked) -> Result<PathBuf, CertError
         fs::rename(&draft, &path)
     });
     written.map_err(|source| {
-        // The draft is of no use; if it cannot be removed, it does no harm.
+        // Best effort: a leftover temporary file is harmless.
         let _ = fs::remove_file(&draft);
         CertError::Io { verb: "write", path: path.clone(), source }
     })?;

@@ -1,7 +1,7 @@
-//! Reads a certificate back, for people and for scripts.
+//! Parses a certificate into a summary for display and for scripts.
 //!
-//! Takes any PEM file whose first certificate can be parsed, also one that Atoll did not issue: then the identity is
-//! absent and the kind says so. Verifies no signature and no date; that is what a handshake is for.
+//! Accepts any PEM file whose first certificate can be parsed. One that Atoll did not issue has no identity and is marked as
+//! foreign. Signatures and dates are not verified; the TLS handshake does that.
 //!
 //! Invariants
 //! - No file is read beyond [`PEM_BYTES_MAX`].
@@ -27,15 +27,15 @@ use super::{CertError, rfc3339};
 /// Longest PEM file that is read, in bytes.
 const PEM_BYTES_MAX: u64 = 1_024 * 1_024;
 
-/// What a certificate says.
+/// The main fields of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct CertificateSummary {
     /// The identity in it; `None` for a CA and for certificates that are not Atoll's. Serialized as its URI.
     #[serde(serialize_with = "as_uri")]
     pub identity: Option<Identity>,
-    /// What it is for.
+    /// The certificate's role.
     pub kind: CertificateKind,
-    /// Its own name.
+    /// The subject name.
     pub subject: String,
     /// The name of the CA that signed it.
     pub issuer: String,
@@ -45,32 +45,32 @@ pub struct CertificateSummary {
     /// The last moment at which it is valid. Serialized as RFC 3339.
     #[serde(serialize_with = "as_rfc3339")]
     pub not_after: WallTime,
-    /// Its number among those of its CA, hexadecimal.
+    /// The serial number, in hexadecimal.
     pub serial: String,
-    /// Since when it is revoked, by the lists beside it. Serialized as RFC 3339.
+    /// The revocation time, according to the lists in the same directory. Serialized as RFC 3339.
     #[serde(serialize_with = "as_rfc3339_if_any")]
     pub revoked: Option<WallTime>,
     /// SHA-256 of its DER form, hexadecimal.
     pub fingerprint: String,
 }
 
-/// What a certificate is for.
+/// The role of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum CertificateKind {
-    /// It signs others.
+    /// A certificate authority.
     Ca,
-    /// A node's.
+    /// A node certificate.
     Node,
-    /// An application's.
+    /// An application's client certificate.
     Client,
-    /// An operator's.
+    /// An operator's admin certificate.
     Admin,
-    /// Not one of Atoll's.
+    /// A certificate without an Atoll identity.
     Foreign,
 }
 
-/// A certificate with what issuing needs to know of it.
+/// A parsed certificate, with the fields needed for issuing and revoking.
 #[derive(Clone, Debug)]
 pub(super) struct ReadCertificate {
     pub(super) summary: CertificateSummary,
@@ -114,7 +114,7 @@ pub(super) fn parse_certificate(path: &Path, bytes: &[u8]) -> Result<ReadCertifi
     }
     let parsed = pem.parse_x509().map_err(|problem| content(&problem))?;
     let mut summary = summarize(&parsed, &pem.contents);
-    // Lists that cannot be read are the concern of who loads them.
+    // Ignore unreadable revocation lists here. They are reported when credentials are loaded.
     let lists = revoked_beside(path).unwrap_or_default();
     summary.revoked = lists.since(&pem.contents);
     let organization = parsed.subject().iter_organization().next();
@@ -190,12 +190,12 @@ fn as_rfc3339<S: Serializer>(time: &WallTime, to: S) -> Result<S::Ok, S::Error> 
 }
 
 impl CertificateSummary {
-    /// The end as people read it: RFC 3339 in UTC.
+    /// The expiry as RFC 3339 in UTC.
     pub fn not_after_text(&self) -> String {
         rfc3339(self.not_after)
     }
 
-    /// The beginning as people read it: RFC 3339 in UTC.
+    /// The start of validity as RFC 3339 in UTC.
     pub fn not_before_text(&self) -> String {
         rfc3339(self.not_before)
     }

@@ -1,6 +1,6 @@
 //! Makes a CA, and certificates that it signs.
 //!
-//! 1. Read the CA (for a leaf): certificate and key, that they belong together, whose cluster it is, when it ends.
+//! 1. For a leaf, read the CA's certificate and key. Check that they match, and check the CA's cluster and expiry.
 //! 2. Make a key, fill in the certificate, sign it.
 //! 3. Write both files: exclusively, the key with mode 0600 from the start, the key removed again if the certificate
 //!    cannot be written.
@@ -306,7 +306,7 @@ fn params_of(validity: Validity) -> Result<CertificateParams, CertError> {
     Ok(params)
 }
 
-/// The time since 1970 as certificates have it: whole seconds, which end with the year 9999.
+/// The time since the Unix epoch as certificates store it: in whole seconds, capped at the end of the year 9999.
 pub(super) fn since_1970(time: WallTime) -> Duration {
     Duration::from_secs(time.as_micros().min(YEAR_10000_MICROS - 1) / 1_000_000)
 }

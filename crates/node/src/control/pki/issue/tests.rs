@@ -96,7 +96,7 @@ fn keys_are_private_and_nothing_is_overwritten() {
     assert!(matches!(again, CertError::Exists { .. }), "{again}");
     assert_eq!(fs::read(&paths.key).unwrap(), before);
 
-    // A certificate in the way: no key without its certificate stays behind.
+    // If the certificate file already exists, no orphaned key is left behind.
     let other = dir.path().join("n2.crt");
     fs::write(&other, "in the way").unwrap();
     let refused = leaf(dir.path(), "atoll://reef/node/eu/a/n2").unwrap_err();
@@ -138,7 +138,7 @@ fn unusable_cas_are_named_with_the_fix() {
     assert!(text.contains("not a certificate"), "{text}");
 }
 
-/// What is there of a cluster with these members, after what is missing was made.
+/// Runs `issue_missing` for a cluster with these members.
 fn all(dir: &Path, members: &[&str]) -> Result<Vec<Present>, CertError> {
     let roles = members.iter().map(|uri| identity(uri).role).collect();
     issue_missing(dir, &cluster("reef"), roles, (NOW, Validity::of_leaf(NOW)))

@@ -1,4 +1,4 @@
-//! The certificates of a running node: taken anew when their files change, and warned of before they end.
+//! Reloads a running node's certificates when their files change, and warns before they expire.
 //!
 //! ```text
 //! files ──changed, or SIGHUP──▶ load, check ──▶ endpoint: handshakes from now on
@@ -7,11 +7,11 @@
 //!                     a condition; the old ones stay in use
 //! ```
 //!
-//! 1. Once a second the files are looked at. Changed ones are loaded when they have been the same for two looks,
-//!    because they may be half written. The same goes for the list of revoked certificates (`revocations.rs`).
-//! 2. Links whose peer's certificate has ended are closed.
-//! 3. Certificates that end within [`WARN_BEFORE`] are conditions: the own one, its CA, and those of connected clients. Other
-//!    nodes tell of their own.
+//! 1. The files are polled once a second. Changed files may be half written, so they are loaded only once two consecutive polls
+//!    agree. This includes the revocation list (`revocations.rs`).
+//! 2. Links are closed when the peer's certificate expires.
+//! 3. A condition is raised if this node's certificate, its CA or a connected client's certificate expires within
+//!    [`WARN_BEFORE`]. Other nodes report their own certificates.
 //!
 //! Invariant: credentials that cannot be used never replace ones that can.
 
@@ -37,19 +37,19 @@ use crate::telemetry::conditions::ConditionKind;
 
 use revocations::Herald;
 
-/// How long before its end a certificate is warned of.
+/// How long before a certificate's expiry the warning starts.
 const WARN_BEFORE: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
-/// Time between two looks at the files and at the ends of certificates.
+/// How often files and expiry dates are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time after which files that were refused are tried again although they have not changed: a certificate may become valid.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
-/// Clients whose certificates are warned of at once.
+/// The maximum number of clients with an expiry warning.
 const CLIENTS_MAX: usize = 16;
 
-/// Time for which a client's certificate is warned of after its last connection has ended.
+/// How long a client's expiry warning remains after its last connection closes.
 const CLIENT_KEPT: Duration = Duration::from_secs(60 * 60);
 
 /// The credentials of one node. Cheap to clone.
@@ -58,15 +58,15 @@ pub struct Certificates {
     inner: Arc<Inner>,
 }
 
-/// What a node was started with.
+/// The credentials that a node loaded at startup.
 pub struct Loaded {
-    /// Its socket.
+    /// The node's QUIC endpoint.
     pub endpoint: Endpoint,
-    /// Where its certificates are.
+    /// The paths of the credential files.
     pub paths: CredentialPaths,
-    /// The files before they were read.
+    /// The state of the files just before they were read, for detecting changes.
     pub stamp: Stamp,
-    /// What was read.
+    /// The loaded credentials.
     pub credentials: Credentials,
     /// The lists of revoked certificates in the metadata.
     pub stored: Revoked,
@@ -76,32 +76,32 @@ struct Inner {
     deps: Deps,
     endpoint: Endpoint,
     paths: CredentialPaths,
-    /// What is in use.
+    /// The credentials in use.
     own: Mutex<Credentials>,
     gateway_not_after: Mutex<Option<WallTime>>,
-    /// Clients that were warned of, and when they were last connected.
+    /// The clients with an expiry warning, and when each was last connected.
     clients: Mutex<BTreeMap<Identity, MonoTime>>,
-    /// Told when the files are to be loaded whether they have changed or not.
+    /// Notified to force a reload, even if the files are unchanged.
     asked: Notify,
     /// The lists of revoked certificates that are in the metadata.
     stored: Mutex<Revoked>,
 }
 
-/// Looks at files and certificates.
+/// The worker that polls for changed files and expiring certificates.
 struct Watcher {
     certificates: Certificates,
-    /// The files that were loaded or refused last.
+    /// The state of the files at the last attempt to load them.
     tried: Stamp,
-    /// When they were refused, if they were.
+    /// The time of that attempt, if it failed.
     refused: Option<MonoTime>,
-    /// The files at the last look.
+    /// The state of the files at the last poll.
     seen: Stamp,
-    /// The lists of revoked certificates that open links were compared with.
+    /// The revocation lists that open links were last checked against.
     compared: Revoked,
 }
 
 impl Certificates {
-    /// Goes on from what was loaded, and starts the workers that look at the files and tell other nodes of what is revoked.
+    /// Starts the workers that watch the files and propagate revocations to other nodes.
     pub fn start(deps: &Deps, directory: Directory, loaded: Loaded) -> Self {
         let Loaded { endpoint, paths, stamp, credentials, stored } = loaded;
         let (clients, asked) = (Mutex::default(), Notify::new());
@@ -126,7 +126,7 @@ impl Certificates {
         certificates
     }
 
-    /// Has the files loaded again now, whether they have changed or not.
+    /// Requests an immediate reload, even if the files are unchanged.
     pub fn reload(&self) {
         self.inner.asked.notify_one();
     }
@@ -136,7 +136,7 @@ impl Certificates {
         self.inner.endpoint.peer_verifier()
     }
 
-    /// When the node's certificate ends.
+    /// When the node's certificate expires.
     pub fn not_after(&self) -> WallTime {
         self.inner.own.lock().not_after()
     }
@@ -161,7 +161,7 @@ impl Certificates {
         *self.inner.gateway_not_after.lock() = Some(not_after);
     }
 
-    /// Raises and clears the conditions of certificates that end.
+    /// Raises and clears the conditions for expiring and revoked certificates.
     pub fn warn(&self) {
         let own = self.inner.own.lock().clone();
         let renew = "renew it with `atoll cert renew` and install the files; the node reloads them within seconds";
@@ -182,7 +182,7 @@ impl Certificates {
         self.warn_of_clients();
     }
 
-    /// A condition while a certificate ends soon, and another once it has ended.
+    /// Raises one condition while a certificate is about to expire, and another once it has expired.
     pub(crate) fn warn_of(&self, subject: &str, whose: &str, fix: &str, not_after: WallTime) {
         let Deps { env, conditions, .. } = &self.inner.deps;
         let (now, end) = (env.wall(), rfc3339(not_after));
@@ -226,7 +226,7 @@ impl Certificates {
         });
     }
 
-    /// Loads the files and uses what is in them.
+    /// Loads the credentials and installs them in the endpoint.
     fn load(&self) -> Result<(), String> {
         let Inner { deps, endpoint, paths, .. } = &*self.inner;
         let credentials =
@@ -288,7 +288,7 @@ impl Watcher {
 impl Worker for Watcher {
     async fn step(&mut self, report: &Report) -> Next {
         let mut look = self.look(report).await;
-        // A full disk passes; what is revoked is refused meanwhile.
+        // If the disk is full, the next step retries. The revocations are enforced from memory meanwhile.
         let _ = self.certificates.store().await;
         let revoked = self.certificates.revoked();
         if revoked != self.compared {

@@ -1,4 +1,4 @@
-//! Revoked certificates: taken from operators, files and other nodes, kept, and passed on.
+//! Receives certificate revocation lists from operators, files and peers, and stores and propagates them.
 //!
 //! ```text
 //! `atoll cert revoke` ─▶ any node ─┐
@@ -6,10 +6,9 @@
 //! another node ────────────────────┘
 //! ```
 //!
-//! 1. Lists are joined with those that there are (`atoll_quic::Revoked`): what was revoked stays revoked.
-//! 2. They are stored before the answer, and read again at the next start.
-//! 3. Each node that is connected is told what it has not been told on this link. So a node that was away learns it when it is
-//!    back.
+//! 1. New lists are merged with the known ones (`atoll_quic::Revoked`), so a revocation is never undone.
+//! 2. They are stored before the reply is sent, and reloaded at startup.
+//! 3. They are sent to a peer whenever they change or its link is new, so a node that was down catches up when it reconnects.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,25 +28,26 @@ use crate::store::meta::MetaError;
 /// Longest wait for another node: it stores the lists first.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Tells the other nodes.
+/// The worker that sends revocation lists to peers.
 pub(super) struct Herald {
     pub(super) certificates: Certificates,
     /// Knows which nodes understand the lists.
     pub(super) directory: Directory,
-    /// What each node was told last, and on which link.
+    /// For each peer, the link last used and the digest of the lists sent on it.
     pub(super) told: BTreeMap<NodeIndex, (LinkId, [u8; 32])>,
 }
 
 impl Certificates {
-    /// The lists that this node goes by.
+    /// The revocation lists that this node enforces.
     pub fn revoked(&self) -> Revoked {
         self.inner.endpoint.revoked()
     }
 
-    /// Refuses what is on `lists`, in PEM, from now on; empty ones change nothing.
+    /// Enforces and stores the PEM-encoded revocation `lists`. An empty string changes nothing.
     ///
     /// # Errors
-    /// They are no signed lists, or cannot be stored: then they are forgotten with the next restart.
+    /// The lists are not validly signed, or cannot be stored. In the latter case they are enforced, but a restart would lose
+    /// them.
     pub async fn revoke(&self, lists: &str) -> Result<Revoked, Failure> {
         if !lists.is_empty() {
             let invalid = |problem: atoll_quic::RevocationError| Invalid::Message {
@@ -75,7 +75,7 @@ impl Certificates {
                 tracing::warn!(certificates, "revoked certificates are refused");
                 *self.inner.stored.lock() = revoked;
             }
-            // A full disk passes, and the next look tries again.
+            // A full disk is temporary; the next poll retries.
             Err(error) if error.is_full() => {}
             Err(error) => {
                 self.inner.deps.env.exit(&format!("cannot store revoked certificates: {error}"));
@@ -86,7 +86,7 @@ impl Certificates {
 }
 
 impl Herald {
-    /// Tells one node, and takes what it knows; the lists that it has then.
+    /// Sends `lists` to `node`, and merges the lists in its reply. Returns `None` if there is no reply.
     async fn tell(&self, node: NodeIndex, lists: String) -> Option<()> {
         let (env, peers) = (&self.certificates.inner.deps.env, &self.certificates.inner.deps.peers);
         let (request, deadline) =

@@ -12,7 +12,7 @@ use crate::control::rebalance::Moves;
 use crate::control::rebalance::mover::{JOINT_AWAY_MAX, POLL_INTERVAL};
 use crate::runtime::workers::{Next, Report, Worker};
 
-/// Has the voters decide.
+/// The worker that proposes the steps of factor changes to the voters.
 pub(in crate::control::rebalance) struct FactorDecider {
     moves: Moves,
     /// When this node first saw a keyspace joint.
@@ -37,7 +37,7 @@ impl FactorDecider {
             holders.iter().all(|node| told.get(node).is_some_and(has))
         };
         let joint = topology.factor_changes().find_map(|(id, next)| Some((id, next.joint?)));
-        // A next replica may be a lost node. Its successor must copy from the present replicas before they drop their data.
+        // A future replica may be a lost node. Its successor must copy from the current replicas before they drop their data.
         let replaces_lost = topology.moves().any(|(place, _)| topology.replaces_lost(place));
         if let Some((keyspace, since)) = joint {
             if replaces_lost {
@@ -52,7 +52,7 @@ impl FactorDecider {
             let is_late = !is_whole && now.since(seen) >= JOINT_AWAY_MAX;
             return is_late.then_some(Edit::TakeBackKeyspace(keyspace, since));
         }
-        // What moves finishes first: a request counts two sets of replicas at most.
+        // Joint partition moves must finish first, because a request counts quorums in at most two replica sets.
         if !is_whole
             || topology.is_paused()
             || replaces_lost

@@ -46,29 +46,29 @@ use share::{Role, Share, shares};
 
 pub(super) use decide::FactorDecider;
 
-/// How long replicas that leave take part in what was planned while the keyspace was joint. By then no partition can have moved and
-/// been dropped.
+/// How long outgoing replicas keep serving requests that were planned while the keyspace was joint. No partition can be moved and
+/// dropped within this time.
 const LEAVING_FOR: Duration = Duration::from_secs(10);
 
-/// What this node has copied of keyspaces whose factors change.
+/// This node's copy progress for each keyspace whose factors are changing.
 #[derive(Default)]
 pub(super) struct KeyspaceCopies(Mutex<BTreeMap<KeyspaceId, KeyspaceCopy>>);
 
 struct KeyspaceCopy {
-    /// What it is copied for.
+    /// The target replication factors.
     factors: Factors,
-    /// What this pass has copied.
+    /// The trees copied in the current pass.
     trees: BTreeSet<MerkleTreeId>,
     pass: Pass,
     step: StepSize,
-    /// The joint epoch since which this node has compared itself with all replicas.
+    /// The joint epoch for which this node has completed the final comparison with all replicas.
     complete: Option<Epoch>,
 }
 
-/// Copies, and finishes what is joint.
+/// The worker that copies keyspaces, and runs the final comparison once they are joint.
 pub(super) struct KeyspaceCopier {
     moves: Moves,
-    /// When this node heard that each became joint, and when it saw that it is no more.
+    /// When this node saw each joint stage begin and end.
     heard: BTreeMap<(KeyspaceId, Epoch), (MonoTime, Option<MonoTime>)>,
 }
 
@@ -133,7 +133,7 @@ impl Worker for KeyspaceCopier {
 }
 
 impl KeyspaceCopies {
-    /// Forgets what is not to be copied any more, and begins what is.
+    /// Discards the progress of changes that have ended or have a new target, and starts tracking new ones.
     fn retain(&self, changes: &[(KeyspaceId, NextFactors)], now: MonoTime) {
         let mut copies = self.0.lock();
         copies.retain(|id, copy| {
@@ -158,7 +158,7 @@ impl KeyspaceCopies {
         self.0.lock().get(&keyspace).is_some_and(|copy| copy.complete == Some(since))
     }
 
-    /// Notes `change` for a keyspace that is still to be copied.
+    /// Applies `change` to the progress of `keyspace`, if it is still tracked.
     fn note(&self, keyspace: KeyspaceId, change: impl FnOnce(&mut KeyspaceCopy)) {
         if let Some(copy) = self.0.lock().get_mut(&keyspace) {
             change(copy);
@@ -185,12 +185,12 @@ impl KeyspaceCopies {
         trees.map(|tree| tree.partition).collect()
     }
 
-    /// Whether nothing is left to copy but what was written in the last seconds.
+    /// Whether the last pass has ended, so that only recent writes remain to be copied.
     fn is_copied(&self, keyspace: KeyspaceId) -> bool {
         self.0.lock().get(&keyspace).is_some_and(|copy| copy.pass.ended.is_some())
     }
 
-    /// Those of `shares` that a newcomer still has to copy.
+    /// The `shares` that this node still has to copy as a new replica.
     fn left<'a>(&self, keyspace: KeyspaceId, shares: &'a [Share]) -> Vec<&'a Share> {
         let copies = self.0.lock();
         let copied = copies.get(&keyspace).map(|copy| &copy.trees);
@@ -205,17 +205,17 @@ impl KeyspaceCopies {
 }
 
 impl Moves {
-    /// How far this node is with keyspaces whose factors change.
+    /// This node's progress on replication factor changes.
     pub(super) fn keyspace_progress(&self) -> KeyspaceProgress {
         let cluster = &self.inner.deps.cluster;
         let view = cluster.view();
         let copies = &self.inner.keyspace_copies;
         let mut progress = KeyspaceProgress::default();
-        // While it has just started it answers no reads, so that the old replicas are still needed.
+        // A node that has just started serves no reads yet, so the old replicas are still needed.
         let is_decided = self.inner.deps.replica.standing() != ServingState::Undecided;
         for (keyspace, next) in view.topology.factor_changes() {
             let Some(shares) = shares(cluster, &view, keyspace) else { continue };
-            // Between two passes there is something left, too.
+            // Do not report zero remaining partitions between two passes.
             let fewest = usize::from(!copies.is_copied(keyspace));
             let left = copies.left(keyspace, &shares).len().max(fewest);
             progress.left.push((keyspace, u32::try_from(left).unwrap_or(u32::MAX)));
@@ -226,7 +226,7 @@ impl Moves {
         progress
     }
 
-    /// Refuses from now on what was planned before `keyspace` became joint, in the epoch `since`; whether this node does.
+    /// Starts rejecting requests planned before `keyspace` became joint in epoch `since`. Returns whether the seal is in place.
     pub(super) fn seal_keyspace(&self, keyspace: KeyspaceId, since: Epoch) -> bool {
         let Deps { cluster, replica, .. } = &self.inner.deps;
         let view = cluster.view();
@@ -238,7 +238,8 @@ impl Moves {
         is_current
     }
 
-    /// What the nodes nearby have copied that copy some of `left` from afar. Those that cannot say so, or are down, are left out.
+    /// Asks the nodes of this datacenter that fetch parts of `left` over the WAN which partitions they have copied. Omits nodes
+    /// that are down or do not support the request.
     async fn copied_nearby(
         &self,
         keyspace: KeyspaceId,
@@ -259,7 +260,7 @@ impl Moves {
         .await
     }
 
-    /// Copies some partitions that this node has no part in yet, each from one node; whether it got any.
+    /// Copies the next batch of new partitions, each from one source. Returns whether any was copied.
     async fn copy_some(&self, keyspace: KeyspaceId, shares: &[Share]) -> bool {
         let left = self.inner.keyspace_copies.left(keyspace, shares);
         let nearby = self.copied_nearby(keyspace, &left).await;
@@ -290,14 +291,14 @@ impl Moves {
         has_copied
     }
 
-    /// Compares this node with all present replicas, once they accept no more for themselves alone.
+    /// Seals the keyspace on all current replicas, and then runs the final comparison with each.
     async fn finish_keyspace(&self, (keyspace, since): (KeyspaceId, Epoch), shares: &[Share]) {
         let _alone = self.inner.exclusive.lock().await;
         let mut by_source = BTreeMap::<NodeIndex, Vec<MerkleTreeId>>::new();
         for Share { tree, others, .. } in shares {
             others.iter().for_each(|(of, _)| by_source.entry(*of).or_default().push(*tree));
         }
-        // This node's own record counts among those of its partitions.
+        // Seal locally too, because this node may itself be a current replica.
         if !self.seal_keyspace(keyspace, since) {
             return;
         }
@@ -324,7 +325,7 @@ impl Moves {
         self.inner.keyspace_copies.note(keyspace, |copy| copy.complete = Some(since));
     }
 
-    /// Has `from` refuse what was planned before a keyspace became joint; whether it does.
+    /// Asks `from` to seal a joint keyspace. Returns whether it confirmed.
     async fn has_sealed(&self, from: NodeIndex, (keyspace, since): (KeyspaceId, Epoch)) -> bool {
         let request = MoveRequest::SealKeyspace(keyspace, since);
         let until = self.inner.deps.env.mono().after(SEAL_MAX);

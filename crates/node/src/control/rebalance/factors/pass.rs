@@ -4,19 +4,20 @@ use std::time::Duration;
 
 use atoll_protocol::time::MonoTime;
 
-/// A pass over everything that took no longer leaves little for the joint stage.
+/// A pass this short leaves little to catch up on in the joint stage.
 const PASS_SHORT: Duration = Duration::from_secs(5);
 
-/// How long a copy counts as a late one. Then another pass follows: the keyspace is not joint yet, perhaps because a node is away.
+/// How long a finished copy counts as recent. If the keyspace is not joint by then, perhaps because a node is down, another pass
+/// starts.
 const FRESH_FOR: Duration = Duration::from_secs(30);
 
-/// One look at everything that this node copies of a keyspace.
+/// One pass over all partitions that this node copies for a keyspace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Pass {
     began: MonoTime,
-    /// How long the one before took.
+    /// The duration of the previous pass.
     before: Option<Duration>,
-    /// When the last pass that is needed ended.
+    /// When this pass ended, if it was the final one.
     pub(super) ended: Option<MonoTime>,
 }
 
@@ -25,7 +26,8 @@ impl Pass {
         Self { began: now, before: None, ended: None }
     }
 
-    /// What follows once everything is copied. Another pass does, unless this one was short, or not much shorter than the one before.
+    /// The state after a completed pass. Another pass starts, unless this one was short or not much shorter than the previous
+    /// one.
     pub(super) fn after(self, now: MonoTime) -> Self {
         if let Some(ended) = self.ended {
             return if now.since(ended) > FRESH_FOR { Self::first(now) } else { self };

@@ -6,13 +6,13 @@ use atoll_protocol::token::Partition;
 use crate::cluster::state::{Cluster, View};
 use crate::healing::repair::MerkleTreeId;
 
-/// What this node is to hold of a keyspace, with the present replicas. It may be one of them.
+/// A partition that this node will hold for a keyspace, and its current replicas. This node may already be one of them.
 pub(super) struct Share {
     pub(super) tree: MerkleTreeId,
-    /// Without this node, and those that are gone for good.
+    /// The current replicas, excluding this node and lost nodes.
     pub(super) others: Vec<(NodeIndex, DcIndex)>,
     pub(super) role: Role,
-    /// The node that copies it from afar, if this datacenter has no replica yet.
+    /// The node that copies the partition over the WAN, if this datacenter has no replica yet.
     pub(super) first: Option<NodeIndex>,
 }
 
@@ -27,13 +27,13 @@ impl Share {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
-    /// It has no part in the keyspace yet.
+    /// This node is not yet a replica of the partition.
     Newcomer,
-    /// It is a replica now.
+    /// This node is already a replica.
     Replica,
 }
 
-/// What this node is to hold of `keyspace`; `None` while it has not heard of that.
+/// The partitions that this node will hold for `keyspace`; `None` if it does not know the keyspace yet.
 pub(super) fn shares(cluster: &Cluster, view: &View, keyspace: KeyspaceId) -> Option<Vec<Share>> {
     let (own, dc) = (cluster.own(), cluster.own_dc());
     let definition = view.keyspaces.by_id(keyspace)?;

@@ -1,4 +1,4 @@
-//! Has the voters decide on a change.
+//! The proposer: asks the voters to agree on a topology change.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,46 +22,46 @@ use crate::store::meta::MetaError;
 /// Longest wait for the voters in one attempt: two round trips of 300 ms and their syncs, and as much again for busy machines.
 const ATTEMPT_MAX: Duration = Duration::from_secs(2);
 
-/// Pause before another attempt, with jitter, so that of two proposers one comes through.
+/// The delay before a retry. Jitter is added so that one of two competing proposers wins.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Why the topology was not changed.
 #[derive(Debug, thiserror::Error)]
 pub enum ChangeError {
-    /// It cannot be changed in that way.
+    /// The change is invalid for this topology.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// The same, with a reason for programs.
+    /// The change was rejected, with a machine-readable reason.
     #[error(transparent)]
     Rejected(#[from] Rejection),
-    /// The request for it is wrong, or not allowed.
+    /// The request is invalid or not permitted.
     #[error(transparent)]
     Failed(#[from] Failure),
-    /// Too few voters have answered in time. They may have accepted the change: then it will be made.
+    /// Too few voters replied in time. The change may still take effect if they accepted it.
     #[error(
         "no majority of the voters agreed in time ({answered} of the {needed} needed). The change may still be made, and is safe to \
          repeat. Start the voters that are down (`atoll topology show` lists them); if they are permanently gone, run `atoll topology \
          force --lost NODE,…`"
     )]
     Undecided {
-        /// Those that agreed in the last attempt.
+        /// The number of voters that agreed in the last attempt.
         answered: usize,
         /// Votes that are needed.
         needed: usize,
     },
-    /// Another change came first, and this one may be wrong after it.
+    /// A concurrent change was decided first, and may have invalidated this one.
     #[error("another change came first; repeat this one")]
     Overtaken,
-    /// This node cannot store it, and no other one was told.
+    /// This node could not store the change, and has not sent it to any other node.
     #[error(transparent)]
     NotStored(#[from] MetaError),
 }
 
 impl ChangeError {
-    /// The typed rejection for clients that read one.
+    /// Converts the error to a typed rejection, for clients that support them.
     ///
     /// # Errors
-    /// The failure, where that says it already.
+    /// Returns a `Failure` instead if that already describes the error.
     pub fn into_rejection(self) -> Result<Rejection, Failure> {
         let reason = match self {
             Self::Rejected(rejection) => return Ok(rejection),
@@ -91,7 +91,7 @@ impl From<ChangeError> for Failure {
                 needed: count(needed),
                 acked: count(answered),
             },
-            // One durable copy was wanted, that of this node.
+            // The only acknowledgement needed was this node's own durable write.
             ChangeError::NotStored(error) if error.may_have_applied() => {
                 Self::Unknown { level: Level::One, dc: None, needed: 1, acked: 0 }
             }
@@ -104,13 +104,13 @@ impl From<ChangeError> for Failure {
 enum Attempt {
     /// These edits are decided.
     Decided(Vec<Edit>),
-    /// Another one is under way.
+    /// A competing proposal has a higher ballot.
     Outbid(Ballot),
     /// This voter has a later topology.
     Outdated(NodeIndex),
     /// Enough voters are up, but some do not have this topology yet.
     VotersBehind,
-    /// So many voters have agreed, which are too few.
+    /// Only this many voters agreed, which is not a majority.
     Unanswered(usize),
 }
 
@@ -149,8 +149,8 @@ impl Proposals {
     }
 }
 
-/// Whether the epoch with this number and digest led to `topology`; `None` if that cannot be told any more. What was decided and then
-/// taken back must not be made again.
+/// Whether the epoch with this number and digest is `topology` or its ancestor; `None` if it is too old to tell. A change that
+/// was decided and later reverted must not be applied again.
 fn was_decided((epoch, digest): (Epoch, u64), topology: &Topology) -> Option<bool> {
     match topology.epoch().0.checked_sub(epoch.0) {
         None => Some(false),
@@ -169,8 +169,8 @@ fn always_needs_vote(edits: &[Edit]) -> bool {
         || (edits.iter().any(Edit::changes_passwords) && !seeded_bug(Mutant::StaleNodeSkipsRevoke))
 }
 
-/// Whether the moves that `edits` cause are planned with [`Edit::Scatter`]: each node that may see the vote must be able to read it.
-/// `knows` tells that of a node, and `None` if it has never said who it is. Such a newcomer proposes nothing yet.
+/// Whether the moves caused by `edits` may use [`Edit::Scatter`]. Every node that may see the vote must support it. `knows`
+/// returns whether a node does, or `None` if it has never introduced itself. Such a new node makes no proposals yet.
 fn may_scatter(
     topology: &Topology,
     edits: &[Edit],
@@ -182,8 +182,8 @@ fn may_scatter(
 }
 
 impl Epochs {
-    /// Makes `edits` to the topology; returns the one that has them. The voters keep what they have decided: if this node cannot store
-    /// it, the answer is the same, and this node fetches it later.
+    /// Commits `edits` and returns the resulting topology. The decision is durable at the voters, so this succeeds even if this
+    /// node cannot store the result; it then fetches it later.
     ///
     /// # Errors
     /// [`ChangeError`].
@@ -195,7 +195,8 @@ impl Epochs {
         self.decide(edits, deadline, |_| true).await
     }
 
-    /// Makes `edits`, which follow from `planned`. If another change comes first, they may be wrong, and are not made.
+    /// Commits `edits`, which were derived from `planned`. If another change is decided first, they may be stale and are silently
+    /// dropped.
     ///
     /// # Errors
     /// [`ChangeError`].
@@ -214,7 +215,7 @@ impl Epochs {
         }
     }
 
-    /// Makes `edits` to `planned` and to no other topology; returns the one that has them.
+    /// Commits `edits` only if the topology is still `planned`. Returns the resulting topology.
     ///
     /// # Errors
     /// [`ChangeError::Overtaken`] if another change came first, and the other [`ChangeError`]s.
@@ -227,7 +228,7 @@ impl Epochs {
         self.decide(edits, deadline, |topology| topology.epoch() == planned.epoch()).await
     }
 
-    /// Makes `edits`, which follow from what `planned` says of keyspaces.
+    /// Commits `edits` only if the keyspaces are still as in `planned`.
     ///
     /// # Errors
     /// [`ChangeError::Overtaken`] if another change of keyspaces came first, and the other [`ChangeError`]s.
@@ -240,7 +241,7 @@ impl Epochs {
         self.decide(edits, deadline, |topology| topology.has_same_keyspaces(planned)).await
     }
 
-    /// Makes `edits` to a topology of which `may_change` is true; returns the one that has them.
+    /// Commits `edits` if the current topology satisfies `may_change`. Returns the resulting topology.
     async fn decide(
         &self,
         edits: Vec<Edit>,
@@ -322,7 +323,7 @@ impl Epochs {
         Some(pending.contains(&(epoch, digest)))
     }
 
-    /// `edits` with those that the proposer adds to every change of `topology`.
+    /// Extends `edits` with the housekeeping edits that accompany every change of `topology`.
     fn completed(&self, topology: &Topology, mut edits: Vec<Edit>) -> Vec<Edit> {
         if !topology.has_known_voters()
             && let Some(directories) = self.first_directories(topology)
@@ -367,7 +368,7 @@ impl Epochs {
         directory.has_met(node).then(|| directory.knows(node, Feature::Scatter))
     }
 
-    /// The next epoch. With many nodes and partitions that takes seconds.
+    /// Computes the next topology on a blocking thread, because that takes seconds with many nodes and partitions.
     async fn after(&self, topology: &Arc<Topology>, edits: Vec<Edit>) -> Result<Topology, Refusal> {
         let topology = topology.clone();
         self.inner.deps.env.blocking(move || topology.after(&edits)).await
@@ -423,7 +424,7 @@ impl Epochs {
         }
     }
 
-    /// What a voter answers; `None` if it does not in time.
+    /// Sends `request` to a voter. The reply is `None` on a failure or timeout.
     pub(super) async fn ask(
         &self,
         voter: NodeIndex,

@@ -1,4 +1,4 @@
-//! What a proposer concludes without the voters.
+//! Tests of the proposer while no other voter is reachable.
 
 use atoll_protocol::ballot::Parent;
 use atoll_protocol::ids::DEFAULT_KEYSPACE_ID;
@@ -9,7 +9,7 @@ use crate::cluster::state::removal_reason;
 use crate::deps::tests::first_of_three;
 use crate::healing::data_dir::tests::serving;
 
-/// A node was added by an epoch whose proposer never heard of that, and removed by the next one.
+/// One epoch adds a node without its proposer learning the outcome, and the next epoch removes the node.
 #[test]
 fn what_was_decided_and_taken_back_is_known() {
     let text = include_str!("../../../../../../topology/single-dc.toml");

@@ -1,4 +1,4 @@
-//! Keeps this node's topology the newest, and what the topology says of this node right.
+//! Fetches newer topologies, and keeps this node's entry in the topology up to date.
 
 use std::time::Duration;
 
@@ -19,26 +19,26 @@ use crate::store::meta::MetaError;
 #[cfg(test)]
 mod tests;
 
-/// Between two looks.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time after a start before this node proposes anything by itself: by then it knows the others, and a vote that is under way is over.
+/// The delay after startup before this node makes its own proposals. By then it knows its peers, and any vote in progress has
+/// ended.
 const SETTLE: Duration = Duration::from_secs(5);
 
-/// Longest wait for a topology, and for a change that this node proposes by itself.
+/// The timeout for fetching a topology, and for this node's own proposals.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long most voters must have had other data directories than the topology names before they are replaced: longer than a proposal
-/// may take that they answered before.
+/// How long a majority of voters must have had new data directories before the voters are replaced. It must outlast any proposal
+/// that they answered with their old directories.
 const FORGOTTEN: Duration = Duration::from_secs(10);
 
 /// Follows the newest topology.
 pub(super) struct Follower {
     epochs: Epochs,
     started: MonoTime,
-    /// A vote of the last look on a change that was not made by then.
+    /// This node's vote on a change that was still undecided at the last poll.
     unfinished: Option<Vote>,
-    /// Since when most voters may have forgotten what they said.
+    /// When this node noticed that a majority of voters may have lost their stored votes.
     forgotten: Option<MonoTime>,
 }
 
@@ -53,7 +53,7 @@ impl Worker for Follower {
     async fn step(&mut self, report: &Report) -> Next {
         let env = self.epochs.inner.deps.env.clone();
         let ahead = self.epochs.inner.ahead.lock().take();
-        // What was heard during the last fetch is mostly known by now.
+        // The last fetch has usually covered any epoch that was announced while it ran.
         if let Some((node, epoch)) = ahead
             && epoch > self.epochs.inner.deps.peers.epoch()
             && let Err(error) = self.epochs.follow(node).await
@@ -84,7 +84,8 @@ impl Worker for Follower {
 }
 
 impl Follower {
-    /// Whether most voters have had new data directories for long, and it is on this node to have the topology name them.
+    /// Whether a majority of voters have had new data directories for long enough, and this node is responsible for recording
+    /// them.
     fn have_voters_forgotten(&mut self) -> bool {
         let Deps { env, cluster, replica, .. } = &self.epochs.inner.deps;
         let topology = cluster.view().topology.clone();
@@ -121,14 +122,15 @@ impl Follower {
     }
 }
 
-/// The change that this node had accepted in the last look, if nothing has happened since. A promise alone is no change.
+/// The change that this node had accepted at the last poll, if its vote is unchanged since. A mere promise carries no change.
 fn abandoned(before: Option<Vote>, now: Option<Vote>) -> Option<Vec<Edit>> {
     let accepted = (before == now).then_some(now)??.accepted?;
     Some(accepted.edits)
 }
 
 impl Epochs {
-    /// Takes over the topology of `node`, if that is later than this one's. A node that does not answer is heard again.
+    /// Fetches the topology of `node` and installs it if it is newer. A failed fetch is ignored: the node will announce its epoch
+    /// again.
     pub(super) async fn follow(&self, node: NodeIndex) -> Result<(), MetaError> {
         let Deps { env, peers, .. } = &self.inner.deps;
         let deadline = env.mono().after(REPLY_TIMEOUT);
@@ -143,20 +145,20 @@ impl Epochs {
         }
     }
 
-    /// Whether more nodes could vote than do, and it is on this node to propose that.
+    /// Whether voters could be added, and this node is responsible for proposing that.
     fn lacks_voters(&self, topology: &Topology) -> bool {
         self.inner.deps.is_first_live_voter(topology)
             && topology.lacks_voters(&self.alive(topology))
             && self.inner.directory.lacking(Feature::Changes, &[]).is_empty()
     }
 
-    /// What this node has said last as a voter.
+    /// This node's latest stored vote.
     async fn last_vote(&self) -> Option<Vote> {
         let meta = self.inner.deps.meta.clone();
         self.inner.deps.env.blocking(move || meta.vote()).await.ok().flatten()
     }
 
-    /// The data directories that `topology` should name, and this node should propose.
+    /// The data directories that are missing from `topology` and that this node should propose.
     fn unnamed_directories(
         &self,
         topology: &Topology,
@@ -165,13 +167,13 @@ impl Epochs {
         match topology.has_known_voters() {
             true if topology.member(node).directory == Some(own) => None,
             true => Some(vec![(node, own)]),
-            // One proposes it, so that they do not hold each other up.
+            // Only the first voter proposes, to avoid competing ballots.
             false if topology.voters().first() == Some(&node) => self.first_directories(topology),
             false => None,
         }
     }
 
-    /// The data directories that the first decision of the cluster names, once all voters know how to decide.
+    /// The data directories to record in the cluster's first decision; `None` until all voters are known and support epochs.
     pub(super) fn first_directories(
         &self,
         topology: &Topology,

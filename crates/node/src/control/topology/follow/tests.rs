@@ -19,7 +19,7 @@ fn a_change_is_abandoned_if_a_voter_accepted_it_and_nothing_followed() {
         (vote(1, None), vote(1, accepted), None),
         (vote(1, accepted), vote(2, accepted), None),
         (vote(1, accepted), vote(1, accepted), Some(edits.to_vec())),
-        // The proposer has stopped before it said what it wants: others may propose theirs.
+        // The proposer stopped before sending its edits, so other nodes are free to propose theirs.
         (vote(1, None), vote(1, None), None),
     ] {
         assert_eq!(abandoned(before.clone(), now.clone()), expected, "{before:?}, {now:?}");
