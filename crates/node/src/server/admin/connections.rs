@@ -8,12 +8,12 @@ use tokio::sync::Notify;
 /// The open connections.
 pub(super) struct Connections {
     most: usize,
-    /// Counts connections and requests, which orders them.
+    /// A logical clock that ticks on each connection and request.
     clock: Arc<AtomicU64>,
     open: Vec<Weak<State>>,
 }
 
-/// The place of one connection; dropping it frees the place.
+/// The slot of one connection, freed on drop.
 pub(super) struct Slot {
     clock: Arc<AtomicU64>,
     state: Arc<State>,
@@ -30,7 +30,7 @@ impl Connections {
         Self { most, clock: Arc::default(), open: Vec::new() }
     }
 
-    /// A place for a new connection. If all are taken, another connection is evicted.
+    /// Allocates a slot for a new connection, evicting another connection if none is free.
     pub(super) fn admit(&mut self) -> Slot {
         self.open.retain(|state| state.strong_count() > 0);
         if self.open.len() >= self.most {

@@ -1,12 +1,12 @@
 //! The admin port: an HTTP server for load balancers, monitoring and people.
 //!
-//! 1. [`AdminSocket::bind`] takes the configured address, or a free port that only this machine reaches.
-//! 2. [`AdminSocket::serve`] answers until the node stops: while it drains, `/readyz` says so.
+//! 1. [`AdminSocket::bind`] binds the configured address, or else a free loopback port.
+//! 2. [`AdminSocket::serve`] runs until the node stops, so `/readyz` can report that the node is draining.
 //!
-//! It only shows. It has neither encryption nor access control, so that it must be reachable from trusted networks alone.
+//! The port is read-only. It has no encryption or access control, and must be reachable only from trusted networks.
 //!
 //! Invariants
-//! - Without an admin port a node serves all the same.
+//! - A node serves requests even if it cannot open an admin port.
 //! - Its connections are bounded. A new one always gets in: the one that has been idle for the longest time is closed for it.
 
 mod connections;
@@ -30,13 +30,13 @@ use crate::runtime::tasks::Tasks;
 use connections::{Connections, Slot};
 pub(crate) use push::push_metrics;
 
-/// Connections at the same time: monitoring systems and load balancers have one each, browsers a few.
+/// The maximum number of open connections. Monitoring systems and load balancers use one each, browsers a few.
 const CONNECTIONS_MAX: usize = 256;
 
-/// Time for the head of a request; a connection that is kept open may be silent as long.
+/// The timeout for reading request headers, which is also the keep-alive timeout.
 const HEAD_MAX: Duration = Duration::from_secs(75);
 
-/// Pause after a connection could not be taken, because no open files are left for example.
+/// The delay after a failed accept, for example when file descriptors have run out.
 const ACCEPT_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 /// A bound admin port.
@@ -44,13 +44,13 @@ const ACCEPT_AGAIN_AFTER: Duration = Duration::from_millis(200);
 pub struct AdminSocket {
     listener: TcpListener,
     address: SocketAddr,
-    /// Why it is not where it was configured to be.
+    /// Why the configured address could not be bound.
     trouble: Option<String>,
 }
 
 impl AdminSocket {
-    /// Takes `configured`. If that is impossible or there is none, takes a free port of this machine. `None` if there is no port
-    /// at all; the log says why.
+    /// Binds `configured`, or a free loopback port if that is unset or fails. Logs the error and returns `None` if no port can be
+    /// bound.
     pub async fn bind(configured: Option<SocketAddr>) -> Option<Self> {
         let mut trouble = None;
         if let Some(wanted) = configured {
@@ -80,17 +80,17 @@ impl AdminSocket {
         Some(Self { listener, address, trouble })
     }
 
-    /// Where it is.
+    /// The bound address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Why it is not where it was configured to be.
+    /// Why the configured address could not be bound, if that failed.
     pub fn trouble(&self) -> Option<&str> {
         self.trouble.as_deref()
     }
 
-    /// Answers with what `service` says, until the node stops.
+    /// Serves the health, metrics and status of `service` until the node stops.
     pub fn serve(self, env: Env, tasks: &Tasks, service: Service) {
         let (mut open, connections) = (Connections::new(CONNECTIONS_MAX), tasks.clone());
         tasks.spawn_until_stopped("admin", async move {

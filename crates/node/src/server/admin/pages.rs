@@ -1,4 +1,4 @@
-//! What the admin port answers, by path.
+//! The routes of the admin port.
 
 use http_body_util::Full;
 use hyper::body::Bytes;
@@ -13,7 +13,7 @@ use crate::telemetry::PROMETHEUS_CONTENT_TYPE;
 const TEXT: &str = "text/plain; charset=utf-8";
 const HTML: &str = "text/html; charset=utf-8";
 
-/// What there is, for requests that ask for something else.
+/// The body of a 404 response.
 const PATHS: &str = "There is no such page. These exist:
 /livez    whether the process works
 /readyz   whether this node serves; if not, why
@@ -22,7 +22,7 @@ const PATHS: &str = "There is no such page. These exist:
 /status   what the cluster can and cannot serve, for browsers
 ";
 
-/// Answers a request; what it brings in its body is not read.
+/// Answers a request without reading its body.
 pub(super) async fn answer<B>(service: &Service, request: &Request<B>) -> Response<Full<Bytes>> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         let mut refused = page(StatusCode::METHOD_NOT_ALLOWED, TEXT, "Only GET is answered.\n");
@@ -30,7 +30,7 @@ pub(super) async fn answer<B>(service: &Service, request: &Request<B>) -> Respon
         return refused;
     }
     match request.uri().path() {
-        // A part that fails ends the process: whatever answers is alive.
+        // A failed task stops the process, so any response proves liveness.
         "/livez" => page(StatusCode::OK, TEXT, "ok\n"),
         "/readyz" => readiness(&service.obstacles()),
         "/trafficz" => readiness(&service.traffic_obstacles()),

@@ -22,7 +22,7 @@ enum Cell<'a> {
     Bad(&'a str),
 }
 
-/// The page.
+/// Renders the page as HTML.
 pub(super) fn page(overview: &Overview) -> String {
     let Overview { cluster, node, obstacles, availability, nodes, .. } = overview;
     let (title, cluster) = (escape(node.as_str()), escape(cluster.as_str()));

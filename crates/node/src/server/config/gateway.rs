@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::take_address;
 
-/// At some 50 KiB of buffers for a busy connection, 200 MiB.
+/// About 200 MiB in total, at 50 KiB of buffers per busy connection.
 const CONNECTIONS_DEFAULT: usize = 4_096;
 
 /// Longer than the 60 s of common load balancers, which must be the side that closes an idle connection.
@@ -76,7 +76,7 @@ pub enum TlsVersion {
     Tls13,
 }
 
-/// What a gateway speaks.
+/// The protocol of a gateway.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum GatewayProtocol {
@@ -97,7 +97,7 @@ pub struct GatewayTls {
     pub key: PathBuf,
 }
 
-/// `[gateway]` as it is written.
+/// The `[gateway]` section before validation.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RawGateway {
@@ -123,7 +123,7 @@ pub(super) struct RawGateway {
 }
 
 impl GatewayProtocol {
-    /// The setting with its address, and its label in metrics.
+    /// The name of the protocol's address setting, which is also its label in metrics.
     pub fn name(self) -> &'static str {
         match self {
             Self::Http => "http",

@@ -1,9 +1,9 @@
-//! `[handoff]`: the hints that a node keeps for nodes that are away.
+//! `[handoff]`: limits on the hints that a node stores for unreachable nodes.
 //!
 //! ```toml
 //! [handoff]
-//! hint_bytes_max = "1GiB"        # hints for one node may take this many bytes; beyond, its partitions are compared
-//! hint_age_max = "24h"           # a hint that is older ends, and its partition is compared
+//! hint_bytes_max = "1GiB"        # per target node; above this size, anti-entropy repairs its partitions
+//! hint_age_max = "24h"           # older hints are dropped, and anti-entropy repairs their partitions
 //! ```
 
 use std::ops::RangeInclusive;
@@ -28,20 +28,20 @@ const HINT_AGE: RangeInclusive<Duration> =
 /// The checked section.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HandoffConfig {
-    /// Hints for one node may take this many bytes.
+    /// The maximum size of the hints for one node, in bytes.
     pub hint_bytes_max: u64,
-    /// An older hint is dropped, and its partition compared.
+    /// Older hints are dropped, and anti-entropy repairs their partitions instead.
     pub hint_age_max: Duration,
 }
 
-/// `[handoff]` as it is written.
+/// The `[handoff]` section before validation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawHandoff {
-    /// Bytes.
+    /// The maximum size of the hints for one node, in bytes.
     #[serde(default, deserialize_with = "deserialize_size")]
     pub hint_bytes_max: Option<u64>,
-    /// A time span.
+    /// The maximum age of a hint, such as `24h`.
     pub hint_age_max: Option<String>,
 }
 
@@ -52,7 +52,7 @@ impl Default for HandoffConfig {
 }
 
 impl HandoffConfig {
-    /// The section as it is written, for display.
+    /// Converts the section to its file form, for display.
     pub fn to_raw(&self) -> RawHandoff {
         RawHandoff {
             hint_bytes_max: Some(self.hint_bytes_max),
@@ -62,7 +62,7 @@ impl HandoffConfig {
 }
 
 impl RawHandoff {
-    /// Checks every value; a wrong one is reported, and its default returned in its place.
+    /// Validates the section. Invalid values are reported in `problems` and replaced by their defaults.
     pub(super) fn check(&self, problems: &mut Vec<String>) -> HandoffConfig {
         let mut config = HandoffConfig::default();
         match self.hint_bytes_max {

@@ -1,7 +1,7 @@
-//! The configuration of a node that the package runs: what `/etc/atoll/atoll.toml` says on its machine.
+//! Generates `/etc/atoll/atoll.toml` for a node installed from the package.
 //!
-//! The topology has all of it but the paths, and these are the package's. Optional settings stay out, so that the node
-//! takes the defaults of its version.
+//! The paths are fixed by the package, and everything else comes from the topology. Optional settings are omitted, so that the
+//! node uses the defaults of its release.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -10,7 +10,7 @@ use atoll_protocol::topology::Topology;
 
 /// The file for `node`; `None` if `topology` has no such node, or no usable address of it.
 ///
-/// The node listens on all addresses of its machine, because the one in the topology may be translated on the way.
+/// The node listens on all interfaces, because its address in the topology may be translated by a NAT.
 pub fn installed(topology: &Topology, node: &Name) -> Option<String> {
     let (index, entry) = topology.node_by_name(node)?;
     let dc = &topology.dc(entry.dc)?.name;

@@ -4,7 +4,7 @@
 //! 2. Every problem is reported at once, with the key, what was found and the fix.
 //! 3. Paths are relative to the file, or to `~`.
 //! 4. `storage.rs`, `gateway.rs`, `handoff.rs`, `repair.rs`, `scale.rs` and `telemetry.rs` have a section each, with the bounds of its values.
-//! 5. `installed.rs` writes the file for a node of the package.
+//! 5. `installed.rs` generates the file for a node installed from the package.
 //!
 //! The file describes one node; keyspaces and placement live in the cluster. The certificate says who the node is; the
 //! configuration repeats it so that a mix-up is noticed at start.
@@ -48,15 +48,15 @@ pub struct Config {
     pub dc: Name,
     /// Its rack.
     pub rack: Name,
-    /// Where its data lives.
+    /// The data directory.
     pub data_dir: PathBuf,
     /// The topology file that the cluster was created from.
     pub topology: PathBuf,
-    /// Whether the node joins a cluster that runs, in place of founding one with the others of the file.
+    /// Whether the node joins a running cluster, rather than founding one with the other nodes in the topology file.
     pub join: bool,
-    /// Where it listens.
+    /// The address of the QUIC socket.
     pub listen: SocketAddr,
-    /// Where its admin port is; `None` takes a free one that only this machine reaches.
+    /// The address of the admin port; `None` selects a free loopback port.
     pub admin: Option<SocketAddr>,
     /// CA certificates that it trusts.
     pub ca: PathBuf,
@@ -64,29 +64,29 @@ pub struct Config {
     pub certificate: PathBuf,
     /// Its private key, mode 0600.
     pub key: PathBuf,
-    /// How it stores.
+    /// Storage engine settings.
     pub storage: StorageConfig,
-    /// Hints that it keeps for nodes that are away.
+    /// Hinted handoff limits.
     pub handoff: HandoffConfig,
-    /// How often replicas are compared.
+    /// Anti-entropy and purge intervals.
     pub repair: RepairConfig,
-    /// Where metrics are pushed to.
+    /// Metrics, tracing and logging settings.
     pub telemetry: TelemetryConfig,
-    /// How servers are started and ended.
+    /// Autoscaling settings.
     pub scale: ScaleConfig,
 }
 
-/// The node's sections as they are written.
+/// The node's sections before validation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawConfig {
-    /// The node's name and place.
+    /// The node's name, location and paths.
     pub node: RawNode,
-    /// Where it listens.
+    /// The listen addresses.
     pub listen: RawListen,
     /// Its credentials.
     pub tls: RawTls,
-    /// Its storage.
+    /// Storage engine settings.
     #[serde(default)]
     pub storage: RawStorage,
     /// Hinted handoff.
@@ -95,10 +95,10 @@ pub struct RawConfig {
     /// Anti-entropy.
     #[serde(default)]
     pub repair: RawRepair,
-    /// Metrics for a collector. Left out if there is nothing to say: commit `3dc9da8` refuses it.
+    /// Telemetry settings. Omitted if empty, because commit `3dc9da8` rejects the section.
     #[serde(default, skip_serializing_if = "RawTelemetry::is_empty")]
     pub telemetry: RawTelemetry,
-    /// How servers are started and ended. Left out if there is nothing to say: earlier releases refuse it.
+    /// Autoscaling settings. Omitted if empty, because earlier releases reject the section.
     #[serde(default, skip_serializing_if = "RawScale::is_empty")]
     pub scale: RawScale,
 }
@@ -113,11 +113,11 @@ pub struct RawNode {
     pub dc: String,
     /// Its rack.
     pub rack: String,
-    /// Where its data lives.
+    /// The data directory.
     pub data_dir: PathBuf,
     /// The topology file.
     pub topology: PathBuf,
-    /// Whether the node joins a running cluster. Left out if not: earlier releases refuse it.
+    /// Whether the node joins a running cluster. Omitted if false, because earlier releases reject the key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub join: bool,
 }
@@ -145,7 +145,7 @@ pub struct RawTls {
     pub key: PathBuf,
 }
 
-/// Why there is no configuration.
+/// Why a configuration could not be loaded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// The file cannot be read.
@@ -153,7 +153,7 @@ pub enum ConfigError {
     Unreadable {
         /// The file.
         path: String,
-        /// What the system says.
+        /// The I/O error.
         detail: String,
     },
     /// The file is not TOML of the right shape.
@@ -161,15 +161,15 @@ pub enum ConfigError {
     Syntax {
         /// The file.
         path: String,
-        /// What the parser says, with line and column.
+        /// The parser's error, with line and column.
         detail: String,
     },
-    /// Values that cannot be used; all of them.
+    /// One or more values are invalid.
     #[error("{path}: {} problem(s)\n{}", problems.len(), problems.join("\n"))]
     Invalid {
         /// The file.
         path: String,
-        /// One text each: key, what was found, and the fix.
+        /// One message per problem, with the key, its value and the fix.
         problems: Vec<String>,
     },
 }
@@ -268,14 +268,13 @@ fn take_name(key: &str, text: &str, problems: &mut Vec<String>) -> Option<Name> 
     }
 }
 
-/// Reads an address to listen on: an IP address or a name of this machine, with a port. Nothing or `*` before the port are all
-/// IPv4 addresses.
+/// Parses a listen address: an IP address or local host name, with a port. An empty host or `*` means all IPv4 addresses.
 fn take_address(key: &str, text: &str, problems: &mut Vec<String>) -> Option<SocketAddr> {
     let (host, port) = text.rsplit_once(':').unwrap_or((text, ""));
     let all = (host.is_empty() || host == "*").then(|| format!("0.0.0.0:{port}"));
     let resolved = all.as_deref().unwrap_or(text).to_socket_addrs();
     let addresses: Vec<SocketAddr> = resolved.map(Iterator::collect).unwrap_or_default();
-    // `localhost` is both, and topologies mostly name IPv4 addresses.
+    // Prefer IPv4: `localhost` resolves to both families, and topologies mostly use IPv4 addresses.
     let address = addresses.iter().find(|address| address.is_ipv4()).or(addresses.first());
     if address.is_none() {
         problems.push(format!(

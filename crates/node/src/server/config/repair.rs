@@ -1,9 +1,9 @@
-//! `[repair]`: how often replicas are compared when nothing is known to be missing, and how soon deletions are forgotten.
+//! `[repair]`: the interval of routine anti-entropy, and the delay before tombstones are purged.
 //!
 //! ```toml
 //! [repair]
-//! cycle = "1h"        # in this time every partition is compared once; what is known to be missing does not wait
-//! purge_after = "10m" # a deletion is purged once every replica has seen it, and no sooner than this later; the same on all nodes
+//! cycle = "1h"        # each partition is compared once per cycle; known differences are repaired sooner
+//! purge_after = "10m" # minimum delay from all replicas having a tombstone to its purge; the same on all nodes
 //! ```
 
 use std::ops::RangeInclusive;
@@ -12,35 +12,35 @@ use std::time::Duration;
 use atoll_protocol::units::parse_span;
 use serde::{Deserialize, Serialize};
 
-/// An hour: comparing partitions that do not differ costs little, and what differs rarely waits for its turn.
+/// Comparing identical partitions is cheap, and known differences are repaired without waiting for the cycle.
 const CYCLE_DEFAULT: Duration = Duration::from_secs(60 * 60);
 
-/// From a second, below which rounds would overtake each other, to thirty days.
+/// With less than a second, rounds would overlap.
 const CYCLE: RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_secs(30 * 24 * 60 * 60);
 
-/// Ten minutes: longer than any get, and than clocks are apart; what is purged sooner saves little.
+/// Longer than any get and any expected clock skew. Purging sooner would save little space.
 const PURGE_AFTER_DEFAULT: Duration = Duration::from_secs(10 * 60);
 
-/// From a second, which would cut longer gets short, to thirty days.
+/// One second to thirty days. The setting also caps the duration of a get.
 const PURGE_AFTER: RangeInclusive<Duration> = CYCLE;
 
 /// The checked section.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RepairConfig {
-    /// In this time every partition is compared once.
+    /// The period in which every partition is compared once.
     pub cycle: Duration,
     /// Deletions are purged no sooner than this after all replicas have seen them; no get lasts longer.
     pub purge_after: Duration,
 }
 
-/// `[repair]` as it is written.
+/// The `[repair]` section before validation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawRepair {
-    /// A time span.
+    /// The anti-entropy cycle, such as `1h`.
     pub cycle: Option<String>,
-    /// A time span.
+    /// The minimum delay before a tombstone is purged, such as `10m`.
     pub purge_after: Option<String>,
 }
 
@@ -51,7 +51,7 @@ impl Default for RepairConfig {
 }
 
 impl RepairConfig {
-    /// The section as it is written, for display.
+    /// Converts the section to its file form, for display.
     pub fn to_raw(&self) -> RawRepair {
         let text = |span| Some(humantime::format_duration(span).to_string());
         RawRepair { cycle: text(self.cycle), purge_after: text(self.purge_after) }
@@ -59,7 +59,7 @@ impl RepairConfig {
 }
 
 impl RawRepair {
-    /// Checks every value; a wrong one is reported, and its default returned in its place.
+    /// Validates the section. Invalid values are reported in `problems` and replaced by their defaults.
     pub(super) fn check(&self, problems: &mut Vec<String>) -> RepairConfig {
         let mut span = |name: &str, text: Option<&str>, range: RangeInclusive<Duration>, usual| {
             let Some(text) = text else { return usual };

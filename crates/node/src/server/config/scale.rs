@@ -1,9 +1,9 @@
-//! `[scale]`: how this node has servers started and ended when its datacenter scales (`atoll scale`).
+//! `[scale]`: the provider command and request cap for autoscaling (`atoll scale`).
 //!
 //! ```toml
 //! [scale]
-//! command = ["/usr/local/bin/servers", "--pool", "eu"]  # a program and its arguments; docs/reference/autoscaling.md says what it reads and writes
-//! requests_per_second_max = 5000                       # beyond, clients are told to come back; for trials with a small cluster
+//! command = ["/usr/local/bin/servers", "--pool", "eu"]  # a program and its arguments; docs/scaling.md says what it reads and writes
+//! requests_per_second_max = 5000                       # excess requests are rejected; for trials with a small cluster
 //! ```
 
 use serde::{Deserialize, Serialize};
@@ -11,26 +11,26 @@ use serde::{Deserialize, Serialize};
 /// The checked section.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScaleConfig {
-    /// The program that starts and ends servers, and its arguments; empty if there is none.
+    /// The program that starts and terminates servers, and its arguments; empty if none is configured.
     pub command: Vec<String>,
-    /// Requests of clients that this node carries out in a second, if that is limited.
+    /// An optional limit on this node's client requests per second.
     pub requests_per_second_max: Option<u32>,
 }
 
-/// `[scale]` as it is written.
+/// The `[scale]` section before validation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawScale {
     /// A program and its arguments.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub command: Vec<String>,
-    /// At least one.
+    /// The limit on client requests per second; must be positive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requests_per_second_max: Option<u32>,
 }
 
 impl ScaleConfig {
-    /// The section as it is written, for display.
+    /// Converts the section to its file form, for display.
     pub fn to_raw(&self) -> RawScale {
         RawScale {
             command: self.command.clone(),
@@ -40,7 +40,7 @@ impl ScaleConfig {
 }
 
 impl RawScale {
-    /// Whether it says nothing.
+    /// Whether no key is set.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

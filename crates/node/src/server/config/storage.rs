@@ -1,4 +1,4 @@
-//! `[storage]`: what an acknowledgement means, and how much memory and disk the engine may take.
+//! `[storage]`: durability, and the engine's limits on memory and disk bandwidth.
 //!
 //! ```toml
 //! [storage]
@@ -10,10 +10,10 @@
 //! compaction_bytes_per_second_max = "256MiB"     # leaves the rest of the disk to requests; 0 is no limit
 //! ```
 //!
-//! Every value has a default; those of the engine are the engine's own, but memtables and cache shrink to fit a memory limit
-//! below 1 GiB. Sizes are bytes, or texts with a unit.
+//! Every setting has a default. Engine settings use the engine's defaults, except that memtables and cache shrink to fit a memory
+//! limit below 1 GiB. Sizes are byte counts, or strings with a unit.
 //!
-//! Invariant: a checked section makes valid options of the engine.
+//! Invariant: a validated section yields valid engine options.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -29,32 +29,30 @@ const KIB: u64 = 1_024;
 const MIB: u64 = 1_024 * KIB;
 const GIB: u64 = 1_024 * MIB;
 
-/// Memtables that are accepted: one record of the default cap must fit a few times, and 1 GiB of log is read again after
-/// an unclean stop.
+/// Valid memtable sizes. The minimum holds a few records of the default maximum size. The maximum means replaying 1 GiB of log
+/// after a crash.
 const MEMTABLE_BYTES: RangeInclusive<u64> = 64 * KIB..=GIB;
 
-/// The fraction of the golden ratio, of 2^16.
+/// The fractional part of the golden ratio, scaled by 2^16.
 const GOLDEN_RATIO: u16 = 40_503;
 
-/// Caches that are accepted: none, up to the memory of the largest machines.
+/// Valid cache sizes: from disabled up to the memory of the largest machines.
 const CACHE_BYTES: RangeInclusive<u64> = 0..=1_024 * GIB;
 
-/// Sizes from which on values may be separated: a pointer takes about 20 bytes, so that below 64 there is little to gain;
-/// no value reaches 1 GiB, which separates none.
+/// Valid thresholds for value separation. A pointer takes about 20 bytes, so separating values below 64 gains little. No value
+/// reaches 1 GiB, so the maximum disables separation.
 const VALUE_SEPARATION_BYTES: RangeInclusive<u64> = 64..=GIB;
 
-/// Limits of background work that are accepted besides none: below 1 MiB/s a single unit would pause for half a minute;
-/// no disk writes 1 TiB/s.
+/// Valid nonzero compaction rate limits. Below 1 MiB/s, one unit of work would pause for half a minute. No disk writes 1 TiB/s.
 const COMPACTION_BYTES_PER_SECOND: RangeInclusive<u64> = MIB..=1_024 * GIB;
 
-/// Limit of background work unless the file says otherwise: half of what a slow NVMe disk writes, and more than one
-/// thread compacts.
+/// Half the write bandwidth of a slow NVMe disk, and more than one thread can compact.
 const COMPACTION_BYTES_PER_SECOND_DEFAULT: u64 = 256 * MIB;
 
-/// Limits of the scrub that are accepted besides none: below 64 KiB/s a single file would take a quarter of an hour.
+/// Valid nonzero scrub rate limits. Below 64 KiB/s, one file would take a quarter of an hour.
 const SCRUB_BYTES_PER_SECOND: RangeInclusive<u64> = 64 * KIB..=1_024 * GIB;
 
-/// Limit of the scrub unless the file says otherwise: a percent of what a disk reads; 1 TB takes a day and a half.
+/// About 1% of a disk's read bandwidth. Scrubbing 1 TB takes a day and a half.
 const SCRUB_BYTES_PER_SECOND_DEFAULT: u64 = 8 * MIB;
 
 /// The default cache takes at most this fraction of the memory limit.
@@ -70,21 +68,21 @@ const MEMTABLES: u64 = 5;
 /// Memory that a busy node needs besides cache and memtables: the program, requests in flight, filters and compaction.
 const OTHER_MEMORY_BYTES: u64 = 128 * MIB;
 
-/// Interval between syncs under `periodic` durability unless the file says otherwise.
+/// The default sync interval under `periodic` durability.
 const SYNC_INTERVAL_DEFAULT: Duration = Duration::from_millis(100);
 
 /// The storage section, checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageConfig {
-    /// What an acknowledgement means.
+    /// When writes are synced to disk.
     pub durability: Durability,
     /// Size at which a memtable is sealed, in bytes. Larger ones mean less compaction, more memory (five of them at most)
     /// and a longer recovery.
     pub memtable_bytes_max: u64,
     /// Blocks and values kept in memory for reads, in bytes; 0 keeps none. Reads that miss go to the disk.
     pub cache_bytes: u64,
-    /// Size from which on values are written once, beside the tables, in bytes. Smaller: less compaction; larger: fewer
-    /// reads per value.
+    /// Values of at least this many bytes are written once, to value files outside the tables. A lower threshold means less
+    /// compaction; a higher one means fewer reads per value.
     pub value_separation_bytes: u64,
     /// Bytes per second that compaction and relocation may write; 0 does not limit them.
     pub compaction_bytes_per_second_max: u64,
@@ -96,7 +94,7 @@ pub struct StorageConfig {
 /// What an acknowledgement of a write means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// The write is synced.
+    /// The write is synced before it is acknowledged.
     Fsync,
     /// The write is synced within this interval.
     Periodic(Duration),
@@ -116,7 +114,7 @@ pub struct RawStorage {
     /// Cache size in bytes.
     #[serde(default, deserialize_with = "deserialize_size")]
     pub cache_bytes: Option<u64>,
-    /// Size of separated values in bytes.
+    /// The threshold for value separation, in bytes.
     #[serde(default, deserialize_with = "deserialize_size")]
     pub value_separation_bytes: Option<u64>,
     /// Limit of background work in bytes per second.
@@ -157,7 +155,7 @@ impl StorageConfig {
     pub fn options(&self) -> Options {
         Options {
             memtable_bytes_max: self.memtable_bytes_max,
-            // As the engine's default: overwriting one key fills the log as fast as the memtable.
+            // The same ratio as the engine's default: overwriting one key fills the log as fast as the memtable.
             wal_segment_bytes_max: 2 * self.memtable_bytes_max,
             value_separation_bytes: self.value_separation_bytes,
             cache_bytes: self.cache_bytes,
@@ -171,9 +169,9 @@ impl StorageConfig {
 
     /// The options of the engine of `node`.
     ///
-    /// Replicas of the same keys fill at the same rate: were their memtables equally large, all would flush at the same
-    /// time, and no quorum would be quick then. So they have three quarters of the configured size or more, and neighbours in
-    /// the topology are far apart (multiples of the golden ratio; Knuth, "The Art of Computer Programming", §6.4).
+    /// Replicas of the same keys fill at the same rate. With equal memtables they would all flush at once, and slow down every
+    /// quorum. Each node therefore uses between 75% and 100% of the configured size. Multiples of the golden ratio give adjacent
+    /// node indices very different sizes (Knuth, "The Art of Computer Programming", §6.4).
     pub fn options_of(&self, node: NodeIndex) -> Options {
         let part = u64::from(node.0.wrapping_mul(GOLDEN_RATIO));
         let less = ((self.memtable_bytes_max / 4) * part) >> u16::BITS;
@@ -181,7 +179,7 @@ impl StorageConfig {
         Options { memtable_bytes_max, ..self.options() }
     }
 
-    /// The section as it is written, for display.
+    /// Converts the section to its file form, for display.
     pub fn to_raw(&self) -> RawStorage {
         let (durability, sync_interval) = match self.durability {
             Durability::Fsync => ("fsync", None),
@@ -216,7 +214,7 @@ impl Default for StorageConfig {
 }
 
 impl RawStorage {
-    /// Checks every value; a wrong one is reported, and its default returned in its place.
+    /// Validates the section. Invalid values are reported in `problems`, and the result must then not be used.
     pub(super) fn check(&self, problems: &mut Vec<String>) -> StorageConfig {
         self.check_within(Memory::of_process().limit, problems)
     }

@@ -1,4 +1,4 @@
-//! `[telemetry]`: what an OpenTelemetry collector gets, and which requests the log tells of.
+//! `[telemetry]`: export to an OpenTelemetry collector, the log level, and the slow request log.
 //!
 //! ```toml
 //! [telemetry]
@@ -6,7 +6,7 @@
 //! otlp_headers_file = "headers"   # lines such as `Authorization=Bearer TOKEN`
 //! interval = "15s"                # between two pushes of metrics
 //! slow_request = "500ms"          # a request that takes longer is logged and traced; "0s" is never
-//! log_level = "info"              # what is logged, unless the command line says it; a running node takes changes
+//! log_level = "info"              # the log filter, unless set on the command line; changes need no restart
 //! log_keys = false                # whether traces and the log name keys; otherwise they name tokens
 //! ```
 //!
@@ -23,10 +23,10 @@ use tracing_subscriber::EnvFilter;
 use crate::telemetry::otlp::resource::variable;
 use crate::telemetry::{Collector, KeyNames, TraceSettings};
 
-/// As often as Prometheus usually asks.
+/// The usual Prometheus scrape interval.
 const INTERVAL_DEFAULT: Duration = Duration::from_secs(15);
 
-/// From a second, in which a collector still answers, to an hour.
+/// Valid push intervals. The minimum leaves a collector time to reply.
 const INTERVAL: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(60 * 60);
 
 /// Half of the time that clients wait by default, and more than the longest round trip on earth.
@@ -39,27 +39,27 @@ pub struct TelemetryConfig {
     pub collector: Option<Collector>,
     /// Pause between two pushes.
     pub interval: Duration,
-    /// What is logged, if the command line does not say it.
+    /// The log filter, unless the command line sets one.
     pub log_level: Option<String>,
-    /// What is recorded of slow requests, and how keys are named.
+    /// The slow request threshold, and whether keys may appear in logs and traces.
     pub traces: TraceSettings,
 }
 
-/// `[telemetry]` as it is written.
+/// The `[telemetry]` section before validation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawTelemetry {
     /// The address of a collector.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub otlp: Option<String>,
-    /// A time span.
+    /// The interval between metric pushes, such as `15s`.
     pub interval: Option<String>,
-    /// A time span.
+    /// The slow request threshold, such as `500ms`.
     pub slow_request: Option<String>,
     /// A level, or directives such as `info,atoll_quic=debug`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log_level: Option<String>,
-    /// Whether keys may be named.
+    /// Whether keys may appear in logs and traces.
     pub log_keys: Option<bool>,
 }
 
@@ -90,10 +90,10 @@ impl TelemetrySection {
     }
 }
 
-/// Accepts what the logger accepts.
+/// Validates a log filter with the logger's own parser.
 ///
 /// # Errors
-/// What is wrong, and what to write.
+/// A message with the problem and the accepted syntax.
 pub fn check_log_level(text: &str) -> Result<String, String> {
     let filter = EnvFilter::try_new(text);
     filter.map(|_| text.to_owned()).map_err(|error| {
@@ -110,7 +110,7 @@ impl Default for TelemetryConfig {
 }
 
 impl TelemetryConfig {
-    /// Where telemetry is pushed to, if anywhere: the configuration counts before the environment.
+    /// The collector to push to, if any. The configuration takes precedence over the environment.
     pub fn choose_collector(&self) -> Option<Collector> {
         self.collector.clone().or_else(|| {
             Collector::from_environment().unwrap_or_else(|error| {
@@ -131,7 +131,7 @@ impl TelemetryConfig {
         read.map_err(|error| format!("  telemetry.otlp_headers_file: {}: {error}", path.display()))
     }
 
-    /// The section as it is written, for display.
+    /// Converts the section to its file form, for display.
     pub fn to_raw(&self) -> RawTelemetry {
         let slow = self.traces.slow_request.unwrap_or_default();
         RawTelemetry {
@@ -145,12 +145,12 @@ impl TelemetryConfig {
 }
 
 impl RawTelemetry {
-    /// Whether it says nothing.
+    /// Whether no key is set.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Checks every value; a wrong one is reported, and its default returned in its place.
+    /// Validates the section. Invalid values are reported in `problems` and replaced by their defaults.
     pub(super) fn check(&self, problems: &mut Vec<String>) -> TelemetryConfig {
         let collector = self.otlp.as_ref().and_then(|text| {
             let parsed = text.parse::<Collector>();

@@ -108,7 +108,7 @@ fn what_is_shown_means_the_same() {
 #[test]
 fn bounds_are_inside_and_problems_name_value_bound_and_fix() {
     let tib: u64 = 1 << 40;
-    // Key, smallest and largest that are accepted, smallest and largest that are not.
+    // Columns: key, minimum and maximum valid value, invalid values.
     let rows: [(&str, [u64; 2], &[u64]); 5] = [
         ("memtable_bytes_max", [65_536, 1 << 30], &[0, 65_535, (1 << 30) + 1]),
         ("cache_bytes", [0, tib], &[tib + 1]),

@@ -1,6 +1,6 @@
-//! What would keep a node from starting, without starting it.
+//! Finds the problems that would prevent a node from starting, without starting it.
 //!
-//! The same functions that a start uses, in the same order, except that a problem does not hide those behind it.
+//! It runs the startup checks in the same order, but continues after a failure where it can.
 //!
 //! Invariants
 //! - Nothing is written, locked or listened on.
@@ -13,20 +13,20 @@ use super::start::load_credentials;
 use super::topology::{find_own, load_topology};
 use crate::server::config::Config;
 
-/// What was found.
+/// The result of the checks.
 #[derive(Debug)]
 pub struct Checked {
-    /// What would keep the node from starting.
+    /// Errors that would prevent startup.
     pub problems: Vec<StartError>,
-    /// What is legal and yet probably not meant.
+    /// Settings that are valid but probably unintended.
     pub warnings: Vec<Problem>,
 }
 
-/// Checks what `config` names: the topology, this node's place in it, and the credentials at `now`.
+/// Checks the topology file, this node's entry in it, and the validity of the credentials at `now`.
 pub fn check(config: &Config, now: WallTime) -> Checked {
     let topology = match load_topology(&config.topology) {
         Ok(topology) => topology,
-        // Without the topology it is not known whose certificate it should be.
+        // The certificate's expected identity depends on the topology.
         Err(error) => return Checked { problems: vec![error], warnings: Vec::new() },
     };
     // A node that joins is added to the cluster, not to the file.

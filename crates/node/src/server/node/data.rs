@@ -1,11 +1,11 @@
-//! A node's data directory: opened, and known to be ours.
+//! Opens a node's data directory and verifies that it belongs to this node.
 //!
 //! Shared by `start.rs` (real files) and the simulator (simulated ones): the order of these steps is part of what is
 //! tested.
 //!
 //! 1. The engine is opened first: its lock is the data directory's lock. Its disk is metered from the first sync on.
-//! 2. The metadata is opened (made under another name, on first use), and its name made durable; it says whose the directory
-//!    is, on first use it is written down.
+//! 2. The metadata is opened, and its directory entry synced. On first use it is created under a temporary name and records the
+//!    directory's owner; later starts verify the owner.
 //! 3. The stored topology and keyspaces are read. A new directory gets those that the node was given.
 //! 4. The hints are opened; damaged ones are dropped.
 //! 5. [`Data::begin_incarnation`], last of all, removes the clean marker and hands out the incarnation.
@@ -24,22 +24,22 @@ use crate::runtime::env::Env;
 use crate::store::meta::{LastStop, Meta, MetaError, Owner};
 use crate::store::replica::JoinRecords;
 
-/// The metadata file, and its name while it is made.
+/// The name of the metadata file, and its temporary name during creation.
 pub(super) const META: &str = "meta.redb";
 const META_NEW: &str = "meta.redb.new";
 
 /// The folder of the hint store.
 const HINTS: &str = "hints";
 
-/// What a node keeps in its data directory.
+/// The open contents of a data directory.
 pub struct Data {
     /// The storage engine, open.
     pub engine: Arc<Engine>,
-    /// Where its syncs are counted.
+    /// The engine's fsync statistics.
     pub syncs: Arc<SyncMeter>,
     /// The hints for others.
     pub hints: HintStore,
-    /// The metadata, claimed.
+    /// The metadata, with its owner verified.
     pub meta: Arc<Meta>,
     /// The topology to serve with.
     pub topology: Arc<Topology>,
@@ -58,7 +58,7 @@ pub struct DataDisks {
     pub storage: Arc<dyn Disk>,
 }
 
-/// Who opens a data directory, and with which topology.
+/// The expected owner of a data directory, and its initial topology.
 pub struct Claim {
     /// The node.
     pub owner: Owner,
@@ -67,7 +67,7 @@ pub struct Claim {
 }
 
 impl Data {
-    /// Opens everything and checks that it is the claimant's. Blocks on disk.
+    /// Opens the directory and verifies that it belongs to `claim.owner`. Blocks on disk I/O.
     ///
     /// # Errors
     /// [`StartError`]; nothing of another node's directory was changed.
@@ -119,8 +119,8 @@ impl Data {
         })
     }
 
-    /// What to begin with (`opening.rs`). After the last thing that can fail, so that a start that fails does not count as a
-    /// life.
+    /// Begins a new incarnation (`opening.rs`). Call this after every other step that can fail, so that a failed start does not
+    /// count as a run.
     ///
     /// # Errors
     /// [`StartError`]; nothing may be served then.
@@ -139,8 +139,8 @@ impl Data {
     }
 }
 
-/// Makes the metadata file, if there is none. Under another name first: a crash in the midst of its creation leaves a file that
-/// redb does not open any more. Its name is durable on return; redb syncs its file, never the file's name.
+/// Creates the metadata file if it is missing. It is built under a temporary name, because redb cannot open a file whose creation
+/// was interrupted. The directory is synced too, since redb syncs only the file.
 pub(super) fn create_meta(
     root: &dyn Disk,
     open: impl Fn(&str) -> Result<Meta, MetaError>,

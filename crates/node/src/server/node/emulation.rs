@@ -1,4 +1,4 @@
-//! The peers of the link emulator, by the current topology. Only for nodes that were started with `--wan` or `--allow-faults`.
+//! Keeps the link emulator's peers in sync with the topology. Only for nodes started with `--wan` or `--allow-faults`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -17,9 +17,9 @@ pub enum StartError {
         "the certificate says {found}, the configuration says {expected}; use this node's certificate, or correct [node]"
     )]
     Identity {
-        /// By the certificate.
+        /// The identity in the certificate.
         found: Box<Identity>,
-        /// By the configuration.
+        /// The identity in the configuration.
         expected: Box<Identity>,
     },
     /// The topology file cannot be read.
@@ -27,7 +27,7 @@ pub enum StartError {
     TopologyUnreadable {
         /// The file.
         path: String,
-        /// What the system says.
+        /// The I/O error.
         detail: String,
     },
     /// The topology file has problems.
@@ -35,15 +35,15 @@ pub enum StartError {
     Topology {
         /// The file.
         path: String,
-        /// All of them.
+        /// All problems found.
         problems: Problems,
     },
-    /// This node is not in the topology, or elsewhere in it.
+    /// This node is missing from the topology, or is listed in another datacenter or rack.
     #[error("topology {path}: {detail}")]
     NotMember {
         /// The file.
         path: String,
-        /// What differs.
+        /// A description of the mismatch.
         detail: String,
     },
     /// The data directory cannot be made or read.
@@ -51,16 +51,16 @@ pub enum StartError {
     DataDirectory {
         /// The directory.
         path: String,
-        /// What the system says.
+        /// The I/O error.
         detail: String,
     },
-    /// Metadata.
+    /// The metadata store failed.
     #[error(transparent)]
     Meta(#[from] MetaError),
-    /// Storage.
+    /// The storage engine failed.
     #[error("storage: {0}")]
     Storage(#[from] atoll_storage::Error),
-    /// The socket.
+    /// The socket could not be bound.
     #[error(transparent)]
     Bind(#[from] BindError),
 }

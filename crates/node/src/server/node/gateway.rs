@@ -1,4 +1,4 @@
-//! What a gateway may use of its node: authentication, in-process links, and telemetry. Every way to data checks grants.
+//! The node's interface for gateways: authentication, in-process links and telemetry. All data access checks grants.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub struct GatewayHost {
 }
 
 impl Node {
-    /// Gives it the engine for Lua scripts. Every node needs one, because scripts run at the replicas of their keys.
+    /// Installs the Lua engine. Every node needs one, because scripts run at the replicas of their keys.
     pub fn install_script_engine(&self, engine: Arc<dyn ScriptEngine>) {
         self.coordinator.scripts().install(engine);
     }
@@ -89,7 +89,7 @@ impl GatewayHost {
         self.service.overview_with_cuts(is_cut)
     }
 
-    /// What clients can do, including with serial keyspaces. `is_cut` is as for [`overview`](Self::overview).
+    /// The availability of each level, including for serial keyspaces. `is_cut` is as for [`overview`](Self::overview).
     pub fn availability(&self, is_cut: &dyn Fn(&Name, &Name) -> bool) -> ClusterAvailability {
         self.service.availability(is_cut)
     }

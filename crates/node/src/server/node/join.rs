@@ -1,7 +1,7 @@
-//! Joins a running cluster: gets its topology and keeps it, so that the node starts like any other.
+//! Joins a running cluster by fetching and storing its topology. The node then starts normally.
 //!
 //! 1. A node with `join = true` and an empty data directory asks the nodes in its topology file.
-//! 2. Until an operator has added it (`atoll topology add`), it says so in its log and asks again.
+//! 2. It logs a warning and retries until an operator adds it (`atoll topology add`).
 //! 3. Then it stores the topology. Later starts find that, and ask no other node.
 
 use std::fmt::Display;
@@ -27,7 +27,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// if the node founds a cluster, or has joined before.
 ///
 /// # Errors
-/// [`StartError`] that waiting does not repair.
+/// A [`StartError`] that retrying cannot fix.
 ///
 /// # Cancellation
 /// Nothing is stored until the node has been added.

@@ -1,4 +1,4 @@
-//! A node: everything put together, from its data directory to its sockets.
+//! Assembles a node from its components, and starts and stops it.
 //!
 //! ```text
 //! Config ─▶ start.rs: claim data directory, begin a life, open the engine, agree on the topology
@@ -15,7 +15,7 @@
 //!
 //! Invariants
 //! - The clean marker is written only after every task that could mint has ended and the engine is closed.
-//! - There is no clean marker after a life whose minted records are not all on disk: its incarnation ends with it.
+//! - No clean marker is written unless all minted records are on disk. The incarnation is then never resumed.
 //! - A node that cannot store stops at once (fail-stop), and its next start is a new incarnation.
 
 mod check;
@@ -86,30 +86,30 @@ pub use parts::NodeParts;
 pub use start::{NodeOptions, Wan, start};
 pub use topology::load_topology;
 
-/// Longest time for which requests wait that come while the node stops: they are to be asked elsewhere within their deadlines.
+/// How long requests that arrive during shutdown are held before they are rejected. Clients need time to retry at another node.
 const REFUSE_AFTER: Duration = Duration::from_millis(200);
 
-/// Longest wait for operations under way when the node stops: a default request's budget and as much again.
+/// The longest wait for operations in flight at shutdown: twice the default request timeout.
 const DRAIN_MAX: Duration = Duration::from_secs(2);
 
-/// Time in which the last answers leave: what it takes to write them to the socket.
+/// The time allowed for writing the last replies to the socket.
 const FAREWELL: Duration = Duration::from_millis(2);
 
-/// Longest time for which clients are answered that may not have heard yet that the node stops. It is one round trip to the furthest,
-/// and as much again for lost packets and busy machines.
+/// The longest time to keep replying to clients that may not have received the shutdown notice. The actual wait is twice the
+/// round trip to the farthest client, to allow for lost packets and busy machines.
 const NOTICE_MAX: Duration = Duration::from_secs(1);
 
-/// Longest wait for the goodbyes to peers: a few round trips of 200 ms. A handshake that was under way would take
-/// QUIC's three seconds.
+/// The longest wait for connections to close: a few round trips of 200 ms. Without it, a pending handshake would delay shutdown
+/// by QUIC's three seconds.
 const GOODBYE_MAX: Duration = Duration::from_secs(1);
 
-/// Pause between two looks at the operations under way while draining: clients wait meanwhile.
+/// How often operations in flight are polled while draining. It is short because clients are waiting.
 const DRAIN_POLL: Duration = Duration::from_millis(1);
 
 /// A running node.
 pub struct Node {
     deps: Deps,
-    /// Membership's: it must stop dialling before the links are closed.
+    /// The membership tasks. They are separate because dialling must stop before the links are closed.
     dial_tasks: Tasks,
     transport: Arc<dyn Transport>,
     links: LinkServer,
@@ -127,17 +127,17 @@ pub struct Node {
 }
 
 impl Node {
-    /// What it has counted.
+    /// The node's event counters.
     pub fn counters(&self) -> &Counters {
         &self.deps.counters
     }
 
-    /// The topology that it has.
+    /// The node's current topology.
     pub fn topology(&self) -> Arc<Topology> {
         self.deps.cluster.view().topology.clone()
     }
 
-    /// Whether the topology names its data directory. The first ones name none.
+    /// Whether the topology records this node's data directory, or is an initial one that records none.
     pub fn is_named(&self) -> bool {
         let (topology, own) = (self.topology(), self.directory.own());
         let named = topology.member(self.deps.cluster.own()).directory;
@@ -149,7 +149,7 @@ impl Node {
         self.deps.cluster.is_removed()
     }
 
-    /// How often its data directory was filled again because it lacked something.
+    /// How many times the data directory was refilled after losing data.
     pub fn refills(&self) -> u64 {
         self.directory.own().generation
     }
@@ -159,22 +159,22 @@ impl Node {
         self.deps.cluster.health.has(Impairment::ClockDisputed)
     }
 
-    /// Its anti-entropy.
+    /// The anti-entropy component.
     pub fn repair(&self) -> &Repair {
         &self.repair
     }
 
-    /// Its hints for others.
+    /// The hinted handoff component.
     pub fn handoff(&self) -> &Handoff {
         &self.handoff
     }
 
-    /// Its purging of deletions.
+    /// The tombstone purging component.
     pub fn purge(&self) -> &Purge {
         &self.purge
     }
 
-    /// How it scales its datacenter.
+    /// The autoscaling component.
     pub fn scaling(&self) -> &Scaling {
         &self.scaling
     }
@@ -279,12 +279,12 @@ impl Node {
         }
     }
 
-    /// Has the files of its certificates loaded again.
+    /// Requests a reload of the certificate files.
     pub fn reload(&self) {
         self.certificates.iter().for_each(Certificates::reload);
     }
 
-    /// Answers on an admin port from now on.
+    /// Starts serving the admin port.
     fn open_admin_port(&self, socket: AdminSocket) {
         let Deps { env, tasks, conditions, .. } = &self.deps;
         if let Some(trouble) = socket.trouble() {
@@ -297,7 +297,7 @@ impl Node {
     /// Drains, closes, flushes, and writes the clean marker.
     ///
     /// # Errors
-    /// What storage or metadata say; the next start is then a new incarnation.
+    /// A storage or metadata error. The next start then uses a new incarnation.
     pub async fn stop(self) -> Result<(), StartError> {
         let Deps { env, tasks, storage_tasks, peers, meta, replica, .. } = self.deps.clone();
         tracing::info!(operations = self.coordinator.operations().running(), "stopping: draining");
@@ -339,7 +339,7 @@ impl Node {
             if !replica.has_unwritten() {
                 meta.end_incarnation(replica.incarnation(), &replica.minted(), sequence)?;
             }
-            // Last: whatever is wrong with hints, records are flushed.
+            // Close the hints last, so that an error there cannot prevent the records from being flushed.
             replicated.into_iter().for_each(|stamp| handoff.mark_complete(stamp));
             hints.close()?;
             Ok::<(), StartError>(())
@@ -349,7 +349,7 @@ impl Node {
         Ok(())
     }
 
-    /// Waits until no request is under way that was begun, for so long at most.
+    /// Waits until all started requests have finished, or for at most `limit`.
     async fn until_idle(&self, limit: Duration) {
         let env = &self.deps.env;
         let deadline = env.mono().after(limit);
@@ -365,7 +365,7 @@ impl Node {
     }
 }
 
-/// Has `service` answer on the links that come in.
+/// Starts accepting incoming links and serving them with `service`.
 fn accept_links(deps: &Deps, service: &Service, transport: Arc<dyn Transport>) -> LinkServer {
     let links = LinkServer::new(deps.tasks.clone(), deps.peers.clone(), Arc::new(service.clone()));
     transport.audit_refusals(service.audit());

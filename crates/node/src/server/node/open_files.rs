@@ -1,27 +1,26 @@
-//! The process's limit on open files: every table and every value file of the engine is one.
+//! Raises the process's limit on open files. The engine keeps every table and value file open.
 //!
 //! Systems hand out a low soft limit for the sake of programs that use `select`, and a high hard one for those that raise
 //! it. A node raises it as far as it may.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Open files that a node should be able to have: with tables of 16 MiB and value files of 64 MiB, about 100 GiB of data,
-/// connections beside them.
+/// The recommended minimum. With 16 MiB tables and 64 MiB value files, it covers about 100 GiB of data plus connections.
 const OPEN_FILES_MIN: u64 = 4_096;
 
 /// The soft limit that macOS always accepts. It may report an unlimited hard limit and still refuse that.
 const DARWIN_OPEN_MAX: u64 = 10_240;
 
-/// What becomes of the limit.
+/// How to change the soft limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Plan {
-    /// It is as high as it may be.
+    /// It already equals the hard limit.
     Keep,
-    /// To the hard limit; `None` is none.
+    /// Raise it to the hard limit; `None` means unlimited.
     Raise(Option<u64>),
 }
 
-/// Raises the soft limit to the hard one, says so, and warns if that is little.
+/// Raises the soft limit to the hard limit, and warns if it is still low.
 pub(super) fn raise_open_files() {
     let found = getrlimit(Resource::Nofile);
     if let Plan::Raise(to) = plan(&found) {

@@ -1,10 +1,10 @@
-//! Which data directory this is, and what the node begins with on it.
+//! Identifies the data directory at startup, and chooses the node's incarnation.
 //!
-//! 1. Metadata and store are compared: each knows the other (`protocol::directory::Found`).
-//! 2. A directory that lost one of them gets another id, and forgets its purge frontiers.
-//! 3. The start is counted. From here on another start on a copy of this directory can be told from this one.
-//! 4. A life begins, under an incarnation that was never used. That of the last clean stop goes on once the other nodes have
-//!    confirmed that nothing came after it: this may be a copy.
+//! 1. The metadata and the store refer to each other, and are checked for consistency (`protocol::directory::Found`).
+//! 2. A directory that has lost either of them gets a new ID and discards its purge frontiers.
+//! 3. The start counter is incremented, which distinguishes this directory from an older copy of it.
+//! 4. The node starts under a new incarnation, because the directory may be such a copy. It resumes the incarnation of the last
+//!    clean stop once its peers confirm that they have seen no later state.
 
 use atoll_protocol::directory::{Found, Memory, Opening};
 use atoll_protocol::ids::{DirectoryId, Incarnation};
@@ -17,18 +17,18 @@ use crate::runtime::env::Env;
 use crate::store::meta::{BegunIncarnation, LastStop, Meta, OwnDirectory};
 use crate::store::replica::BINDING;
 
-/// What a node begins with.
+/// The state that a node starts from.
 #[derive(Clone, Debug)]
 pub struct StartState {
-    /// What to mint under, and the purge frontiers.
+    /// The incarnation for new dots, and the purge frontiers.
     pub life: BegunIncarnation,
     /// The data directory.
     pub directory: Opened,
 }
 
-/// Begins a life on an opened data directory.
+/// Begins an incarnation on an open data directory.
 pub(super) fn begin(env: &Env, engine: &Engine, meta: &Meta) -> Result<StartState, StartError> {
-    // A clean stop leaves no log, and so no torn end of one: what was there may have been written since.
+    // A clean stop leaves no log, so a torn log tail may hold writes made after that stop.
     let is_whole = engine.statistics().torn_bytes == 0;
     let sequence = engine.sequence();
     let (directory, opening) = identify(env, engine, meta)?;
@@ -52,7 +52,7 @@ pub(super) fn begin(env: &Env, engine: &Engine, meta: &Meta) -> Result<StartStat
     Ok(StartState { life, directory })
 }
 
-/// Which directory this is, with this start counted, durably.
+/// Identifies the directory, and durably increments its start counter.
 fn identify(
     env: &Env,
     engine: &Engine,
@@ -72,7 +72,7 @@ fn identify(
     let known = noted.filter(|_| matches!(opening, Opening::Whole { .. }));
     let id = match (opening, known, bound_to) {
         (_, Some(known), _) => known.id,
-        // An earlier start ended before the metadata had it.
+        // An earlier start wrote the ID to the store, but ended before writing it to the metadata.
         (Opening::Blank | Opening::Whole { .. }, None, Some(bound_to)) => bound_to,
         _ => DirectoryId(env.random_u64()),
     };
@@ -92,7 +92,7 @@ fn identify(
         generation: noted.map_or(0, |noted| noted.generation),
         starts: known.map_or(0, |known| known.starts) + 1,
         sequence: engine.sequence(),
-        // That a directory is being filled is stored by `healing/data_dir`.
+        // `healing/data_dir` is responsible for storing the refilling state.
         standing: opening.stored(),
         memory: match noted {
             Some(noted) => noted.memory,

@@ -1,4 +1,4 @@
-//! What a node is made of.
+//! The dependencies from which a node is assembled.
 
 use std::sync::Arc;
 
@@ -29,9 +29,9 @@ use crate::store::replica::Replica;
 use crate::telemetry::Tracer;
 use crate::telemetry::conditions::Conditions;
 
-/// What a node is made of.
+/// The dependencies and settings needed to start a node.
 pub struct NodeParts {
-    /// Time, chance, tasks.
+    /// Clocks, randomness and task spawning.
     pub env: Env,
     /// The network.
     pub transport: Arc<dyn Transport>,
@@ -39,11 +39,11 @@ pub struct NodeParts {
     pub faults: Arc<dyn Faults>,
     /// The storage engine, open.
     pub engine: Arc<Engine>,
-    /// The metadata, claimed.
+    /// The metadata, with its owner verified.
     pub meta: Arc<Meta>,
-    /// What to mint under.
+    /// The initial incarnation and the state of the data directory.
     pub life: StartState,
-    /// The topology and this node's place in it.
+    /// The initial topology.
     pub topology: Arc<Topology>,
     /// This node and its datacenter.
     pub own: (NodeIndex, DcIndex),
@@ -61,21 +61,21 @@ pub struct NodeParts {
     pub repair: RepairPacing,
     /// How purging is paced.
     pub purge: PurgePacing,
-    /// What the scrub may read.
+    /// The scrub's read rate limit.
     pub scrub: RateLimit,
     /// Where hints are kept.
     pub hints: HintStore,
-    /// How many hints, and for how long.
+    /// The size and age limits of hints.
     pub hint_limits: HandoffLimits,
-    /// Where the engine's syncs are counted.
+    /// The engine's fsync statistics.
     pub syncs: Arc<SyncMeter>,
-    /// Where spans go.
+    /// Records trace spans.
     pub tracer: Tracer,
-    /// How it has servers started and ended.
+    /// The inputs of autoscaling.
     pub scaling: ScalingParts,
 }
 
-/// What all parts of the node have in common; the replica runs from here on.
+/// Builds the handles that all components share, and starts the replica.
 pub(super) fn deps(parts: &NodeParts) -> Deps {
     let NodeParts { env, engine, meta, topology, .. } = parts;
     let stopping = env.clone();
@@ -85,7 +85,7 @@ pub(super) fn deps(parts: &NodeParts) -> Deps {
     let replica = Replica::start(env.clone(), &storage_tasks, engine.clone(), partitions, life);
     let keyspaces = parts.keyspaces.clone();
     let cluster = Cluster::new(parts.own, topology.clone(), keyspaces, meta.clone());
-    // The others are told how far this node's store is.
+    // The store's sequence number is reported to peers.
     let stored = engine.clone();
     let sequence = move || stored.sequence();
     Deps {

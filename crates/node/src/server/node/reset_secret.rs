@@ -1,7 +1,7 @@
 //! A secret that outlives the process, so that peers and clients notice a restart at once.
 //!
-//! After a restart, packets of old connections are answered with a token that only this node can make (a stateless reset, RFC 9000
-//! §10.3). The tokens follow from the secret. Who has it can end connections of this node, and nothing else.
+//! After a restart, packets of old connections are answered with a token that only this node can compute (a stateless reset, RFC
+//! 9000 §10.3). The tokens are derived from the secret. A leaked secret allows only resetting this node's connections.
 
 use std::fs;
 use std::io::{self, Write};
@@ -10,11 +10,12 @@ use std::path::Path;
 
 use crate::runtime::env::Env;
 
-/// Its file in the data directory, and the name under which that is written.
+/// The secret's file in the data directory, and its temporary name.
 const FILE: &str = "reset.key";
 const FILE_NEW: &str = "reset.key.new";
 
-/// The secret in `data_dir`, made on first use. `None` if it cannot be kept: restarts are then noticed after QUIC's idle time-out.
+/// Loads the secret from `data_dir`, creating it on first use. Returns `None` if it cannot be stored; restarts are then detected
+/// only by QUIC's idle timeout.
 pub(super) fn keep(env: &Env, data_dir: &Path) -> Option<[u8; 32]> {
     if let Some(known) = fs::read(data_dir.join(FILE)).ok().and_then(|it| it.try_into().ok()) {
         return Some(known);

@@ -37,10 +37,10 @@ use crate::store::meta::{Meta, Owner};
 use crate::telemetry::otlp::exporters;
 use crate::telemetry::{Resource, SpanQueue, Tracer};
 
-/// Threads for requests that one socket receives for. One task receives, and that is a tenth of the work for small packets.
+/// Request threads per socket. Each socket has one receiving task, and receiving is a tenth of the work for small packets.
 const THREADS_PER_SOCKET: usize = 4;
 
-/// How a node is started besides its configuration.
+/// Startup options that are not in the configuration file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeOptions {
     /// Whether it accepts fault commands.
@@ -52,9 +52,9 @@ pub struct NodeOptions {
 /// Whether the topology's round-trip times are emulated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wan {
-    /// Yes, in the UDP socket.
+    /// Delays are injected at the UDP socket.
     Emulated,
-    /// No: the network is what it is.
+    /// No delays are added.
     Real,
 }
 
@@ -144,7 +144,7 @@ impl NodeOptions {
 }
 
 impl ScalingParts {
-    /// What `config` says.
+    /// Builds the inputs of autoscaling from `config`.
     pub fn of(config: &Config) -> Self {
         let Config { scale, data_dir, .. } = config;
         let provider = |command| Arc::new(command) as Arc<dyn Provider>;
@@ -202,7 +202,7 @@ fn export_telemetry(node: &Node, config: &Config, spans: Option<(SpanQueue, Span
     }
 }
 
-/// This node, as a collector knows it.
+/// The OpenTelemetry resource attributes of this node.
 fn resource(config: &Config) -> Resource {
     let facts = [
         ("service.name", "atoll"),
@@ -246,7 +246,7 @@ pub(super) fn load_credentials(
     Ok(credentials)
 }
 
-/// The stored lists of revoked certificates, and credentials that go by them. Lists that are not usable any more are left out.
+/// Loads the stored revocation lists and applies them to `credentials`. Invalid lists are logged and ignored.
 fn with_revoked(
     meta: &Meta,
     credentials: Credentials,
@@ -264,7 +264,7 @@ fn with_revoked(
     }
 }
 
-/// Who owns the data directory of the node that `config` describes.
+/// The expected owner of the data directory in `config`.
 pub(super) fn owner(config: &Config, topology: &Topology) -> Owner {
     Owner {
         cluster: topology.cluster().clone(),

@@ -1,9 +1,9 @@
 //! The workers that flush and compact, and sync on an interval.
 //!
-//! 1. Two workers of one kind: while one compacts, the other flushes what is sealed.
-//! 2. An idle worker waits until much was written, or for a moment ([`IDLE_PAUSE`]).
-//! 3. After a unit, `pace.rs` says how long compaction and relocation pause; after a failure only flushes are tried for a while.
-//!    The rewrite of values also pauses for requests, unless it is overdue.
+//! 1. There are two identical workers, so one can flush sealed memtables while the other compacts.
+//! 2. An idle worker wakes when enough has been written, or after [`IDLE_PAUSE`].
+//! 3. After each unit of work, `pace` computes how long compaction and relocation pause. After a failure, only flushes run for a
+//!    while. Value rewriting also yields to requests, unless it is overdue.
 //! 4. Every [`RECLAIM_EVERY`] a worker asks the engine whether deleted data is worth reclaiming; the first two do the work.
 //! 5. Under `periodic` durability another worker syncs the log on its interval.
 //!
@@ -35,8 +35,7 @@ use crate::store::replica::WriteSignal;
 /// Workers that flush and compact: the engine does one of each at a time.
 const COMPACTORS: usize = 2;
 
-/// Longest pause of a worker that found nothing to do, or has to wait: a trickle of writes that does not wake it fills a
-/// memtable in seconds.
+/// The longest sleep of an idle or paused worker. A write rate too low to wake it needs seconds to fill a memtable.
 const IDLE_PAUSE: Duration = Duration::from_millis(100);
 
 /// Pause after an error: long enough not to fill the log with it.
@@ -59,7 +58,7 @@ pub(super) struct Maintenance {
     pub(super) pacer: Arc<Pacer>,
 }
 
-/// What the compactors share.
+/// State shared by the compaction workers.
 #[derive(Default)]
 struct Shared {
     held: Held,
@@ -67,14 +66,15 @@ struct Shared {
     is_flushing: bool,
     /// Bytes that compaction and relocation have written, as last seen.
     seen_bytes: u64,
-    /// The end of the pause of the rewrite.
+    /// When value rewriting may resume.
     rewrite_at: MonoTime,
 }
 
-/// What a visit to the engine came to.
+/// The result of one maintenance call to the engine.
 struct Visit {
     progress: Result<Progress, Error>,
-    /// Read only after compaction and relocation: it costs a look at every file.
+    /// The total bytes rewritten, and the remaining debt. Read only after compaction or relocation, because it iterates over all
+    /// files.
     after: Option<(u64, Debt)>,
 }
 
@@ -187,12 +187,12 @@ impl Maintenance {
                 }
                 Next::Step
             }
-            // Nothing is known of the log any more.
+            // The state of the write-ahead log is unknown.
             Err(error) if error.may_have_applied() => {
                 self.env.exit(&format!("storage maintenance failed: {error}"));
             }
-            // A damaged table or a full disk: nothing changed, the rest still serves. Stopping would only
-            // meet the same table again at the next start.
+            // A damaged table or a full disk. Nothing has changed and the other data is still served. A restart would only hit
+            // the same table again.
             Err(error) => {
                 tracing::error!(%error, "storage maintenance failed; trying again");
                 report.error(error.to_string());
@@ -253,14 +253,14 @@ impl Maintenance {
             });
             Visit { progress, after }
         };
-        // Writers would soon wait for this job, and beside them a job of low priority takes ten times as long.
+        // Use normal priority if writers are about to stall on this job: under load, a low-priority job takes ten times as long.
         match is_overdue || self.pacing.is_near_bound(self.engine.debt()) {
             true => self.env.blocking(job).await,
             false => self.env.background(job).await,
         }
     }
 
-    /// Holds compaction back for as long as what was just written asks for, behind what it was held back for already.
+    /// Charges the bytes just written to the rate limit, extending any current compaction pause.
     fn account(&self, shared: &Mutex<Shared>, took: Duration, (bytes, debt): (u64, Debt)) {
         let mut shared = shared.lock();
         let written = bytes.saturating_sub(shared.seen_bytes);

@@ -83,7 +83,7 @@ async fn sealed_memtables_are_flushed_and_tables_compacted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_compacts_slowly_flushes_all_the_same() {
     within_patience(async {
-        // A limit that no unit meets: the first one pauses for minutes.
+        // With this rate limit, the first compaction causes a pause of minutes.
         let mut bench = Bench::new(1);
         bench.start();
         while bench.maintenance.engine.statistics().compactions == 0 {

@@ -1,15 +1,15 @@
-//! When background work of the storage engine may go on: pure decisions for `maintenance.rs`.
+//! Rate limiting of the storage engine's background work, as pure functions for `maintenance`.
 //!
-//! 1. A unit of compaction or relocation that wrote faster than the limit earns a pause ([`plan_pause`]); so that the
-//!    device keeps something for reads and for the log.
+//! 1. A unit of compaction or relocation that exceeds the rate limit is followed by a pause ([`plan_pause`]), which leaves disk
+//!    bandwidth for reads and the log.
 //! 2. While a pause lasts, one task may still flush, when a memtable is sealed ([`plan_turn`]).
-//! 3. Debt comes first: near a bound at which writers would have to do the work themselves, nothing pauses.
+//! 3. Pauses are skipped when the compaction debt nears a limit at which writers would have to do the work themselves.
 //! 4. After a failure nothing but flushes is tried for a while: a damaged table that a compaction meets must not keep
 //!    memtables from being flushed.
 //!
 //! Invariants
 //! - A flush is never paced.
-//! - The limit holds on average between two debts: a unit that was done out of turn is paid for later.
+//! - While the debt is low, the limit holds on average: work done during a pause extends the pause.
 
 #[cfg(test)]
 mod tests;
@@ -24,15 +24,15 @@ use crate::runtime::throttle::RateLimit;
 /// How background work is paced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pacing {
-    /// What compaction and relocation may write.
+    /// The write rate limit for compaction and relocation.
     limit: RateLimit,
-    /// Tables in level 0 from which on writers are throttled.
+    /// The number of level 0 tables at which writers are throttled.
     tables_l0_near_max: u64,
-    /// Sealed memtables beyond which writers flush themselves.
+    /// The number of sealed memtables above which writers must do the flushing.
     memtables_sealed_max: u64,
 }
 
-/// What holds background work back.
+/// The current pauses of background work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Held {
     /// The end of the pause of compaction and relocation.
@@ -41,19 +41,19 @@ pub(super) struct Held {
     pub(super) failed_until: MonoTime,
 }
 
-/// What a task of maintenance does next.
+/// The next action of a maintenance worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Turn {
-    /// Whatever is due.
+    /// Run any work that is due.
     Everything,
-    /// A memtable waits for its flush, and nothing else is to be begun.
+    /// Flush a sealed memtable, and start nothing else.
     Flush,
-    /// Wait so long, or until something was written.
+    /// Sleep for this long, or until woken by writes.
     Wait(Duration),
 }
 
 impl Pacing {
-    /// Pacing to `bytes_per_second_max` (0: none) of an engine with `options`.
+    /// Limits an engine with `options` to `bytes_per_second_max`; 0 means unlimited.
     pub fn new(options: &Options, bytes_per_second_max: u64) -> Self {
         Self {
             limit: RateLimit { bytes_per_second_max },
@@ -62,19 +62,19 @@ impl Pacing {
         }
     }
 
-    /// Whether `debt` is near a bound: level 0 is nearly full, or the sealed memtables are one short of theirs.
+    /// Whether level 0 is nearly full, or the number of sealed memtables is within one of its limit.
     pub(super) fn is_near_bound(&self, debt: Debt) -> bool {
         let sealed_near = self.memtables_sealed_max.saturating_sub(1).max(1);
         debt.tables_l0 >= self.tables_l0_near_max || debt.memtables_sealed >= sealed_near
     }
 }
 
-/// The pause after a unit that wrote `written` bytes in `took`: what the limit would have taken, less what was taken.
+/// The pause after writing `written` bytes in `took`: the time needed at the rate limit, minus `took`.
 pub(super) fn plan_pause(written: u64, took: Duration, debt: Debt, pacing: &Pacing) -> Duration {
     if pacing.is_near_bound(debt) { Duration::ZERO } else { pacing.limit.pause(written, took) }
 }
 
-/// What a task does at `now`.
+/// Chooses a worker's next action at `now`.
 pub(super) fn plan_turn(now: MonoTime, held: Held, debt: Debt, pacing: &Pacing) -> Turn {
     let failed = held.failed_until.since(now);
     let paced =

@@ -43,7 +43,7 @@ fn a_unit_takes_at_least_as_long_as_the_limit_says() {
         (256, 0, 0, none, 0),
         // Without a limit nothing pauses.
         (0, 32, 0, none, 0),
-        // Debt comes first.
+        // High debt overrides the rate limit.
         (256, 32, 0, debt(7, 1), 125),
         (256, 32, 0, debt(8, 0), 0),
         (256, 32, 0, debt(12, 0), 0),
@@ -65,7 +65,7 @@ fn a_held_task_flushes_or_waits() {
     let failed = Held { failed_until: at(6_000), ..free };
     let both = Held { paced_until: at(1_500), failed_until: at(6_000) };
     let wait = |span| Turn::Wait(millis(span));
-    // Milliseconds now, what holds back, debt, turn.
+    // Columns: time in milliseconds, pauses, debt, expected action.
     let rows = [
         (1_000, free, debt(0, 0), Turn::Everything),
         (1_000, free, debt(0, 1), Turn::Everything),
@@ -75,7 +75,7 @@ fn a_held_task_flushes_or_waits() {
         (1_000, paced, debt(8, 0), Turn::Everything),
         (1_000, paced, debt(0, 2), Turn::Everything),
         (1_500, paced, debt(0, 0), Turn::Everything),
-        // After a failure debt hurries nothing but flushes.
+        // After a failure only flushes run, however high the debt.
         (1_000, failed, debt(0, 0), wait(5_000)),
         (1_000, failed, debt(12, 0), wait(5_000)),
         (1_000, failed, debt(12, 3), Turn::Flush),

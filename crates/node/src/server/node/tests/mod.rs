@@ -1,6 +1,6 @@
 //! Whole nodes in one process: real storage, real certificates, real QUIC on loopback.
 //!
-//! The binary has its own black-box tests; these are for what they cannot see, and to find a broken node in seconds.
+//! The binary has its own black-box tests. These cover internal state, and detect a broken node within seconds.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -48,7 +48,7 @@ fn name(text: &str) -> Name {
 }
 
 impl Cluster {
-    /// One datacenter `eu` per entry of `dcs`, with so many nodes in as many racks.
+    /// Starts a datacenter for each name and node count in `dcs`, with one node per rack.
     async fn start(dcs: &[(&str, usize)]) -> Self {
         let folder = TempDir::new().unwrap();
         let env = RealEnv::create();
@@ -116,7 +116,7 @@ impl Cluster {
         self.client_at(index, Duration::ZERO).await
     }
 
-    /// A client whose packets take so long.
+    /// A client whose packets are delayed by `delay`.
     async fn client_at(&self, index: usize, delay: Duration) -> Client {
         let paths = CredentialPaths {
             ca: self.path("ca.crt"),
@@ -179,7 +179,7 @@ impl Cluster {
         let config = self.config(&id, address);
         let node = loop {
             match start(self.env.clone(), &config, options()).await {
-                // QUIC keeps the socket for a few round trips, to tell late packets of closed connections.
+                // QUIC holds the socket for a few round trips, to answer late packets of closed connections.
                 // bounded poll: the whole test has a deadline.
                 Err(StartError::Bind(_)) => self.env.sleep(Duration::from_millis(50)).await,
                 started => break started.unwrap(),
@@ -344,7 +344,7 @@ async fn any_node_tells_of_the_storage_of_all() {
             assert!(status.memtable_bytes > 0 && status.wal_bytes > 0, "{report:?}");
             assert!(status.write_amplification_per_mille >= 1_000, "{report:?}");
             let log = status.syncs.iter().find(|syncs| syncs.kind == SyncKind::Log).unwrap();
-            // The engine counts the syncs of groups, the disk those of files: an overlap of two segments is one of both.
+            // The engine counts group commits and the disk counts file syncs. They differ when a commit spans two segments.
             assert!(log.since_start.count >= 1 && status.fsyncs >= 1, "{report:?}");
             assert!(log.since_start.p50_us <= log.since_start.p99_us, "{report:?}");
             assert!(log.since_start.p99_us <= log.since_start.max_us, "{report:?}");
@@ -358,7 +358,7 @@ async fn any_node_tells_of_the_storage_of_all() {
     .await;
 }
 
-/// What redb does by itself when its last commit is damaged, done by hand. Found by the simulator.
+/// Rolls the metadata back, as redb does when its last commit is damaged.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_confirmed_directory_goes_on_under_its_incarnation() {
     within_patience(async {

@@ -1,4 +1,4 @@
-//! Data of released versions opens whole.
+//! Data directories written by released versions open without loss.
 //!
 //! `3dc9da8.tar.zst` has the data directories of three nodes, written by the binary of that commit: values, siblings, registers
 //! (`lww`), deletions, a session, and hints for `eu-3`, which was stopped before the last puts. `eu-1` was stopped, too, `eu-2`
@@ -133,7 +133,8 @@ async fn data_of_3dc9da8_opens_whole() {
                 assert!(seen.entries().all(|(of, last)| now.counter(of) >= Some(last)), "{key}");
             }
         }
-        // Nothing is remembered of other nodes, so that no node is found outdated. A clean stop goes on once that is confirmed.
+        // No peer state is stored, so no peer is considered outdated. After a clean stop the incarnation can be resumed once
+        // peers confirm it.
         assert!(beginning.directory.known_nodes.is_empty());
         assert_eq!(beginning.directory.resumable.is_some(), node != "eu-2", "{node}");
         assert_ne!(beginning.directory.directory.id, DirectoryId(0));

@@ -1,7 +1,7 @@
 //! Which topology a node starts with: the one in its data directory, or else that of its file.
 //!
-//! The file founds a cluster. From then on the topology changes by `atoll topology`, and what the file says does not count: a start
-//! says so if it differs.
+//! The file is used only to found a cluster. Afterwards `atoll topology` makes changes and the file is ignored, except for a
+//! warning at startup if it differs.
 
 use std::path::Path;
 
@@ -19,7 +19,7 @@ mod tests;
 /// The topology for the node that `config` describes.
 pub(super) fn choose(config: &Config) -> Result<Topology, StartError> {
     let Some(stored) = stored(config)? else { return load_topology(&config.topology) };
-    // The cluster may have outlived its file.
+    // The file may no longer exist.
     let file = load_topology(&config.topology).ok();
     let differing = file.map_or_else(Vec::new, |file| differing(&file, &stored));
     if !differing.is_empty() {
@@ -32,7 +32,7 @@ pub(super) fn choose(config: &Config) -> Result<Topology, StartError> {
     Ok(stored)
 }
 
-/// The nodes of `file` that `cluster` has otherwise, or no more. It may have more nodes than the file that founded it.
+/// The nodes of `file` that differ in `cluster` or are missing from it. Nodes added since the founding are ignored.
 fn differing(file: &Topology, cluster: &Topology) -> Vec<String> {
     let describe = |topology: &Topology, node: &Node| {
         let dc = topology.dc(node.dc).map(|dc| dc.name.clone());
@@ -55,7 +55,7 @@ pub(super) fn stored(config: &Config) -> Result<Option<Topology>, StartError> {
     }
     match Meta::open(&path) {
         Ok(meta) => Ok(meta.topology()?),
-        // The start finds who has it.
+        // Opening the data directory reports the lock conflict later.
         Err(MetaError::InUse { .. }) => Ok(None),
         Err(error) => Err(error.into()),
     }
