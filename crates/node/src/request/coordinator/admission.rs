@@ -1,4 +1,4 @@
-//! Whether there is room for a put: once it has begun, its record leaves, and its outcome may be unknown.
+//! Admission control for puts. Capacity is checked first, because a failure after the record is sent has an unknown outcome.
 
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::limits::Limit;
@@ -12,7 +12,7 @@ use super::{Coordinator, Target, quorum_spec};
 use crate::cluster::state::PerReplica;
 
 impl Coordinator {
-    /// Takes a slot for one more operation of this node, also for one that it forwards.
+    /// Takes a slot for an operation that this node coordinates or forwards.
     ///
     /// # Errors
     /// [`Failure::Overloaded`].
@@ -23,8 +23,7 @@ impl Coordinator {
     /// Whether the outboxes to the replicas of a put have room for it.
     ///
     /// # Errors
-    /// [`Failure::Overloaded`] if replicas are alive that the level cannot do without, and too much waits to be sent to
-    /// them. Nothing was written.
+    /// [`Failure::Overloaded`] if the level needs live replicas whose outboxes are full. Nothing was written.
     pub fn has_room(&self, target: &Target, level: Level, local: DcIndex) -> Result<(), Failure> {
         let (cluster, peers) = (&self.inner.cluster, &self.inner.peers);
         let (own, own_dc) = (cluster.own(), cluster.own_dc());
@@ -50,7 +49,7 @@ impl Coordinator {
                 reachable.fail(replica);
             }
         }
-        // If too few are alive, the client is told that instead.
+        // If too few replicas are alive, the put fails as unavailable instead.
         let is_refused =
             spec.impossibility(&alive).is_none() && spec.impossibility(&reachable).is_some();
         if is_refused { Err(overloaded(Limit::OutboxFrames)) } else { Ok(()) }

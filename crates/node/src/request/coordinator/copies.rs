@@ -61,7 +61,7 @@ impl RunningPut {
         self.handle(&mut run, PutInput::Tick);
     }
 
-    /// Tells the machine how far its copies have come.
+    /// Reports the transmission progress of the copies to the machine.
     pub(super) fn observe_copies(&self, run: &mut Run<PutOperation>) {
         let inner = &self.coordinator.inner;
         run.machine.observe(inner.env.mono(), |node, class| inner.peers.progress(node, class));

@@ -6,12 +6,12 @@
 //!                                             └─── inputs that are known at once ─────┘
 //! ```
 //!
-//! The thread that receives an answer hands it to the machine and carries out what follows. Put and get add what differs:
-//! how effects are carried out (`running_put.rs`, `running_get.rs`).
+//! The thread that receives a reply feeds it to the machine and executes the resulting effects. `running_put.rs` and
+//! `running_get.rs` implement the effects of puts and gets.
 //!
 //! Invariants
 //! - The machine gets its inputs one at a time, in the order of their arrival. Nothing blocks or waits meanwhile.
-//! - The client gets exactly one answer, also if the node stops first.
+//! - The client gets exactly one answer, even if the node stops first.
 //! - No timer is set for a machine that is closed, so that nothing keeps its operation in memory.
 
 use std::collections::VecDeque;
@@ -33,26 +33,26 @@ pub(super) trait Machine: Send {
     type Input: Send;
     type Effect: Send;
 
-    /// The input that says only that time has passed.
+    /// The input for an expired timer.
     const TICK: Self::Input;
 
     fn handle(&mut self, now: MonoTime, input: Self::Input, effects: &mut Vec<Self::Effect>);
 
-    /// What an input says of a replica.
+    /// The replica and call outcome that `input` reports, if any.
     fn call_outcome(input: &Self::Input) -> Option<(NodeIndex, CallOutcome)>;
 
     fn is_closed(&self) -> bool;
 }
 
-/// What a put and a get do differently. The fields of the implementor do not change while the operation runs.
+/// The behaviour specific to a put or a get. The implementor's fields are immutable while the operation runs.
 pub(super) trait Operation: Sized + Send + Sync + 'static {
     type Machine: Machine;
-    /// What changes beside the machine.
+    /// Mutable state outside the machine.
     type State: Default + Send;
-    /// What the client gets.
+    /// The result for the client.
     type Output: 'static;
 
-    /// What it is, for its report.
+    /// Describes the operation for logs and traces.
     fn subject(&self) -> Subject<'_>;
 
     fn execute(
@@ -61,16 +61,16 @@ pub(super) trait Operation: Sized + Send + Sync + 'static {
         effect: <Self::Machine as Machine>::Effect,
     );
 
-    /// The machine is closed. Called again for each input that comes later.
+    /// Called when the machine closes, and again for each later input.
     fn on_closed(running: &Running<Self>, run: &mut Run<Self>);
 
-    /// One of the deadlines has passed.
+    /// Called when one of the deadlines has passed.
     fn on_timer(running: &Arc<Running<Self>>, run: &mut Run<Self>) {
         running.handle(run, Self::Machine::TICK);
     }
 }
 
-/// An operation under way.
+/// An operation in flight.
 pub(super) struct Running<O: Operation> {
     pub(super) coordinator: Coordinator,
     pub(super) operation: O,
@@ -78,16 +78,16 @@ pub(super) struct Running<O: Operation> {
     _slot: OperationSlot,
 }
 
-/// What changes while an operation runs.
+/// The mutable state of an operation.
 pub(super) struct Run<O: Operation> {
     pub(super) machine: O::Machine,
     pub(super) state: O::State,
     pub(super) timeline: Timeline,
-    /// The first input that effects led to: there is hardly ever another one, and this one needs no memory of its own.
+    /// The first input queued by effects. There is rarely a second, so storing it inline avoids an allocation.
     next_input: Option<<O::Machine as Machine>::Input>,
-    /// Those behind it.
+    /// The inputs queued after `next_input`.
     later_inputs: VecDeque<<O::Machine as Machine>::Input>,
-    /// Empty between two inputs; kept for its memory.
+    /// A reusable buffer, empty between inputs.
     effects: Vec<<O::Machine as Machine>::Effect>,
     deadlines: Deadlines,
     /// `None` once the client has its answer.
@@ -121,7 +121,7 @@ impl<O: Operation> Running<O> {
         self.run.lock()
     }
 
-    /// Gives the machine an input, and carries out what follows from it.
+    /// Feeds `input` to the machine and executes the resulting effects.
     pub(super) fn take(self: &Arc<Self>, input: <O::Machine as Machine>::Input) {
         self.handle(&mut self.lock(), input);
     }
@@ -135,7 +135,7 @@ impl<O: Operation> Running<O> {
         self.handle_at(run, input, || self.coordinator.inner.env.mono());
     }
 
-    /// [`handle`](Self::handle) with another clock, to replay what has already happened.
+    /// Like [`handle`](Self::handle) with a custom clock, for replaying past events.
     pub(super) fn handle_at(
         self: &Arc<Self>,
         run: &mut Run<O>,
@@ -184,7 +184,7 @@ impl<O: Operation> Running<O> {
 }
 
 impl<O: Operation> Run<O> {
-    /// What an effect led to at once: the machine gets it after all effects of its current input.
+    /// Queues the immediate result of an effect. The machine receives it after all effects of the current input.
     pub(super) fn push(&mut self, input: Option<<O::Machine as Machine>::Input>) {
         if self.next_input.is_none() && self.later_inputs.is_empty() {
             self.next_input = input;
@@ -193,19 +193,19 @@ impl<O: Operation> Run<O> {
         }
     }
 
-    /// Has the operation woken at `at`, from the next [`set_timer`](Running::set_timer) on.
+    /// Adds a wakeup at `at`, which takes effect at the next [`set_timer`](Running::set_timer).
     pub(super) fn wake_at(&mut self, at: MonoTime) {
         self.deadlines.add(at);
     }
 
-    /// Answers the client, unless it has its answer.
+    /// Answers the client, unless it has already been answered.
     pub(super) fn answer(&mut self, result: Result<O::Output, Failure>) {
         if let Some(answer) = self.take_answer(result.as_ref().err()) {
             answer(result);
         }
     }
 
-    /// Ends this operation for its client, with or without a `failure`. The caller must answer, unless the client has its answer.
+    /// Records the outcome and takes the client's callback, which the caller must invoke. Returns `None` if it was already taken.
     pub(super) fn take_answer(&mut self, failure: Option<&Failure>) -> Option<Answer<O::Output>> {
         let answer = self.answer.take()?;
         self.timeline.finish(failure);

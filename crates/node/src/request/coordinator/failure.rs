@@ -1,4 +1,4 @@
-//! How a client is told why its operation failed.
+//! Converts operation errors to the failures that clients receive.
 
 use atoll_protocol::get::GetError;
 use atoll_protocol::limits::Limit;
@@ -64,7 +64,7 @@ impl Coordinator {
         put_failure(PutError::Unknown(self.requirement(target, level)), target, level)
     }
 
-    /// What `level` lacks without any acknowledgement.
+    /// The shortfall of `level` when no replica has acknowledged.
     fn requirement(&self, target: &Target, level: Level) -> Shortfall {
         let spec = quorum_spec(target, level, self.inner.cluster.own_dc()).ok();
         spec.and_then(|spec| spec.shortfall(&Tally::new(&spec))).unwrap_or(Shortfall {

@@ -1,4 +1,4 @@
-//! Answers gets from memory where one record is enough, and admits the others; `running_get.rs` has what follows.
+//! Answers gets from memory if the local record suffices, and admits the others. They continue in `running_get.rs`.
 
 use atoll_protocol::get::{Extension, GetInput, GetMachine, GetPlan};
 use atoll_protocol::quorum::Level;
@@ -16,8 +16,8 @@ use crate::store::replica::ReadSource;
 use crate::telemetry::counters::Counter;
 
 impl Coordinator {
-    /// Begins a get. What memory and the connections to peers take at once is done when this returns, the rest as answers
-    /// come ([`RunningGet`]). The answer may have been given by then. Returns at once, and never reads from the disk.
+    /// Starts a get without blocking or reading from disk. It continues as replies arrive ([`RunningGet`]). `answer` may be
+    /// called before this returns.
     pub fn get(
         &self,
         mut get: Get,
@@ -76,8 +76,8 @@ impl Coordinator {
         }
     }
 
-    /// The own record, if it is all that the level asks for and in memory: what the machine would come to, at a third of the
-    /// cost.
+    /// The fast path: returns the local record if it is in memory and satisfies the level alone. The state machine would give the
+    /// same result at three times the cost.
     pub(super) fn read_alone(&self, get: &Get) -> Option<Record> {
         let own = (self.inner.cluster.own(), self.inner.cluster.own_dc());
         let replicas = &get.target.replicas;
@@ -92,7 +92,7 @@ impl Coordinator {
             }
             _ => false,
         };
-        // A get with a trace takes the way that records one.
+        // Traced gets need the state machine, which records their spans.
         let is_plain = get.at_least.is_none() && get.ttl.is_none() && get.arrival.trace.is_none();
         let is_replica = replicas.is_settled(own.0);
         if !is_enough || !is_plain || !is_replica {

@@ -1,4 +1,4 @@
-//! The coordinator: runs client operations. It carries out what the state machines of `atoll-protocol` decide.
+//! The coordinator: runs client operations by executing the effects of the state machines in `atoll-protocol`.
 //!
 //! ```text
 //! service ─▶ Coordinator::put ─▶ PutMachine ─effects─▶ own replica, peers
@@ -17,8 +17,8 @@
 //! - An operation is owned here, not by the client's connection: a client that goes away loses only its
 //!   answer.
 //! - The answer is given exactly once.
-//! - Operations under way are bounded by [`OPERATIONS_MAX`], and by the outboxes to the replicas that they need. An operation for
-//!   which an outbox has no room is refused; the replica does not count as down (`admission.rs`).
+//! - Operations in flight are bounded by [`OPERATIONS_MAX`] and by the outboxes of the replicas that they need. If such an outbox
+//!   is full, the operation is rejected, but the replica is not considered down (`admission.rs`).
 
 mod feed;
 mod lag;
@@ -99,8 +99,8 @@ pub use serial::{Decided, SerialChange};
 pub use slots::{OPERATIONS_MAX, OperationSlot};
 pub use target::Target;
 
-/// Slack on top of 5/4 of the round-trip time before a slow replica is backed up or a relay is doubted: ten syncs of a
-/// busy disk and a scheduling hiccup.
+/// Added to 5/4 of the round-trip time before another replica or relay is tried. It covers ten syncs on a busy disk and a
+/// scheduling delay.
 const PATIENCE: Duration = Duration::from_millis(50);
 
 /// Gives an operation's result to its client; called exactly once.
@@ -177,7 +177,7 @@ impl Coordinator {
         &self.inner.scripts
     }
 
-    /// The operations under way.
+    /// The operations in flight.
     pub fn operations(&self) -> &Operations {
         &self.inner.operations
     }
@@ -206,8 +206,8 @@ impl Coordinator {
         )
     }
 
-    /// The replicas of a target as this node sees them now: itself first, then by datacenter, the nearest first, within
-    /// one by what another read would cost; impaired ones last.
+    /// The replicas of `target` in read order: this node first, then by datacenter distance, and within a datacenter by estimated
+    /// read cost. Impaired replicas come last.
     fn nearest_first(&self, target: &Target, now: MonoTime) -> Vec<ReplicaSlot> {
         let own = self.inner.cluster.own();
         let own_dc = self.inner.cluster.own_dc();
@@ -229,7 +229,7 @@ impl Coordinator {
             } else {
                 peers.is_impaired(node, now)
             };
-            // One that comes or leaves counts only together with others.
+            // A joining or leaving replica counts towards a quorum only together with others.
             let is_moving = !target.replicas.is_settled(node);
             let cost = if node == own { Duration::ZERO } else { peers.read_cost(node, now) };
             (is_impaired, node != own, dc != own_dc, is_moving, distance, dc, cost)
@@ -240,8 +240,8 @@ impl Coordinator {
         slots.iter().map(|(_, slot)| *slot).collect()
     }
 
-    /// The replicas of a target in preference order, those that lag or have fallen silent last: the first of a remote
-    /// datacenter relays. And which of them lag.
+    /// Returns the replicas of `target` in preference order, and separately the slow ones. Slow and unresponsive replicas come
+    /// last, because the first replica of a remote datacenter is its relay.
     fn preference_list(
         &self,
         target: &Target,
@@ -263,7 +263,7 @@ impl Coordinator {
         (slots, slow_replicas)
     }
 
-    /// Those of `slots` that answer much later than their neighbours.
+    /// The replicas in `slots` that are much slower than the others in their datacenter.
     fn slow_replicas(&self, slots: &[ReplicaSlot], now: MonoTime) -> Vec<NodeIndex> {
         let own = self.inner.cluster.own();
         let others = slots.iter().filter(|slot| slot.node != own);
@@ -298,8 +298,8 @@ impl Coordinator {
         ReplicaSlot { rack, partner, membership, ..self.slot(node, dc) }
     }
 
-    /// How long to wait for the slowest of `slots` before doubting it, slow replicas aside; at most half of what is left, so
-    /// that there is time for another one.
+    /// How long to wait for the farthest of `slots`, excluding `slow_replicas`. Capped at half the remaining time, so that
+    /// another replica can still be tried.
     fn patience(
         &self,
         slots: &[ReplicaSlot],
@@ -311,13 +311,13 @@ impl Coordinator {
         Self::patience_with(slowest).min(left / 2)
     }
 
-    /// How long to wait for a replica at this distance before doubting it.
+    /// How long to wait for a replica with this round-trip time before trying another.
     pub(crate) fn patience_with(rtt: Option<Duration>) -> Duration {
         PATIENCE + rtt.unwrap_or_default() * 5 / 4
     }
 }
 
-/// What `level` demands of a target, asked in datacenter `local`.
+/// The quorum that `level` requires for `target`, for a request from datacenter `local`.
 fn quorum_spec(target: &Target, level: Level, local: DcIndex) -> Result<QuorumSpec, Failure> {
     quorum_of(&target.replicas, level, local)
 }

@@ -1,7 +1,7 @@
-//! The puts under way, so that acknowledgements find them.
+//! The table of puts in flight, which routes acknowledgements to them.
 //!
-//! A put is registered from the mint of its record until it has left its hints. An acknowledgement of a put that is not
-//! registered is dropped.
+//! A put is registered from the minting of its record until its hints have been handed off. Acknowledgements for unregistered
+//! puts are dropped.
 //!
 //! Invariant: no two operations of a node have the same id, not even before and after a restart.
 
@@ -36,10 +36,9 @@ pub struct Operations {
 }
 
 impl Operations {
-    /// No operations; ids go on from `first`.
+    /// Creates an empty table whose IDs start at `first`.
     ///
-    /// `first` must be random: an acknowledgement for an operation from before a restart may still come, and must not find a
-    /// new one.
+    /// `first` must be random, so that a late acknowledgement from before a restart cannot match a new operation.
     pub(super) fn new(first: u64) -> Self {
         Self {
             next: AtomicU64::new(first),
@@ -51,12 +50,12 @@ impl Operations {
         }
     }
 
-    /// Operations under way.
+    /// The number of operations in flight.
     pub fn running(&self) -> usize {
         self.slots.taken()
     }
 
-    /// Replica `from` has told whether it holds the record of a put.
+    /// Handles the acknowledgement or refusal of a put by replica `from`.
     pub fn on_applied(&self, from: NodeIndex, operation: OperationId, outcome: ApplyOutcome) {
         let input = match outcome {
             ApplyOutcome::Durable => PutInput::Acked { from },
@@ -82,14 +81,14 @@ impl Operations {
         }
     }
 
-    /// The connection to `peer` broke: what `peer` has not acknowledged by now, it may never acknowledge.
+    /// Handles a lost connection: outstanding acknowledgements from `peer` may never arrive.
     pub fn on_peer_lost(&self, peer: NodeIndex) {
         for put in self.puts() {
             put.take(PutInput::Failed { from: peer });
         }
     }
 
-    /// `peer` has another data directory than before: what it has acknowledged may be gone.
+    /// Handles the replacement of `peer`'s data directory: writes that it acknowledged may be lost.
     pub fn on_directory_replaced(&self, peer: NodeIndex) {
         let mut replaced = self.replaced.lock();
         replaced.insert(peer, self.replacements.fetch_add(1, Ordering::AcqRel) + 1);
@@ -132,7 +131,7 @@ impl Operations {
         OperationId(self.next.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// From now on `put` gets what replicas say about the operation `id`.
+    /// Routes replies for operation `id` to `put`.
     pub(super) fn register(&self, id: OperationId, put: Arc<RunningPut>) {
         self.puts.lock(id.0).insert(id, put);
     }
@@ -141,7 +140,7 @@ impl Operations {
         self.puts.lock(id.0).remove(&id);
     }
 
-    /// All of them. A put locks this map while it is locked itself, so the map is unlocked before a put is.
+    /// A snapshot of all puts. A put locks this map while holding its own lock, so the map must be released before locking a put.
     fn puts(&self) -> Vec<Arc<RunningPut>> {
         self.puts.each().flat_map(|puts| Vec::from_iter(puts.values().cloned())).collect()
     }

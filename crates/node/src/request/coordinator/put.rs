@@ -1,4 +1,4 @@
-//! Admits puts; `running_put.rs` has what follows.
+//! Admits puts. They continue in `running_put.rs`.
 
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::put::{Liveness, PutMachine, PutPlan, Replica as ReplicaSlot};
@@ -14,8 +14,7 @@ use crate::store::replica::{CLOCK_AHEAD_MAX, MintRequest};
 use crate::telemetry::counters::Counter;
 
 impl Coordinator {
-    /// Begins a put: the own replica's stripe mints its record, and everything else follows from that ([`RunningPut`]).
-    /// Returns at once.
+    /// Starts a put without blocking. It continues once the local replica's stripe has minted its record ([`RunningPut`]).
     ///
     /// # Panics
     /// If this node is not a replica of the key: the service forwards such puts.
@@ -47,8 +46,8 @@ impl Coordinator {
         });
     }
 
-    /// Whether the context of a put has a timestamp from the future, and the latest timestamp wins. Either the clock of a node was
-    /// wrong, or the client made the context up. Then this replica must have seen the write that the context names.
+    /// Whether a put to an `lww` keyspace has a context with a future timestamp. Either a node's clock was wrong or the client
+    /// forged the context, so this replica must first see the write that the context refers to.
     fn is_ahead(&self, put: &Put) -> bool {
         let latest = || self.inner.env.wall().after(CLOCK_AHEAD_MAX).as_micros();
         put.target.keyspace.conflict == Conflict::Lww && put.context.timestamp().0 > latest()
@@ -94,7 +93,7 @@ impl Coordinator {
         if quorum == QuorumKind::Strict {
             return Vec::new();
         }
-        // Only datacenters with replicas have something to stand in for.
+        // Fallbacks are useful only in datacenters that have replicas.
         let has_replicas = |dc| target.replicas.nodes.iter().any(|(_, of)| *of == dc);
         let fallbacks = target.fallbacks().filter(|(_, dc)| has_replicas(*dc));
         let slots = fallbacks.map(|(node, dc)| self.slot(node, dc));

@@ -25,7 +25,7 @@ pub struct RedisCall {
     pub target: Target,
     /// The rules of its database.
     pub rules: Rules,
-    /// What to do.
+    /// The operations to run.
     pub operations: Vec<Operation>,
     /// How many replicas must answer.
     pub level: Level,
@@ -40,7 +40,7 @@ pub struct RedisCall {
 pub struct RedisScan {
     /// The keys that match.
     pub keys: Vec<Bytes>,
-    /// Where it continues; 0 at the end.
+    /// The cursor of the next page; 0 at the end.
     pub cursor: u64,
 }
 

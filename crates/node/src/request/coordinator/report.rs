@@ -1,9 +1,9 @@
-//! What becomes of the times of an operation ([`Timeline`]) when it is over.
+//! Turns the [`Timeline`] of a finished operation into trace spans and slow request log lines.
 //!
-//! 1. If it is part of a trace, it becomes a span with one more for each replica that was asked.
-//! 2. If it was slow, or failed by the cluster's fault, it becomes a line in the log, and a trace if it has none.
+//! 1. A traced operation gets a span, with a child span for each replica call.
+//! 2. An operation that was slow or failed on the server side is logged, and gets a trace if it has none.
 //!
-//! Invariant: keys appear only where the configuration says so; otherwise their token stands for them.
+//! Invariant: keys appear only if the configuration allows it. Otherwise only their tokens do.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use super::timeline::{CallKind, CallOutcome, End, Step, Timeline};
 use super::{Coordinator, Target};
 use crate::telemetry::{Arrival, KeyNames, OpenSpan, Span, SpanKind};
 
-/// An operation as its report names it.
+/// Identifies an operation in logs and traces.
 #[derive(Clone, Copy)]
 pub(super) struct Subject<'a> {
     pub(super) operation: &'static str,
@@ -147,7 +147,7 @@ impl Coordinator {
         );
     }
 
-    /// What one replica did and when, counted from the beginning of the operation.
+    /// Describes one replica call, with times relative to the start of the operation.
     fn story(&self, target: &Target, timeline: &Timeline, step: &Step) -> String {
         let Step { node, relay, what, .. } = *step;
         let dc = target.view.topology.node(node).and_then(|node| target.view.dc_name(node.dc));
@@ -181,7 +181,7 @@ impl Coordinator {
         node == self.inner.cluster.own()
     }
 
-    /// The key, if it may be named.
+    /// The key, if `log_keys` is enabled.
     fn key(&self, target: &Target) -> Option<String> {
         let names = self.inner.tracer.settings().keys;
         (names == KeyNames::Key).then(|| target.key.escape_ascii().to_string())
@@ -192,7 +192,7 @@ fn name_of(target: &Target, node: NodeIndex) -> String {
     target.view.node_name(node).map_or_else(|| "?".to_owned(), ToString::to_string)
 }
 
-/// With two digits behind the point: a read from memory takes less than a millisecond.
+/// Formats milliseconds with two decimals, because a read from memory takes less than one.
 fn millis(span: Duration) -> String {
     format!("{:.2}ms", span.as_secs_f64() * 1_000.0)
 }

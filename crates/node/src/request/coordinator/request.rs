@@ -1,4 +1,4 @@
-//! What a coordinator is asked to do.
+//! The coordinator's request and result types.
 
 use std::time::Duration;
 
@@ -22,19 +22,19 @@ pub struct Put {
     pub level: Level,
     /// The datacenter that `LOCAL` means.
     pub local: DcIndex,
-    /// Whether only replicas may acknowledge, or other nodes in their place, too.
+    /// Whether the quorum is strict, or sloppy so that fallback nodes may acknowledge.
     pub quorum: QuorumKind,
     /// Value or tombstone.
     pub body: CellBody,
-    /// What the client has seen.
+    /// The versions that the client has seen, which this write replaces.
     pub context: Context,
-    /// What this replica must have seen at least before it writes.
+    /// The versions that this replica must have seen before it writes.
     pub at_least: Option<Context>,
     /// When the value expires.
     pub expiry: Option<Expiry>,
     /// When the client stops waiting.
     pub deadline: MonoTime,
-    /// When it came, and its trace.
+    /// The arrival time and trace context.
     pub arrival: Arrival,
 }
 
@@ -47,17 +47,17 @@ pub struct Get {
     pub level: Level,
     /// The datacenter that `LOCAL` means.
     pub local: DcIndex,
-    /// What the answer must have seen at least.
+    /// The versions that the result must cover, for session guarantees.
     pub at_least: Option<Context>,
-    /// How long the values that are found live from now on at least, if that is to change.
+    /// For a touch, the new minimum TTL of the values found.
     pub ttl: Option<Duration>,
     /// When the client stops waiting.
     pub deadline: MonoTime,
-    /// When it came, and its trace.
+    /// The arrival time and trace context.
     pub arrival: Arrival,
 }
 
-/// What a [`Put`] is planned by, beside its key.
+/// The parameters needed to plan a [`Put`], apart from its key.
 #[derive(Clone, Copy)]
 pub(super) struct PutParams {
     pub(super) level: Level,
@@ -87,13 +87,14 @@ impl Get {
     }
 }
 
-/// What a get found.
+/// The result of a get.
 #[derive(Clone, Debug)]
 pub struct GetAnswer {
-    /// The join of what the replicas hold.
+    /// The join of the replicas' records.
     pub record: Record,
     /// Replicas that answered.
     pub answered: u16,
-    /// When a touch began. What had expired then was not extended, and is not shown, even if the clock has gone back since.
+    /// The start time of a touch. Values that had expired by then were not extended, and stay hidden even if the clock steps
+    /// back.
     pub touched_at: Option<WallTime>,
 }

@@ -1,4 +1,4 @@
-//! Gets under way.
+//! Executes the effects of gets in flight.
 //!
 //! ```text
 //! `Start`, answer of a peer, timer ─▶ driver (`driver.rs`) ─effects─▶ own replica, peers ([`Peers::begin_read`]), answer
@@ -6,7 +6,7 @@
 //!                                                └── tasks: reads from the disk, repairs
 //! ```
 //!
-//! Invariant: reads that are under way when the machine closes are dropped, so that no callback keeps a closed get in memory.
+//! Invariant: pending reads are dropped when the machine closes, so that no callback keeps a closed get in memory.
 //!
 //! [`Peers::begin_read`]: crate::cluster::net::Peers::begin_read
 
@@ -38,22 +38,22 @@ use crate::cluster::net::{CallError, ReadAnswer, ReadCall, SendFailure};
 use crate::store::replica::{ReadSource, ReplicaError};
 use crate::telemetry::counters::Counter;
 
-/// Most incarnations and cells of a record whose version goes along with a read: some 30 bytes each. Without it the peer sends its
-/// whole record.
+/// The maximum number of incarnations and cells, about 30 bytes each, in the version sent with a read. Larger versions are
+/// omitted, and the peer returns its whole record.
 const KNOWN_ENTRIES_MAX: usize = 1_024;
 
 /// One get.
 pub(super) type RunningGet = Running<Get>;
 
-/// What changes beside the machine.
+/// A get's mutable state outside the machine.
 #[derive(Default)]
 pub(super) struct GetState {
     pub(super) reads: SmallVec<[PeerRead; 1]>,
-    /// What has come so far of records that are longer than a frame.
+    /// The pieces received so far of records larger than a frame, joined per peer.
     pieces: BTreeMap<NodeIndex, Record>,
     /// How many replaced data directories the machine knows of; `None` until a peer is asked.
     pub(super) replacements: Option<u64>,
-    /// What its batch has done, if it was detached from one.
+    /// The reads inherited from a batch, if the get was detached from one.
     pub(super) batch: Option<Box<FromBatch>>,
     /// Whether the local record was not in memory. Peers then compare digests before they read a value.
     is_cold: bool,
@@ -174,7 +174,7 @@ impl RunningGet {
         self.coordinator.fail_or_replan(run, planned, failure, again);
     }
 
-    /// Reads the own record: from memory at once, from the disk in a task. What the machine gets at once.
+    /// Reads the local record. Returns the machine's input if the record is in memory; otherwise spawns a disk read.
     fn read_own(self: &Arc<Self>) -> Option<GetInput> {
         let stored = &self.operation.target.stored;
         match self.coordinator.inner.replica.read(stored, ReadSource::Memory) {
@@ -244,8 +244,8 @@ impl RunningGet {
         run.push(input);
     }
 
-    /// Asks a peer for its record, unless that adds nothing to what is `known`. What the machine gets at once, if the request
-    /// cannot be sent.
+    /// Asks a peer for its record, which the peer omits if `known` covers it. Returns a failure input if the request cannot be
+    /// sent.
     pub(super) fn read_peer(
         self: &Arc<Self>,
         run: &mut Run<Get>,
@@ -316,7 +316,8 @@ impl RunningGet {
         }
     }
 
-    /// Hands the machine an answer that may complete its level, after taking back those of data directories that were replaced since.
+    /// Feeds the machine a reply that may complete its quorum. First retracts the replies from data directories that have since
+    /// been replaced.
     pub(super) fn take_counted(self: &Arc<Self>, run: &mut Run<Get>, input: GetInput) {
         let operations = &self.coordinator.inner.operations;
         let now = operations.replacements();
@@ -329,7 +330,7 @@ impl RunningGet {
         self.handle(run, input);
     }
 
-    /// Sends a lost read once more if `peer` has another link, as it has after a restart; whether it was sent.
+    /// Retries a lost read once if `peer` has a new link, as after a restart. Returns whether it was sent.
     fn retry_on_new_link(self: &Arc<Self>, peer: NodeIndex) -> bool {
         let mut run = self.lock();
         let is_first = run.state.reads.iter().filter(|read| read.node == peer).count() == 1;
@@ -359,8 +360,8 @@ impl RunningGet {
         });
     }
 
-    /// Sends a stale replica the joined record. Each piece is durable there before the next one leaves: see
-    /// `protocol::record`, pieces. Longer lives count only `before` the values would have expired.
+    /// Sends the joined record to a stale replica. Each piece is durable there before the next is sent (see pieces in
+    /// `protocol::record`). A TTL extension counts only if it arrives `before` the values would have expired.
     async fn send_pieces(
         &self,
         to: NodeIndex,
@@ -406,7 +407,7 @@ pub(super) fn stored_digest(record: &Record) -> Option<NonZeroU64> {
     NonZeroU64::new(batch::digest(&record.encode()))
 }
 
-/// What the answer of `from` says about its record.
+/// Converts the reply of `from` to an input for the machine.
 fn peer_answer(from: NodeIndex, answer: ReadAnswer, conflict: Conflict) -> GetInput {
     match answer {
         Ok((PeerReply::Same, _)) => GetInput::Same { from },

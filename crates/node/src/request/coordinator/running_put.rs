@@ -1,4 +1,4 @@
-//! Puts under way.
+//! Executes the effects of puts in flight.
 //!
 //! ```text
 //! begin ─▶ stripe of the own replica ─ minted ─▶ Minted ─▶ driver (`driver.rs`) ─effects─▶ peers, answer
@@ -8,9 +8,9 @@
 //! ```
 //!
 //! Invariants
-//! - The own replica mints the record first: before that, no peer is sent anything, and the machine gets no input.
-//! - Replicas that missed the record get a hint or a comparison once the machine is closed and the own replica has told
-//!   whether it holds the record.
+//! - The local replica mints the record first. Until then nothing is sent to peers, and the machine gets no input.
+//! - Replicas that missed the record get a hint or an anti-entropy comparison, once the machine is closed and the outcome of the
+//!   local write is known.
 
 use std::cell::OnceCell;
 use std::sync::{Arc, OnceLock};
@@ -43,12 +43,12 @@ use crate::telemetry::counters::Counter;
 /// One put.
 pub(super) type RunningPut = Running<PutOperation>;
 
-/// What stays the same while a put runs, once its record is minted.
+/// The state of a put that is immutable once its record is minted.
 pub(super) struct PutOperation {
     pub(super) id: OperationId,
     pub(super) target: Target,
     params: PutParams,
-    /// What the client had seen.
+    /// The versions that the client had seen.
     context: Context,
     is_deletion: bool,
     /// The record, once there is one. Set with the [`Run`] locked.
@@ -57,14 +57,14 @@ pub(super) struct PutOperation {
     proposal: Option<Arc<Mutex<Proposal>>>,
 }
 
-/// What changes beside the machine.
+/// A put's mutable state outside the machine.
 #[derive(Default)]
 pub(super) struct PutState {
-    /// Whether the own replica holds the record, once that is known.
+    /// The outcome of the local write, once known.
     own: Option<WriteOutcome>,
     /// Replicas that lack the record.
     missed: Vec<(NodeIndex, Miss)>,
-    /// Its position among the writes of this node, from the mint on.
+    /// The put's position among this node's writes, assigned when it is minted.
     stamp: WallTime,
     pub(super) delta: OnceCell<Option<Bytes>>,
     /// The relays that were sent a delta, with the notice for the whole record.
@@ -95,7 +95,7 @@ impl PutOperation {
         }
     }
 
-    /// The same put as the operation `id`, for other owners.
+    /// Copies this put for a retry with a new `id` and new owners.
     fn again(&self, id: OperationId, target: Target) -> Self {
         Self {
             id,
@@ -193,7 +193,7 @@ impl Operation for PutOperation {
             put.observe_copies(run);
             return put.handle(run, PutInput::Tick);
         }
-        // If the record is minted after all, no peer is sent it.
+        // If the record is minted later, it is not sent to any peer.
         let failure = if seeded_bug(Mutant::ExpiredPutApplied) {
             overloaded(Limit::StripeQueue)
         } else {
@@ -204,12 +204,12 @@ impl Operation for PutOperation {
 }
 
 impl RunningPut {
-    /// Has the own replica mint the record; everything else follows from that.
+    /// Starts the put by asking the local replica to mint its record.
     pub(super) fn begin(self: &Arc<Self>, request: MintRequest) {
         self.submit(|replica, key| replica.mint(key, request, self.clone()));
     }
 
-    /// The same for the next offer of `proposal`.
+    /// Starts the next offer of `proposal` at the local replica.
     pub(super) fn begin_offer(self: &Arc<Self>, proposal: Arc<Mutex<Proposal>>) {
         self.submit(|replica, key| {
             replica.offer(key, proposal, self.operation.params.deadline, self.clone())
@@ -226,7 +226,7 @@ impl RunningPut {
     ) {
         let Some(proposal) = &self.operation.proposal else { return };
         if let Vote::Ended(time) = vote {
-            // Otherwise a majority could go on in a term that this replica never takes.
+            // Otherwise a majority could continue in a term that this replica will never accept.
             self.coordinator
                 .inner
                 .replica
@@ -246,7 +246,8 @@ impl RunningPut {
         let input = match vote {
             Vote::Granted | Vote::Outvoted(_) => PutInput::Acked { from },
             Vote::Ended(_) => PutInput::Failed { from },
-            // A replica abstains until it is filled, and filling waits for its hints. A hint for each write would keep it from ending.
+            // A replica abstains until it is refilled, and the refill waits for its hints. With a hint per write it would never
+            // finish.
             Vote::Abstained => PutInput::Refused { from },
         };
         self.handle(&mut run, input);
@@ -300,8 +301,8 @@ impl RunningPut {
         run.machine.unacknowledged().map(|node| (node, run.state.stamp)).collect()
     }
 
-    /// Has the replicas that missed the record get it. A hint names only the key, so the record must be durable here: if it
-    /// is not, the partition is compared instead.
+    /// Schedules delivery to the replicas that missed the record. A hint stores only the key, so it requires the record to be
+    /// durable here. Otherwise anti-entropy compares the partition.
     fn hint_missed_replicas(&self, run: &mut Run<PutOperation>) {
         let Some(own) = run.state.own else { return };
         let (handoff, stored) = (&self.coordinator.inner.handoff, &self.operation.target.stored);
@@ -324,7 +325,7 @@ impl RunningPut {
         }
     }
 
-    /// Different values that a reader gets, this write included.
+    /// The number of distinct siblings, including this write.
     fn siblings(&self, record: &Record) -> u16 {
         if record.sibling_count() <= 1 {
             return 1;
@@ -334,7 +335,7 @@ impl RunningPut {
         u16::try_from((values + own).max(1)).unwrap_or(u16::MAX)
     }
 
-    /// What the client has seen now.
+    /// The context for the acknowledgement: the versions that the client has now seen.
     fn seen(&self, record: &Record) -> Context {
         let context = &self.operation.context;
         if record.sibling_count() > 1 && seeded_bug(Mutant::AckCoversRecord) {
@@ -355,7 +356,7 @@ impl RunningPut {
         }
     }
 
-    /// The failure of a put whose deadline passed while it waited for the own replica.
+    /// The failure of a put that timed out waiting for the local replica.
     fn nothing_acked(&self) -> Failure {
         Failure::nothing_acked(self.operation.params.level)
     }
@@ -368,7 +369,7 @@ impl Minter for RunningPut {
             Ok(minted) => minted,
             Err(error) => return self.fail_unminted(&mut run, self.not_minted(error)),
         };
-        // Its deadline has passed, and the client was told so.
+        // The put has timed out, and the client has been answered.
         if run.is_answered() {
             return;
         }
@@ -405,7 +406,7 @@ impl Minter for RunningPut {
             WriteOutcome::Durable if is_admitted => PutInput::Acked { from },
             WriteOutcome::Durable | WriteOutcome::Refused => PutInput::Failed { from },
         };
-        // The client of a put that was minted too late has its answer, and no peer was sent the record.
+        // Ignore a put that was minted too late: the client has been answered, and nothing was sent to peers.
         if self.operation.minted.get().is_some() {
             self.handle(&mut run, input);
         }

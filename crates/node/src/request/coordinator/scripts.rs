@@ -19,7 +19,7 @@ const RUNNING_MAX: usize = 16;
 /// The size of the cache: thousands of usual scripts.
 const CACHE_BYTES_MAX: usize = 16 << 20;
 
-/// What a cached script takes beside its text.
+/// The overhead of a cache entry, in addition to the script's text.
 const ENTRY_BYTES: usize = 128;
 
 /// The SHA-1 of a script.
@@ -40,7 +40,7 @@ struct Cache {
     bytes: usize,
 }
 
-/// Starts no script after the deadline, so that a round of many endless ones ends.
+/// An engine that starts no script after the deadline, which bounds a round with many non-terminating scripts.
 struct Timed {
     /// `None` if no thread was free in time.
     engine: Option<Arc<dyn ScriptEngine>>,

@@ -1,11 +1,11 @@
-//! Sessions: a put or get must not go behind what its session saw.
+//! Session guarantees: a put or get must not use older state than its session has seen.
 //!
-//! A put is minted only once the own replica has seen what the session saw. Otherwise the new write would be a sibling of
-//! writes that its session knows, as if it had been made before them: sessions promise monotonic writes, and writes that
-//! follow reads. What the session saw is fetched and joined; that supersedes nothing.
+//! Sessions guarantee monotonic writes and writes-follow-reads, so a put is minted only once the local replica has seen the
+//! session's versions. Otherwise the new write would appear concurrent with writes that the session already knows. Missing
+//! versions are fetched and joined, which supersedes nothing.
 //!
-//! Writes that were purged since the session saw them are no longer looked for: every replica under the purge frontier has
-//! seen them. That holds for an answer only if the own record is part of it, so the own record must be readable.
+//! Writes that have since been purged are not required, because every replica under the purge frontier has seen them. This holds
+//! for a result only if it includes the local record, so that record must be readable.
 
 use atoll_protocol::limits::Limit;
 use atoll_protocol::quorum::Level;
@@ -22,10 +22,10 @@ use crate::store::replica::ReplicaError;
 use crate::telemetry::Arrival;
 
 impl Coordinator {
-    /// Returns once the own replica has durably seen what the session saw.
+    /// Returns once the local replica durably covers the session's versions.
     ///
     /// # Errors
-    /// [`Failure::SessionBehind`] if no replica that answers has; what a get or storage says otherwise. Nothing of the put was
+    /// [`Failure::SessionBehind`] if no responding replica has them, or an error from the get or from storage. The put was not
     /// written.
     pub(super) async fn catch_up(&self, put: &Put) -> Result<(), Failure> {
         let Put { target, deadline, at_least: Some(session), .. } = put else {
@@ -36,7 +36,7 @@ impl Coordinator {
             Some(unpurged) if self.can_read_own(target, *deadline).await? => unpurged,
             _ => session,
         };
-        // Also of a replica that is being filled: it takes puts.
+        // Read even if the replica is being refilled, because it still accepts puts.
         let own = match self.inner.replica.read_own(&target.stored).await {
             Ok(own) => own,
             Err(ReplicaError::Overloaded(limit)) => return Err(overloaded(limit)),
@@ -60,7 +60,7 @@ impl Coordinator {
         }
     }
 
-    /// What a session saw without what was purged here since; `None` if nothing was.
+    /// The session's context without the versions purged here; `None` if none were purged.
     pub(super) fn unpurged(&self, target: &Target, session: &Context) -> Option<Context> {
         let replica = &self.inner.replica;
         let frontier = replica.frontiers().of(&target.stored, replica.partitions())?;
@@ -71,7 +71,7 @@ impl Coordinator {
     /// Whether this node's record of a key can be read, from memory or from the disk.
     ///
     /// # Errors
-    /// [`Failure::Overloaded`] if too many reads from the disk are under way.
+    /// [`Failure::Overloaded`] if too many disk reads are in flight.
     pub(super) async fn can_read_own(
         &self,
         target: &Target,
@@ -84,7 +84,7 @@ impl Coordinator {
         }
     }
 
-    /// A record that has seen what the session saw.
+    /// Fetches a record that covers `session`.
     async fn fetch(&self, put: &Put, session: &Context) -> Result<Record, Failure> {
         let (sender, answered) = oneshot::channel();
         let get = Get {

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use atoll_protocol::limits::Limit;
 
-/// Most operations that one node coordinates at once: 20 000 × (10 KiB record + 2 KiB of state) = 240 MiB. Most of them wait for
-/// answers; how many can begin at once is up to the outboxes (`admission.rs`).
+/// The maximum number of concurrent operations: 20,000 × (10 KiB record + 2 KiB of state) = 240 MiB. Most are waiting for
+/// replies; the outboxes limit how many can start at once (`admission.rs`).
 pub const OPERATIONS_MAX: usize = 20_000;
 
 /// [`OPERATIONS_MAX`] slots.
@@ -31,7 +31,7 @@ impl Slots {
         if before >= OPERATIONS_MAX { Err(Limit::OperationsInflight) } else { Ok(slot) }
     }
 
-    /// How many are taken.
+    /// The number of slots in use.
     pub(super) fn taken(&self) -> usize {
         self.taken.load(Ordering::Relaxed)
     }

@@ -18,10 +18,10 @@ use atoll_protocol::time::MonoTime;
 use crate::cluster::state::PerReplica;
 use crate::runtime::per_node::PerNode;
 
-/// A slow replica's round trips are so many times as long as the next slowest's, and [`HICCUP`] longer.
+/// A replica is slow if its round-trip time exceeds this multiple of the next slowest one's, plus [`HICCUP`].
 const TIMES: u32 = 3;
 
-/// A scheduling hiccup.
+/// An allowance for scheduling delays.
 const HICCUP: Duration = Duration::from_millis(20);
 
 /// How long a replica counts as slow after its round trips were last too long: a starved machine is quick now and then.
@@ -38,12 +38,13 @@ pub(super) struct SlowReplicas {
 }
 
 impl SlowReplicas {
-    /// Of so many nodes, of which none is slow.
+    /// Creates the state for `nodes` nodes, none of which is slow.
     pub(super) fn new(nodes: usize) -> Self {
         Self { found: PerNode::new(nodes, |_| AtomicU64::new(NEVER)) }
     }
 
-    /// The slow replicas among `nodes` at `now`, each with its datacenter and its smoothed round-trip time, if it is connected.
+    /// The slow replicas among `nodes` at `now`. Each entry gives a node, its datacenter and, if connected, its smoothed
+    /// round-trip time.
     pub(super) fn among(
         &self,
         nodes: &[(NodeIndex, DcIndex, Option<Duration>)],
@@ -115,7 +116,7 @@ mod tests {
         check(&[(0, 1), (0, 1), (0, 23)], &[]);
         check(&[(0, 400), (0, 80), (0, 82)], &[0]);
         check(&[(0, 200), (0, 80), (0, 82)], &[]);
-        // All of a datacenter are far away, or slow; one that is alone cannot be compared.
+        // A datacenter that is uniformly distant or slow has no slow replica, nor does one with a single replica.
         check(&[(0, 1), (0, 1), (1, 300), (1, 310)], &[]);
         check(&[(0, 1), (1, 900)], &[]);
         check(&[(0, 1), (0, 500), (1, 80), (1, 600)], &[1, 3]);

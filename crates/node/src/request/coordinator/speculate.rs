@@ -1,10 +1,10 @@
 //! When a get should speculate, and whether it may.
 //!
-//! 1. A peer is overdue after the time in which it answers 99 of 100 reads. While too few of its reads are known, it is waited
-//!    for as long as in a put ([`Coordinator::patience`]).
+//! 1. A peer is overdue after its p99 read latency. Until there are enough samples, the timeout of puts applies
+//!    ([`Coordinator::patience`]).
 //! 2. A speculative read is paid from the budget ([`HedgeBudget`](super::budget::HedgeBudget)).
-//! 3. A peer from which nothing at all has come for that time is not slow but gone: the read that replaces it is not
-//!    speculation, and costs nothing.
+//! 3. A peer that has sent nothing at all for that timeout is treated as failed. The read that replaces it is not charged to the
+//!    budget.
 
 use std::time::Duration;
 
@@ -20,11 +20,11 @@ use super::running_get::PeerRead;
 use crate::cluster::state::PerReplica;
 use crate::telemetry::counters::Counter;
 
-/// Shortest wait before a get speculates: timers and schedulers are no finer.
+/// The minimum delay before a speculative read, which is the resolution of timers and schedulers.
 const HEDGE_AFTER_MIN: Duration = Duration::from_millis(1);
 
 impl Coordinator {
-    /// How long a get waits for the replicas that it asks first; at most half of what is left.
+    /// The delay before a speculative read, capped at half the remaining time.
     pub(super) fn hedge_after(
         &self,
         spec: &QuorumSpec,
@@ -79,7 +79,7 @@ impl Coordinator {
         }
     }
 
-    /// True if this node has not heard from `node` since it was asked, for longer than any peer is waited for.
+    /// Whether `node` has sent nothing since it was `asked`, and the timeout for its distance has passed.
     fn is_silent(&self, node: NodeIndex, asked: MonoTime) -> bool {
         let peers = &self.inner.peers;
         let waited = self.inner.env.mono().since(asked);

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use crate::cluster::state::{Cluster, Replicas, View};
 use crate::store::replica::StoredKey;
 
-/// One key, located.
+/// A key with its partition and replicas.
 #[derive(Clone, Debug)]
 pub struct Target {
     /// The cluster as the request sees it.
@@ -45,7 +45,7 @@ impl Target {
         Ok(Self::at((view, keyspace), key, stored))
     }
 
-    /// The place `stored` of a keyspace. Where that is none of a key, `key` is empty.
+    /// Locates the position `stored` in a keyspace. `key` is empty if the position is not a key.
     pub(super) fn at(
         (view, keyspace): (Arc<View>, Arc<Keyspace>),
         key: Bytes,
@@ -61,7 +61,7 @@ impl Target {
         self.view.topology.epoch()
     }
 
-    /// The nodes behind the replicas in each datacenter, in the partition's own order.
+    /// The fallback nodes of each datacenter, in the partition's preference order.
     pub fn fallbacks(&self) -> impl Iterator<Item = (NodeIndex, DcIndex)> {
         let topology = &self.view.topology;
         let primaries: Vec<NodeIndex> = self.replicas.nodes.iter().map(|(node, _)| *node).collect();

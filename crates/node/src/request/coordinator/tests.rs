@@ -1,4 +1,4 @@
-//! What a coordinator sends to the other replicas, over links that write it down.
+//! Tests of the coordinator's messages to other replicas, using links that record their frames.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ use crate::telemetry::{Arrival, KeyNames, TraceSettings};
 const HOUR: Duration = Duration::from_secs(3_600);
 const TRACEPARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
-/// A coordinator with a place for hints in `folder`.
+/// A coordinator that stores its hints in `folder`.
 pub(super) fn coordinator(folder: &TempDir, deps: &Deps) -> Coordinator {
     let repair = Repair::new(deps, RepairPacing { cycle: HOUR });
     let disk = deps::tests::disk_of(folder, "hints");
@@ -64,7 +64,7 @@ pub(super) fn requests(deps: &Deps, trace: Option<TraceContext>) -> (Get, Put) {
     (get, put)
 }
 
-/// The trace in a message to a replica: of a put or a read.
+/// The trace context in a put or read sent to a replica.
 fn trace_of(frame: &Frame, features: Features) -> Option<TraceContext> {
     fn read<M: Message>(frame: &Frame, features: Features) -> Extended<M> {
         let is_positional = codec::decode::<M>(&frame.meta).is_ok();
@@ -96,7 +96,7 @@ async fn traces_are_passed_on_only_when_every_node_understands_them() {
     let coordinator = coordinator(&folder, &deps);
     let trace: TraceContext = TRACEPARENT.parse().unwrap();
     let table = [
-        // Commit `3dc9da8`; a later one without traces; `e788ebc1`; this one; one that knows more.
+        // The features of commit `3dc9da8`, a later one without traces, `e788ebc1`, this release, and a future one.
         (Features::NONE, Some(trace), None),
         (Features::NONE.with(Feature::Introductions), Some(trace), None),
         (Features(0xffff), Some(trace), Some(trace.trace)),
@@ -181,7 +181,7 @@ async fn reads_that_are_lost_with_a_replaced_link_are_sent_on_the_new_one() {
     deps.tasks.stop().await;
 }
 
-/// The environment of a tracer that has nothing to do.
+/// An environment that panics on use, to prove that an idle tracer never touches it.
 struct Untouched;
 
 impl EnvBackend for Untouched {

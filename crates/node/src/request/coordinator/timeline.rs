@@ -1,7 +1,7 @@
-//! What one operation asked of which replica, and when that answered: for its trace, and for the log if it was slow or failed.
+//! Records the timing of an operation's replica calls, for traces and the slow request log.
 //!
-//! The times are those at which the machine got its inputs, so that nothing reads a clock for them. `report.rs` makes spans and
-//! text of them when the operation is over.
+//! It reuses the timestamps of the machine's inputs, so it reads no clock. `report.rs` turns them into spans and log lines when
+//! the operation ends.
 //!
 //! Cost: an operation that is neither traced nor watched for slowness pays a branch for each message.
 
@@ -15,10 +15,10 @@ use smallvec::SmallVec;
 
 use crate::telemetry::{Arrival, OpenSpan, Tracer};
 
-/// Steps that need no memory of their own: three replicas in three datacenters.
+/// Calls stored without allocating: three replicas in each of three datacenters.
 const STEPS_INLINE: usize = 9;
 
-/// Most steps that are kept. A put whose relays fail one after the other has more.
+/// The maximum number of calls recorded. A put whose relays fail one after another can make more.
 const STEPS_MAX: usize = 64;
 
 /// The times of one operation.
@@ -32,7 +32,7 @@ pub(super) struct Timeline {
     keeps: Keeps,
 }
 
-/// Whether steps are kept.
+/// Whether replica calls are recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Keeps {
     Nothing,
@@ -46,7 +46,7 @@ pub(super) struct End {
     pub(super) failure: Option<String>,
 }
 
-/// One message to one replica. Every operation keeps some, so they are small: 16 bytes each.
+/// One call to one replica. Limited to 16 bytes, because every operation stores several.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Step {
     pub(super) node: NodeIndex,
@@ -54,35 +54,35 @@ pub(super) struct Step {
     pub(super) relay: Option<NodeIndex>,
     pub(super) what: CallKind,
     told: Option<CallOutcome>,
-    /// Microseconds from the operation's beginning.
+    /// The send time, in microseconds since the operation began.
     asked: u32,
-    /// The same; 0 without an answer.
+    /// The reply time in the same unit; 0 without a reply.
     answered: u32,
 }
 
 const _: () = assert!(size_of::<Step>() <= 16, "every operation keeps some");
 
-/// What a replica was asked to do.
+/// The purpose of a replica call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CallKind {
     /// Apply a record.
     Apply,
-    /// Keep a record for another node.
+    /// Store a record as a fallback for another node.
     Hold,
-    /// Send its record.
+    /// Read the record.
     Read,
-    /// Send its record, because another replica takes long.
+    /// Read the record speculatively, because another replica is slow.
     Speculate,
-    /// Join what the others hold.
+    /// Apply the joined record in a read repair.
     Repair,
 }
 
-/// What a replica answered.
+/// The outcome of a replica call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CallOutcome {
-    /// It did it.
+    /// The call succeeded.
     Done,
-    /// It did not: it refused, failed, or its connection broke.
+    /// The replica refused or failed, or its connection broke.
     Failed,
 }
 
@@ -100,8 +100,8 @@ impl Timeline {
         }
     }
 
-    /// Notes that `node` is asked now, by `relay` if there is one. What goes along with the message, if the operation is traced.
-    /// The pieces of a long record are one step.
+    /// Records a call to `node`, optionally through `relay`. Returns the trace context to send, if the operation is traced.
+    /// Reading a large record in pieces counts as one call.
     pub(super) fn ask(
         &mut self,
         what: CallKind,
@@ -121,7 +121,7 @@ impl Timeline {
         self.open_step(index).map(|span| span.context())
     }
 
-    /// Notes what `node` has answered. If it was asked again through another relay, that answers both.
+    /// Records the reply of `node`. It completes all pending calls to that node, including retries through other relays.
     pub(super) fn hear(&mut self, node: NodeIndex, told: CallOutcome) {
         let answered = self.micros();
         let is_asked = |step: &&mut Step| step.node == node && step.told.is_none();
@@ -135,18 +135,18 @@ impl Timeline {
         self.began.after(Duration::from_micros(step.asked.into()))
     }
 
-    /// When it answered, and what.
+    /// The time and outcome of the reply to `step`.
     pub(super) fn answered(&self, step: &Step) -> Option<(MonoTime, CallOutcome)> {
         let at = self.began.after(Duration::from_micros(step.answered.into()));
         step.told.map(|told| (at, told))
     }
 
-    /// From the beginning until now.
+    /// The microseconds since the operation began.
     fn micros(&self) -> u32 {
         u32::try_from(self.now.since(self.began).as_micros()).unwrap_or(u32::MAX)
     }
 
-    /// The client gets its answer now.
+    /// Records that the client is being answered.
     pub(super) fn finish(&mut self, failure: Option<&Failure>) {
         if self.keeps == Keeps::Steps && self.end.is_none() {
             let failure = failure.filter(|failure| is_fault_of_cluster(failure));
@@ -160,7 +160,7 @@ impl Timeline {
         Some(span.child(u16::try_from(index).unwrap_or(u16::MAX), self.asked(step)))
     }
 
-    /// The span of what the own replica `own` does now, if the operation is traced.
+    /// The span of the call to the local replica `own`, if the operation is traced.
     pub(super) fn open_own(&self, own: NodeIndex) -> Option<OpenSpan> {
         self.span.as_ref()?;
         self.open_step(self.steps.iter().position(|step| step.node == own)?)
@@ -173,7 +173,7 @@ impl CallKind {
     }
 }
 
-/// Whether neither the request nor its client's impatience is to blame. A node that has too much to do says so itself.
+/// Whether this is a server-side failure that should be logged. Client errors are not, and overload is reported separately.
 fn is_fault_of_cluster(failure: &Failure) -> bool {
     match failure {
         Failure::Unavailable { .. }

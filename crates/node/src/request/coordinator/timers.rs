@@ -1,7 +1,7 @@
 //! Timers of operations: one task waits for the earliest deadline of all of them.
 //!
-//! A timer of the runtime for each operation would cost an allocation and two visits to the runtime's timers, and hardly any
-//! operation runs until its deadline. Here it costs an entry in a small map, which is removed when the operation ends.
+//! A runtime timer per operation would cost an allocation, a registration and a cancellation, although few operations reach their
+//! deadline. Here a timer is an entry in a small map, removed when the operation ends.
 //!
 //! Invariants
 //! - An operation that still exists at its deadline is woken, never before it.
@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 
 use crate::runtime::env::Env;
 
-/// An operation with a timer. Must not wait.
+/// A timer callback. It must not block.
 pub(super) trait OnTimer: Send + Sync {
     fn on_timer(self: Arc<Self>);
 }
@@ -27,7 +27,7 @@ pub(super) trait OnTimer: Send + Sync {
 #[derive(Default)]
 pub(super) struct TimerQueue {
     waiting: Mutex<Waiting>,
-    /// There is a deadline earlier than the one that the task sleeps for.
+    /// Notified when a new deadline is earlier than the one that the task is sleeping until.
     earlier: Notify,
 }
 
@@ -52,7 +52,7 @@ pub(super) struct Deadlines {
 }
 
 impl TimerQueue {
-    /// Has `operation` woken at `at`, if it still exists then.
+    /// Schedules a wakeup of `operation` at `at`, if it still exists then.
     fn set(&self, at: MonoTime, operation: Weak<dyn OnTimer>) -> TimerId {
         let mut waiting = self.waiting.lock();
         let timer = (at, waiting.count);
@@ -106,12 +106,12 @@ impl TimerQueue {
 }
 
 impl Deadlines {
-    /// Adds one, which has no timer yet.
+    /// Adds a deadline without setting a timer.
     pub(super) fn add(&mut self, at: MonoTime) {
         self.times.push(at);
     }
 
-    /// Drops those that have passed.
+    /// Removes the deadlines that have passed.
     pub(super) fn drop_passed(&mut self, now: MonoTime) {
         self.times.retain(|at| *at > now);
     }
@@ -121,7 +121,7 @@ impl Deadlines {
         self.timer = None;
     }
 
-    /// Has `operation` woken at the earliest of them, unless there is a timer for that or an earlier one.
+    /// Sets a timer for the earliest deadline, unless one is already set for that time or earlier.
     pub(super) fn set_timer<O: OnTimer + 'static>(
         &mut self,
         timers: &TimerQueue,
@@ -136,7 +136,7 @@ impl Deadlines {
         self.timer = Some(timers.set(next, operation));
     }
 
-    /// Drops all of them.
+    /// Removes all deadlines and cancels the timer.
     pub(super) fn clear(&mut self, timers: &TimerQueue) {
         self.times.clear();
         self.remove_timer(timers);

@@ -1,4 +1,4 @@
-//! What a touch adds to a get: deltas for other datacenters, hints, and the race with the expiry.
+//! The parts of a touch that go beyond a get: deltas for other datacenters, hints, and the race with the expiry.
 
 use std::time::Duration;
 
@@ -95,7 +95,7 @@ impl RunningGet {
         });
     }
 
-    /// Leaves hints for the replicas that missed a touch. Unless the own replica has the record, the hint has it.
+    /// Stores hints for the replicas that missed a touch. If the local replica lacks the record, the hint includes a copy.
     pub(super) fn hint_missed_extension(&self, machine: &GetMachine) {
         let (inner, target) = (&self.coordinator.inner, &self.operation.target);
         let (own, missed) = (inner.cluster.own(), machine.missed_extension());
@@ -106,7 +106,7 @@ impl RunningGet {
             }
             let (handoff, stored) = (inner.handoff.clone(), target.stored.clone());
             let record = machine.joined().piece(None).encode();
-            // Without room for the hint, anti-entropy brings the record.
+            // If the hint store is full, anti-entropy delivers the record.
             inner
                 .tasks
                 .spawn("touch-hint", async move { _ = handoff.hold(owner, &stored, record).await });

@@ -8,7 +8,7 @@ use crate::cluster::state::{Cluster, removal_reason};
 /// The member that `identity` names.
 ///
 /// # Errors
-/// Why it is none: another cluster, no node, unknown, or in another datacenter or rack than the topology says.
+/// The identity belongs to another cluster, is not a known peer, or has another datacenter or rack than in the topology.
 pub(super) fn admit_peer(cluster: &Cluster, identity: &Identity) -> Result<NodeIndex, String> {
     let view = cluster.view();
     if identity.cluster != *view.topology.cluster() {

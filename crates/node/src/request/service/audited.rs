@@ -41,7 +41,7 @@ pub(super) fn outcome_of(reply: &Reply) -> Outcome {
     }
 }
 
-/// The outcome of a command for all nodes, of which these did not reply.
+/// The outcome of a cluster-wide command, given the `nodes` that did not reply.
 fn unconfirmed<'a>(nodes: impl Iterator<Item = &'a Name>) -> Outcome {
     let nodes: Vec<&str> = nodes.map(Name::as_str).collect();
     match nodes.is_empty() {

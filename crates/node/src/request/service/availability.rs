@@ -1,8 +1,8 @@
 //! Which consistency levels are available. The node's status page and the cluster report of `atoll-admin` share this rule.
 //!
-//! 1. For every partition of every keyspace: how many replicas there are in each datacenter, and how many of them are up.
-//!    Few partitions differ in that, so they are counted by it.
-//! 2. [`QuorumSpec`], which decides requests, decides for each level what is left.
+//! 1. For each partition of each keyspace, count the total and live replicas per datacenter. There are few distinct patterns, so
+//!    partitions are grouped by pattern.
+//! 2. Evaluate each level on each pattern with [`QuorumSpec`], as requests do.
 //! 3. Serial keyspaces need `QUORUM` whatever the level of the request, so they are also reported separately.
 
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ use crate::cluster::state::View;
 const LEVELS: [Level; 5] =
     [Level::One, Level::LocalQuorum, Level::Quorum, Level::EachQuorum, Level::All];
 
-/// What one level can do for clients of one datacenter.
+/// The availability of one consistency level for the clients in one datacenter.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Availability {
     /// The level.
@@ -31,7 +31,7 @@ pub struct Availability {
     pub share: Option<f64>,
 }
 
-/// What clients can do in each datacenter.
+/// The availability of the cluster from each datacenter.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct ClusterAvailability {
@@ -46,15 +46,15 @@ pub struct ClusterAvailability {
 pub struct Overview {
     /// The cluster's name.
     pub cluster: Name,
-    /// The node that looks.
+    /// The observing node.
     pub node: Name,
-    /// Why it does not serve; empty if it does.
+    /// The reasons why it is not ready; empty if it is.
     pub obstacles: Vec<&'static str>,
-    /// What clients can do, level by level, with the datacenters in the same order.
+    /// The availability by level. Each level lists the datacenters in the same order.
     pub availability: Vec<Availability>,
     /// All nodes.
     pub nodes: Vec<NodeOverview>,
-    /// What is wrong with the node that looks.
+    /// The conditions raised on the observing node.
     pub conditions: Vec<Condition>,
 }
 
@@ -67,13 +67,13 @@ pub struct NodeOverview {
     pub dc: Name,
     /// Its rack.
     pub rack: Name,
-    /// Whether it can be asked.
+    /// Whether it is reachable.
     pub is_up: bool,
     /// The round trip to it, while connected.
     pub round_trip: Option<Duration>,
 }
 
-/// Partitions by their replicas in each datacenter: how many there are, and how many are up.
+/// The number of partitions for each pattern of (total, live) replicas per datacenter.
 type Patterns = BTreeMap<Vec<(u8, u8)>, u32>;
 
 impl Service {
@@ -82,7 +82,7 @@ impl Service {
         self.overview_with_cuts(&|_, _| false)
     }
 
-    /// The same, if `is_cut` says which datacenter cannot reach which other one.
+    /// The overview under network partitions: `is_cut` tells whether one datacenter is cut off from another.
     pub(crate) fn overview_with_cuts(&self, is_cut: &dyn Fn(&Name, &Name) -> bool) -> Overview {
         let deps = &self.parts.deps;
         let view = deps.cluster.view();
@@ -106,7 +106,7 @@ impl Service {
         }
     }
 
-    /// What clients can do, as this node sees it.
+    /// The availability of the cluster as this node sees it.
     pub(crate) fn availability(
         &self,
         is_cut: &dyn Fn(&Name, &Name) -> bool,
@@ -141,7 +141,7 @@ impl ClusterAvailability {
     }
 }
 
-/// What clients in each datacenter can do now, level by level.
+/// Computes the availability of each level from each datacenter.
 fn availability(
     view: &View,
     is_up: &dyn Fn(NodeIndex) -> bool,
@@ -226,7 +226,7 @@ mod tests {
 
     #[test]
     fn levels_serve_what_their_replicas_allow() {
-        // Three replicas here and one there; half of the partitions have lost two here, and all have lost the one there.
+        // Three local replicas and one remote. Half the partitions have lost two local ones, and all have lost the remote one.
         let patterns = Patterns::from([(vec![(3, 3), (1, 0)], 8), (vec![(3, 1), (1, 0)], 8)]);
         let shares = |local| LEVELS.map(|level| share(&patterns, level, DcIndex(local)));
         assert_eq!(shares(0), [1.0, 0.5, 0.5, 0.0, 0.0].map(Some));

@@ -91,7 +91,7 @@ pub(super) fn check_context(target: &Target, context: Option<&Bytes>) -> Result<
     }
 }
 
-/// Reads what the session of a request has seen of its key.
+/// Decodes the session's context for the key of a request.
 ///
 /// # Errors
 /// [`Invalid::Context`].

@@ -1,6 +1,6 @@
-//! Which client may do what with which keyspace.
+//! Authorization of clients by their keyspace grants.
 //!
-//! Invariant: a client that has no right to a keyspace is answered as if there were none of that name.
+//! Invariant: to a client without any right to a keyspace, that keyspace appears not to exist.
 
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::{KeyspaceId, Name};
@@ -10,7 +10,7 @@ use atoll_protocol::wire::{Condition, Failure, Invalid};
 use crate::cluster::state::View;
 use crate::telemetry::conditions::ConditionKind;
 
-/// What `identity` may do with a keyspace; `None` if it is not to know that there is one.
+/// The right of `identity` to a keyspace; `None` if the keyspace is hidden from it.
 pub(super) fn right_to(
     topology: &Topology,
     keyspace: KeyspaceId,
@@ -23,7 +23,7 @@ pub(super) fn right_to(
     }
 }
 
-/// Whether there may be keyspaces that `identity` is not to know of.
+/// Whether some keyspaces may be hidden from `identity`.
 pub(super) fn hides_keyspaces(topology: &Topology, identity: &Identity) -> bool {
     topology.has_grants() && !identity.is_admin()
 }
@@ -59,7 +59,7 @@ pub(super) fn check_grant(
 /// Checks that `identity` has the right `needed` to a keyspace.
 ///
 /// # Errors
-/// [`Invalid::UnknownKeyspace`] without any right to it, [`Failure::Denied`] if the right does not go so far.
+/// [`Invalid::UnknownKeyspace`] without any right, or [`Failure::Denied`] with an insufficient one.
 pub(super) fn check_right(
     topology: &Topology,
     (keyspace, name): (KeyspaceId, &Name),

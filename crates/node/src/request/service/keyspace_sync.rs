@@ -30,7 +30,7 @@ use crate::telemetry::conditions::ConditionKind;
 /// Time between two attempts to read the metadata again.
 const SETTLE_PAUSE: Duration = Duration::from_secs(1);
 
-/// The subject of a full disk that keeps keyspaces from being stored.
+/// The subject of the `disk-full` condition when keyspace definitions cannot be stored.
 pub(super) const METADATA: &str = "metadata";
 
 /// Exchanges keyspace definitions with peers.
@@ -56,7 +56,7 @@ impl KeyspaceSync {
         });
     }
 
-    /// What to answer in place of `failure`, if that denies a keyspace which this node may not have heard of yet.
+    /// Replaces an unknown-keyspace `failure` with `NotServing` if this node may not have learned all keyspaces yet.
     pub(super) fn instead_of_denial(&self, failure: &Failure) -> Option<Failure> {
         let is_denial = matches!(failure, Failure::Invalid(Invalid::UnknownKeyspace { .. }));
         let may_lack = || {
@@ -67,8 +67,8 @@ impl KeyspaceSync {
             .then(|| self.parts.not_serving("it may not know all keyspaces yet"))
     }
 
-    /// Merges a peer's keyspaces into ours; returns what we know then, or nothing if that cannot be stored: a node of commit
-    /// `3dc9da8` would forget what it has told us for what we tell it.
+    /// Merges a peer's keyspaces into ours and returns the result. Returns an empty map if it cannot be stored, because a node of
+    /// commit `3dc9da8` would discard its own definitions in favour of the ones in our reply.
     pub(super) async fn merge_keyspaces(self: &Arc<Self>, theirs: KeyspaceMap) -> KeyspaceMap {
         let cluster = self.parts.deps.cluster.clone();
         let merged = self.parts.deps.env.blocking(move || {
@@ -124,8 +124,8 @@ impl KeyspaceSync {
         }
     }
 
-    /// What to tell the client that wanted the change. A full disk passes. After any other error it is not known what the metadata's file
-    /// holds: fail-stop, as for the log.
+    /// Converts a metadata error to a failure for the client. A full disk is temporary. Any other error leaves the file in an
+    /// unknown state and stops the process, as for the write-ahead log.
     pub(super) fn not_stored(self: &Arc<Self>, error: &MetaError) -> Failure {
         if !error.is_full() {
             self.parts.deps.env.exit(&format!("cannot store keyspaces: {error}"));
@@ -139,11 +139,11 @@ impl KeyspaceSync {
             .deps
             .tasks
             .spawn("keyspaces-settle", async move { sync.settle_keyspaces().await });
-        // One durable copy was wanted, that of this node.
+        // The only acknowledgement needed was this node's own durable write.
         Failure::nothing_acked(Level::One)
     }
 
-    /// Has the stored keyspaces be read as soon as that is possible.
+    /// Retries reading the stored keyspaces until the outcome of the failed write is known.
     async fn settle_keyspaces(&self) {
         while self.parts.deps.cluster.in_doubt() {
             self.parts.deps.env.sleep(SETTLE_PAUSE).await;
@@ -171,10 +171,10 @@ impl KeyspaceSync {
         join_all(alive.map(exchange)).await.into_iter().flatten().collect()
     }
 
-    /// Has this node and `peer` know the same keyspaces.
+    /// Synchronizes keyspace definitions with `peer`.
     ///
-    /// A node of commit `3dc9da8` forgets a definition that loses its name to one that it is sent. While there may be such
-    /// nodes, each is asked for what it knows first, with a map that has nothing in it.
+    /// A node of commit `3dc9da8` discards a definition that loses a name conflict to one that it receives. While such nodes may
+    /// exist, an empty map is sent first to fetch the peer's definitions.
     async fn exchange_keyspaces(
         self: &Arc<Self>,
         peer: NodeIndex,
@@ -187,7 +187,7 @@ impl KeyspaceSync {
         self.send_keyspaces(peer, ours, deadline).await
     }
 
-    /// Sends keyspaces to `peer`, and merges what it knows then.
+    /// Sends `keyspaces` to `peer`, and merges those in its reply.
     async fn send_keyspaces(
         self: &Arc<Self>,
         peer: NodeIndex,

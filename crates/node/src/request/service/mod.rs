@@ -1,4 +1,4 @@
-//! The service: understands requests, checks them, and has the coordinator or the replica carry them out.
+//! The service: decodes and validates requests, and dispatches them to the coordinator or the replica.
 //!
 //! ```text
 //! client frame ─▶ ClientService: limits, authorization, draining ─┬▶ coordinator (gets, scans), PutRouter
@@ -6,14 +6,14 @@
 //! peer frame   ─▶ PeerService ─▶ replica, healing, control, PutRouter (forwarded puts)
 //! ```
 //!
-//! 1. What memory can answer is answered where its frame arrives. Every other request runs in a task of its own, which owns
-//!    it: a client that goes away loses only its answer.
+//! 1. Requests that can be served from memory are answered on the task that received the frame. Every other request is owned by
+//!    its own task, so a client that disconnects loses only the reply.
 //! 2. The remaining time budget in the frame becomes a deadline the moment the frame is read.
 //! 3. A request is decoded into one internal form (`client/decode.rs`), and then admitted (`client/admission.rs`).
 //!
 //! Invariants
 //! - Every request gets exactly one reply (`reply.rs`), unless its link is gone or its sender cancelled it.
-//! - A client has a bounded number of requests under way, and fewer questions to all nodes; beyond, it is told so at once.
+//! - Each client has a limit on requests in flight, and a lower one on cluster-wide requests. Excess requests fail immediately.
 //! - A malformed message is answered with the reason; a malformed frame never gets here.
 
 mod availability;

@@ -10,10 +10,10 @@ use atoll_protocol::trace::TraceContext;
 use crate::deps::Deps;
 use crate::telemetry::Arrival;
 
-/// Time that a request gets when it brings no budget.
+/// The timeout of a request that specifies none.
 pub(super) const BUDGET_DEFAULT: Duration = Duration::from_secs(1);
 
-/// Longest time that a request may take, whatever its budget says.
+/// The maximum timeout of a request.
 const BUDGET_MAX: Duration = Duration::from_secs(60);
 
 /// The parameters of one request.

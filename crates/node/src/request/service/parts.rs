@@ -29,8 +29,8 @@ use crate::request::coordinator::{Coordinator, Feeds};
 use crate::runtime::disk::SyncMeter;
 use crate::telemetry::request_latency::RequestKind;
 
-/// Longest wait of a request for a node that has just started. Nodes that live are connected within a few round trips, also to
-/// other datacenters and on a busy machine; one that cannot be reached must not hold up the others for long.
+/// How long a request may wait for a starting node to connect to its peers. Live peers connect within a few round trips, even
+/// across datacenters and under load. An unreachable peer must not delay requests for long.
 const START_MAX: Duration = Duration::from_secs(1);
 
 /// Facts about this process that `atoll status` shows.
@@ -42,39 +42,39 @@ pub struct ProcessFacts {
     pub version: String,
     /// Process id.
     pub pid: u32,
-    /// Where the admin port is, if there is one.
+    /// The address of the admin port, if any.
     pub admin: Option<SocketAddr>,
     /// The data directory, if it is on a real disk.
     pub data_dir: Option<PathBuf>,
     /// When it started serving.
     pub started: MonoTime,
-    /// Random number of this process; another one means a restart.
+    /// A random boot ID, which changes with every restart.
     pub boot: u64,
 }
 
-/// What the service works with.
+/// The components that the service uses.
 pub struct ServiceParts {
-    /// What all parts of a node have in common.
+    /// The handles shared by all components of the node.
     pub deps: Deps,
     /// Runs operations.
     pub coordinator: Coordinator,
     /// Compares replicas and repairs them.
     pub repair: Repair,
-    /// Hints for nodes that are away.
+    /// Stores and delivers hints for unreachable nodes.
     pub handoff: Handoff,
-    /// Forgets deletions.
+    /// Purges tombstones.
     pub purge: Purge,
-    /// This node's data directory among the others.
+    /// Verifies this node's data directory with its peers.
     pub directory: Directory,
     /// Decides on changes of the topology.
     pub epochs: Epochs,
     /// Carries out operator commands.
     pub changes: Changes,
-    /// Data on its way to other nodes.
+    /// Moves partitions between nodes.
     pub moves: Moves,
-    /// The door to the failure detector.
+    /// The handle of the failure detector.
     pub detection: Detection,
-    /// Finds damage and has it repaired.
+    /// Finds damaged files and triggers their repair.
     pub scrub: Scrub,
     /// Emulated links; refuses unless the node was started with `--allow-faults`.
     pub faults: Arc<dyn Faults>,
@@ -82,9 +82,9 @@ pub struct ServiceParts {
     pub certificates: Option<Certificates>,
     /// Facts about this process.
     pub facts: ProcessFacts,
-    /// Where the storage engine's syncs are counted.
+    /// The storage engine's fsync statistics.
     pub syncs: Arc<SyncMeter>,
-    /// Has servers come and go with the traffic.
+    /// Autoscaling.
     pub scaling: Scaling,
 }
 
@@ -92,7 +92,8 @@ impl ServiceParts {
     /// Checks that every node understands `feature`.
     ///
     /// # Errors
-    /// [`Failure::NotServing`] if this node does not know that of some nodes: another one may. Otherwise [`Invalid::Message`].
+    /// [`Failure::NotServing`] if this node has not learned the features of some nodes, since another node may have. Otherwise
+    /// [`Invalid::Message`].
     pub(super) fn check_versions(&self, feature: Feature) -> Result<(), Failure> {
         let directory = &self.directory;
         if self.deps.cluster.all_know(feature) {
@@ -120,7 +121,7 @@ impl ServiceParts {
         Failure::NotServing { node: self.facts.node.clone(), reason: reason.to_owned() }
     }
 
-    /// Counts how long a request of a client took that began at `begun`.
+    /// Records the latency of a client request that started at `begun`.
     pub(super) fn record_latency(
         &self,
         asked: RequestKind,
@@ -146,8 +147,7 @@ impl ServiceParts {
         }
     }
 
-    /// Waits while this node has just started and may not be connected to peers that are up: it must not tell its clients that they
-    /// are down.
+    /// Waits for the first peer connections after startup, so that live peers are not reported to clients as down.
     pub(super) async fn wait_for_peers(&self, deadline: MonoTime) {
         if seeded_bug(Mutant::UnconnectedCountsAsDown) {
             return;

@@ -1,10 +1,9 @@
 //! The reply to one request of a client: there is exactly one.
 //!
-//! Its slot in the connection's outbox was free before the request was read ([`ClientLink`](crate::cluster::net::ClientLink)), which
-//! is all that a small reply needs. One with more bytes than there is room for is replaced by a refusal if it only tells
-//! what was read; any other waits.
+//! A request is read only when the connection's outbox has a free slot ([`ClientLink`](crate::cluster::net::ClientLink)), which
+//! is enough for a small reply. If a larger reply does not fit, a read fails as overloaded, and any other reply waits for space.
 //!
-//! Invariant: a [`ReplyTo`] that is dropped without an answer has sent one: an internal error, since the outcome is unknown.
+//! Invariant: dropping an unanswered [`ReplyTo`] sends an internal error, since the outcome is unknown.
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -32,11 +31,11 @@ use crate::store::replica::StoredKey;
 use crate::telemetry::audit::Entry;
 use crate::telemetry::request_latency::RequestKind;
 
-/// Time beyond its deadline that a question to all nodes may take to put together what they said. Clients keep a twentieth
-/// of theirs, at least 250 ms, for the way back.
+/// The grace period after its deadline in which a cluster-wide request assembles the nodes' replies. Clients reserve 5% of their
+/// timeout, at least 250 ms, for the return trip.
 const GATHERING: Duration = Duration::from_millis(100);
 
-/// What all replies of a node share, behind one reference count.
+/// The state shared by all replies of a node, behind one reference count.
 pub(super) struct ReplyContext {
     pub(super) parts: Arc<ServiceParts>,
     pub(super) reports: Arc<Reports>,
@@ -51,7 +50,7 @@ pub(super) struct ReplyTo {
     context: Arc<ReplyContext>,
     /// Whether the reply may have extensions.
     pub(super) accepts_extensions: bool,
-    /// For the extension of that name.
+    /// The value of the reply's `version_max` extension.
     pub(super) version_max: Option<NonZeroU64>,
     /// Held by a data request that was admitted.
     pub(super) slot: Option<Slot>,
@@ -72,7 +71,7 @@ impl ReplyTo {
         }
     }
 
-    /// Who asked.
+    /// The identity of the requesting client.
     pub(super) fn client(&self) -> &Identity {
         self.link().identity()
     }
@@ -101,15 +100,15 @@ impl ReplyTo {
         self.send(&Reply::Failed(failure), Bytes::new());
     }
 
-    /// Sends what a get of `key` has found.
+    /// Sends the result of a get of `key`.
     pub(super) fn found(self, answer: &GetAnswer, key: &StoredKey, form: ValueForm) {
         let GetAnswer { record, touched_at, .. } = answer;
         if record.encoded_len() > PIECE_BYTES_MAX {
-            // A client that merges these siblings and puts the result gets to see the others.
+            // Send only the first piece. The client sees the other siblings after it merges these and writes the result.
             let answer = GetAnswer { record: record.piece(None), ..*answer };
             return self.found(&answer, key, form);
         }
-        // Few records need a look at the clock.
+        // Read the clock only if a value has an expiry.
         let expires = record.cells().any(|(_, cell)| cell.expires_at.is_some());
         let now = if expires { self.context.parts.deps.env.wall() } else { WallTime::default() };
         self.found_at(
@@ -139,7 +138,7 @@ impl ReplyTo {
         self.send(&Reply::Get { context, cells, answered: *answered }, payload);
     }
 
-    /// What a put at `level` answers with that came at `begun`.
+    /// Returns the callback that records the latency of a put that arrived at `begun`, and sends its reply.
     pub(super) fn into_put_answer(self, level: Level, begun: MonoTime) -> Answer<Acknowledged> {
         Box::new(move |result| {
             self.context.parts.record_latency(
@@ -154,8 +153,7 @@ impl ReplyTo {
         })
     }
 
-    /// Sends what a question to all nodes comes to, or `late` when the deadline has passed. There are few at a time: each is
-    /// work for every node.
+    /// Sends the result of a cluster-wide request, or `late` on a timeout. Few may run at once, because each loads every node.
     pub(super) fn ask_all(
         self,
         reply: impl Future<Output = Reply> + Send + 'static,
@@ -169,7 +167,7 @@ impl ReplyTo {
         });
     }
 
-    /// Runs `answer` as a task, if the client has few enough requests in flight that are work for every node.
+    /// Spawns `answer`, unless the client has too many cluster-wide requests in flight.
     pub(super) fn in_turn<F>(self, answer: impl FnOnce(Self) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -242,7 +240,7 @@ impl ReplyTo {
         }
     }
 
-    /// Sends a reply that found no room: at once if it is small, otherwise when there is room for its bytes.
+    /// Retries a reply that did not fit the outbox: immediately if it is small, otherwise once there is space.
     fn send_late(&self, permit: RequestPermit, frame: Frame) {
         if permit.link().send(frame.clone()) != Err(SendFailure::Full) {
             return;

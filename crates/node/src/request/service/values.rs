@@ -12,7 +12,7 @@ use smallvec::SmallVec;
 
 use crate::store::replica::StoredKey;
 
-/// What a client can take.
+/// The value format that a client accepts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ValueForm {
     /// The bytes of strings. Flags are left out.

@@ -40,7 +40,7 @@ pub(super) struct Batch {
     keys: usize,
     /// The number of replaced data directories when it began.
     replacements: u64,
-    /// That of its first key. It selects the timer queue.
+    /// The partition of the first key, which selects the timer queue.
     partition: Partition,
     state: Mutex<State>,
 }

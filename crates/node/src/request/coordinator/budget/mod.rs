@@ -1,4 +1,4 @@
-//! The budget of speculative reads: one for every twenty gets, and a few in advance.
+//! A token bucket for speculative reads: one per twenty gets, plus a small burst.
 //!
 //! With one slow peer every get would need a speculative read; sending them all would double the load of the peers that are
 //! not slow yet.
@@ -13,35 +13,34 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::mutants::{Mutant, seeded_bug};
 
-/// Gets that earn one speculative read: 5 %.
+/// The number of gets that earn one speculative read, which limits those to 5%.
 pub const GETS_PER_READ: u64 = 20;
 
-/// Most speculative reads that can be saved up, and what a budget begins with: enough for the gets that are waiting for a peer
-/// when it falls silent.
+/// The bucket's capacity and initial balance, in reads. It covers the gets that are waiting for a peer when it stops responding.
 pub const IN_ADVANCE: u64 = 10;
 
-/// What gets have earned, in shares of [`GETS_PER_READ`] to a read.
+/// The balance: each get earns one share, and a speculative read costs [`GETS_PER_READ`].
 #[derive(Debug)]
 pub(super) struct HedgeBudget {
     shares: AtomicU64,
 }
 
 impl HedgeBudget {
-    /// A full one.
+    /// Creates a full budget.
     pub(super) fn new() -> Self {
         Self { shares: AtomicU64::new(IN_ADVANCE * GETS_PER_READ) }
     }
 
-    /// A get was admitted.
+    /// Credits one admitted get.
     pub(super) fn earn(&self) {
         let full = IN_ADVANCE * GETS_PER_READ;
-        // Full stays full; a failed update changes nothing.
+        // The update fails only if the budget is already full.
         let _ = self.shares.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |shares| {
             (shares < full).then_some(shares + 1)
         });
     }
 
-    /// Pays for `reads`, or for none of them.
+    /// Charges for all `reads`, or for none if the balance is too low.
     pub(super) fn pay(&self, reads: u64) -> Paid {
         let spend = |shares: u64| shares.checked_sub(reads * GETS_PER_READ);
         match self.shares.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend) {
@@ -52,11 +51,11 @@ impl HedgeBudget {
     }
 }
 
-/// Whether a budget paid.
+/// The result of charging the budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Paid {
-    /// For everything.
+    /// All reads were charged.
     InFull,
-    /// There is too little left.
+    /// The balance is too low.
     Nothing,
 }

@@ -1,4 +1,4 @@
-//! What a budget pays for.
+//! Tests of the speculative read budget.
 
 use super::*;
 

@@ -80,7 +80,7 @@ impl Feeds<'_> {
         }
     }
 
-    /// Until when a step waits for a node that it can do without.
+    /// The deadline for nodes that the level does not need.
     pub(super) fn patience(&self, plan: &Plan<'_>) -> MonoTime {
         let now = self.deps.env.mono();
         let patience = Coordinator::patience_with(self.round_trip(plan)) + DISK_ALLOWANCE;

@@ -46,9 +46,9 @@ pub(crate) struct Feeds<'a> {
     pub(crate) deps: &'a Deps,
     pub(crate) coordinator: &'a Coordinator,
     pub(crate) directory: &'a Directory,
-    /// The random number of this process.
+    /// The random boot ID of this process.
     pub(crate) boot: u64,
-    /// No purge of this node's keys comes sooner than this after all owners had the deletion.
+    /// The minimum delay between all owners storing a deletion and its purge on this node.
     pub(crate) purge_after: Duration,
 }
 

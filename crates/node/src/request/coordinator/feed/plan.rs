@@ -70,7 +70,7 @@ impl<'a> Plan<'a> {
         shortfall(replicas, self.feed.level, self.feed.local, counts).is_none()
     }
 
-    /// What the selected nodes lack for the level in some partition of the feed.
+    /// The shortfall in a partition of the feed where the selected nodes do not meet the level, if any.
     pub(super) fn shortfall(&self, counts: Counts<'_>) -> Option<Shortfall> {
         self.shortfall_at(self.feed.level, self.feed.local, counts)
     }

@@ -25,7 +25,7 @@ const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
 /// How often the replicated position is stored. After a crash, the lag is overstated by at most this much more.
 const CHECKPOINT_PERIOD: Duration = Duration::from_secs(10);
 
-/// What is kept between two measurements.
+/// State kept between measurements.
 #[derive(Default)]
 pub(super) struct LagState {
     sets: ReplicaSets,
@@ -48,9 +48,9 @@ struct LinkSamples {
 /// The stamps of the oldest puts that a datacenter may lack.
 #[derive(Clone, Copy)]
 struct Missing {
-    /// Among the puts that are tracked individually.
+    /// The oldest of the puts that are tracked individually.
     tracked: Option<WallTime>,
-    /// Among all.
+    /// A bound that covers all puts.
     bound: Option<WallTime>,
 }
 

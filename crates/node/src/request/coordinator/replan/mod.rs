@@ -1,15 +1,15 @@
-//! Plans a request anew that has failed because its topology is old.
+//! Replans a request that failed because its topology is stale.
 //!
 //! Replicas refuse requests whose plan counts the wrong owners. That is harmless while all other replicas answer. If one of them is
 //! down, the level is missed, although the present owners could meet it.
 //!
 //! 1. The refusal carries the epoch of the replica, and this node fetches that topology (`control/topology`).
-//! 2. The request waits for it, and begins again with the present owners. Nothing of the first attempt counts.
+//! 2. The request waits for it, and restarts with the current owners. Replies to the first attempt are not counted.
 //! 3. A put sends the record that it has minted, and mints no second one.
 //!
 //! Invariants
 //! - Each attempt has a later epoch than the one before, and all have one deadline.
-//! - A put that was sent never says that nothing was written.
+//! - Once its record has been sent, a put never reports that nothing was written.
 
 #[cfg(test)]
 mod tests;
@@ -28,7 +28,7 @@ use crate::telemetry::counters::Counter;
 /// Longest wait for a topology that another node has: a round trip between datacenters and a sync, both slow.
 pub(super) const TOPOLOGY_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// What a request needs to begin again.
+/// The state needed to retry a request.
 pub(super) struct Attempt<T> {
     pub(super) target: Target,
     pub(super) slot: OperationSlot,
@@ -36,8 +36,7 @@ pub(super) struct Attempt<T> {
 }
 
 impl Coordinator {
-    /// Answers with `failure`, unless there is a later topology than that of `target`. Then calls `again`, once this node has that
-    /// topology.
+    /// If a newer topology than that of `target` exists, waits for it and calls `again`. Otherwise answers with `failure`.
     pub(super) fn fail_or_replan<O: Operation>(
         &self,
         run: &mut Run<O>,
@@ -64,8 +63,8 @@ impl Coordinator {
         self.inner.peers.latest_epoch() > target.planned() && !seeded_bug(Mutant::OldPlanKept)
     }
 
-    /// The key of `old` in a later topology. `None` if none comes in time, or if the keyspace was dropped: its name may mean another
-    /// one now.
+    /// Locates the key of `old` in a newer topology. Returns `None` on a timeout, or if the keyspace was dropped, since its name
+    /// may have been reused.
     async fn relocate(&self, old: &Target, deadline: MonoTime) -> Option<Target> {
         let (env, cluster) = (&self.inner.env, &self.inner.cluster);
         let until = deadline.min(env.mono().after(TOPOLOGY_WAIT_MAX));

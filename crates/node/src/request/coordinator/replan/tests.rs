@@ -1,5 +1,5 @@
-//! A partition is joint, one owner is down, and the move is taken back. The coordinator hears of that from the refusal of the
-//! newcomer.
+//! A partition is joint, one owner is down, and the move is rolled back. The coordinator learns this when the new owner rejects a
+//! request.
 
 use std::sync::Arc;
 
@@ -102,7 +102,7 @@ impl Joint {
         self.coordinator.operations().on_applied(from, operation, outcome);
     }
 
-    /// The newcomer refuses the put that is under way; what it was sent.
+    /// Makes the new owner reject the put in flight. Returns the frame that it received.
     async fn refuse_put(&self) -> Frame {
         let apply = self.sent(&self.newcomer, self.target.planned()).await;
         assert!(self.deps.peers.hear_epoch(self.taken_back.epoch()));
@@ -110,7 +110,7 @@ impl Joint {
         apply
     }
 
-    /// Node 0 gets the later topology; what it then sends to the old owner.
+    /// Installs the newer topology on node 0. Returns the frame that it then sends to the old owner.
     async fn follow(&self) -> Frame {
         self.deps.cluster.change_topology(self.taken_back.clone()).unwrap();
         self.sent(&self.leaver.1, self.taken_back.epoch()).await
@@ -155,7 +155,7 @@ async fn a_put_that_is_refused_for_its_old_plan_sends_the_same_record_again() {
         assert!(answered.try_recv().is_err(), "the put waits for the topology");
         let second = joint.follow().await;
         assert_eq!(second.payload, first.payload);
-        // What the first attempt was told counts for nothing.
+        // Acknowledgements of the first attempt are ignored.
         joint.acknowledge(joint.leaver.0, &first, ApplyOutcome::Durable);
         joint.acknowledge(joint.leaver.0, &second, outcome);
         match (outcome, answered.await.unwrap()) {

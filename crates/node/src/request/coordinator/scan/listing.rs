@@ -27,21 +27,21 @@ use crate::request::coordinator::failure::unavailable;
 use crate::request::coordinator::replan::TOPOLOGY_WAIT_MAX;
 use crate::request::coordinator::{Coordinator, Target, quorum_spec};
 
-/// Pause before a partition that cannot be listed is planned anew: by then a move is known.
+/// The delay before replanning a partition that could not be listed, long enough to learn of a move.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// What a list may take beyond the time for a get: a replica rests up to 200 ms for other requests.
+/// The extra time for a listing compared with a get: a replica may yield to other requests for up to 200 ms.
 const LIST_ALLOWANCE: Duration = Duration::from_millis(200);
 
-/// What one replica has listed, with the records of those entries that have one.
+/// One replica's listing, and the records that came with its entries.
 pub(super) type ReplicaList = (RangeReply, Vec<Bytes>);
 
-/// The replicas of one partition, and what has become of asking them.
+/// The replicas of one partition, and the state of the requests to them.
 struct Listers {
     spec: QuorumSpec,
     /// Nearest first.
     replicas: Vec<ReplicaSlot>,
-    /// What each was asked to tell.
+    /// The level of detail requested from each replica.
     asked: BTreeMap<NodeIndex, Told>,
     lists: BTreeMap<NodeIndex, ReplicaList>,
     failed: BTreeSet<NodeIndex>,
@@ -75,7 +75,7 @@ impl Listers {
     /// The replicas that must have been asked by now.
     ///
     /// # Errors
-    /// What the level lacks even if every overdue replica answers.
+    /// The shortfall, if the level cannot be met even with all overdue replicas.
     fn wanted(&self) -> Result<Vec<NodeIndex>, Shortfall> {
         let is_prompt = |node| self.overdue.iter().all(|replica| replica.node != node);
         self.choose(is_prompt).or_else(|_| self.choose(|_| true).map(|_| self.helpful()))
@@ -98,7 +98,7 @@ impl Listers {
         self.overdue = self.replicas.iter().filter(|of| is_waited_for(of.node)).copied().collect();
     }
 
-    /// The lists, one that tells `whole` first, once they meet the level.
+    /// Returns the lists once they meet the level. The first has the level of detail `whole`.
     fn complete(&mut self, whole: Told) -> Option<Vec<ReplicaList>> {
         let mut nodes = self.choose(|node| self.lists.contains_key(&node)).ok()?;
         let has_records = |node: &NodeIndex| self.asked.get(node) == Some(&whole);
@@ -221,7 +221,7 @@ impl Coordinator {
         }
     }
 
-    /// What `node`, which may be this one, lists; `None` if it cannot in time.
+    /// Requests a listing from `node`, which may be this node. Returns `None` on a failure or timeout.
     async fn list(
         &self,
         (node, target): (NodeIndex, &Target),

@@ -4,15 +4,16 @@
 //! range ─▶ partitions, several at once ─▶ listing.rs: replicas list keys ─▶ partition.rs: answered, or read like any key
 //! ```
 //!
-//! 1. A page ends when it is full, when everything was looked at, or after [`WORK_MAX`]. It may be empty.
-//! 2. While partitions have little to show, more of them are asked at once. If the level needs another datacenter, the second round
-//!    asks as many as are likely to fit, because each round costs a round trip.
-//! 3. A page that is well filled ends with a partition: the client asks a replica of the next one, and values travel once.
-//! 4. If a partition cannot be read after others were, the page ends before it: the next one says why.
+//! 1. A page ends when it is full, at the end of the range, or after [`WORK_MAX`]. It may be empty.
+//! 2. While partitions yield few keys, more of them are queried concurrently. If the level needs another datacenter, the second
+//!    round queries as many as are likely to fit, because each round costs a round trip.
+//! 3. A reasonably full page ends at a partition boundary. The client then asks a replica of the next partition, so values cross
+//!    the network only once.
+//! 4. If a partition other than the first cannot be read, the page ends before it, and the next page reports the error.
 //!
 //! Invariants
-//! - What a page has passed over is in it, or no get at its level would find it.
-//! - The place where a scan continues contains nothing of another keyspace (`place.rs`).
+//! - A page contains every key in the range that it covers, except keys that a get at its level would not find.
+//! - A cursor reveals nothing about other keyspaces (`place.rs`).
 
 mod listing;
 mod partition;
@@ -40,22 +41,22 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::StoredKey;
 use crate::telemetry::counters::Counter;
 
-/// Work for one page: a client that waits hears of it soon.
+/// The time budget of one page, which keeps scans responsive.
 const WORK_MAX: Duration = Duration::from_millis(50);
 
 /// Bytes of keys and records after which a page ends.
 const BYTES_MAX: usize = 768 * 1_024;
 
-/// A list has no more keys than a page has items of this size, also if it has only their digests.
+/// The assumed minimum item size. It limits the keys in a listing, even one with only digests.
 const LISTED_BYTES_MIN: usize = 192;
 
-/// Bytes after which a page ends with its partition: sending them takes several times as long as asking for another page.
+/// From this size, a page ends at the next partition boundary. Sending it takes several times as long as requesting another page.
 const BYTES_ENOUGH: usize = 192 * 1_024;
 
-/// What an item takes in the answer beside its key and record.
+/// The overhead of an item in the reply, in addition to its key and record.
 const ITEM_BYTES: usize = 64;
 
-/// Partitions that are asked at once.
+/// The maximum number of partitions queried concurrently.
 const PARTITIONS_AT_ONCE: usize = 16;
 
 /// The same if the lists cross datacenters. Their requests take a sixteenth of a peer's outbox.
@@ -70,32 +71,32 @@ const ROUND_TRIPS: u32 = 4;
 /// Keys that a partition may have beyond twice the average without ending its round early.
 const ITEMS_SLACK: usize = 16;
 
-/// A page that is asked for.
+/// A request for one page.
 #[derive(Clone)]
 pub struct Scan {
     /// The keyspace.
     pub keyspace: Arc<Keyspace>,
-    /// The stored bytes that are left, not empty.
+    /// The remaining range of stored keys; never empty.
     pub range: Range<Vec<u8>>,
-    /// Which keys of them.
+    /// The filter for the keys in the range.
     pub keys: KeyFilter,
-    /// What is told of each.
+    /// Whether to return values, or only keys.
     pub wanted: Wanted,
-    /// Who reads it.
+    /// The kind of consumer.
     pub purpose: ScanPurpose,
     /// How many replicas must answer.
     pub level: Level,
     /// The datacenter that `LOCAL` means.
     pub local: DcIndex,
-    /// Most items.
+    /// The maximum number of items.
     pub items_max: usize,
-    /// Whether other requests go first.
+    /// Whether the scan yields to other requests.
     pub pace: Pace,
     /// When the client stops waiting.
     pub deadline: MonoTime,
 }
 
-/// Who reads a scan.
+/// The kind of consumer that a scan serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScanPurpose {
     /// An application: it gets the keys that have a value now.
@@ -105,7 +106,7 @@ pub enum ScanPurpose {
 }
 
 impl Scan {
-    /// What at least one replica must list.
+    /// The level of detail that at least one replica's listing must have.
     fn told(&self) -> Told {
         match (self.wanted, self.purpose) {
             (Wanted::Values, _) => Told::Records,
@@ -125,7 +126,7 @@ impl Scan {
 pub struct Found {
     /// The key.
     pub stored: StoredKey,
-    /// What a get would return; `None` if only keys are wanted.
+    /// The record that a get would return; `None` if only keys are wanted.
     pub record: Option<Record>,
     /// Bytes of its values.
     pub value_bytes: u32,
@@ -138,13 +139,13 @@ pub struct Found {
 pub struct ScanPage {
     /// The keys, in order.
     pub items: Vec<Found>,
-    /// The stored bytes where it goes on; `None` if nothing is left.
+    /// The stored key at which the next page starts; `None` at the end.
     pub next: Option<Vec<u8>>,
-    /// Stored keys that were looked at.
+    /// The number of stored keys examined.
     pub examined: u64,
 }
 
-/// How much a page may still take.
+/// An amount of page capacity.
 #[derive(Clone, Copy, Debug)]
 struct PageBudget {
     items: usize,
@@ -156,7 +157,7 @@ impl PageBudget {
         self.items == 0 || self.bytes == 0
     }
 
-    /// How often `used` fits in.
+    /// How many times `used` fits into this budget.
     fn holds(self, used: Self) -> usize {
         let often = |room: usize, used| room.checked_div(used).unwrap_or(usize::MAX);
         often(self.items, used.items).min(often(self.bytes, used.bytes))
@@ -166,7 +167,7 @@ impl PageBudget {
 /// A page that is being filled.
 struct Filling {
     page: ScanPage,
-    /// What an empty page may take.
+    /// The capacity of an empty page.
     whole: PageBudget,
     used: PageBudget,
     /// Partitions that were read to their end.
@@ -190,7 +191,7 @@ impl Filling {
         }
     }
 
-    /// What the replicas of each of `at_once` partitions are asked for. Deleted keys make lists end early: then they get longer.
+    /// The listing limit for each of `at_once` partitions. It grows whenever a listing ends early, as deleted keys can cause.
     fn limit(&self, at_once: usize) -> PageBudget {
         let room = self.room();
         let share = |all: usize, slack: usize| all.min(2 * all.div_ceil(at_once) + slack);
@@ -200,8 +201,8 @@ impl Filling {
         PageBudget { items: items.min(self.whole.bytes / LISTED_BYTES_MIN), bytes }
     }
 
-    /// How many further partitions are likely to fit, if they have as much as those before. `rtt` is the time for one round. If it
-    /// is short, their number doubles at most.
+    /// Estimates how many more partitions fit, from their average size so far. If the round-trip time `rtt` is short, the number
+    /// at most doubles per round.
     fn partitions_that_fit(&self, rtt: Duration) -> usize {
         let each = |used: usize| used.div_ceil(self.partitions.max(1));
         let each = PageBudget { items: each(self.used.items), bytes: each(self.used.bytes) };
@@ -213,7 +214,8 @@ impl Filling {
         self.room().holds(each).min(most)
     }
 
-    /// Adds what one partition had; `behind` is where the scan goes on after it. Whether the page has all of the partition.
+    /// Appends the results of one partition; `behind` is the position after it. Returns whether the page includes the whole
+    /// partition.
     fn add(&mut self, part: ScanPage, behind: Option<Vec<u8>>) -> bool {
         self.page.examined += part.examined;
         self.page.items.reserve(part.items.len());
@@ -241,7 +243,7 @@ impl Coordinator {
     /// A page of a scan.
     ///
     /// # Errors
-    /// Those of a get, if nothing could be read.
+    /// As for a get, but only if nothing could be read.
     pub async fn scan(&self, scan: Scan) -> Result<ScanPage, Failure> {
         let _slot = self.enter()?;
         let mut page =
@@ -256,7 +258,7 @@ impl Coordinator {
         Ok(page)
     }
 
-    /// What `scan` would return for `keys`, in their order, as far as it fits into a page.
+    /// Reads `keys` in order as `scan` would return them, until the page is full.
     ///
     /// # Errors
     /// Those of a get.
@@ -348,13 +350,13 @@ impl Coordinator {
         asked.into_iter().filter_map(|node| self.inner.peers.rtt(node)).max().unwrap_or_default()
     }
 
-    /// The replicas of the partition in which the stored bytes `start` lie.
+    /// The replicas of the partition that contains the position `start`.
     fn target_at(&self, scan: &Scan, start: &[u8]) -> Target {
         let place = StoredKey::before(StoredKey::head(start).unwrap_or(Token(0)), scan.keyspace.id);
         Target::at((self.inner.cluster.view(), Arc::clone(&scan.keyspace)), Bytes::new(), place)
     }
 
-    /// The first parts of `range` that lie in one partition each, `count` at most.
+    /// Splits `range` at partition boundaries, and returns up to `count` leading parts.
     fn next_ranges(&self, range: Range<Vec<u8>>, count: usize) -> Vec<Range<Vec<u8>>> {
         let partitions = self.inner.replica.partitions();
         let first = StoredKey::head(&range.start).map(|token| partitions.partition_of(token));

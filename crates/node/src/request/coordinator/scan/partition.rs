@@ -21,14 +21,14 @@ use crate::request::coordinator::{Coordinator, Get, Target};
 use crate::store::replica::StoredKey;
 use crate::telemetry::Arrival;
 
-/// Keys that are read at once because replicas differ.
+/// The maximum number of concurrent gets for keys on which replicas differ.
 pub(super) const READS_AT_ONCE: usize = 64;
 
-/// Such keys after which a page ends.
+/// The number of such gets after which a page ends.
 const READS_MAX: usize = 256;
 
 impl Coordinator {
-    /// What `range`, which lies in one partition, has of a scan. The page may end before the range does.
+    /// Scans `range`, which must lie within one partition. The page may end before the range does.
     pub(super) async fn scan_partition(
         &self,
         scan: &Scan,
@@ -72,7 +72,7 @@ impl Coordinator {
             arrival: Arrival { at: self.inner.env.mono(), trace: None },
         };
         let (sender, answer) = oneshot::channel();
-        // A scan that is given up needs no answer.
+        // The scan may have been cancelled.
         self.get(get, move |found| drop(sender.send(found)));
         let found = answer.await.map_err(|_| self.stopping())??;
         let value_bytes = scan.reported(found.record.value_bytes(self.inner.env.wall()));

@@ -1,4 +1,4 @@
-//! The place where a scan continues, without anything of other keyspaces.
+//! Computes scan cursors that reveal nothing about other keyspaces.
 //!
 //! All keyspaces share one key order, so a list may end at a key of a keyspace that the client may not read. Neither that key nor its
 //! token, which is a hash of it, may reach the client in a cursor.
@@ -25,8 +25,8 @@ pub(in crate::request::coordinator) fn in_keyspace(
     Some(StoredKey::before(token, keyspace).as_bytes().to_vec()).filter(|place| **place < *end)
 }
 
-/// What the client is told of `next`, a result of [`in_keyspace`] or the start of a partition. No key to return lies between the stored
-/// bytes `reached` and `next`, so a foreign token is replaced by the roundest token between the two.
+/// The client's cursor for `next`, which is a result of [`in_keyspace`] or the start of a partition. No key to return lies
+/// between `reached` and `next`, so another keyspace's token is replaced by the roundest token between the two.
 pub(in crate::request::coordinator) fn for_client(
     next: Vec<u8>,
     reached: &[u8],

@@ -38,7 +38,7 @@ pub struct SerialChange {
     pub target: Target,
     /// Raised to at least `QUORUM`.
     pub level: Level,
-    /// What to do.
+    /// The change to apply.
     pub change: Change,
     /// Its value.
     pub value: Bytes,
@@ -46,13 +46,13 @@ pub struct SerialChange {
     pub hops: u8,
     /// When the client stops waiting; at most `purge_after` from now, because a purge forgets which rounds took effect.
     pub deadline: MonoTime,
-    /// When it came, and its trace.
+    /// The arrival time and trace context.
     pub arrival: Arrival,
 }
 
 /// The result of a change.
 pub struct Decided {
-    /// What the client is told.
+    /// The reply for the client.
     pub reply: SerialReply,
     /// The key after the change, if the change returns it.
     pub record: Option<Record>,

@@ -21,10 +21,10 @@ use crate::request::coordinator::{Coordinator, Source, Target};
 use crate::telemetry::Arrival;
 use crate::telemetry::counters::Counter;
 
-/// What a phase takes besides the round trip: a sync at each end. It doubles with each pause.
+/// The estimated duration of a phase beyond its round trip: one sync at each end. It doubles with each backoff.
 const SYNC_TIME: Duration = Duration::from_millis(2);
 
-/// Doublings at most, which give 128 ms.
+/// Caps the backoff at 128 ms.
 const DOUBLINGS_MAX: u32 = 6;
 
 impl Coordinator {
@@ -109,7 +109,7 @@ impl Coordinator {
         Some((Proposal::new(changes).above(Timestamp(floor)), last.target.clone(), params))
     }
 
-    /// Makes offers until the changes are decided; their decisions, and the number of votes.
+    /// Makes offers until the changes are decided. Returns the decisions and the number of votes.
     async fn run_proposal(
         &self,
         proposal: &Arc<Mutex<Proposal>>,

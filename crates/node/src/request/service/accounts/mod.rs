@@ -42,14 +42,14 @@ pub(super) struct Accounts {
     is_capped: AtomicBool,
 }
 
-/// What a request is charged for.
+/// The properties of a request that accounting needs.
 #[derive(Clone, Copy)]
 pub(super) struct Demand<'a> {
     /// The keyspace and kind of a data request.
     pub(super) data: Option<(&'a Name, Right)>,
     /// Empty unless it has exactly one key.
     pub(super) key: &'a [u8],
-    /// Its operations.
+    /// The number of operations in the request.
     pub(super) count: u32,
     /// Whether it is answered at once, and needs no slot.
     pub(super) is_immediate: bool,
@@ -64,7 +64,7 @@ pub(super) struct Slot {
     slow_at: MonoTime,
 }
 
-/// What the threads share about one client.
+/// The state of one client that all threads share.
 #[derive(Default)]
 struct Account {
     in_flight: AtomicUsize,

@@ -1,10 +1,10 @@
-//! Keyspaces that exist: other settings, who may use them, and those that are dropped and restored.
+//! Changes existing keyspaces: settings, grants, drop and restore.
 //!
 //! 1. The voters decide on each change, as a part of the topology. If another change comes first, the name and the
 //!    client's grant are looked up again.
 //! 2. The answer waits a moment until all connected nodes have the new topology.
-//! 3. A name that a dropped keyspace had is free. A new keyspace of that name is defined with a number behind it, since no definition
-//!    is ever forgotten, and is then given the name.
+//! 3. The name of a dropped keyspace can be reused. Definitions are never deleted, so the new keyspace is defined with a numeric
+//!    suffix and then renamed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,7 @@ use crate::control::topology::ChangeError;
 use crate::deps::Deps;
 use crate::request::service::grants::{check_right, right_to};
 
-/// Longest wait until other nodes have a change: two round trips of 300 ms and a sync. Gossip tells those that take longer.
+/// The longest wait for a change to propagate: two round trips of 300 ms and a sync. Slower nodes learn of it through gossip.
 const SPREAD_MAX: Duration = Duration::from_secs(1);
 
 /// A change of one keyspace.
@@ -115,7 +115,7 @@ impl AdminService {
         Ok(())
     }
 
-    /// Has the connected nodes fetch `topology`, so that the client's next request meets it at any of them.
+    /// Asks the live nodes to fetch `topology`, so that the client's next request sees the change at any of them.
     pub(super) async fn spread(&self, topology: &Topology, deadline: MonoTime) {
         let Deps { env, peers, .. } = &self.parts.deps;
         let until = deadline.min(env.mono().after(SPREAD_MAX));
@@ -126,7 +126,7 @@ impl AdminService {
         join_all(alive.map(ask)).await;
     }
 
-    /// The keyspaces that `identity` may see; those that can be restored only for who may do that.
+    /// The keyspaces visible to `identity`. Dropped ones are listed only if it may restore them.
     pub(super) fn keyspaces_for(&self, identity: &Identity) -> Reply {
         let view = self.parts.deps.cluster.view();
         let topology = &view.topology;
@@ -139,7 +139,7 @@ impl AdminService {
             let mut report = report(keyspace, topology);
             let is_dropped = report.dropped_until.is_some();
             if right < Right::Administer {
-                // It is not told who else may use the keyspace.
+                // Hide the grants of other clients.
                 report.grants = None;
             }
             (right == Right::Administer || !is_dropped).then_some(report)
@@ -147,8 +147,7 @@ impl AdminService {
         Reply::Keyspaces(seen.collect())
     }
 
-    /// `wanted`, or the same with a number behind its name if that name belongs to the definition of a keyspace that was dropped or is
-    /// called otherwise now.
+    /// Returns `wanted`, with a numeric suffix on its name if a dropped or renamed keyspace was defined under that name.
     pub(super) fn definable(
         &self,
         wanted: Keyspace,
@@ -167,7 +166,7 @@ impl AdminService {
         self.parts.check_versions(Feature::Keyspaces)?;
         let is_free = |definition: &Keyspace| match view.keyspaces.by_name(&definition.name) {
             None => view.keyspaces.by_id(definition.id).is_none(),
-            // An earlier attempt has defined it, and not named it.
+            // Reuse a definition that an earlier attempt created but did not rename.
             Some(known) => known.id == definition.id && is_unnamed(&view.topology, known.id),
         };
         let mut numbered = (2..u16::MAX).map(|number| wanted.numbered(number, grouping));
@@ -193,8 +192,8 @@ fn inherited_grants(view: &View, name: &Name) -> Vec<KeyspaceEdit> {
         .collect()
 }
 
-/// The keyspace that `edit`, or a change of replicas alone, means by `name`, if `client` may change it. One in use and a dropped one may have the same name, and
-/// other grants.
+/// Resolves `name` for `edit` (`None` for a change of replication factors only), and checks that `client` may change that
+/// keyspace. An active and a dropped keyspace can share a name but have different grants.
 fn keyspace_to_change(
     view: &View,
     client: &Identity,
@@ -244,7 +243,7 @@ fn exists(existing: &Arc<Keyspace>) -> Failure {
     Invalid::Keyspace { detail: KeyspaceExists { existing: existing.clone() }.to_string() }.into()
 }
 
-/// What is told of a keyspace, whose `definition` has what was changed already.
+/// Builds the report of a keyspace. `definition` must already include the changes recorded in the topology.
 pub(super) fn report(definition: Keyspace, topology: &Topology) -> KeyspaceReport {
     let mut dropped = topology.dropped_keyspaces();
     let dropped = dropped.find(|(id, _)| *id == definition.id);

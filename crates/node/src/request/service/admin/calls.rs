@@ -21,7 +21,7 @@ use crate::request::service::reply::ReplyTo;
 use crate::request::service::reports::{NodeAnswer, Reports};
 use crate::runtime::env::BoxFuture;
 
-/// What a handler knows about its call.
+/// The context passed to a handler.
 pub(in crate::request::service) struct Context {
     pub(super) admin: Arc<AdminService>,
     pub(super) caller: Identity,

@@ -35,7 +35,7 @@ impl AdminService {
             let name = &request.name;
             let settings = Vec::from_iter(request.settings.extended().members().into_keys()).join(", ");
             let detail = format!("keyspace `{name}` was created, but may lack these settings: {settings}. Set them with `atoll keyspace alter {name}`. Cause: {error}");
-            // Of the failures that may have been applied, only this one has a text.
+            // This is the only failure that both means an unknown outcome and carries a message.
             Failure::Internal { detail }
         })?;
         self.spread(&topology, deadline).await;
@@ -85,7 +85,8 @@ impl AdminService {
             self.name_keyspace(id, &name, deadline).await?;
             return Ok((id, 1 + told));
         }
-        // Another client may have defined it otherwise earlier, elsewhere; then the caller is told where the own one is.
+        // An earlier, different definition from another node may have won the name. If so, tell the caller the name of its own
+        // keyspace.
         let stands = self.parts.deps.cluster.view().keyspace(&name).map(|keyspace| keyspace.id);
         if stands != Some(id) {
             let detail = format!(
@@ -117,7 +118,7 @@ impl AdminService {
         for (dc, factor) in request.replication_factor {
             keyspace.replication_factor.insert(dc, factor);
         }
-        // A definition names only datacenters with replicas. Unknown names stay, to be refused.
+        // Omit datacenters without replicas, but keep unknown names so that validation rejects them.
         let is_unknown = |dc: &Name| view.topology.dc_by_name(dc).is_none();
         keyspace.replication_factor.retain(|dc, factor| *factor > 0 || is_unknown(dc));
         keyspace.name = request.name;

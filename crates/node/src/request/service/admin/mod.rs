@@ -135,8 +135,8 @@ impl AdminService {
         reply_to.send(&Reply::Databases(reports), Bytes::new());
     }
 
-    /// Sends the cluster. Once data has moved, or nodes or datacenters have come, the shorter form does not tell who has a key: then
-    /// the whole topology comes behind it.
+    /// Sends the cluster view. Once data has moved, or nodes or datacenters were added, that view no longer determines key
+    /// ownership, so the full topology is attached as the payload.
     fn send_cluster(&self, reply_to: ReplyTo) {
         let (view, client) = (self.parts.deps.cluster.view(), reply_to.client());
         let reply = Reply::Cluster(ClusterView {
@@ -157,7 +157,7 @@ impl AdminService {
                 && topology.dc_indices().all(has_nodes)
         };
         let topology = Some(&view.topology).filter(|topology| !is_enough(topology));
-        // Without it a client asks a node that forwards.
+        // If encoding fails, the client may pick a non-replica, which forwards its requests.
         let document =
             topology.and_then(|topology| visible_to(topology, client).to_client_document().ok());
         reply_to.send(&reply, document.unwrap_or_default());
@@ -215,12 +215,12 @@ impl AdminService {
     }
 }
 
-/// The failure of a question to all nodes whose deadline has passed.
+/// The timeout failure of a cluster-wide query.
 fn late() -> Failure {
     Failure::Deadline { level: Level::One, dc: None, needed: 1, answered: 0 }
 }
 
-/// The same of one that changes something.
+/// The timeout failure of a cluster-wide change, whose outcome is unknown.
 fn unknown() -> Failure {
     Failure::nothing_acked(Level::One)
 }

@@ -79,7 +79,7 @@ impl AdminService {
         env.until(now.after(deadline.since(now) / 2), reached).await;
     }
 
-    /// Has other nodes vote in place of `lost` ones.
+    /// Replaces the `lost` voters by force.
     pub(super) fn replace_voters(&self, lost: Vec<Name>, deadline: MonoTime, reply_to: ReplyTo) {
         let epochs = self.parts.epochs.clone();
         reply_to.in_turn(move |reply_to| async move {
@@ -90,18 +90,18 @@ impl AdminService {
     }
 }
 
-/// How a change is answered, which depends on the request that asked for it.
+/// The reply format of a change, which depends on the request variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::request::service) enum Form {
-    /// With what it has done, or a typed rejection; and the topology as for [`Form::WithScaling`].
+    /// A change report or a typed rejection, and the topology as for [`Form::WithScaling`].
     Report,
-    /// With the changed keyspace.
+    /// The changed keyspace.
     Keyspace,
-    /// With the topology that operators read: without intents, and what has changed about keyspaces.
+    /// The topology for operators, which omits intents and keyspace changes.
     WithScaling,
-    /// With what clients of releases read whose datacenters never scale.
+    /// The topology for clients that predate autoscaling.
     WithoutScaling,
-    /// With what clients of releases read that never move data.
+    /// The topology for clients that predate data moves.
     Nodes,
 }
 

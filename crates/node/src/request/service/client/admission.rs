@@ -23,7 +23,7 @@ use crate::request::service::accounts::{Demand, Slot};
 use crate::request::service::grants::check_grant;
 use crate::telemetry::request_latency::RequestKind;
 
-/// What admission knows about a request.
+/// The properties of a request that admission checks.
 pub(super) struct Requirements {
     pub(super) permission: Permission,
     class: Class,

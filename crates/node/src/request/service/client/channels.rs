@@ -69,7 +69,7 @@ impl Subscriber {
     /// [`subscribe_all`](Self::subscribe_all) for one topic.
     ///
     /// # Errors
-    /// The same.
+    /// As for `subscribe_all`.
     pub async fn subscribe(
         &self,
         client: &Identity,

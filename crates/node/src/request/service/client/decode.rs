@@ -32,11 +32,11 @@ use crate::telemetry::request_latency::RequestKind;
 pub(super) struct ClientRequest {
     pub(super) operation: Operation,
     pub(super) requirements: Requirements,
-    /// Only if it is sampled.
+    /// The trace context, if the request is sampled.
     pub(super) trace: Option<TraceContext>,
 }
 
-/// What a client asks for.
+/// The operation that a client requests.
 pub(super) enum Operation {
     /// With `touch`, the get also extends the TTL of the values.
     Get {

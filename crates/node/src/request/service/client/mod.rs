@@ -68,7 +68,7 @@ impl ClientService {
         Self { parts, admin, puts, replies, pubsub, stopping: Stopping::default() }
     }
 
-    /// Begins gets and puts where their frame arrives; everything else gets a task of its own.
+    /// Starts gets and puts on the task that received the frame, and spawns a task for other requests.
     pub(super) fn serve_client(self: &Arc<Self>, client: &Arc<ClientLink>, frame: Frame) {
         let (permit, admitted) = client.enter(frame.payload.len());
         let mut reply_to = ReplyTo::new(permit, frame.request, self.replies.clone());
@@ -141,7 +141,7 @@ impl ClientService {
         }
     }
 
-    /// Checks a get, then has the coordinator run it. With `ttl` the values that it finds live so long at least.
+    /// Validates a get and passes it to the coordinator. With `ttl`, it extends the values found to at least that TTL.
     fn get(
         self: &Arc<Self>,
         get: GetRequest,

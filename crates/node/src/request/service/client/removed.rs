@@ -1,4 +1,4 @@
-//! Requests that come to a node whose picture of the cluster may be wrong.
+//! Rejects requests at a node whose view of the cluster may be wrong.
 //!
 //! The topology of a removed node stays that of its removal, and profiles may still name it as a seed. A node with a new data directory
 //! knows only the founding file until it has heard from another one. Both send the client to another node.
@@ -14,7 +14,7 @@ impl ClientService {
         class != Class::Discovery && self.parts.directory.is_on_hold()
     }
 
-    /// Has the client ask another node, if this one was removed.
+    /// Directs the client to another node if this one was removed or has a new data directory.
     ///
     /// # Errors
     /// [`Failure::NotServing`] for all that a removed node cannot answer correctly.

@@ -16,10 +16,10 @@ use crate::request::service::reply::ReplyTo;
 use crate::request::service::values::{ValueForm, visible_cells};
 use crate::store::replica::StoredKey;
 
-/// Items of a page unless the client says otherwise.
+/// The default number of items per page.
 const ITEMS_DEFAULT: u32 = 1_000;
 
-/// Most items of a page: with their contexts they take less than the mebibyte that a message has beside its payload.
+/// The maximum number of items per page. With their contexts, they fit a message's 1 MiB of metadata.
 const ITEMS_MAX: u32 = 10_000;
 
 impl ClientService {
@@ -64,7 +64,7 @@ impl ClientService {
         Ok((Reply::Page { items, cursor, examined: page.examined }, values.freeze()))
     }
 
-    /// Checks a request for a page; what is to be scanned, and the cursor of its beginning.
+    /// Validates a page request. Returns the scan, and the cursor for the start of its key range.
     pub(super) fn begin_scan(
         &self,
         request: ScanRequest,
@@ -126,7 +126,7 @@ impl ClientService {
     }
 }
 
-/// What a client is told of a key; its values are appended to `values`. `None` if they have expired since it was read.
+/// Builds the reply item for a key and appends its values to `values`. Returns `None` if they have expired since the read.
 fn item(
     found: Found,
     now: WallTime,
@@ -140,7 +140,7 @@ fn item(
     };
     let mut whole_bytes = None;
     if record.encoded_len() > PIECE_BYTES_MAX {
-        // As a get does.
+        // Like a get, return only the first piece of an oversized record.
         (whole_bytes, record) = (record.value_bytes(now), record.piece(None));
     }
     let (cells, bytes) = visible_cells(&stored, &record, now, form)?;

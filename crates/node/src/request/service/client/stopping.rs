@@ -1,11 +1,11 @@
-//! Requests that come while the node stops.
+//! Handles requests that arrive during shutdown.
 //!
-//! 1. Clients are told ([`Service::stop_notice`]).
-//! 2. The last operations end first. Requests that come meanwhile wait.
-//! 3. Then all of them are refused together, and the connections are closed.
+//! 1. Clients are notified ([`Service::stop_notice`]).
+//! 2. Operations in flight finish, while new requests are held.
+//! 3. The held requests are rejected together, and the connections are closed.
 //!
-//! A request that is refused at once is asked elsewhere, and the next one comes here again, because no other node answers faster.
-//! Released clients pay for each retry and have ten to spend.
+//! Rejecting immediately would make this node look fastest, so clients would keep choosing it and retrying elsewhere. That would
+//! exhaust the retry budget of released clients, which is ten.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -19,10 +19,10 @@ use super::ClientService;
 use crate::request::service::Service;
 use crate::request::service::reply::ReplyTo;
 
-/// Whether a node stops, and who waits for that.
+/// The shutdown state, and the number of held requests.
 #[derive(Default)]
 pub(super) struct Stopping {
-    /// Every request looks here.
+    /// Checked by every request.
     is_draining: AtomicBool,
     waiting: AtomicUsize,
     /// Ends the requests that wait for a change.
@@ -31,25 +31,25 @@ pub(super) struct Stopping {
 }
 
 impl Service {
-    /// From now on no request is begun; what is under way goes on.
+    /// Stops starting new requests. Those in flight continue.
     pub fn drain(&self) {
         self.clients.stopping.is_draining.store(true, Ordering::Relaxed);
         self.clients.stopping.draining.cancel();
     }
 
-    /// What clients are told: an answer to no request, which clients that do not know it drop.
+    /// The shutdown notice for clients: an unsolicited reply, which older clients ignore.
     pub fn stop_notice(&self) -> Option<Frame> {
         let epoch = self.parts.deps.cluster.view().topology.epoch();
         let envelope = Envelope { request: NOTICE, epoch, budget: None };
         wire::to_frame(&Reply::Failed(self.clients.is_stopping()), Bytes::new(), envelope).ok()
     }
 
-    /// Refuses with `NotServing` what has come since [`drain`](Self::drain), and what still comes.
+    /// Rejects the requests held since [`drain`](Self::drain), and all later ones, with `NotServing`.
     pub fn refuse(&self) {
         self.clients.stopping.refusing.cancel();
     }
 
-    /// Requests that wait for being refused.
+    /// The number of requests held for rejection.
     pub fn waiting(&self) -> usize {
         self.clients.stopping.waiting.load(Ordering::Acquire)
     }
@@ -65,7 +65,7 @@ impl ClientService {
         self.stopping.draining.cancelled().await;
     }
 
-    /// Refuses a request that came since [`drain`](Service::drain), when it is time.
+    /// Holds a request that arrived after [`drain`](Service::drain), and rejects it once `refuse` is called.
     pub(super) fn refuse_late(self: &Arc<Self>, reply_to: ReplyTo) {
         let service = self.clone();
         self.stopping.waiting.fetch_add(1, Ordering::AcqRel);

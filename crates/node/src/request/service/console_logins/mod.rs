@@ -57,7 +57,7 @@ pub(super) enum UseToken {
     CloseSession(PasswordHash),
 }
 
-/// What a node has for a token.
+/// The result of looking up a token on one node.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Found {
     link: Option<ConsoleCredential>,

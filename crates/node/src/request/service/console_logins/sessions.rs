@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 
-/// One shift.
+/// Long enough for one work shift.
 const LIFETIME: Duration = Duration::from_hours(12);
 
 /// Sessions of one name. A further login ends the oldest, so that one caller cannot displace the others.
@@ -33,7 +33,7 @@ struct Session {
 #[derive(Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ConsoleLogin {
-    /// Who has logged in.
+    /// The authenticated caller.
     pub role: Role,
     /// Revoking it ends the session.
     pub credential: ConsoleCredential,
@@ -41,7 +41,7 @@ pub struct ConsoleLogin {
     pub expires_in: Duration,
 }
 
-/// What a console session was opened with.
+/// The credential that opened a console session.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]

@@ -1,7 +1,7 @@
 //! Records that other nodes send to this replica.
 //!
-//! An `Apply` is forwarded first (the neighbours should not wait for our disk), then applied, then acknowledged to the
-//! coordinator, also when another node brought it.
+//! An `Apply` is relayed first, so that the other replicas do not wait for this node's disk. It is then applied and acknowledged
+//! directly to the coordinator, even if it came through a relay.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::request::service::check::check_key;
 use crate::store::replica::{ReplicaError, StoredKey};
 use crate::telemetry::{Span, SpanKind};
 
-/// A record on its way to this replica.
+/// A record received from a coordinator or relay.
 pub(super) struct Incoming {
     pub(super) operation: OperationId,
     pub(super) coordinator: NodeIndex,
@@ -36,7 +36,7 @@ pub(super) struct Incoming {
     pub(super) class: Class,
 }
 
-/// A request for a partition, as it was planned.
+/// The keyspace and partition of a request, and the epoch in which it was planned.
 #[derive(Clone, Copy)]
 pub(super) struct Planned {
     pub(super) keyspace: KeyspaceId,
@@ -73,7 +73,7 @@ impl PeerService {
             let outcome = match applied {
                 Ok(()) => ApplyOutcome::Durable,
                 Err(error) => {
-                    // A disk that takes no writes is told of once (`store/replica/refusal.rs`).
+                    // A disk that rejects writes is logged only once (`store/replica/refusal.rs`).
                     let is_known = matches!(error, ReplicaError::Moved);
                     if !is_known && !service.parts.deps.replica.is_refusing() {
                         tracing::warn!(%error, "record from a peer refused");
@@ -92,7 +92,7 @@ impl PeerService {
         }
     }
 
-    /// Forwards a record to the neighbours that it is meant for, too.
+    /// Relays a record to the replicas in `relay_to`.
     fn relay(&self, incoming: &Incoming) {
         let Deps { tracer, peers, cluster, .. } = &self.parts.deps;
         let span = incoming.trace.map(|trace| tracer.open_now(trace));
@@ -145,7 +145,7 @@ impl PeerService {
         });
     }
 
-    /// The stored form of a key that a peer sent, if this node may carry out a request for it that was planned then.
+    /// Validates a key from a peer, and checks that this node may serve a request for it that was planned in `epoch`.
     pub(super) fn admitted_key(
         &self,
         keyspace: KeyspaceId,
@@ -158,8 +158,8 @@ impl PeerService {
         self.check_admitted(request).map(|()| (key, request))
     }
 
-    /// Whether this node may carry out `request`. To be asked again afterwards: the partition may have been handed over meanwhile, and
-    /// then what was read or written does not count.
+    /// Checks that this node may execute `request`. Check again after the read or write: if the partition was handed over in
+    /// between, the result must not count.
     pub(super) fn check_admitted(&self, request: Planned) -> Result<(), ReplicaError> {
         let Planned { keyspace, partition, epoch } = request;
         match self.parts.deps.cluster.admits(keyspace, partition, epoch) {
@@ -205,7 +205,7 @@ impl PeerService {
         self.check_admitted(request)
     }
 
-    /// Applies a record whose values live longer than before, if it comes in time.
+    /// Applies a record with extended TTLs, provided that it arrives before the time `before`.
     pub(super) async fn extend(
         &self,
         keyspace: KeyspaceId,
@@ -221,7 +221,7 @@ impl PeerService {
 }
 
 impl Incoming {
-    /// The notice for a neighbour.
+    /// The notice that is relayed to another replica.
     fn copy(&self) -> PeerNotice {
         let Self { operation, coordinator, keyspace, .. } = *self;
         PeerNotice::Apply {
@@ -234,7 +234,7 @@ impl Incoming {
     }
 }
 
-/// The stored form of a key that a peer sent, if it is one.
+/// Validates a key from a peer, and converts it to its stored form.
 pub(super) fn stored_key(keyspace: KeyspaceId, key: &[u8]) -> Result<StoredKey, ReplicaError> {
     check_key(key).map_err(|invalid| ReplicaError::Storage(invalid.to_string()))?;
     Ok(StoredKey::new(keyspace, key))

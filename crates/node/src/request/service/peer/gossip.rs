@@ -9,8 +9,8 @@ use crate::cluster::membership::Input;
 use crate::cluster::net::{Greeting, PeerLink};
 
 impl PeerService {
-    /// Says over a new link at once what gossip would say within a second. From then on the peer knows which boot is at
-    /// its other end: after a restart it closes this node's dead links instead of sending into them.
+    /// Sends gossip on a new link immediately, rather than within a second. The peer learns this node's boot ID, so after a
+    /// restart it closes the dead links instead of sending on them.
     pub(in crate::request::service) fn introduce(&self, to: &PeerLink) {
         let view = self.parts.deps.cluster.view();
         let notice =

@@ -1,4 +1,4 @@
-//! Who is at the other end of a peer's link, beyond its name: which process, and which data directory.
+//! Identifies the process and data directory at the other end of a peer link.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,11 +12,11 @@ use super::PeerService;
 use crate::cluster::net::{Admission, Link, LinkClose, PeerLink};
 use crate::request::service::admit::admit_peer;
 
-/// Time in which a process that is turned away reads why, before its connection is closed.
+/// The time that a rejected process gets to read the reason before its connection is closed.
 const FAREWELL: Duration = Duration::from_millis(500);
 
 impl PeerService {
-    /// Takes a peer's gossip, once the process that sent it is known to be the only one with that name.
+    /// Handles a peer's gossip, after checking that no other process is connected under the same name.
     pub(super) fn hear_gossip(self: &Arc<Self>, from: &PeerLink, epoch: Epoch, gossip: Gossip) {
         if self.parts.deps.peers.is_alone(from, gossip.boot) {
             return self.on_gossip(from, epoch, gossip);
@@ -30,7 +30,7 @@ impl PeerService {
         });
     }
 
-    /// Answers an introduction. Once this is answered, no put of this node counts what an outdated directory has acknowledged.
+    /// Answers an introduction. After the reply, no put of this node counts acknowledgements from an outdated data directory.
     pub(super) async fn answer_introduction(
         self: &Arc<Self>,
         from: &PeerLink,
@@ -82,23 +82,23 @@ impl PeerService {
         }
     }
 
-    /// Notes that another process was turned away that claims to be this node.
+    /// Handles a peer's report that it rejected another process which claims this node's name.
     pub(super) fn hear_of_rival(&self, address: &str) -> PeerReply {
         self.parts.directory.claimed_twice(address);
         PeerReply::Noted
     }
 
-    /// Closes the link of a process whose name is taken, and tells the one that has it.
+    /// Closes the link of a process whose name is in use, and notifies the process that holds the name.
     async fn turn_away(&self, from: &PeerLink, rival: &str) {
         let (env, peers) = (&self.parts.deps.env, &self.parts.deps.peers);
         let deadline = env.mono().after(FAREWELL);
         if peers.ask_on(from, &PeerRequest::Status, deadline).await.is_err() {
-            // It is gone: what it said came late, and the name is taken by the process after it.
+            // The process has exited. Its message was delayed, and the name is held by its restarted successor.
             return from.link.close(LinkClose::Replaced);
         }
         let request = PeerRequest::ClaimedTwice { address: from.link.remote() };
         let deadline = env.mono().after(FAREWELL);
-        // A node of a version that does not know the message learns it from its operator.
+        // Best effort: older releases do not support this message.
         let _ = peers.call(from.peer, &request, bytes::Bytes::new(), deadline).await;
         env.sleep_until(deadline).await;
         let reason = format!(

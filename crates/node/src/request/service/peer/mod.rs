@@ -84,7 +84,8 @@ impl PeerService {
         if Kind::from_byte(frame.kind) == Some(Kind::PeerNotice) {
             match decode(&frame, |notice| matches!(notice, PeerNotice::Apply { .. })) {
                 Ok(notice) => {
-                    // How far the sender's store is (`Peers::envelope_of_notice`).
+                    // In a notice, the request ID carries the sequence number of the sender's store
+                    // (`Peers::envelope_of_notice`).
                     self.parts.deps.peers.note_sequence(from, frame.request);
                     self.on_notice(from, frame.epoch, notice, frame.payload);
                 }
@@ -182,7 +183,7 @@ impl PeerService {
         }
     }
 
-    /// Whether this node has started, and knows the topology by which it was chosen.
+    /// Whether this node has finished starting, and has the topology in which the request was `planned`.
     fn is_ready_for(&self, planned: Epoch) -> bool {
         let Deps { replica, cluster, .. } = &self.parts.deps;
         replica.standing() != ServingState::Undecided && cluster.view().topology.epoch() >= planned
@@ -417,13 +418,13 @@ impl PeerService {
         }
     }
 
-    /// Waits until this node knows the topology by which `from` chose it.
+    /// Waits until this node has the topology in which `from` planned the request.
     async fn catch_up_with(&self, from: &PeerLink, planned: Epoch, deadline: MonoTime) {
         let Deps { env, cluster, .. } = &self.parts.deps;
         let known = Epoch(planned.0.saturating_sub(1));
         if cluster.view().topology.epoch() < planned {
             self.parts.epochs.hear_of_later(from.peer, planned);
-            // Without it the put fails, and nothing was written.
+            // On a timeout the put fails without writing anything.
             let _ = env.until(deadline, cluster.later_epoch(known)).await;
         }
     }
@@ -455,7 +456,7 @@ impl PeerService {
         }
     }
 
-    /// Answers another node that asks for a vote on the next epoch, or for this one.
+    /// Answers a ballot for the next epoch. Without a ballot, returns the current topology.
     async fn answer_on_epochs(&self, ballot: Option<BallotRequest>) -> (PeerReply, Bytes) {
         if let Some(ballot) = ballot {
             return (PeerReply::Ballot(self.parts.epochs.vote(ballot).await), Bytes::new());
@@ -489,7 +490,7 @@ pub(super) fn storage_failure(error: &ReplicaError) -> PeerReply {
     })
 }
 
-/// The answer to a record that was sent to be joined.
+/// The reply to a read repair or TTL extension.
 fn repaired(applied: Result<(), ReplicaError>) -> (PeerReply, Bytes) {
     (applied.map_or_else(|error| storage_failure(&error), |()| PeerReply::Repaired), Bytes::new())
 }

@@ -63,7 +63,7 @@ pub enum Closed {
     NodeRemoved,
 }
 
-/// Who has subscribed, and in which database.
+/// The subscribing client and its database.
 #[derive(PartialEq, Eq)]
 pub(in crate::request::service) struct Owner {
     pub(in crate::request::service) client: Identity,

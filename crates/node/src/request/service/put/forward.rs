@@ -1,11 +1,11 @@
 //! Puts that arrive at a node which does not replicate their key.
 //!
 //! 1. Candidates are the key's replicas, nearest first; for a local level only those of the local datacenter.
-//! 2. A candidate that was not reached at all is skipped, and so is one to which too much waits to be sent; once the
-//!    request left this node, its outcome is the candidate's answer or `Unknown`.
+//! 2. A candidate is skipped if the request cannot be sent to it or its outbox is full. Once the request has left this node, the
+//!    outcome is the candidate's reply or `Unknown`.
 //! 3. A put cannot be sent twice, so a candidate that has not just been heard must answer a probe first. If it is slow, all candidates
 //!    are probed: it may have died, and not be marked down yet.
-//! 4. It takes a place among this node's operations, as if it were coordinated here.
+//! 4. A forwarded put occupies an operation slot, like one that is coordinated here.
 
 use std::time::Duration;
 
@@ -93,8 +93,8 @@ impl PutRouter {
         ));
     }
 
-    /// Live replicas, nearest first. A replica of another datacenter coordinates only when the local one has no
-    /// healthy one: its own level check then says what is missing.
+    /// The live replicas, nearest first. A remote replica coordinates only if no local one is healthy; it then reports any
+    /// shortfall for the level.
     fn forward_candidates(&self, target: &Target, local: DcIndex) -> Vec<NodeIndex> {
         let peers = &self.parts.deps.peers;
         let now = self.parts.deps.env.mono();

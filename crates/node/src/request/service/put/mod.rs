@@ -23,12 +23,12 @@ use crate::store::replica::Expiry;
 
 pub(super) use serial::Forwarded;
 
-/// Who sent a put. One that was forwarded is forwarded again only if the owners have changed since: each time by a later epoch.
+/// The sender of a put. A forwarded put is forwarded again only if its owners have changed, so each hop has a later epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
     Client,
     Peer {
-        /// The epoch by which this node was chosen.
+        /// The epoch in which the sender chose this node.
         planned: Epoch,
     },
 }
@@ -138,7 +138,7 @@ impl PutRouter {
         Ok((target, context, at_least))
     }
 
-    /// Whether this node's disk takes no writes, and another replica of the key lives.
+    /// Whether this node's disk rejects writes and another replica of the key is alive.
     fn has_better_coordinator(&self, target: &Target) -> bool {
         let peers = &self.parts.deps.peers;
         let lives = |(node, _): &(NodeIndex, DcIndex)| peers.liveness(*node) == Liveness::Alive;
@@ -146,7 +146,7 @@ impl PutRouter {
     }
 }
 
-/// What `put` stores, and when that expires.
+/// The cell body and expiry that `put` stores.
 fn cell_of(
     put: &PutRequest,
     value: Bytes,

@@ -14,7 +14,7 @@ use crate::request::coordinator::{Answer, Decided, SerialChange, Target};
 use crate::request::service::check::{check_key, check_size, check_typed};
 use crate::request::service::params::RequestParams;
 
-/// What a peer says of a change that it has forwarded.
+/// The parameters that accompany a change forwarded by a peer.
 #[derive(Clone, Copy)]
 pub(in crate::request::service) struct Forwarded {
     pub(in crate::request::service) keyspace: KeyspaceId,

@@ -1,4 +1,4 @@
-//! What nodes do in the background and what they have counted.
+//! Reports the background workers and counters of each node.
 
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{

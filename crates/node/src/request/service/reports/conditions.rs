@@ -1,4 +1,4 @@
-//! What is not as it should be, by node.
+//! Reports the conditions (active problems) of each node.
 
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Condition, ConditionsReport, PeerReply, PeerRequest, Reply};
@@ -7,7 +7,7 @@ use super::{NodeAnswer, Reports};
 use crate::telemetry::conditions::ConditionKind;
 
 impl Reports {
-    /// The conditions of every node. A released node does not know the question: that is no trouble.
+    /// Gathers the conditions of every node. Older releases do not support the request, which is not itself a problem.
     pub(super) async fn conditions(&self, deadline: MonoTime) -> Reply {
         let read = |reply| match reply {
             PeerReply::Conditions(conditions) => Some(conditions),
@@ -19,15 +19,15 @@ impl Reports {
         Reply::Conditions(told.into_iter().map(report).collect())
     }
 
-    /// What is wrong with this node. One that has just started waits for the other nodes' verdicts: its data directory may be
-    /// outdated, and an operator should not go on to the next node before that is known.
+    /// This node's conditions. After startup it first waits for its peers to verify its data directory, so that an operator does
+    /// not move on to the next node while this one may be outdated.
     pub(in crate::request::service) async fn own_conditions(
         &self,
         deadline: MonoTime,
     ) -> Vec<Condition> {
         self.parts.wait_for_peers(deadline).await;
         if let Some(certificates) = &self.parts.certificates {
-            // That of who asks may be one that ends soon.
+            // Refresh the warnings, because the caller's own certificate may be about to expire.
             certificates.warn();
         }
         self.current_conditions()

@@ -1,4 +1,4 @@
-//! What operators ask of hints: every node carries the command out and answers in its own words.
+//! Runs hinted handoff commands on all nodes, and gathers their status.
 
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{
@@ -8,7 +8,7 @@ use atoll_protocol::wire::{
 use super::{NodeAnswer, Reports};
 
 impl Reports {
-    /// Has every node carry out `command`.
+    /// Runs `command` on every node.
     pub(super) async fn hints(&self, command: &HintsCommand, deadline: MonoTime) -> Reply {
         let view = self.parts.deps.cluster.view();
         if let HintsCommand::Drop { target: Some(name) } = command

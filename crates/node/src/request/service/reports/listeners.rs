@@ -1,4 +1,4 @@
-//! Where nodes listen beside their QUIC sockets.
+//! Reports the admin and gateway addresses of each node.
 
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{

@@ -1,4 +1,4 @@
-//! What operators ask of a cluster: each node reports on itself, and the one that is asked gathers the reports of all.
+//! Cluster-wide reports. Each node reports on itself, and the node that received the request gathers the results.
 
 mod activity;
 mod conditions;
@@ -35,7 +35,7 @@ pub use summary::SummaryAnswer;
 /// Reports on this node, and gathers those of others.
 pub(super) struct Reports {
     pub(super) parts: Arc<ServiceParts>,
-    /// Connections of clients.
+    /// The number of open client connections.
     pub(super) clients: AtomicU32,
     pub(super) protocols: Protocols,
     pub(super) accounts: Accounts,
@@ -57,7 +57,7 @@ pub(super) enum Report {
     Revocations { lists: String },
 }
 
-/// What one node said, or why it said nothing.
+/// One node's reply, or the reason why there is none.
 pub(super) struct NodeAnswer<T> {
     pub(super) node: Name,
     pub(super) dc: Name,
@@ -81,7 +81,7 @@ impl Reports {
         }
     }
 
-    /// What every node says to `request`, this one in its `own` words, in the order of the topology.
+    /// Sends `request` to all peers, and awaits `own` for this node. Returns the results in topology order.
     pub(super) async fn everyone<T>(
         &self,
         request: &PeerRequest,
@@ -118,7 +118,7 @@ impl Reports {
         })
     }
 
-    /// Connections of clients.
+    /// The number of open client connections.
     pub(in crate::request::service) fn clients(&self) -> u32 {
         self.clients.load(Ordering::Relaxed)
     }

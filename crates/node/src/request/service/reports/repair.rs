@@ -1,4 +1,4 @@
-//! What operators ask of anti-entropy: every node carries the command out and answers in its own words.
+//! Runs anti-entropy commands on all nodes, and gathers their status.
 
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{PeerReply, PeerRequest, RepairCommand, RepairReport, Reply};
@@ -6,7 +6,7 @@ use atoll_protocol::wire::{PeerReply, PeerRequest, RepairCommand, RepairReport, 
 use super::{NodeAnswer, Reports};
 
 impl Reports {
-    /// Has every node carry out `command`.
+    /// Runs `command` on every node.
     pub(super) async fn repair(&self, command: RepairCommand, deadline: MonoTime) -> Reply {
         let read = |reply| match reply {
             PeerReply::Repairs(status) => Some(status),

@@ -1,4 +1,4 @@
-//! Revoked certificates: the asked node takes the lists, and tells all others.
+//! Applies certificate revocation lists, and forwards them to all other nodes.
 
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{
@@ -8,7 +8,7 @@ use atoll_protocol::wire::{
 use super::{NodeAnswer, Reports};
 
 impl Reports {
-    /// Refuses what is on `lists`, here and at all nodes that can be told. Others learn it when they are back.
+    /// Applies the revocation `lists` here and on all reachable nodes. The others receive them when they reconnect.
     pub(super) async fn revocations(&self, lists: &str, deadline: MonoTime) -> Reply {
         let lists = match self.revoke(lists).await {
             PeerReply::Revocations { lists } => lists,
@@ -22,7 +22,7 @@ impl Reports {
         Reply::Revocations(Revocations { lists, nodes: told.into_iter().map(report).collect() })
     }
 
-    /// Refuses what is on `lists` at this node.
+    /// Applies the revocation `lists` on this node.
     pub(in crate::request::service) async fn revoke(&self, lists: &str) -> PeerReply {
         let Some(certificates) = &self.parts.certificates else {
             let detail = "this node has no certificates".to_owned();

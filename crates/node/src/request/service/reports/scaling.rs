@@ -1,4 +1,4 @@
-//! How datacenters scale with their traffic, each in the words of the node that decides there.
+//! Gathers the autoscaling status of each datacenter from the node that makes its scaling decisions.
 
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{PeerReply, PeerRequest, Reply, ScaleReply, ScaleRequest};
@@ -6,7 +6,7 @@ use atoll_protocol::wire::{PeerReply, PeerRequest, Reply, ScaleReply, ScaleReque
 use super::Reports;
 
 impl Reports {
-    /// Asks every node; those that do not decide have nothing to say.
+    /// Queries every node. Only the deciding nodes return a status.
     pub(super) async fn scaling(&self, deadline: MonoTime) -> Reply {
         let read = |reply| match reply {
             PeerReply::Scale(ScaleReply::Status(status)) => Some(status),

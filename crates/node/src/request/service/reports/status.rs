@@ -1,4 +1,4 @@
-//! What operators ask: the state of the nodes, and the state of one key.
+//! Reports the status of all nodes, and the state of one key on its replicas.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -22,11 +22,11 @@ use crate::cluster::state::View;
 use crate::request::coordinator::Target;
 use crate::telemetry::counters::Counter;
 
-/// Observers of a suspicion that a status names: enough to see that it is several.
+/// The maximum number of observers listed per suspicion: enough to show that several agree.
 const OBSERVERS_SHOWN_MAX: usize = 8;
 
 impl Reports {
-    /// Asks every node for its own words.
+    /// Gathers the status of every node.
     pub(super) async fn status(&self, deadline: MonoTime) -> Reply {
         let view = self.parts.deps.cluster.view();
         let reports = view.topology.node_indices().map(|node| self.report(&view, node, deadline));
@@ -71,7 +71,7 @@ impl Reports {
         }
     }
 
-    /// This node's own words.
+    /// This node's status.
     pub(in crate::request::service) fn own_status(&self) -> NodeStatus {
         let view = self.parts.deps.cluster.view();
         let own = self.parts.deps.cluster.own();
@@ -234,8 +234,8 @@ fn replica_state(record: Option<&Record>) -> ReplicaState {
     ReplicaState::Present { versions: versions.collect(), digest: record.digest() }
 }
 
-/// Numbers the replicas of each datacenter in the order in which a LOCAL_QUORUM get asked at this node would ask
-/// them: itself, then by what a read costs; unreachable ones last.
+/// Ranks the replicas of each datacenter as this node would for a LOCAL_QUORUM get: itself first, then by read cost, with
+/// unreachable ones last.
 fn number_local_order(replicas: &mut [(Duration, ReplicaReport)]) {
     let mut order: Vec<usize> = (0..replicas.len()).collect();
     order.sort_by_key(|&index| {

@@ -1,7 +1,7 @@
-//! What operators ask of storage: the engines of all nodes, each in its own words.
+//! Reports the storage engine statistics of each node.
 //!
 //! Invariants
-//! - A reply fits one frame for every topology: levels and reasons are cut to the bounds of the wire.
+//! - A reply fits one frame for any topology: levels and error messages are truncated to the wire format's limits.
 
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{
@@ -13,7 +13,7 @@ use atoll_storage::{CacheUsage, Statistics};
 use super::{NodeAnswer, Reports};
 
 impl Reports {
-    /// Asks every node for its engine's own words.
+    /// Gathers the storage statistics of every node.
     pub(super) async fn storage(&self, deadline: MonoTime) -> Reply {
         let read = |reply| match reply {
             PeerReply::Storage(status) => Some(status),
@@ -25,7 +25,7 @@ impl Reports {
         Reply::Storage(told.into_iter().map(report).collect())
     }
 
-    /// This node's engine's own words. Gathered where blocking is allowed: a look at every file.
+    /// This node's storage statistics. They are collected on a blocking thread, because that iterates over all files.
     pub(in crate::request::service) async fn own_storage(&self) -> StorageStatus {
         let replica = self.parts.deps.replica.clone();
         let statistics = self.parts.deps.env.blocking(move || replica.statistics()).await;

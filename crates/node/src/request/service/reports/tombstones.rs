@@ -1,4 +1,4 @@
-//! What operators ask of deletions: every node tells of those that it looks after.
+//! Reports the tombstones that each node is responsible for purging.
 
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{PeerReply, PeerRequest, Reply, TombstonesReport};

@@ -1,11 +1,11 @@
-//! Requests of peers that were cancelled: a task that is about to begin or answer one looks here.
+//! The set of requests that peers have cancelled. Tasks check it before they start or answer a request.
 //!
-//! When a cancel frame comes, its request may not have been read yet, may wait, run or be done: frames keep no order. What is
-//! done leaves its note behind until newer ones take its place.
+//! Frames are unordered, so a cancellation can arrive before its request, while that is queued or running, or after it has
+//! finished. In the last case the entry remains until newer ones evict it.
 //!
 //! Invariants
-//! - At most [`NOTES_MAX`] are kept; of a forgotten one the answer is sent for nothing.
-//! - A note names the link: ids of requests are unique at their sender only.
+//! - At most [`NOTES_MAX`] entries are kept. Evicting one costs only an unnecessary reply.
+//! - Entries include the link, because request IDs are unique only per sender.
 
 #[cfg(test)]
 mod tests;
@@ -17,19 +17,19 @@ use parking_lot::Mutex;
 
 use crate::cluster::net::LinkId;
 
-/// Notes that are kept. A few percent of the reads are cancelled, and few of those are still waiting here.
+/// The capacity. A few percent of reads are cancelled, and few of those are still pending here.
 const NOTES_MAX: usize = 256;
 
-/// The notes of one node.
+/// The cancellations that this node has received.
 #[derive(Debug, Default)]
 pub(super) struct Cancelled {
     notes: Mutex<BTreeSet<(LinkId, u64)>>,
-    /// How many there are: every request looks here, and hardly ever finds a note.
+    /// The number of entries. It lets requests skip the lock in the common case that there are none.
     count: AtomicUsize,
 }
 
 impl Cancelled {
-    /// Notes that `from` does not wait for `request`.
+    /// Records that `from` has cancelled `request`.
     pub(super) fn note(&self, from: LinkId, request: u64) {
         let mut notes = self.notes.lock();
         notes.insert((from, request));
@@ -40,7 +40,7 @@ impl Cancelled {
         self.count.store(notes.len(), Ordering::Relaxed);
     }
 
-    /// True if `from` does not wait for this request any more; said once.
+    /// Removes the cancellation of this request, and returns whether there was one.
     pub(super) fn take(&self, from: LinkId, request: u64) -> bool {
         if self.count.load(Ordering::Relaxed) == 0 {
             return false;

@@ -1,4 +1,4 @@
-//! Notes of cancelled requests.
+//! Tests of the set of cancelled requests.
 
 use super::*;
 

@@ -70,7 +70,7 @@ impl PeerService {
             && self.check_admitted(request).is_ok()
     }
 
-    /// The record of a key, if it is in memory, unless this replica may lack what it once had.
+    /// Reads a record from memory. Fails if it is not cached, or if this replica may have lost data.
     pub(super) fn read_at_once(
         &self,
         keyspace: KeyspaceId,
@@ -106,7 +106,7 @@ impl PeerService {
     }
 }
 
-/// What to tell a peer that reads a record and knows `known`, given what is stored.
+/// Builds the reply to a peer's read from the `stored` record and the version `known` to the peer.
 pub(super) fn answer_read(
     stored: Result<Option<Bytes>, ReplicaError>,
     known: Option<&Known>,
@@ -127,9 +127,9 @@ pub(super) fn answer_read(
     })
 }
 
-/// The record, unless it adds nothing to what is known.
+/// Replies with the record, unless the peer's `known` version covers it.
 ///
-/// Cost: one pass over its bytes; it is decoded only if it differs from what is known.
+/// Cost: one pass over its bytes. It is decoded only if the digests differ.
 fn answer_with(record: Bytes, known: Option<&Known>) -> Result<(PeerReply, Bytes), ReplicaError> {
     let Some(known) = known else { return Ok((PeerReply::Record, next_piece(record, None)?)) };
     let digest = Record::digest_of(&record);
@@ -146,7 +146,7 @@ fn answer_with(record: Bytes, known: Option<&Known>) -> Result<(PeerReply, Bytes
     }
 }
 
-/// The record, or as much of it as fits a frame and is not known: the receiver of a long one asks again.
+/// The whole record if it fits a frame, or else the next piece not covered by `known`. The receiver then asks for the rest.
 fn next_piece(record: Bytes, known: Option<&Known>) -> Result<Bytes, ReplicaError> {
     if record.len() <= PIECE_BYTES_MAX {
         return Ok(record);

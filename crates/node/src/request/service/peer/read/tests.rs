@@ -1,4 +1,4 @@
-//! What a read is answered with, and how many bytes of it are payload.
+//! Tests of the replies to peer reads, and of their payload sizes.
 
 use atoll_protocol::ids::Incarnation;
 use atoll_protocol::keyspace::Conflict;
@@ -44,7 +44,7 @@ fn values_travel_only_if_they_are_news() {
     // Concurrent: neither covers the other.
     let other = written_by(&[3]);
     assert_eq!(answered(&other, &two), (PeerReply::Record, other.encoded_len()));
-    // Nothing is known: everything is news.
+    // Without a known version, the whole record is sent.
     let (reply, payload) = answer_with(one.encode(), None).unwrap();
     assert_eq!((reply, payload), (PeerReply::Record, one.encode()));
 }

@@ -1,4 +1,4 @@
-//! What this node measures beside its counters.
+//! The definitions of the node's metrics, apart from those in `telemetry`.
 
 use crate::telemetry::Metric;
 
@@ -7,7 +7,7 @@ macro_rules! metrics {
     ($($constant:ident = $kind:ident $name:literal $unit:literal, $help:literal;)+) => {
         $(pub(super) const $constant: Metric = Metric::$kind($name, $unit, $help);)+
 
-        /// All of them, in this order.
+        /// All metrics, in order of definition.
         pub(super) const ALL: &[Metric] = &[$($constant),+];
     };
 }

@@ -1,9 +1,9 @@
-//! The metrics of this node: its counters, and what there is at this moment.
+//! Collects this node's metrics.
 //!
 //! 1. `catalogue.rs` defines them; [`metric_definitions`] lists them all, counters included.
-//! 2. [`Service::metrics`] measures them, whenever somebody asks.
+//! 2. [`Service::metrics`] collects their values on demand.
 //!
-//! Values of other nodes and datacenters are what this node makes of them; each node has its own view.
+//! Metrics about other nodes and datacenters reflect this node's view, which may differ from theirs.
 //!
 //! Invariant: labels never name keys, and only a bounded number of clients and keyspaces.
 //! Other nodes are summed up by datacenter: a series for every
@@ -58,7 +58,7 @@ pub fn metric_definitions() -> Vec<Metric> {
 }
 
 impl Service {
-    /// Everything that is measured, now.
+    /// Takes a snapshot of all metrics.
     pub async fn metrics(&self) -> Snapshot {
         let storage = self.reports.own_storage().await;
         let hints = self.parts.handoff.command(HintsCommand::List).await;
@@ -87,7 +87,7 @@ impl Service {
         Snapshot { node, families }
     }
 
-    /// The same as a message for an OpenTelemetry collector.
+    /// Encodes a snapshot as a message for an OpenTelemetry collector.
     pub async fn otlp_metrics(&self) -> Vec<u8> {
         let snapshot = self.metrics().await;
         let (env, facts) = (&self.parts.deps.env, &self.parts.facts);
