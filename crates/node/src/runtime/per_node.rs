@@ -13,9 +13,9 @@ const FIRST_CHUNK: usize = 32;
 /// Chunks that hold a value for every index: 32 × 2¹¹ = 65 536.
 const CHUNKS: usize = 12;
 
-/// A table with one value for each node. A value is made when it is first asked for, and never moves.
+/// A table with one value per node. Values are created on first access, and never move in memory.
 ///
-/// An index that came in a message is checked where the message is read: each one takes memory.
+/// Every accessed index allocates, so callers must validate indices that come from messages.
 pub struct PerNode<T> {
     chunks: [OnceLock<Box<[OnceLock<T>]>>; CHUNKS],
     /// One more than the greatest index that was asked for.
@@ -24,7 +24,7 @@ pub struct PerNode<T> {
 }
 
 impl<T> PerNode<T> {
-    /// A table with the values of so many nodes. `make` makes these, and later ones.
+    /// Creates a table with `nodes` values. `make` constructs these and any later ones.
     pub fn new(nodes: usize, make: impl Fn(NodeIndex) -> T + Send + Sync + 'static) -> Self {
         let chunks = [(); CHUNKS].map(|()| OnceLock::new());
         let table = Self { chunks, nodes: AtomicUsize::new(0), make: Box::new(make) };
@@ -49,7 +49,7 @@ impl<T> PerNode<T> {
         indices(self.nodes()).map(|node| (node, &self[node]))
     }
 
-    /// The same, to change the values.
+    /// Every node with a mutable reference to its value.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (NodeIndex, &mut T)> {
         let chunks = self.chunks.iter_mut().filter_map(OnceLock::get_mut);
         let slots = chunks.flat_map(|chunk| chunk.iter_mut()).map(OnceLock::get_mut);
@@ -66,7 +66,7 @@ fn indices(nodes: usize) -> impl Iterator<Item = NodeIndex> {
     (0..=u16::MAX).take(nodes).map(NodeIndex)
 }
 
-/// The chunk of a node's value, its length, and the place in it.
+/// The chunk index, chunk length and offset of a node's value.
 fn place(node: NodeIndex) -> (usize, usize, usize) {
     let index = usize::from(node.0);
     if index < FIRST_CHUNK {
@@ -97,7 +97,7 @@ impl<T> Index<NodeIndex> for PerNode<T> {
 
 impl<T> IndexMut<NodeIndex> for PerNode<T> {
     fn index_mut(&mut self, node: NodeIndex) -> &mut T {
-        // Made, if it is not there.
+        // Create the value if it is missing.
         let _ = &self[node];
         let (chunk, _, at) = place(node);
         let slot = self.chunks.get_mut(chunk).and_then(OnceLock::get_mut);

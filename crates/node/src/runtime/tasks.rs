@@ -1,7 +1,7 @@
 //! Tasks: the only place that spawns.
 //!
-//! Every task has a name, a cancellation token and a joined end; a panic in a task stops the process with the task's
-//! name, because a node that lost a part of itself must not look alive.
+//! Every task is named, can be cancelled, and is awaited at shutdown. A panic logs the task's name and stops the process, because
+//! a partly failed node must not look healthy.
 //!
 //! 1. [`Tasks::spawn`] runs a future until its end. Long-lived ones watch [`Tasks::cancelled`], or are dropped there
 //!    ([`Tasks::spawn_until_stopped`]).
@@ -44,7 +44,7 @@ impl Tasks {
         self.env.spawn(name, Box::pin(self.tracker.track_future(guarded)));
     }
 
-    /// Runs `task`, which ends by itself never, until the node is asked to stop.
+    /// Spawns a long-running `task`, and drops it when the node is asked to stop.
     pub fn spawn_until_stopped(
         &self,
         name: &'static str,
@@ -97,7 +97,7 @@ pub(crate) async fn yield_to_ready() {
     .await;
 }
 
-/// What a panic said, if it said anything.
+/// The message of a panic, or a placeholder.
 fn panic_text(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message")

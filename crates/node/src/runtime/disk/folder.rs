@@ -1,11 +1,11 @@
-//! A folder of a disk, as a disk of its own.
+//! Exposes a subdirectory of a disk as a separate `Disk`.
 
 use std::io;
 use std::sync::Arc;
 
 use atoll_storage::{Disk, DiskFile, Lock, LockError, OpenHow, SyncError};
 
-/// Everything in one folder of another disk. The folder must exist.
+/// A disk rooted at a folder of another disk. The folder must exist.
 pub struct DiskFolder {
     disk: Arc<dyn Disk>,
     folder: String,

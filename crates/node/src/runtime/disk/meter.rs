@@ -1,11 +1,11 @@
-//! How long syncs took, by kind of file: since the start, and within the last minute.
+//! Fsync latency by kind of file, since startup and over the last minute.
 //!
 //! 1. Each kind has a histogram of all syncs, and a ring of histograms of ten seconds each.
-//! 2. A sync is recorded in the first, and in the slot of its ten seconds; a slot that still has older syncs is emptied before.
+//! 2. Each sync is recorded in the cumulative histogram and in the current slot of the ring. A slot is reset before it is reused.
 //! 3. A report joins the slots of the last minute. The newest slot may have just begun, so that 50 to 60 seconds are covered.
 //!
-//! Memory: a histogram of two digits grows with what it has seen, up to 20 KiB for a span of a minute; 5 kinds of 7 are at
-//! most 700 KiB, and a tenth of that on a sound device.
+//! Memory: a histogram with two significant digits grows with its largest value, to 20 KiB for one minute. Five kinds with seven
+//! histograms each take at most 700 KiB, and a tenth of that on a healthy device.
 //!
 //! Invariant: a lock is held for one record or one report, never across a sync.
 
@@ -20,10 +20,10 @@ use parking_lot::Mutex;
 const KINDS: [SyncKind; 5] =
     [SyncKind::Log, SyncKind::Table, SyncKind::Values, SyncKind::Manifest, SyncKind::Other];
 
-/// Longest span that is recorded, in microseconds; longer ones count as this one. A device that syncs for a minute is broken.
+/// Latencies are clamped to this many microseconds. A device that needs a minute to sync is broken.
 const MICROS_MAX: u64 = 60_000_000;
 
-/// Digits that are kept of a span: 1 % is less than two measurements of one device differ.
+/// Significant digits per latency. An error of 1% is below the measurement noise.
 const DIGITS: u8 = 2;
 
 /// Slots of the last minute.
@@ -32,18 +32,18 @@ const SLOTS: usize = 6;
 /// Length of a slot in nanoseconds: a sixth of a minute.
 const SLOT_NANOS: u64 = 10_000_000_000;
 
-/// Spans of syncs by kind of file.
+/// Fsync latencies by kind of file.
 pub struct SyncMeter {
     kinds: [(SyncKind, Mutex<Spans>); KINDS.len()],
 }
 
 impl SyncMeter {
-    /// A meter that has seen nothing.
+    /// Creates an empty meter.
     pub fn new() -> Self {
         Self { kinds: KINDS.map(|kind| (kind, Mutex::new(Spans::new()))) }
     }
 
-    /// A sync of a file of `kind` ended at `now` after `took`.
+    /// Records a sync of a file of `kind` that ended at `now` and lasted `took`.
     pub fn record(&self, kind: SyncKind, now: MonoTime, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX).min(MICROS_MAX);
         if let Some(spans) = self.spans_of(kind) {
@@ -53,15 +53,14 @@ impl SyncMeter {
         }
     }
 
-    /// When the last sync of the log began and ended, if it began at `since` or later: a write asks for the one that it has waited
-    /// for.
+    /// The start and end of the last log sync, if it started at or after `since`. A traced write uses this to find its sync.
     pub fn last_log_sync_since(&self, since: MonoTime) -> Option<(MonoTime, MonoTime)> {
         let (ended, took) = self.spans_of(SyncKind::Log)?.lock().last?;
         let before = ended.since(since).checked_sub(took)?;
         Some((since.after(before), ended))
     }
 
-    /// What was seen until `now`, for every kind that was synced.
+    /// The statistics at `now`, for each kind with at least one sync.
     pub fn report(&self, now: MonoTime) -> Vec<SyncStatus> {
         let reports = self.kinds.iter().map(|(kind, spans)| {
             let spans = spans.lock();
@@ -82,17 +81,17 @@ impl Default for SyncMeter {
     }
 }
 
-/// The spans of one kind.
+/// The sync latencies of one kind of file.
 struct Spans {
-    /// When the last one ended, and how long it took.
+    /// The end time and duration of the last sync.
     last: Option<(MonoTime, Duration)>,
     since_start: Histogram<u64>,
     slots: [Slot; SLOTS],
 }
 
-/// Ten seconds.
+/// The latencies of one ten-second interval.
 struct Slot {
-    /// Which ten seconds since the start.
+    /// The index of the interval since startup.
     number: u64,
     spans: Histogram<u64>,
 }
@@ -116,12 +115,12 @@ impl Spans {
         add(&mut slot.spans, micros);
     }
 
-    /// All that the slots up to `number` hold of the last minute.
+    /// Merges the slots of the minute that ends with interval `number`.
     fn last_minute(&self, number: u64) -> Histogram<u64> {
         let mut joined = empty();
         let oldest = number.saturating_sub(SLOTS as u64 - 1);
         for slot in self.slots.iter().filter(|slot| slot.number >= oldest) {
-            // It grows as needed.
+            // Cannot fail: the histogram resizes automatically.
             let _ = joined.add(&slot.spans);
         }
         joined
@@ -141,7 +140,7 @@ fn empty() -> Histogram<u64> {
 }
 
 fn add(spans: &mut Histogram<u64>, micros: u64) {
-    // It grows as needed, and `MICROS_MAX` is far from what it cannot grow to.
+    // Cannot fail: the histogram resizes automatically, and `MICROS_MAX` is far below its limit.
     let _ = spans.record(micros);
 }
 

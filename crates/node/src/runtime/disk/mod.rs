@@ -8,7 +8,7 @@
 //!
 //! Invariants
 //! - The disk gets exactly the calls of the engine, in their order.
-//! - Syncs that fail are timed, too: a device that gives up often takes its time.
+//! - Failed syncs are timed too, because a failing device is often slow to report the error.
 
 mod folder;
 mod meter;
@@ -149,7 +149,7 @@ impl Clock {
     }
 }
 
-/// The kind of the file at `path`, by its ending.
+/// Classifies the file at `path` by its extension.
 fn kind_of(path: &str) -> SyncKind {
     let name = path.strip_suffix(TEMPORARY).unwrap_or(path);
     match name.rsplit_once('.').map(|(_, ending)| ending) {

@@ -1,37 +1,37 @@
-//! How much room there is where the data directory is.
+//! The size and free space of the file system that holds the data directory.
 
 use std::path::Path;
 
 use atoll_protocol::wire::{Activity, CounterStatus, Unit};
 
-/// What the two numbers are called among a node's counters.
+/// The counter names under which a node reports size and free space.
 const NAMES: (&str, &str) = ("disk_size_bytes", "disk_free_bytes");
 
-/// A file system.
+/// The size and free space of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
     /// Its size, in bytes.
     pub size: u64,
-    /// What is free for programs, in bytes.
+    /// The bytes available to unprivileged processes.
     pub free: u64,
 }
 
 impl DiskSpace {
-    /// That of the file system with `folder`; `None` if the system does not say.
+    /// Queries the file system that contains `folder`; `None` if that fails.
     pub fn of(folder: &Path) -> Option<Self> {
         let told = rustix::fs::statvfs(folder).ok()?;
         let bytes = |blocks: u64| blocks.saturating_mul(told.f_frsize);
         Some(Self { size: bytes(told.f_blocks), free: bytes(told.f_bavail) })
     }
 
-    /// As a node tells of it.
+    /// Converts both values to counters for an activity report.
     pub fn counters(self) -> [CounterStatus; 2] {
         let of =
             |name: &str, value| CounterStatus { name: name.to_owned(), unit: Unit::Bytes, value };
         [of(NAMES.0, self.size), of(NAMES.1, self.free)]
     }
 
-    /// As a node told of it; `None` if it did not.
+    /// Reads both values from an activity report; `None` if they are absent.
     pub fn from_activity(activity: &Activity) -> Option<Self> {
         Some(Self { size: activity.counter(NAMES.0)?, free: activity.counter(NAMES.1)? })
     }

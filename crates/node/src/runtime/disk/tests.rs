@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use super::{MeteredDisk, SyncMeter, kind_of};
 use crate::runtime::env::{BoxFuture, Env, EnvBackend};
 
-/// A clock that goes on by so much whenever it is read.
+/// A clock that advances by `step` on every read.
 struct Ticking {
     micros: AtomicU64,
     step: u64,
@@ -148,7 +148,7 @@ fn the_last_minute_forgets_and_the_start_does_not() {
     assert_eq!(late.last_minute, SyncSpans::default(), "those of the first ten seconds are gone");
     assert_eq!(late.since_start.count, 100);
 
-    // A slot whose time comes again is emptied, and one that is older than others does not count.
+    // A reused slot is reset, and slots older than a minute are ignored.
     meter.record(SyncKind::Log, at(61), millis(2));
     meter.record(SyncKind::Log, at(75), millis(2));
     assert_eq!(log(75).last_minute.count, 2);

@@ -18,7 +18,7 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// Those of this process. Reads a few files in `/proc` and `/sys`.
+    /// The memory use and limit of this process. Reads a few files in `/proc` and `/sys`.
     pub fn of_process() -> Self {
         Self::from_files(&|path| atoll_platform::read_kernel_file(path))
     }

@@ -1,4 +1,4 @@
-//! The environment: the one value through which time, chance, tasks and blocking work enter.
+//! The environment: the node's only source of time, randomness, tasks and blocking threads.
 //!
 //! Everything nondeterministic that is neither disk nor network comes from here, so that the simulator can host the
 //! shipped node on its own clock, randomness and executor. Drivers clone an [`Env`] and know nothing else.
@@ -27,10 +27,10 @@ pub(crate) use io::IoKind;
 pub use memory::Memory;
 pub use real::{RealEnv, spare_processors, stop_at_panics};
 
-/// A boxed future, as the seams pass them.
+/// A boxed future, for the traits that the simulator replaces.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// What an environment provides.
+/// The implementation of an environment, real or simulated.
 pub trait EnvBackend: Send + Sync + 'static {
     /// Time since the process (or its simulation) started.
     fn mono(&self) -> MonoTime;
@@ -40,23 +40,23 @@ pub trait EnvBackend: Send + Sync + 'static {
     fn sleep_until(&self, at: MonoTime) -> BoxFuture<'static, ()>;
     /// Fills `out` with randomness fit for ids and secrets.
     fn random(&self, out: &mut [u8]);
-    /// Runs `task` to its end, on its own.
+    /// Spawns `task` as a detached task.
     fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>);
     /// Runs `job` where blocking is allowed.
     fn blocking(&self, job: Box<dyn FnOnce() + Send>);
-    /// The same for work that has time: on a busy machine, requests come first.
+    /// Runs a blocking `job` at low priority, so that requests come first on a busy machine.
     fn background(&self, job: Box<dyn FnOnce() + Send>) {
         self.blocking(job);
     }
-    /// Ends the process at once: continuing would be worse.
+    /// Terminates the process immediately after a fatal error.
     fn exit(&self, reason: &str) -> !;
-    /// Tasks that run at the same moment, at most; at least one.
+    /// The number of tasks that can run in parallel; at least one.
     fn parallelism(&self) -> usize;
-    /// Processor time that the process has taken. A simulated one takes none.
+    /// The CPU time used by the process; zero in the simulator.
     fn processor_time(&self) -> Duration {
         Duration::ZERO
     }
-    /// Processors of the machine.
+    /// The number of available CPUs.
     fn processors(&self) -> usize {
         1
     }
@@ -74,7 +74,7 @@ pub trait EnvBackend: Send + Sync + 'static {
     }
 }
 
-/// `job`, and where its result comes.
+/// Wraps `job` so that it sends its result to the returned receiver.
 fn answered<T: Send + 'static>(
     job: impl FnOnce() -> T + Send + 'static,
 ) -> (Box<dyn FnOnce() + Send>, oneshot::Receiver<T>) {
@@ -94,12 +94,12 @@ pub struct Env {
 }
 
 struct Shared {
-    /// The cluster's time as a base (`protocol::clocks`), or [`OWN_CLOCK`].
+    /// The offset of cluster time from the monotonic clock (a *base* in `protocol::clocks`), or [`OWN_CLOCK`].
     clock: AtomicI64,
     io: io::IoCounters,
 }
 
-/// No base: the machine's clock is as good as any.
+/// Means that no cluster time is set, so the machine's clock is used.
 const OWN_CLOCK: i64 = i64::MIN;
 
 impl Env {
@@ -129,7 +129,7 @@ impl Env {
         }
     }
 
-    /// What this machine's clock says.
+    /// The machine's wall clock, without correction towards cluster time.
     pub fn machine_wall(&self) -> WallTime {
         self.backend.wall()
     }
@@ -156,7 +156,7 @@ impl Env {
         u64::from_le_bytes(bytes)
     }
 
-    /// Between `span` and twice `span`, by chance.
+    /// A random duration between `span` and twice `span`.
     pub fn jitter(&self, span: Duration) -> Duration {
         let micros = u64::try_from(span.as_micros()).unwrap_or(u64::MAX).max(1);
         span + Duration::from_micros(self.random_u64() % micros)
@@ -177,8 +177,8 @@ impl Env {
         self.result(result).await
     }
 
-    /// Runs `job`, which has time, where blocking is allowed, and returns its result. On a busy machine, requests come first: the job
-    /// must hold no lock that they wait for.
+    /// Runs a blocking `job` at low priority and returns its result. To avoid priority inversion, the job must hold no lock that
+    /// requests wait for.
     ///
     /// # Cancellation
     /// As [`blocking`](Self::blocking).
@@ -208,22 +208,22 @@ impl Env {
         }
     }
 
-    /// Ends the process at once: continuing would be worse.
+    /// Terminates the process immediately after a fatal error.
     pub fn exit(&self, reason: &str) -> ! {
         self.backend.exit(reason)
     }
 
-    /// How many tasks run at the same moment, at most; at least one.
+    /// The number of tasks that can run in parallel; at least one.
     pub fn parallelism(&self) -> usize {
         self.backend.parallelism()
     }
 
-    /// Processor time that the process has taken.
+    /// The CPU time used by the process.
     pub fn processor_time(&self) -> Duration {
         self.backend.processor_time()
     }
 
-    /// Processors of the machine; at least one.
+    /// The number of available CPUs; at least one.
     pub fn processors(&self) -> usize {
         self.backend.processors()
     }

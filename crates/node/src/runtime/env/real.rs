@@ -20,14 +20,14 @@ pub struct RealEnv {
     background: BackgroundThreads,
 }
 
-/// Threads of low priority, made at the first job.
+/// A pool of low-priority threads, created on first use.
 #[derive(Default)]
 struct BackgroundThreads(OnceLock<tokio::runtime::Runtime>);
 
-/// At most. Some jobs take seconds, and others must not wait for them.
+/// The maximum pool size. Some jobs take seconds, and must not block the others.
 const BACKGROUND_THREADS: usize = 8;
 
-/// How far they step back: beside a busy thread of ordinary priority, one gets a tenth of a processor.
+/// The nice value of the pool. Against a busy thread of normal priority, a pool thread gets about a tenth of a CPU.
 const BACKGROUND_NICE: i32 = 10;
 
 impl BackgroundThreads {
@@ -35,7 +35,7 @@ impl BackgroundThreads {
         let runtime = self.0.get_or_init(|| {
             let mut builder = tokio::runtime::Builder::new_current_thread();
             builder.thread_name("background").max_blocking_threads(BACKGROUND_THREADS);
-            // Where that is not permitted, they are ordinary threads.
+            // If lowering the priority is not permitted, the threads keep normal priority.
             builder.on_thread_start(|| atoll_platform::lower_thread_priority(BACKGROUND_NICE));
             builder.build().expect("it has no driver that could fail")
         });
@@ -63,8 +63,8 @@ impl RealEnv {
     }
 }
 
-/// From now on a panic of any thread or task ends the process, those of libraries included: a node that lost a part of itself must
-/// not look alive.
+/// Installs a hook that terminates the process when any thread or task panics, including those of libraries. A partly failed node
+/// must not look healthy.
 pub fn stop_at_panics() {
     std::panic::set_hook(Box::new(|panic| {
         let thread = std::thread::current();
@@ -75,12 +75,11 @@ pub fn stop_at_panics() {
     }));
 }
 
-/// Threads for requests in each of `nodes` nodes that share this machine: one processor is left to what else goes on, the
-/// kernel's network and disk, syncs, flushes and compactions, and each node gets its part of the others.
+/// The number of request threads for each of `nodes` nodes on this machine. One CPU is reserved for kernel I/O, syncs, flushes
+/// and compactions, and the rest are divided evenly.
 ///
-/// Measured with two processors (64 requests under way, client on the same machine): one thread instead of two serves
-/// 1.14 times the gets of one node, and 1.26 times the puts of three, with the same 99th percentile: a thread that finds
-/// work by itself needs no waking.
+/// On two CPUs (64 requests in flight, client on the same machine), one thread instead of two served 1.14 times the gets on one
+/// node and 1.26 times the puts on three, at the same p99. A thread that stays busy needs no wakeups.
 pub fn spare_processors(nodes: usize) -> usize {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     (processors.saturating_sub(1) / nodes.max(1)).max(1)
@@ -94,7 +93,7 @@ impl EnvBackend for RealEnv {
 
     #[expect(clippy::disallowed_methods, reason = "this is the real Env")]
     fn wall(&self) -> WallTime {
-        // A clock before 1970 counts as 1970: timestamps are pushed forward by what was seen anyway.
+        // Clamp a clock before 1970 to the epoch. Write timestamps advance past those already seen in any case.
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         WallTime::from_micros(u64::try_from(since_epoch.as_micros()).unwrap_or(u64::MAX))
     }

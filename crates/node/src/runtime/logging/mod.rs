@@ -1,4 +1,4 @@
-//! The log of a node: lines on stderr that never hold up who writes them.
+//! Non-blocking logging to stderr.
 //!
 //! ```text
 //! event ─▶ repeats.rs: too many of this kind? ─▶ formatted ─▶ queue.rs: bounded ─▶ one thread ─▶ stderr
@@ -6,9 +6,9 @@
 //!
 //! 1. [`LogQueue`] takes formatted lines. While the log is not read, or its disk is full, lines are dropped and counted. The
 //!    log says so once it can be written again.
-//! 2. [`Repeats`] lets through so many events of one place in the code: a stranger or a full disk can cause thousands in
-//!    a second.
-//! 3. Who ends the process calls [`flush`], which waits a moment for the last lines and no longer.
+//! 2. [`Repeats`] rate-limits each call site, because an unauthenticated caller or a full disk can cause thousands of events per
+//!    second.
+//! 3. [`flush`] is called before the process exits, and waits briefly for the last lines.
 //!
 //! Invariants
 //! - Writing to the log neither blocks nor fails nor panics.
@@ -28,12 +28,12 @@ pub use repeats::Repeats;
 /// The queue of this process, if its log has one.
 static PROCESS: OnceLock<LogQueue> = OnceLock::new();
 
-/// The queue of this process; made, with its thread, at the first call.
+/// The log queue of this process. The first call creates it and its writer thread.
 pub fn of_process() -> LogQueue {
     PROCESS.get_or_init(LogQueue::to_stderr).clone()
 }
 
-/// Gives the last lines a moment to leave the process.
+/// Waits briefly for queued lines to be written.
 pub fn flush() {
     if let Some(queue) = PROCESS.get() {
         queue.drain();

@@ -15,13 +15,13 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex};
 use tracing_subscriber::fmt::MakeWriter;
 
-/// Bytes of lines that wait: some 5 000 lines, more than a start or a lost datacenter causes.
+/// The queue's capacity: about 5,000 lines, more than a startup or the loss of a datacenter produces.
 const QUEUE_BYTES_MAX: usize = 1_024 * 1_024;
 
-/// Longest wait for the last lines when the process ends. A log that is read takes them in less than a millisecond.
+/// The longest wait for queued lines at exit. Writing them normally takes less than a millisecond.
 const FLUSH_MAX: Duration = Duration::from_millis(200);
 
-/// Lines on their way out of the process. Cheap to clone.
+/// A queue of log lines waiting to be written. Cheap to clone.
 #[derive(Clone)]
 pub struct LogQueue {
     shared: Arc<Shared>,
@@ -30,9 +30,9 @@ pub struct LogQueue {
 #[derive(Default)]
 struct Shared {
     state: Mutex<State>,
-    /// There are lines to write.
+    /// Signalled when there are lines to write.
     filled: Condvar,
-    /// All lines are written or dropped.
+    /// Signalled when all lines have been written or dropped.
     written: Condvar,
 }
 
@@ -42,14 +42,14 @@ struct State {
     is_writing: bool,
     /// Lines that were dropped, since the start.
     lost: u64,
-    /// How many of them the log has told of.
+    /// The number of dropped lines already reported in the log.
     told: u64,
 }
 
 impl LogQueue {
-    /// Lines for the stderr of this process.
+    /// Creates a queue that writes to stderr.
     pub(super) fn to_stderr() -> Self {
-        // A handle of its own: the lock of `io::stderr` would be held for as long as a pipe is full.
+        // Duplicate the descriptor: the lock of `io::stderr` would be held for as long as a pipe is full.
         match io::stderr().as_fd().try_clone_to_owned() {
             Ok(stderr) => Self::start(File::from(stderr)),
             // Without a stderr there is no log.
@@ -57,7 +57,7 @@ impl LogQueue {
         }
     }
 
-    /// Lines for `out`, which a thread of its own writes to.
+    /// Creates a queue, and a thread that writes its lines to `out`.
     pub(super) fn start(out: impl Write + Send + 'static) -> Self {
         let shared = Arc::new(Shared::default());
         let queue = Self { shared: shared.clone() };
@@ -82,7 +82,7 @@ impl LogQueue {
     pub fn drain(&self) {
         let mut state = self.shared.state.lock();
         let is_busy = |state: &mut State| state.is_writing || !state.lines.is_empty();
-        // What has not left by then is lost.
+        // Lines still queued at the timeout are lost.
         let _ = self.shared.written.wait_while_for(&mut state, is_busy, FLUSH_MAX);
     }
 
@@ -105,18 +105,18 @@ impl Shared {
                 );
             }
             if outcome.is_err() {
-                // The last line that was begun may not have been ended.
+                // The failed write may have left an unterminated line.
                 lines.insert(0, b'\n');
             }
             outcome = out.write_all(&lines);
             if outcome.is_err() {
-                // Some may have been written: a full disk takes a part.
+                // This may overcount, because a full disk can accept part of a write.
                 self.state.lock().lost += count_lines(&lines);
             }
         }
     }
 
-    /// Waits for lines and takes them all. Returns how many were dropped, if the last write succeeded and the log has not told of them.
+    /// Waits for lines and takes them all. If the last write succeeded, returns the number of dropped lines not yet reported.
     fn take(&self, lines: &mut Vec<u8>, last_write: &io::Result<()>) -> u64 {
         lines.clear();
         let mut state = self.state.lock();

@@ -1,10 +1,10 @@
-//! A limit on log lines of one kind.
+//! Rate-limits log lines per call site.
 //!
-//! Strangers, clients and full disks can cause a line with every attempt. So each place in the code that logs may do so
-//! [`BURST`] times at once, and once in [`PAUSE`] from then on. The next line that it may write is preceded by the number of
-//! those that were left out.
+//! Unauthenticated callers, clients and full disks can trigger a line on every attempt. Each call site may therefore log a burst
+//! of [`BURST`] lines, and then one per [`PAUSE`]. The number of suppressed lines is logged before the next admitted one.
 //!
-//! Lines below `INFO` are not limited: who asks for them wants them all. Events with a field [`SKIPPED`] have a limit of their own.
+//! Debug and trace lines are not limited, since they are enabled deliberately. Events with a [`SKIPPED`] field have their own
+//! limit.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,33 +15,33 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
-/// Lines of one kind that may come at once: one for each node of a large datacenter that is lost.
+/// The burst size: one line per node when a large datacenter is lost.
 pub(super) const BURST: u32 = 50;
 
-/// Time after which a kind may have another line: a flood makes 17 000 lines a day.
+/// The interval between lines after a burst, which limits a flood to about 17,000 lines a day.
 pub(super) const PAUSE: Duration = Duration::from_secs(5);
 
-/// The field with the lines that another limit has left out.
+/// The field in which an event with its own rate limit reports its suppressed lines.
 const SKIPPED: &str = "skipped";
 
 /// Decides which events are logged.
 pub struct Repeats<C> {
     clock: C,
-    /// By the name of the event, which has file and line.
+    /// Keyed by event name, which includes the file and line.
     kinds: Mutex<BTreeMap<&'static str, Kind>>,
 }
 
-/// Events of one place in the code.
+/// The leaky bucket of one call site.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Kind {
-    /// When the lines written so far stop to count, one after the other.
+    /// When the bucket will be empty.
     spent_until: MonoTime,
     /// Lines that were left out since the last that was written.
     left_out: u64,
 }
 
 impl<C: Fn() -> MonoTime> Repeats<C> {
-    /// Nothing was logged yet.
+    /// Creates a limiter that reads the time from `clock`.
     pub fn new(clock: C) -> Self {
         Self { clock, kinds: Mutex::default() }
     }

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::LogQueue;
 use super::repeats::{BURST, Kind, PAUSE};
 
-/// A pipe whose reader takes one write after the other, and fails those that it is told to fail.
+/// A writer that blocks in each write until the test supplies its outcome.
 struct Pipe {
     written: Arc<Mutex<Vec<u8>>>,
     begun: SyncSender<()>,

@@ -10,7 +10,7 @@ pub struct RateLimit {
 }
 
 impl RateLimit {
-    /// The pause after a step that moved `bytes` in `took`: what the limit would have taken, less what was taken.
+    /// The pause after transferring `bytes` in `took`: the time needed at the rate limit, minus `took`.
     pub fn pause(self, bytes: u64, took: Duration) -> Duration {
         let nanos = u128::from(bytes) * 1_000_000_000;
         let nanos = nanos.checked_div(u128::from(self.bytes_per_second_max)).unwrap_or(0);

@@ -19,7 +19,7 @@ pub struct WorkTimes {
     waited_nanos: PerNode<AtomicU64>,
 }
 
-/// A step that is under way.
+/// A step in progress.
 #[derive(Clone, Copy, Debug)]
 pub struct StepTime {
     peer: NodeIndex,
@@ -28,17 +28,17 @@ pub struct StepTime {
 }
 
 impl WorkTimes {
-    /// Nothing was waited for, in a cluster of so many nodes.
+    /// Creates zeroed totals for `nodes` nodes.
     pub fn new(nodes: usize) -> Self {
         Self { waited_nanos: PerNode::of_defaults(nodes) }
     }
 
-    /// A step with `peer` begins.
+    /// Starts timing a step with `peer`.
     pub fn begin(&self, peer: NodeIndex, now: MonoTime) -> StepTime {
         StepTime { peer, began: now, waited: self.waited(peer) }
     }
 
-    /// This node has waited for `peer`, or rested in a step with it.
+    /// Records time spent waiting for `peer`, or paused during a step with it.
     pub fn add_wait(&self, peer: NodeIndex, waited: Duration) {
         let waited = u64::try_from(waited.as_nanos()).unwrap_or(u64::MAX);
         self.waited_nanos[peer].fetch_add(waited, Ordering::Relaxed);

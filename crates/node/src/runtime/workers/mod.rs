@@ -1,9 +1,8 @@
-//! Background workers: one trait for every loop, one runner, and one list of how they do.
+//! Background workers: a common trait for their loops, a runner, and status reporting.
 //!
-//! 1. A worker does one step at a time ([`Worker::step`]) and says what comes next: another step, a rest that leaves requests
-//!    their room, or nothing until it is woken.
+//! 1. A worker runs one step at a time ([`Worker::step`]), and then continues, pauses to yield to requests, or waits to be woken.
 //! 2. The runner ([`Workers::start`]) sleeps, wakes and stops it, and notes its state for `atoll status --workers`.
-//! 3. What fails is reported ([`Report::error`]) and tried again; the worker says when.
+//! 3. Failures are reported ([`Report::error`]) and retried at a time that the worker chooses.
 //!
 //! Invariant: a worker ends with its [`Tasks`], in the way that it chose ([`Ending`]).
 
@@ -26,7 +25,7 @@ pub trait Worker: Send + 'static {
     /// How it ends when the node stops.
     const ENDING: Ending = Ending::AtOnce;
 
-    /// What comes before the first step.
+    /// The pause before the first step; none by default.
     fn first(&self) -> Next {
         Next::Step
     }
@@ -34,21 +33,21 @@ pub trait Worker: Send + 'static {
     /// Does the next step, if there is something to do.
     fn step(&mut self, report: &Report) -> impl Future<Output = Next> + Send;
 
-    /// Resolves when there may be something to do, with how long that should settle first. Only asked while the worker waits,
-    /// and dropped when its wait is over.
+    /// Resolves when there may be new work, with a delay to apply before the next step. It is polled only during `Next::Wait`,
+    /// and dropped when that wait ends.
     fn woken(&mut self) -> impl Future<Output = Duration> + Send {
         pending()
     }
 }
 
-/// What comes after a step.
+/// When a worker's next step runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
     /// The next step, at once.
     Step,
-    /// A rest, whatever happens meanwhile.
+    /// After this pause, which a wakeup does not interrupt.
     Rest(Duration),
-    /// There was nothing to do: the next step comes after so long, or once the worker is woken.
+    /// The worker is idle: after this timeout, or earlier if it is woken.
     Wait(Duration),
     /// No more steps.
     End,
@@ -57,9 +56,9 @@ pub enum Next {
 /// How a worker ends when the node stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// In the midst of a step.
+    /// Immediately, cancelling the current step.
     AtOnce,
-    /// After the step that is under way.
+    /// After the current step.
     AfterStep,
     /// Once it has nothing to do.
     WhenIdle,
@@ -72,7 +71,7 @@ pub struct Workers {
     reports: Arc<Mutex<Vec<Report>>>,
 }
 
-/// Where one worker tells how it does. Cheap to clone.
+/// The handle through which a worker reports its status. Cheap to clone.
 #[derive(Clone)]
 pub struct Report {
     name: &'static str,
@@ -98,7 +97,7 @@ enum Activity {
 }
 
 impl Workers {
-    /// No workers.
+    /// Creates an empty registry.
     pub fn new(env: Env) -> Self {
         Self { env, reports: Arc::default() }
     }
@@ -110,7 +109,7 @@ impl Workers {
         tasks.spawn(name, run(worker, report, tasks.clone()));
     }
 
-    /// How they do, by kind, in the order in which the kinds were started.
+    /// The status of the workers, aggregated by name, in start order.
     pub fn list(&self) -> Vec<WorkerStatus> {
         let mut kinds: Vec<WorkerStatus> = Vec::new();
         let now = self.env.mono();
@@ -130,12 +129,12 @@ impl Workers {
 }
 
 impl Report {
-    /// So much waits for the worker.
+    /// Sets the number of pending work items.
     pub fn pending(&self, pending: u64) {
         self.state.lock().pending = pending;
     }
 
-    /// Something failed, and will be tried again.
+    /// Records a failure that the worker will retry.
     pub fn error(&self, error: impl Into<String>) {
         let (now, detail) = (self.env.mono(), cut_reason(error.into()));
         let mut state = self.state.lock();

@@ -1,14 +1,14 @@
-//! Small workers on the machine's clock: nothing here is expected to last longer than it takes to run.
+//! Tests of the runner on the real clock. No test waits for a timer to expire.
 
 use tokio::sync::mpsc;
 
 use super::*;
 use crate::runtime::env::RealEnv;
 
-/// Never over within a test.
+/// Longer than any test runs.
 const LONG: Duration = Duration::from_secs(3_600);
 
-/// Tells each step, and goes on as it is told.
+/// A worker that reports each step and follows a script.
 struct Scripted<const ENDING: u8> {
     steps: mpsc::Sender<usize>,
     script: Vec<Next>,
