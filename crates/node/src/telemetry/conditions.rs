@@ -1,7 +1,7 @@
-//! What is not as it should be with this node: told once in the log, and shown by `atoll status` for as long as it lasts.
+//! Conditions: active problems of this node, which are logged once and shown by `atoll status` while they last.
 //!
-//! 1. Code that notices something raises it, as often as it likes; the log has a line when it begins.
-//! 2. Code that sees that it is over clears it; the log has a line for that, too.
+//! 1. Code that detects a problem raises its condition. This is idempotent, and only the first call is logged.
+//! 2. Code that detects the recovery clears the condition, which is logged too.
 //!
 //! Invariant: a condition costs a line of log when it changes, never one per request.
 
@@ -14,12 +14,12 @@ use parking_lot::Mutex;
 
 use crate::runtime::env::Env;
 
-/// What can be wrong. Its name in JSON is its name here, in lower case with dashes.
+/// The kind of a problem. Its code in JSON is the variant name in kebab case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConditionKind {
     /// The data directory takes no writes: no space, quota, inodes or open files are left.
     DiskFull,
-    /// The data directory lacks what the node had; it is being filled from other replicas, and answers no reads.
+    /// The data directory has lost data. The node serves no reads while it is refilled from other replicas.
     Filling,
     /// A data directory was replaced where too few other replicas were complete.
     DataMayBeLost,
@@ -35,13 +35,13 @@ pub enum ConditionKind {
     KeyspaceDefinedTwice,
     /// Two keyspaces that were created while nodes could not reach each other have the same id.
     KeyspaceIdShared,
-    /// The admin port is not where the configuration says.
+    /// The configured admin port could not be bound.
     AdminPortTaken,
     /// The node was removed from the cluster.
     Removed,
-    /// A certificate ends soon.
+    /// A certificate expires soon.
     CertificateEnds,
-    /// A certificate has ended.
+    /// A certificate has expired.
     CertificateEnded,
     /// The node's certificate is revoked.
     CertificateRevoked,
@@ -58,7 +58,7 @@ pub struct Conditions {
     raised: Arc<Mutex<BTreeMap<Key, Raised>>>,
 }
 
-/// What is wrong, and with what.
+/// The kind and subject of a condition.
 type Key = (ConditionKind, String);
 
 #[derive(Debug)]
@@ -113,12 +113,12 @@ impl ConditionKind {
 }
 
 impl Conditions {
-    /// Nothing is wrong.
+    /// Creates an empty set.
     pub fn new(env: Env) -> Self {
         Self { env, raised: Arc::default() }
     }
 
-    /// Says that something is wrong with `subject` (empty: with the node itself). `detail` names the cause and what to do.
+    /// Raises a condition for `subject`, which is empty for the node itself. `detail` gives the cause and the remedy.
     pub fn raise(&self, trouble: ConditionKind, subject: &str, detail: impl Into<String>) {
         let detail = cut_reason(detail.into());
         let mut raised = self.raised.lock();
@@ -139,7 +139,7 @@ impl Conditions {
         }
     }
 
-    /// Says that it is over; nothing happens if it was not raised.
+    /// Clears a condition, if it is raised.
     pub fn clear(&self, trouble: ConditionKind, subject: &str) {
         let ended = self.raised.lock().remove(&(trouble, subject.to_owned()));
         if let Some(Raised { detail, since }) = ended {
@@ -153,7 +153,7 @@ impl Conditions {
         self.raised.lock().keys().any(|(raised, _)| *raised == trouble)
     }
 
-    /// All of them, the gravest first.
+    /// The raised conditions, most severe first.
     pub fn list(&self) -> Vec<Condition> {
         let now = self.env.mono();
         let raised = self.raised.lock();

@@ -1,8 +1,8 @@
-//! The counters of one node: each has a name, a unit and a value, and stands here once.
+//! The counters of one node, each defined once with its name and unit.
 //!
-//! Who counts names a [`Counter`]. What nodes tell each other and what the command line shows is read from [`Counters::list`],
-//! or from single counters where a released message has a member for them. [`Counters::metrics`] has the same as metrics, whose
-//! names follow the conventions of OpenTelemetry.
+//! Code increments them by [`Counter`]. Peers and the command line read [`Counters::list`], or individual counters where a
+//! released message has a field for them. [`Counters::metrics`] exposes them under names that follow the OpenTelemetry
+//! conventions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,13 +11,13 @@ use atoll_protocol::wire::{Activity, CounterStatus, Unit};
 
 use crate::telemetry::{Family, Metric};
 
-/// What a node tells beside its counters: 1 while background work rests for requests, else 0.
+/// A gauge reported with the counters: 1 while background work yields to requests, otherwise 0.
 pub const HAS_REQUESTS: &str = "has_requests";
 
-/// The same for the requests of the last second by which that is decided.
+/// A gauge reported with the counters: the pacer's number of latency samples in the last second.
 pub const TIMED_REQUESTS: &str = "timed_requests";
 
-/// The same for the part of its processors that requests took in the last seconds, in thousandths.
+/// A gauge reported with the counters: the recent CPU utilization of requests, in thousandths.
 pub const REQUESTS_LOAD: &str = "requests_load";
 
 macro_rules! counters {
@@ -143,27 +143,27 @@ impl Default for Counters {
 }
 
 impl Counters {
-    /// Counts one more.
+    /// Adds one to `counter`.
     pub fn increment(&self, counter: Counter) {
         self.add(counter, 1);
     }
 
-    /// Counts so many more.
+    /// Adds `by` to `counter`.
     pub fn add(&self, counter: Counter, by: u64) {
         self.value(counter).fetch_add(by, Ordering::Relaxed);
     }
 
-    /// What was counted so far.
+    /// The current value of `counter`.
     pub fn get(&self, counter: Counter) -> u64 {
         self.value(counter).load(Ordering::Relaxed)
     }
 
-    /// What a node told of `counter`; `None` if it is older than that.
+    /// The value of `counter` in a node's activity report; `None` if its release lacks that counter.
     pub fn from_activity(activity: &Activity, counter: Counter) -> Option<u64> {
         activity.counter(COUNTERS.get(counter as usize)?.0)
     }
 
-    /// All of them.
+    /// All counters with their current values.
     pub fn list(&self) -> Vec<CounterStatus> {
         let status = |(&(name, unit, _), value): (&(&str, Unit, Metric), &AtomicU64)| {
             CounterStatus { name: name.to_owned(), unit, value: value.load(Ordering::Relaxed) }
@@ -171,13 +171,13 @@ impl Counters {
         COUNTERS.iter().zip(self.values.iter()).map(status).collect()
     }
 
-    /// What they are called as metrics.
+    /// The metric definitions of all counters.
     pub fn definitions() -> impl Iterator<Item = Metric> {
         // The text after `///` begins with a space.
         COUNTERS.iter().map(|(_, _, metric)| Metric { help: metric.help.trim_start(), ..*metric })
     }
 
-    /// All of them as metrics.
+    /// All counters as metrics.
     #[expect(clippy::cast_precision_loss, reason = "metrics are floats everywhere")]
     pub fn metrics(&self) -> Vec<Family> {
         let values = self.values.iter().map(|value| value.load(Ordering::Relaxed) as f64);

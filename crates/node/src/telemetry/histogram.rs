@@ -1,11 +1,11 @@
-//! Durations as a histogram that many threads count in.
+//! A concurrent histogram of durations.
 //!
 //! Each thread counts in one of a few stripes, so that threads rarely write to the same cache line. A snapshot adds them up.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// The upper bounds of the buckets in microseconds: from a get that memory answers to half the longest time of a request.
+/// The buckets' upper bounds in microseconds: from a get served from memory to half the maximum request timeout.
 const BOUNDS: [u64; 18] = [
     50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 200_000, 500_000,
     1_000_000, 2_000_000, 5_000_000, 10_000_000, 30_000_000,
@@ -22,7 +22,7 @@ thread_local! {
     static STRIPE: usize = THREADS.fetch_add(1, Ordering::Relaxed) % STRIPES;
 }
 
-/// How long things took, since the start of the node.
+/// A cumulative histogram of durations.
 #[derive(Debug, Default)]
 pub struct DurationHistogram {
     stripes: [Stripe; STRIPES],
@@ -31,22 +31,22 @@ pub struct DurationHistogram {
 #[derive(Debug, Default)]
 #[repr(align(128))]
 struct Stripe {
-    /// One for each bound, and one for what is above all of them.
+    /// One bucket per bound, plus an overflow bucket.
     buckets: [AtomicU64; BOUNDS.len() + 1],
     sum_micros: AtomicU64,
 }
 
-/// What a histogram has counted.
+/// A snapshot of a histogram.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Durations {
-    /// How many there are in each bucket; one more than there are [bounds](Durations::bounds).
+    /// The count in each bucket. There is one more bucket than there are [bounds](Durations::bounds).
     pub buckets: Vec<u64>,
-    /// Their sum in seconds.
+    /// The sum of all durations, in seconds.
     pub sum: f64,
 }
 
 impl DurationHistogram {
-    /// Counts something that took so long.
+    /// Records one duration.
     pub fn record(&self, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         let bucket = BOUNDS.partition_point(|bound| *bound < micros);
@@ -59,7 +59,7 @@ impl DurationHistogram {
         }
     }
 
-    /// What was counted so far.
+    /// Takes a snapshot.
     pub fn durations(&self) -> Durations {
         let sum = |of: &dyn Fn(&Stripe) -> u64| self.stripes.iter().map(of).sum::<u64>();
         let bucket = |index: usize| {
@@ -79,7 +79,7 @@ impl Durations {
         BOUNDS.iter().map(|micros| Duration::from_micros(*micros).as_secs_f64())
     }
 
-    /// The end of the bucket below which this part of them is; nothing if there are none.
+    /// The upper bound of the bucket that contains the quantile `part`; zero if the histogram is empty.
     #[expect(
         clippy::cast_precision_loss,
         clippy::cast_possible_truncation,
@@ -98,7 +98,7 @@ impl Durations {
         Duration::from_micros(BOUNDS.last().copied().unwrap_or(0))
     }
 
-    /// How many there are.
+    /// The number of recorded durations.
     pub fn count(&self) -> u64 {
         self.buckets.iter().sum()
     }

@@ -1,4 +1,4 @@
-//! Metrics: what they are called, and what was measured at one moment.
+//! Metric definitions and snapshots.
 
 use super::Durations;
 
@@ -7,22 +7,22 @@ use super::Durations;
 pub struct Metric {
     /// Its OpenTelemetry name, such as `atoll.replication.lag`.
     pub name: &'static str,
-    /// How its values relate to each other.
+    /// The metric type.
     pub kind: MetricKind,
     /// The unit as UCUM writes it: `s`, `By`, or an annotation in braces. Collectors would append any other unit to the name.
     pub unit: &'static str,
-    /// One or two sentences for people.
+    /// A description of one or two sentences.
     pub help: &'static str,
 }
 
-/// How the values of a metric relate to each other.
+/// The type of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetricKind {
     /// A sum that only grows, from zero at the start of the node.
     Counter,
     /// A value that goes up and down.
     Gauge,
-    /// Durations, counted by their length from the start of the node.
+    /// A distribution of durations, cumulative since the node started.
     Histogram,
 }
 
@@ -38,42 +38,42 @@ pub struct Family {
 /// One value of a metric.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sample {
-    /// What the value is of. Names are the same in all samples of a metric.
+    /// The label names and values. All samples of a metric have the same names.
     pub labels: Vec<(&'static str, String)>,
     /// The value.
     pub value: Value,
 }
 
-/// A value, as the kind of its metric demands.
+/// The value of a sample.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// Of a counter or a gauge.
+    /// The value of a counter or gauge.
     Number(f64),
-    /// Of a histogram.
+    /// The value of a histogram.
     Durations(Durations),
 }
 
 /// All metrics of a node at one moment.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Snapshot {
-    /// Which node it is: labels of every sample.
+    /// The labels that identify the node, which are added to every sample.
     pub node: Vec<(&'static str, String)>,
     /// The metrics, each once.
     pub families: Vec<Family>,
 }
 
 impl Metric {
-    /// A sum that only grows.
+    /// Defines a counter.
     pub const fn counter(name: &'static str, unit: &'static str, help: &'static str) -> Self {
         Self { name, kind: MetricKind::Counter, unit, help }
     }
 
-    /// A value that goes up and down.
+    /// Defines a gauge.
     pub const fn gauge(name: &'static str, unit: &'static str, help: &'static str) -> Self {
         Self { name, kind: MetricKind::Gauge, unit, help }
     }
 
-    /// Durations by their length.
+    /// Defines a histogram of durations.
     pub const fn histogram(name: &'static str, unit: &'static str, help: &'static str) -> Self {
         Self { name, kind: MetricKind::Histogram, unit, help }
     }

@@ -1,4 +1,4 @@
-//! What a node tells monitoring systems, and in which form. What is measured stands elsewhere.
+//! The types and exporters of metrics, traces and audit records. Other modules take the measurements.
 //!
 //! ```text
 //! counters.rs, service/reports ─▶ Snapshot ─┬▶ prometheus.rs ─▶ admin port, `/metrics`
@@ -8,7 +8,8 @@
 //!
 //! Names and units follow the conventions of OpenTelemetry; the names of Prometheus are made from them.
 //!
-//! Invariant: no label has a key, a value or a client's address. Each costs memory in every monitoring system for ever.
+//! Invariant: no label contains a key, a value or a client address, because each distinct label permanently costs memory in the
+//! monitoring system.
 
 pub mod audit;
 pub mod conditions;

@@ -9,7 +9,7 @@ use super::metric::{Family, MetricKind, Sample, Snapshot, Value};
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 impl Snapshot {
-    /// The text.
+    /// Renders the snapshot in the Prometheus text format.
     pub fn to_prometheus(&self) -> String {
         let mut text = String::new();
         for family in self.families.iter().filter(|family| !family.samples.is_empty()) {
@@ -38,7 +38,7 @@ impl Snapshot {
         }
     }
 
-    /// The buckets of Prometheus hold what is in the smaller ones, too.
+    /// Writes a histogram. Prometheus buckets are cumulative.
     #[expect(clippy::cast_precision_loss, reason = "metrics are floats everywhere")]
     fn write_durations(
         &self,

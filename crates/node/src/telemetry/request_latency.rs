@@ -1,4 +1,4 @@
-//! How long the requests of clients take, by what they ask and how they end.
+//! The latency of client requests, by operation, consistency level and result.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use atoll_protocol::wire::{Failure, RequestCounts};
 
 use crate::telemetry::{DurationHistogram, Durations, Sample, Value};
 
-/// What a client asked.
+/// The operation and consistency level of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestKind {
     /// A get at this level.
@@ -16,7 +16,7 @@ pub enum RequestKind {
     Put(Level),
 }
 
-/// The levels by name; `LOCAL_QUORUM+k` is one of them, whatever k.
+/// The values of the `level` label. `LOCAL_QUORUM+k` has one value for all k.
 const LEVELS: [&str; 9] = [
     "ONE",
     "TWO",
@@ -29,37 +29,37 @@ const LEVELS: [&str; 9] = [
     "LOCAL_QUORUM+k",
 ];
 
-/// How a request ends.
+/// The values of the `result` label.
 const RESULTS: [&str; 5] = ["ok", "unavailable", "timeout", "overloaded", "error"];
 
-/// Results of requests that were carried out, and of those that were refused because there were too many; places in [`RESULTS`].
+/// The indices in [`RESULTS`] of executed requests, and of those rejected for overload.
 const SERVED: [usize; 2] = [0, 4];
 const REFUSED: usize = 3;
 
-/// Levels that the replicas of one datacenter can meet; places in [`LEVELS`].
+/// The indices in [`LEVELS`] of the levels that one datacenter can satisfy.
 const LOCAL: [usize; 3] = [0, 3, 4];
 
-/// Which requests are meant.
+/// Selects the requests whose latencies are included in the totals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// All.
+    /// All requests.
     Everywhere,
-    /// Of how long they take: those that wait for no other datacenter.
+    /// Only requests that wait for no other datacenter.
     OwnDatacenter,
 }
 
-/// What was counted of all requests up to some moment, or between two.
+/// Request counts and latencies, either cumulative or for an interval.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RequestTotals {
-    /// Those that were carried out.
+    /// The number of executed requests.
     served: u64,
-    /// Those that were refused because there were too many.
+    /// The number of requests rejected for overload.
     pub refused: u64,
-    /// How long those in scope took.
+    /// The latency buckets of the successful requests in scope.
     took: Vec<u64>,
 }
 
-/// A histogram for each combination.
+/// A latency histogram for each operation, level and result.
 #[derive(Debug, Default)]
 pub struct RequestDurations {
     gets: OfLevels,
@@ -69,7 +69,7 @@ pub struct RequestDurations {
 type OfLevels = [[DurationHistogram; RESULTS.len()]; LEVELS.len()];
 
 impl RequestDurations {
-    /// Counts a request that took so long, and failed or not.
+    /// Records the latency and result of a request.
     pub fn record(&self, asked: RequestKind, took: Duration, failure: Option<&Failure>) {
         let (operation, level) = match asked {
             RequestKind::Get(level) => (&self.gets, level),
@@ -81,7 +81,7 @@ impl RequestDurations {
         }
     }
 
-    /// What was counted so far.
+    /// The totals since startup.
     pub fn totals(&self, scope: Scope) -> RequestTotals {
         let mut totals = RequestTotals::default();
         for of_levels in [&self.gets, &self.puts] {
@@ -111,7 +111,7 @@ impl RequestDurations {
         })
     }
 
-    /// Those that have counted something.
+    /// A sample for each non-empty histogram.
     pub fn samples(&self) -> Vec<Sample> {
         let mut samples = Vec::new();
         for (operation, of_levels) in [("get", &self.gets), ("put", &self.puts)] {
@@ -132,7 +132,7 @@ impl RequestDurations {
 }
 
 impl RequestTotals {
-    /// So many requests that took no time.
+    /// Totals for `served` requests in the lowest latency bucket.
     #[cfg(test)]
     pub(crate) fn fast(served: u64) -> Self {
         Self { served, refused: 0, took: vec![served] }
@@ -143,7 +143,7 @@ impl RequestTotals {
         self.served
     }
 
-    /// What came after `earlier`.
+    /// The difference from the `earlier` totals.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         let before = earlier.took.iter().chain(std::iter::repeat(&0));
@@ -159,7 +159,7 @@ impl RequestTotals {
         }
     }
 
-    /// 99 of 100 took less, within the width of a bucket.
+    /// The p99 latency, rounded up to a bucket bound.
     pub fn p99(&self) -> Duration {
         Durations { buckets: self.took.clone(), sum: 0.0 }.quantile(0.99)
     }

@@ -19,7 +19,7 @@ const SECRETS: [&str; 5] = ["hash", "password", "secret", "token", "key"];
 /// The first of these parameters is the object of an action.
 const OBJECTS: [&str; 5] = ["name", "keyspace", "client", "node", "dc"];
 
-/// Who sent a request.
+/// The sender of a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Caller {
     pub(super) protocol: &'static str,
@@ -27,7 +27,7 @@ pub struct Caller {
     pub(super) address: Option<SocketAddr>,
 }
 
-/// What was requested.
+/// The requested action.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Action {
     pub(super) name: String,

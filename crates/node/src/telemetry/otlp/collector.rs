@@ -21,7 +21,7 @@ pub struct Collector {
     headers_file: Option<PathBuf>,
 }
 
-/// Why a text names no collector.
+/// Why a collector's configuration is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CollectorError {
     /// It is not an HTTP or HTTPS URL.
@@ -62,7 +62,7 @@ impl Collector {
     /// The collector that `OTEL_EXPORTER_OTLP_ENDPOINT` and `OTEL_EXPORTER_OTLP_HEADERS` name.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// The URL or the headers are malformed.
     pub fn from_environment() -> Result<Option<Self>, CollectorError> {
         let headers = variable("OTEL_EXPORTER_OTLP_HEADERS").unwrap_or_default();
         variable("OTEL_EXPORTER_OTLP_ENDPOINT")

@@ -35,7 +35,7 @@ pub(crate) struct Instruments {
     reader: SharedReader,
     latest: Arc<Mutex<Snapshot>>,
     observed: BTreeSet<&'static str>,
-    /// Each with what was recorded in it.
+    /// Each histogram with the totals already recorded in it.
     histograms: BTreeMap<SeriesId, (BoundHistogram<f64>, Durations)>,
 }
 

@@ -30,7 +30,7 @@ pub(super) fn parse_attributes(text: &str) -> Vec<KeyValue> {
         .collect()
 }
 
-/// The program.
+/// The instrumentation scope: Atoll's name and version.
 pub(crate) fn scope() -> InstrumentationScope {
     InstrumentationScope::builder("atoll").with_version(env!("CARGO_PKG_VERSION")).build()
 }

@@ -22,19 +22,19 @@ use crate::telemetry::otlp::{self, exporters};
 /// Spans in one request: some 250 KiB.
 const BATCH_SPANS: usize = 1_024;
 
-/// For how long spans wait for others.
+/// The longest wait for a batch to fill.
 const BATCH_WAIT: Duration = Duration::from_secs(1);
 
-/// Longest time for sending what is left when the node stops.
+/// The timeout for exporting the remaining spans at shutdown.
 const FAREWELL_MAX: Duration = Duration::from_secs(1);
 
-/// What all spans of a node have in common: names and values.
+/// The attributes shared by all spans of a node.
 pub type Resource = Vec<(&'static str, String)>;
 
 /// Spans that wait to be exported.
 pub struct SpanQueue {
     spans: mpsc::Receiver<Span>,
-    /// Those that found no room.
+    /// The number of spans dropped because the queue was full.
     dropped: Arc<AtomicU64>,
 }
 
@@ -43,7 +43,7 @@ impl SpanQueue {
         Self { spans, dropped }
     }
 
-    /// The spans that are there now.
+    /// Takes up to one batch of queued spans without waiting.
     pub fn take(&mut self) -> Vec<Span> {
         let mut taken = Vec::new();
         while taken.len() < BATCH_SPANS

@@ -1,6 +1,6 @@
 //! Traces: the spans that this node records, for requests that are sampled, and for slow and failed ones.
 //!
-//! 1. A request that brings a trace gets a span here ([`Tracer::open`]). What it asks of other nodes carries that span along.
+//! 1. A request with a trace context gets a span ([`Tracer::open`]), which is propagated in its calls to other nodes.
 //! 2. A finished span goes into a queue ([`Tracer::record`]), from which `export.rs` sends it to a collector.
 //! 3. A slow or failed request that was not sampled gets a trace when it is over ([`Tracer::open_late`]), made from the times
 //!    that its coordinator knows.
@@ -33,34 +33,34 @@ pub use export::{Resource, SpanQueue};
 use span::Value;
 pub use span::{Arrival, OpenSpan, Span, SpanKind};
 
-/// Spans that wait to be exported; of some 300 bytes each, so that they are 2.5 MiB.
+/// The capacity of the export queue: about 2.5 MiB at 300 bytes per span.
 const SPANS_MAX: usize = 8_192;
 
-/// Traces per second of requests that were not sampled, and log lines per second about them: in an outage every request is slow,
-/// and one is like the other.
+/// Rate limits for the traces and log lines of unsampled slow or failed requests. In an outage every request is slow, and a few
+/// examples suffice.
 const LATE_TRACES_PER_SECOND: u32 = 20;
 const LINES_PER_SECOND: u32 = 1;
 
-/// What is recorded of requests that were not sampled, and how keys are named.
+/// Settings for tracing and logging slow requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TraceSettings {
-    /// A request that takes at least this long is slow; `None` looks for no slow or failed requests.
+    /// The slow request threshold; `None` disables the reporting of slow and failed requests.
     pub slow_request: Option<Duration>,
-    /// How keys are named.
+    /// How keys appear in traces and logs.
     pub keys: KeyNames,
 }
 
-/// How traces and the log name a key.
+/// How keys appear in traces and logs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum KeyNames {
-    /// By its token alone.
+    /// Only the key's token appears.
     #[default]
     Token,
-    /// By itself, too.
+    /// Both the key and its token appear.
     Key,
 }
 
-/// Where the spans of this node go. Cheap to clone.
+/// Records the spans of this node. Cheap to clone.
 #[derive(Clone)]
 pub struct Tracer {
     inner: Arc<Inner>,
@@ -106,7 +106,7 @@ impl Tracer {
         Self { inner: Arc::new(inner) }
     }
 
-    /// What is recorded of requests that were not sampled.
+    /// The settings for slow requests and keys.
     pub fn settings(&self) -> TraceSettings {
         self.inner.settings
     }
@@ -122,8 +122,7 @@ impl Tracer {
         self.open(within, self.inner.env.mono())
     }
 
-    /// Begins the first span of a trace for a request that is over and was not sampled. `None` if nothing is exported, or if there
-    /// were enough of them in this second.
+    /// Opens a root span retroactively for an unsampled request. Returns `None` if export is off or the rate limit is reached.
     pub fn open_late(&self, began: MonoTime) -> Option<OpenSpan> {
         let now = self.inner.env.mono();
         if self.inner.spans.is_none() || self.inner.late_traces.take(now).is_none() {
@@ -133,7 +132,8 @@ impl Tracer {
         Some(self.open(TraceContext::begin(TraceId(trace)), began))
     }
 
-    /// Whether the log has room for a line about a slow or failed request: how many had none since the last one.
+    /// Applies the rate limit of the slow request log. Returns the number of lines suppressed since the last one, or `None` to
+    /// suppress this line.
     pub fn take_line(&self) -> Option<u64> {
         self.inner.lines.take(self.inner.env.mono())
     }
@@ -166,13 +166,13 @@ impl Tracer {
         }
     }
 
-    /// Never zero, which would be no span.
+    /// A random span ID. It is never zero, which means "no span".
     fn random_id(&self) -> SpanId {
         SpanId(self.inner.env.random_u64().max(1))
     }
 }
 
-/// Lets a few things through in each second, and counts the others.
+/// A rate limiter with one-second windows, which counts the events that it rejects.
 struct PerSecond {
     limit: u32,
     state: Mutex<Second>,
@@ -190,7 +190,7 @@ impl PerSecond {
         Self { limit, state: Mutex::default() }
     }
 
-    /// How many were refused since the last one that was let through; `None` refuses this one.
+    /// Returns the number of events rejected since the last admitted one, or `None` if this one is rejected.
     fn take(&self, now: MonoTime) -> Option<u64> {
         let number = now.as_nanos() / 1_000_000_000;
         let mut second = self.state.lock();

@@ -1,10 +1,10 @@
-//! Spans: what took how long, and within what.
+//! Trace spans.
 
 use atoll_prng::mix;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::trace::{SpanId, TraceContext, TraceId};
 
-/// When a request arrived, and the trace that it brought.
+/// The arrival time and trace context of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Arrival {
     /// When its frame was read.
@@ -25,30 +25,30 @@ pub struct OpenSpan {
 /// A span that has ended.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Span {
-    /// The trace.
+    /// The trace ID.
     pub trace: TraceId,
-    /// This span.
+    /// The span ID.
     pub id: SpanId,
-    /// The span that it is a part of.
+    /// The parent span's ID.
     pub parent: Option<SpanId>,
-    /// What was done, in one or two words.
+    /// The name of the operation.
     pub name: String,
-    /// At which end of a message.
+    /// The span's role in a remote call.
     pub kind: SpanKind,
     /// When it began.
     pub began: MonoTime,
     /// When it ended.
     pub ended: MonoTime,
-    /// Everything else, by the names of OpenTelemetry.
+    /// Attributes, named by the OpenTelemetry conventions.
     pub attributes: Vec<(&'static str, Value)>,
     /// Why it failed, if it did.
     pub error: Option<String>,
 }
 
-/// At which end of a message a span is.
+/// The role of a span in a remote call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SpanKind {
-    /// Neither.
+    /// Local work without a remote call.
     Internal,
     /// It waits for another node.
     Client,
@@ -66,19 +66,19 @@ pub enum Value {
 }
 
 impl OpenSpan {
-    /// What goes along with requests of this span.
+    /// The trace context to send with requests made within this span.
     pub fn context(&self) -> TraceContext {
         self.id.map_or(self.within, |id| self.within.within(id))
     }
 
-    /// Whether it will be seen anywhere.
+    /// Whether the span will be exported.
     pub fn is_exported(&self) -> bool {
         self.id.is_some()
     }
 
-    /// A part of this span. Each has a number of its own.
+    /// Opens a child span. `number` must be unique among its siblings.
     pub fn child(&self, number: u16, began: MonoTime) -> Self {
-        // Scattered: neighbours have ids close to each other, and their children must not meet.
+        // Hash the ID. Otherwise siblings would have adjacent IDs, and those of their children would collide.
         let id = self.id.map(|SpanId(id)| SpanId(mix(id.wrapping_add(number.into())).max(1)));
         Self { within: self.context(), id, began }
     }
@@ -100,26 +100,26 @@ impl OpenSpan {
 }
 
 impl Span {
-    /// With this name.
+    /// Sets the name.
     #[must_use]
     pub fn named(self, name: impl Into<String>) -> Self {
         Self { name: name.into(), ..self }
     }
 
-    /// At this end of a message.
+    /// Sets the kind.
     #[must_use]
     pub fn of_kind(self, kind: SpanKind) -> Self {
         Self { kind, ..self }
     }
 
-    /// With one more attribute.
+    /// Adds an attribute.
     #[must_use]
     pub fn with(mut self, name: &'static str, value: impl Into<Value>) -> Self {
         self.attributes.push((name, value.into()));
         self
     }
 
-    /// Failed, if there is an error.
+    /// Marks the span as failed if `error` is set.
     #[must_use]
     pub fn failed(self, error: Option<String>) -> Self {
         Self { error, ..self }

@@ -1,4 +1,4 @@
-//! What is recorded, what is dropped, and what a collector gets.
+//! Tests of recording, dropping and exporting spans.
 
 use std::sync::Arc;
 use std::time::Duration;
