@@ -123,7 +123,7 @@ impl Conditions {
         let detail = cut_reason(detail.into());
         let mut raised = self.raised.lock();
         let since = self.env.mono();
-        let is_news = match raised.entry((trouble, subject.to_owned())) {
+        let is_new = match raised.entry((trouble, subject.to_owned())) {
             std::collections::btree_map::Entry::Occupied(mut known) => {
                 known.get_mut().detail.clone_from(&detail);
                 false
@@ -134,7 +134,7 @@ impl Conditions {
             }
         };
         drop(raised);
-        if is_news {
+        if is_new {
             tracing::warn!(condition = trouble.code(), "{detail}");
         }
     }
@@ -181,17 +181,17 @@ mod tests {
         conditions.raise(ConditionKind::KeyspaceDefinedTwice, "carts", "two definitions");
         conditions.raise(ConditionKind::DiskFull, "", "no space");
         conditions.raise(ConditionKind::DiskFull, "", "no inodes");
-        let told = |conditions: &Conditions| -> Vec<(String, String)> {
+        let listed = |conditions: &Conditions| -> Vec<(String, String)> {
             conditions.list().into_iter().map(|one| (one.code, one.detail)).collect()
         };
         let pair = |code: &str, detail: &str| (code.to_owned(), detail.to_owned());
         let renamed = pair("keyspace-defined-twice", "two definitions");
-        assert_eq!(told(&conditions), [pair("disk-full", "no inodes"), renamed.clone()]);
+        assert_eq!(listed(&conditions), [pair("disk-full", "no inodes"), renamed.clone()]);
         assert!(
             conditions.has(ConditionKind::DiskFull) && !conditions.has(ConditionKind::ClockWrong)
         );
         conditions.clear(ConditionKind::DiskFull, "");
         conditions.clear(ConditionKind::DiskFull, "");
-        assert_eq!(told(&conditions), [renamed]);
+        assert_eq!(listed(&conditions), [renamed]);
     }
 }

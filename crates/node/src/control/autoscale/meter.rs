@@ -51,8 +51,8 @@ pub struct RequestCap {
 struct State {
     before: Totals,
     /// CPU time per request, in nanoseconds, measured while no data was being copied.
-    each: Option<u64>,
-    told: Signals,
+    cpu_per_request: Option<u64>,
+    last_signals: Signals,
 }
 
 /// A snapshot of the cumulative counters.
@@ -107,12 +107,12 @@ impl LoadMeter {
 
     /// The recent CPU utilization of requests, in thousandths. Called periodically to keep the measurement window short.
     pub(super) fn load_lately(&self) -> u64 {
-        let (measured, told) = {
+        let (measured, last_signals) = {
             let state = self.state.lock();
-            (state.before.at, state.told)
+            (state.before.at, state.last_signals)
         };
         let is_recent = self.deps.env.mono().since(measured) < RECENT;
-        if is_recent { told.processors } else { self.measure().processors }
+        if is_recent { last_signals.processors } else { self.measure().processors }
     }
 
     fn measure(&self) -> Signals {
@@ -120,7 +120,7 @@ impl LoadMeter {
         let mut state = self.state.lock();
         let at = env.mono();
         if at.since(state.before.at) < WINDOW_MIN {
-            return state.told;
+            return state.last_signals;
         }
         let is_alone = cluster.view().topology.dcs().len() == 1;
         let scope = if is_alone { Scope::Everywhere } else { Scope::OwnDatacenter };
@@ -137,7 +137,7 @@ impl LoadMeter {
         let millis = counters.get(Counter::MoveTimeBusy);
         signals.copy_rate =
             (counters.get(Counter::MoveBytesBusy) * 1_000).checked_div(millis).unwrap_or(0);
-        state.told = signals;
+        state.last_signals = signals;
         signals
     }
 }
@@ -156,9 +156,11 @@ impl State {
         let used = now.processors.saturating_sub(before.processors).as_nanos();
         let mut taken = u64::try_from(used * 1_000_000_000 / span).unwrap_or(u64::MAX);
         if per_second(now.copied.saturating_sub(before.copied)) >= COPYING {
-            taken = self.each.map_or(taken, |each| taken.min(each.saturating_mul(served)));
+            taken = self
+                .cpu_per_request
+                .map_or(taken, |cpu_per_request| taken.min(cpu_per_request.saturating_mul(served)));
         } else if served >= REQUESTS_MIN {
-            self.each = taken.checked_div(served);
+            self.cpu_per_request = taken.checked_div(served);
         }
         let share = taken / 1_000_000 / u64::try_from(processors).unwrap_or(1).max(1);
         let is_known = served >= REQUESTS_MIN;

@@ -18,10 +18,10 @@ use crate::runtime::workers::{Next, Report, Worker};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The interval between provider calls while a server is starting or terminating, or after a failed call.
-const CALL_EVERY: Duration = Duration::from_secs(5);
+const CALL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The interval in the steady state. These calls find orphaned servers that the topology no longer lists.
-const CALL_WHEN_QUIET: Duration = Duration::from_mins(5);
+const IDLE_CALL_INTERVAL: Duration = Duration::from_mins(5);
 
 /// The timeout for asking a leaving node about its hints.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -31,12 +31,12 @@ pub(super) struct Supplier {
     scaling: Scaling,
     called: Option<MonoTime>,
     /// The servers in the provider's latest reply.
-    told: Option<Vec<Provided>>,
+    reported: Option<Vec<Provided>>,
 }
 
 impl Supplier {
     pub(super) fn new(scaling: Scaling) -> Self {
-        Self { scaling, called: None, told: None }
+        Self { scaling, called: None, reported: None }
     }
 
     /// Calls the provider if a call is due.
@@ -48,20 +48,20 @@ impl Supplier {
                 .all(|server| matches!(server.stage, Stage::Joined(_) | Stage::Leaving(_)))
         };
         let is_quiet = is_settled(agreed) && self.scaling.inner.trouble.lock().is_none();
-        let every = if is_quiet { CALL_WHEN_QUIET } else { CALL_EVERY };
+        let every = if is_quiet { IDLE_CALL_INTERVAL } else { CALL_INTERVAL };
         let env = &self.scaling.inner.deps.env;
         let pause = agreed.rules.hastened(every).max(POLL_INTERVAL);
         if self.called.is_some_and(|called| env.mono().since(called) < pause) {
             return;
         }
-        let orders = orders(topology, dc, agreed, self.told.as_deref().unwrap_or_default());
+        let orders = orders(topology, dc, agreed, self.reported.as_deref().unwrap_or_default());
         let answer = provider.apply(orders).await;
         self.called = Some(env.mono());
-        let (told, trouble) = match answer {
+        let (reported, trouble) = match answer {
             Ok(answer) => (Some(answer.servers.into_iter().map(Provided::from).collect()), None),
             Err(error) => (None, Some(error)),
         };
-        (self.told, *self.scaling.inner.trouble.lock()) = (told, trouble);
+        (self.reported, *self.scaling.inner.trouble.lock()) = (reported, trouble);
     }
 
     /// Whether `change` removes a node that has hints to deliver first. One that does not answer cannot deliver them.
@@ -83,7 +83,7 @@ impl Worker for Supplier {
         let dc = topology.dc(deps.cluster.own_dc()).map(|dc| dc.name.clone());
         let agreed = self.scaling.agreed(&topology);
         let (Some(dc), Some(agreed), Some(0)) = (dc, agreed, self.scaling.rank(&topology)) else {
-            (self.called, self.told) = (None, None);
+            (self.called, self.reported) = (None, None);
             return Next::Wait(POLL_INTERVAL);
         };
         report
@@ -99,7 +99,7 @@ impl Worker for Supplier {
             report.error(trouble);
         }
         let mut due = Vec::new();
-        for change in topology.due_changes(&dc, self.told.as_deref(), env.wall()) {
+        for change in topology.due_changes(&dc, self.reported.as_deref(), env.wall()) {
             if !self.waits_for_hints(&topology, &change).await {
                 due.push(change);
             }
@@ -118,7 +118,7 @@ impl Worker for Supplier {
 }
 
 /// Builds the provider's input: all servers in the topology, plus orders to terminate orphans that the provider still reports.
-fn orders(topology: &Topology, dc: &Name, agreed: &DcScaling, told: &[Provided]) -> Orders {
+fn orders(topology: &Topology, dc: &Name, agreed: &DcScaling, reported: &[Provided]) -> Orders {
     let is_wanted = |stage| match stage {
         Stage::Unwanted => false,
         Stage::Leaving(_) => !seeded_bug(Mutant::MachineEndsWithData),
@@ -134,7 +134,7 @@ fn orders(topology: &Topology, dc: &Name, agreed: &DcScaling, told: &[Provided])
         let mut servers = agreed.servers.iter();
         of.request <= agreed.ordered && servers.all(|server| server.request != of.request)
     };
-    let forgotten = told.iter().filter(is_forgotten).map(|of| Order {
+    let forgotten = reported.iter().filter(is_forgotten).map(|of| Order {
         request: of.request,
         rack: None,
         wanted: WantedMachine::Ends,

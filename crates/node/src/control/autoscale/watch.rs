@@ -21,16 +21,16 @@ use crate::runtime::workers::{Next, Report, Worker};
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The minimum poll interval under any `haste`, because a load measurement covers at least a second.
-const LOOK_EVERY_LEAST: Duration = Duration::from_secs(1);
+const POLL_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// How often the topology is checked while it has no rules for this datacenter.
-const LOOK_FOR_RULES: Duration = Duration::from_secs(1);
+const RULES_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Longest wait for a node's answer.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An offset added to the monotonic clock, so that it can represent events from before this process started.
-const PAST: Duration = Duration::from_hours(48);
+const CLOCK_OFFSET: Duration = Duration::from_hours(48);
 
 /// Watches one datacenter.
 pub(super) struct Watcher {
@@ -59,8 +59,8 @@ impl Watcher {
                 return Some((node, self.scaling.signals().await));
             }
             let request = PeerRequest::Scale(ScaleRequest::Signals);
-            let told = deps.peers.query(node, &request, until, read).await;
-            told.ok().map(|signals| (node, signals))
+            let reported = deps.peers.query(node, &request, until, read).await;
+            reported.ok().map(|signals| (node, signals))
         });
         join_all(asked).await.into_iter().flatten().collect()
     }
@@ -70,18 +70,18 @@ impl Watcher {
         &mut self,
         view: &View,
         agreed: &DcScaling,
-        told: &BTreeMap<NodeIndex, Signals>,
+        reported: &BTreeMap<NodeIndex, Signals>,
     ) -> (Group, Decision) {
         let deps = &self.scaling.inner.deps;
         let (topology, dc) = (&view.topology, deps.cluster.own_dc());
         let factors = view.keyspaces.iter().map(|of| usize::from(of.replicas_in(topology, dc)));
-        let mut group = topology.scaling_group(dc, agreed, told, factors.max().unwrap_or(0));
+        let mut group = topology.scaling_group(dc, agreed, reported, factors.max().unwrap_or(0));
         let mut nodes = topology.nodes_in(dc).filter(|node| topology.holds_data(*node));
         if let Some(down) = nodes.find(|node| !self.scaling.lives(*node)) {
             let name = topology.node(down).map_or("a node", |node| node.name.as_str());
             group.unrest = Some(format!("`{name}` is down"));
         }
-        let (now, wall) = (deps.env.mono().after(PAST), deps.env.wall());
+        let (now, wall) = (deps.env.mono().after(CLOCK_OFFSET), deps.env.wall());
         let haste = agreed.rules.haste;
         let history = self.history.take().filter(|(of, _)| *of == haste);
         let (_, history) =
@@ -121,11 +121,11 @@ impl Worker for Watcher {
         let (Some(agreed), Some(rank)) = (self.scaling.agreed(topology), rank) else {
             (self.history, self.moments) = (None, EventTimes::default());
             *self.scaling.inner.status.lock() = None;
-            return Next::Wait(LOOK_FOR_RULES);
+            return Next::Wait(RULES_POLL_INTERVAL);
         };
-        let told = self.ask(topology).await;
-        let (group, decision) = self.decide(&view, agreed, &told);
-        let pause = Next::Wait(agreed.rules.hastened(POLL_INTERVAL).max(LOOK_EVERY_LEAST));
+        let reported = self.ask(topology).await;
+        let (group, decision) = self.decide(&view, agreed, &reported);
+        let pause = Next::Wait(agreed.rules.hastened(POLL_INTERVAL).max(POLL_INTERVAL_MIN));
         let dc = topology.dc(deps.cluster.own_dc()).map(|dc| dc.name.clone());
         let (Some(dc), 0) = (dc, rank) else {
             *self.scaling.inner.status.lock() = None;
@@ -144,7 +144,7 @@ impl Worker for Watcher {
         }
         let name_of = |node: NodeIndex| topology.node(node).map(|node| node.name.clone());
         let nodes = topology.nodes_in(deps.cluster.own_dc());
-        let nodes = nodes.filter_map(|node| Some((name_of(node)?, told.get(&node).copied())));
+        let nodes = nodes.filter_map(|node| Some((name_of(node)?, reported.get(&node).copied())));
         *self.scaling.inner.status.lock() = name_of(deps.cluster.own()).map(|own| ScalingStatus {
             dc,
             decided_by: own,

@@ -128,13 +128,13 @@ impl Moves {
     }
 
     /// Awaits a copy and records its bytes and duration, from which topology plans estimate how long a change will take.
-    async fn measured<T>(&self, under_way: impl Future<Output = T>) -> T {
+    async fn measured<T>(&self, transfer: impl Future<Output = T>) -> T {
         let Deps { env, counters, replica, .. } = &self.inner.deps;
         let uncompressed =
             || counters.get(Counter::RepairBytes) + counters.get(Counter::RepairBytesSaved);
         let began = env.mono();
         let before = uncompressed();
-        let copied = under_way.await;
+        let copied = transfer.await;
         let took = env.mono().since(began).as_millis();
         let (bytes, time) = match replica.pacer().is_busy(env.mono()) {
             true => (Counter::MoveBytesBusy, Counter::MoveTimeBusy),

@@ -47,7 +47,7 @@ impl StepPlanner {
     pub(super) fn next_steps(
         &mut self,
         topology: &Topology,
-        told: &BTreeMap<NodeIndex, MoveProgress>,
+        reported: &BTreeMap<NodeIndex, MoveProgress>,
         is_missing: impl Fn(NodeIndex, DcPartition) -> bool,
         now: MonoTime,
     ) -> Vec<Edit> {
@@ -56,7 +56,7 @@ impl StepPlanner {
         for (place, next) in topology.moves() {
             let newcomers = topology.newcomers(place);
             let all = |has: &dyn Fn(&MoveProgress) -> bool| {
-                newcomers.iter().all(|node| told.get(node).is_some_and(has))
+                newcomers.iter().all(|node| reported.get(node).is_some_and(has))
             };
             let mut owners = topology.owners_of(place).into_iter();
             let is_whole = owners.all(|node| topology.is_lost(node) || !is_missing(node, place));
@@ -116,11 +116,11 @@ impl Worker for Mover {
             MoveReply::Progress(progress) => Some(progress),
             _ => None,
         };
-        let told = self.moves.ask_all(newcomers, &MoveRequest::Progress, read).await;
+        let reported = self.moves.ask_all(newcomers, &MoveRequest::Progress, read).await;
         let is_missing =
             |node, place| !self.moves.inner.deps.lives(node) && is_needed(&view, node, place);
         let now = self.moves.inner.deps.env.mono();
-        let edits = self.planner.next_steps(&topology, &told, is_missing, now);
+        let edits = self.planner.next_steps(&topology, &reported, is_missing, now);
         if let Err(error) = self.moves.decide(edits).await {
             report.error(format!("the next step of a move is not decided: {error}"));
             return Next::Wait(POLL_INTERVAL);
@@ -130,7 +130,7 @@ impl Worker for Mover {
             topology
                 .newcomers(place)
                 .iter()
-                .all(|node| told.get(node).is_some_and(|of| of.copied.contains(&place.1)))
+                .all(|node| reported.get(node).is_some_and(|of| of.copied.contains(&place.1)))
         };
         Next::Wait(POLL_INTERVAL / if topology.moves().all(is_copied) { 10 } else { 4 })
     }

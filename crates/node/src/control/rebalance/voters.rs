@@ -27,8 +27,8 @@ impl Moves {
     ) -> Result<T, String> {
         let Deps { cluster, peers, .. } = &self.inner.deps;
         if node == cluster.own() {
-            let told = read(self.answer(request.clone()).await);
-            return told.ok_or_else(|| "it answered something else".to_owned());
+            let response = read(self.answer(request.clone()).await);
+            return response.ok_or_else(|| "it answered something else".to_owned());
         }
         let request = PeerRequest::Moves(request.clone());
         let read = |reply| match reply {
@@ -47,8 +47,8 @@ impl Moves {
     ) -> BTreeMap<NodeIndex, T> {
         let until = self.inner.deps.env.mono().after(REPLY_TIMEOUT);
         let asked = nodes.into_iter().map(async |node| {
-            let told = self.ask(node, request, until, &read).await;
-            told.ok().map(|told| (node, told))
+            let response = self.ask(node, request, until, &read).await;
+            response.ok().map(|response| (node, response))
         });
         join_all(asked).await.into_iter().flatten().collect()
     }

@@ -35,9 +35,9 @@ impl Epochs {
             node != cluster.own() && has_come && name.is_some_and(|name| !lost.contains(name))
         };
         let others = own.node_indices().filter(is_left);
-        let told = join_all(others.map(|node| self.topology_of(node, deadline))).await;
+        let fetched = join_all(others.map(|node| self.topology_of(node, deadline))).await;
         let mut newest = own.clone();
-        for topology in told {
+        for topology in fetched {
             let topology = topology?;
             if topology.epoch() > newest.epoch() {
                 newest = Arc::new(topology);

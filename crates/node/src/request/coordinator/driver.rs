@@ -148,8 +148,8 @@ impl<O: Operation> Running<O> {
             let now = clock();
             run.deadlines.drop_passed(now);
             run.timeline.now = now;
-            if let Some((node, told)) = O::Machine::call_outcome(&input) {
-                run.timeline.hear(node, told);
+            if let Some((node, outcome)) = O::Machine::call_outcome(&input) {
+                run.timeline.hear(node, outcome);
             }
             run.machine.handle(now, input, &mut effects);
             for effect in effects.drain(..) {

@@ -128,7 +128,7 @@ impl Coordinator {
         Subject { operation, target, level, .. }: Subject<'_>,
         (timeline, end, skipped): (&Timeline, &End, u64),
     ) {
-        let replicas = timeline.steps.iter().map(|step| self.story(target, timeline, step));
+        let replicas = timeline.steps.iter().map(|step| self.call_summary(target, timeline, step));
         let trace = span.filter(OpenSpan::is_exported).map(|span| span.context().trace.to_string());
         tracing::warn!(
             operation,
@@ -148,11 +148,11 @@ impl Coordinator {
     }
 
     /// Describes one replica call, with times relative to the start of the operation.
-    fn story(&self, target: &Target, timeline: &Timeline, step: &Step) -> String {
+    fn call_summary(&self, target: &Target, timeline: &Timeline, step: &Step) -> String {
         let Step { node, relay, what, .. } = *step;
         let dc = target.view.topology.node(node).and_then(|node| target.view.dc_name(node.dc));
         let dc = dc.map_or("?", |dc| dc.as_str());
-        let mut story = format!("{} in {dc}", name_of(target, node));
+        let mut call_summary = format!("{} in {dc}", name_of(target, node));
         let verb = match what {
             CallKind::Apply => "applies",
             CallKind::Hold => "keeps it for another",
@@ -162,19 +162,19 @@ impl Coordinator {
         };
         let since = |at: MonoTime| millis(at.since(timeline.began));
         // Writing to a string does not fail.
-        let _ = write!(story, " {verb} from {}", since(timeline.asked(step)));
+        let _ = write!(call_summary, " {verb} from {}", since(timeline.asked(step)));
         if let Some(relay) = relay {
-            let _ = write!(story, " through {}", name_of(target, relay));
+            let _ = write!(call_summary, " through {}", name_of(target, relay));
         }
         let _ = match timeline.answered(step) {
-            Some((at, CallOutcome::Done)) => write!(story, ", done at {}", since(at)),
-            Some((at, CallOutcome::Failed)) => write!(story, ", failed at {}", since(at)),
-            None => write!(story, ", no answer"),
+            Some((at, CallOutcome::Done)) => write!(call_summary, ", done at {}", since(at)),
+            Some((at, CallOutcome::Failed)) => write!(call_summary, ", failed at {}", since(at)),
+            None => write!(call_summary, ", no answer"),
         };
         if let Some(rtt) = self.inner.peers.rtt(node).filter(|_| !self.is_own(node)) {
-            let _ = write!(story, " (round trip {})", millis(rtt));
+            let _ = write!(call_summary, " (round trip {})", millis(rtt));
         }
-        story
+        call_summary
     }
 
     fn is_own(&self, node: NodeIndex) -> bool {

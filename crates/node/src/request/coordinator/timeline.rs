@@ -29,12 +29,12 @@ pub(super) struct Timeline {
     pub(super) span: Option<OpenSpan>,
     pub(super) steps: SmallVec<[Step; STEPS_INLINE]>,
     pub(super) end: Option<End>,
-    keeps: Keeps,
+    recording: Recording,
 }
 
 /// Whether replica calls are recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Keeps {
+enum Recording {
     Nothing,
     Steps,
 }
@@ -53,7 +53,7 @@ pub(super) struct Step {
     /// The node that passed the message on.
     pub(super) relay: Option<NodeIndex>,
     pub(super) what: CallKind,
-    told: Option<CallOutcome>,
+    outcome: Option<CallOutcome>,
     /// The send time, in microseconds since the operation began.
     asked: u32,
     /// The reply time in the same unit; 0 without a reply.
@@ -96,7 +96,7 @@ impl Timeline {
             span,
             steps: SmallVec::new(),
             end: None,
-            keeps: if is_watched { Keeps::Steps } else { Keeps::Nothing },
+            recording: if is_watched { Recording::Steps } else { Recording::Nothing },
         }
     }
 
@@ -108,25 +108,25 @@ impl Timeline {
         node: NodeIndex,
         relay: Option<NodeIndex>,
     ) -> Option<TraceContext> {
-        if self.keeps == Keeps::Nothing || self.steps.len() >= STEPS_MAX {
+        if self.recording == Recording::Nothing || self.steps.len() >= STEPS_MAX {
             return None;
         }
-        let is_same_read = |step: &Step| step.node == node && step.told.is_none();
+        let is_same_read = |step: &Step| step.node == node && step.outcome.is_none();
         let begun = self.steps.iter().position(is_same_read).filter(|_| what.is_read());
         let index = begun.unwrap_or(self.steps.len());
         if begun.is_none() {
             let asked = self.micros();
-            self.steps.push(Step { node, relay, what, told: None, asked, answered: 0 });
+            self.steps.push(Step { node, relay, what, outcome: None, asked, answered: 0 });
         }
         self.open_step(index).map(|span| span.context())
     }
 
     /// Records the reply of `node`. It completes all pending calls to that node, including retries through other relays.
-    pub(super) fn hear(&mut self, node: NodeIndex, told: CallOutcome) {
+    pub(super) fn hear(&mut self, node: NodeIndex, outcome: CallOutcome) {
         let answered = self.micros();
-        let is_asked = |step: &&mut Step| step.node == node && step.told.is_none();
+        let is_asked = |step: &&mut Step| step.node == node && step.outcome.is_none();
         for step in self.steps.iter_mut().filter(is_asked) {
-            (step.told, step.answered) = (Some(told), answered);
+            (step.outcome, step.answered) = (Some(outcome), answered);
         }
     }
 
@@ -138,7 +138,7 @@ impl Timeline {
     /// The time and outcome of the reply to `step`.
     pub(super) fn answered(&self, step: &Step) -> Option<(MonoTime, CallOutcome)> {
         let at = self.began.after(Duration::from_micros(step.answered.into()));
-        step.told.map(|told| (at, told))
+        step.outcome.map(|outcome| (at, outcome))
     }
 
     /// The microseconds since the operation began.
@@ -148,7 +148,7 @@ impl Timeline {
 
     /// Records that the client is being answered.
     pub(super) fn finish(&mut self, failure: Option<&Failure>) {
-        if self.keeps == Keeps::Steps && self.end.is_none() {
+        if self.recording == Recording::Steps && self.end.is_none() {
             let failure = failure.filter(|failure| is_fault_of_cluster(failure));
             self.end = Some(End { at: self.now, failure: failure.map(ToString::to_string) });
         }

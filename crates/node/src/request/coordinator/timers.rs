@@ -180,15 +180,15 @@ mod tests {
         at(10, &early);
         at(20, &early);
         at(10, &Arc::default());
-        let told = |now: u64| {
+        let wakeups = |now: u64| {
             timers.wake_due(moment(now));
             (early.0.load(Ordering::Relaxed), late.0.load(Ordering::Relaxed))
         };
-        assert_eq!(told(9), (0, 0));
-        assert_eq!(told(10), (1, 0));
-        assert_eq!(told(29), (2, 0));
-        assert_eq!(told(30), (2, 1));
-        assert_eq!(told(99), (2, 1));
+        assert_eq!(wakeups(9), (0, 0));
+        assert_eq!(wakeups(10), (1, 0));
+        assert_eq!(wakeups(29), (2, 0));
+        assert_eq!(wakeups(30), (2, 1));
+        assert_eq!(wakeups(99), (2, 1));
         assert!(timers.waiting.lock().timers.is_empty());
     }
 

@@ -57,7 +57,7 @@ impl KeyspaceSync {
     }
 
     /// Replaces an unknown-keyspace `failure` with `NotServing` if this node may not have learned all keyspaces yet.
-    pub(super) fn instead_of_denial(&self, failure: &Failure) -> Option<Failure> {
+    pub(super) fn mask_unknown_keyspace(&self, failure: &Failure) -> Option<Failure> {
         let is_denial = matches!(failure, Failure::Invalid(Invalid::UnknownKeyspace { .. }));
         let may_lack = || {
             self.parts.deps.replica.standing() != ServingState::Serving
@@ -84,7 +84,7 @@ impl KeyspaceSync {
                 if !changes.is_empty() {
                     self.parts.deps.conditions.clear(ConditionKind::DiskFull, METADATA);
                 }
-                changes.into_iter().for_each(|change| self.tell_of(change));
+                changes.into_iter().for_each(|change| self.report_change(change));
                 view.keyspaces.clone()
             }
             (Err(ChangeError::Meta(error)), _) => {
@@ -101,7 +101,7 @@ impl KeyspaceSync {
         }
     }
 
-    fn tell_of(&self, change: KeyspaceChange) {
+    fn report_change(&self, change: KeyspaceChange) {
         match change {
             KeyspaceChange::Added { keyspace } => {
                 tracing::info!(keyspace = %keyspace.name, "keyspace learned from a peer");

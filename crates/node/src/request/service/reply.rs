@@ -33,7 +33,7 @@ use crate::telemetry::request_latency::RequestKind;
 
 /// The grace period after its deadline in which a cluster-wide request assembles the nodes' replies. Clients reserve 5% of their
 /// timeout, at least 250 ms, for the return trip.
-const GATHERING: Duration = Duration::from_millis(100);
+const GATHER_GRACE: Duration = Duration::from_millis(100);
 
 /// The state shared by all replies of a node, behind one reference count.
 pub(super) struct ReplyContext {
@@ -162,7 +162,7 @@ impl ReplyTo {
     ) {
         let env = self.context.parts.deps.env.clone();
         self.in_turn(move |reply_to| async move {
-            let reply = env.until(deadline.after(GATHERING), reply).await;
+            let reply = env.until(deadline.after(GATHER_GRACE), reply).await;
             reply_to.send(&reply.unwrap_or(Reply::Failed(late)), Bytes::new());
         });
     }
@@ -200,7 +200,7 @@ impl ReplyTo {
             Reply::Failed(failure) => self
                 .context
                 .keyspaces
-                .instead_of_denial(failure)
+                .mask_unknown_keyspace(failure)
                 .or_else(|| failure.to_released())
                 .map(Reply::Failed),
             _ => None,

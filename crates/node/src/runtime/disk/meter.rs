@@ -34,44 +34,44 @@ const SLOT_NANOS: u64 = 10_000_000_000;
 
 /// Fsync latencies by kind of file.
 pub struct SyncMeter {
-    kinds: [(SyncKind, Mutex<Spans>); KINDS.len()],
+    kinds: [(SyncKind, Mutex<Latencies>); KINDS.len()],
 }
 
 impl SyncMeter {
     /// Creates an empty meter.
     pub fn new() -> Self {
-        Self { kinds: KINDS.map(|kind| (kind, Mutex::new(Spans::new()))) }
+        Self { kinds: KINDS.map(|kind| (kind, Mutex::new(Latencies::new()))) }
     }
 
     /// Records a sync of a file of `kind` that ended at `now` and lasted `took`.
     pub fn record(&self, kind: SyncKind, now: MonoTime, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX).min(MICROS_MAX);
-        if let Some(spans) = self.spans_of(kind) {
-            let mut spans = spans.lock();
-            spans.record(slot_number(now), micros);
-            spans.last = Some((now, took));
+        if let Some(latencies) = self.latencies_of(kind) {
+            let mut latencies = latencies.lock();
+            latencies.record(slot_number(now), micros);
+            latencies.last = Some((now, took));
         }
     }
 
     /// The start and end of the last log sync, if it started at or after `since`. A traced write uses this to find its sync.
     pub fn last_log_sync_since(&self, since: MonoTime) -> Option<(MonoTime, MonoTime)> {
-        let (ended, took) = self.spans_of(SyncKind::Log)?.lock().last?;
+        let (ended, took) = self.latencies_of(SyncKind::Log)?.lock().last?;
         let before = ended.since(since).checked_sub(took)?;
         Some((since.after(before), ended))
     }
 
     /// The statistics at `now`, for each kind with at least one sync.
     pub fn report(&self, now: MonoTime) -> Vec<SyncStatus> {
-        let reports = self.kinds.iter().map(|(kind, spans)| {
-            let spans = spans.lock();
-            let last_minute = summary(&spans.last_minute(slot_number(now)));
-            SyncStatus { kind: *kind, since_start: summary(&spans.since_start), last_minute }
+        let reports = self.kinds.iter().map(|(kind, latencies)| {
+            let latencies = latencies.lock();
+            let last_minute = summary(&latencies.last_minute(slot_number(now)));
+            SyncStatus { kind: *kind, since_start: summary(&latencies.since_start), last_minute }
         });
         reports.filter(|status| status.since_start.count > 0).collect()
     }
 
-    fn spans_of(&self, kind: SyncKind) -> Option<&Mutex<Spans>> {
-        self.kinds.iter().find(|(of, _)| *of == kind).map(|(_, spans)| spans)
+    fn latencies_of(&self, kind: SyncKind) -> Option<&Mutex<Latencies>> {
+        self.kinds.iter().find(|(of, _)| *of == kind).map(|(_, latencies)| latencies)
     }
 }
 
@@ -82,7 +82,7 @@ impl Default for SyncMeter {
 }
 
 /// The sync latencies of one kind of file.
-struct Spans {
+struct Latencies {
     /// The end time and duration of the last sync.
     last: Option<(MonoTime, Duration)>,
     since_start: Histogram<u64>,
@@ -93,12 +93,13 @@ struct Spans {
 struct Slot {
     /// The index of the interval since startup.
     number: u64,
-    spans: Histogram<u64>,
+    latencies: Histogram<u64>,
 }
 
-impl Spans {
+impl Latencies {
     fn new() -> Self {
-        let slots = std::array::from_fn(|number| Slot { number: number as u64, spans: empty() });
+        let slots =
+            std::array::from_fn(|number| Slot { number: number as u64, latencies: empty() });
         Self { last: None, since_start: empty(), slots }
     }
 
@@ -109,10 +110,10 @@ impl Spans {
             unreachable!("there is a slot for every remainder");
         };
         if slot.number < number {
-            slot.spans.reset();
+            slot.latencies.reset();
             slot.number = number;
         }
-        add(&mut slot.spans, micros);
+        add(&mut slot.latencies, micros);
     }
 
     /// Merges the slots of the minute that ends with interval `number`.
@@ -121,7 +122,7 @@ impl Spans {
         let oldest = number.saturating_sub(SLOTS as u64 - 1);
         for slot in self.slots.iter().filter(|slot| slot.number >= oldest) {
             // Cannot fail: the histogram resizes automatically.
-            let _ = joined.add(&slot.spans);
+            let _ = joined.add(&slot.latencies);
         }
         joined
     }
@@ -139,19 +140,19 @@ fn empty() -> Histogram<u64> {
     Histogram::new(DIGITS).expect("the digits are within 0..=5")
 }
 
-fn add(spans: &mut Histogram<u64>, micros: u64) {
+fn add(latencies: &mut Histogram<u64>, micros: u64) {
     // Cannot fail: the histogram resizes automatically, and `MICROS_MAX` is far below its limit.
-    let _ = spans.record(micros);
+    let _ = latencies.record(micros);
 }
 
-fn summary(spans: &Histogram<u64>) -> SyncSpans {
-    if spans.is_empty() {
+fn summary(latencies: &Histogram<u64>) -> SyncSpans {
+    if latencies.is_empty() {
         return SyncSpans::default();
     }
     SyncSpans {
-        count: spans.len(),
-        p50_us: spans.value_at_quantile(0.5),
-        p99_us: spans.value_at_quantile(0.99),
-        max_us: spans.max(),
+        count: latencies.len(),
+        p50_us: latencies.value_at_quantile(0.5),
+        p99_us: latencies.value_at_quantile(0.99),
+        max_us: latencies.max(),
     }
 }

@@ -19,9 +19,9 @@ pub struct DiskSpace {
 impl DiskSpace {
     /// Queries the file system that contains `folder`; `None` if that fails.
     pub fn of(folder: &Path) -> Option<Self> {
-        let told = rustix::fs::statvfs(folder).ok()?;
-        let bytes = |blocks: u64| blocks.saturating_mul(told.f_frsize);
-        Some(Self { size: bytes(told.f_blocks), free: bytes(told.f_bavail) })
+        let stats = rustix::fs::statvfs(folder).ok()?;
+        let bytes = |blocks: u64| blocks.saturating_mul(stats.f_frsize);
+        Some(Self { size: bytes(stats.f_blocks), free: bytes(stats.f_bavail) })
     }
 
     /// Converts both values to counters for an activity report.

@@ -43,7 +43,7 @@ struct State {
     /// Lines that were dropped, since the start.
     lost: u64,
     /// The number of dropped lines already reported in the log.
-    told: u64,
+    reported: u64,
 }
 
 impl LogQueue {
@@ -122,9 +122,9 @@ impl Shared {
         let mut state = self.state.lock();
         state.is_writing = false;
         loop {
-            let missing = if last_write.is_ok() { state.lost - state.told } else { 0 };
+            let missing = if last_write.is_ok() { state.lost - state.reported } else { 0 };
             if missing > 0 || !state.lines.is_empty() {
-                state.told += missing;
+                state.reported += missing;
                 state.is_writing = true;
                 std::mem::swap(&mut state.lines, lines);
                 return missing;

@@ -42,7 +42,7 @@ pub async fn join<E: Display, F: Future<Output = Result<Topology, E>>>(
     let file = load_topology(&config.topology)?;
     load_credentials(env.wall(), config, &file)?;
     let seeds = seeds(config, &file);
-    let mut told = String::new();
+    let mut last_logged = String::new();
     let topology = loop {
         let news = match fetch_topology(seeds.clone(), credential_paths(config)).await {
             Ok(topology) if topology.node_by_name(&config.node).is_some() => break topology,
@@ -57,9 +57,9 @@ pub async fn join<E: Display, F: Future<Output = Result<Topology, E>>>(
                 format!("no node of {} tells the topology: {error}", config.topology.display())
             }
         };
-        if news != told {
+        if news != last_logged {
             tracing::warn!("waiting to join: {news}");
-            told = news;
+            last_logged = news;
         }
         env.sleep(env.jitter(RETRY_DELAY)).await;
     };

@@ -93,7 +93,7 @@ const REFUSE_AFTER: Duration = Duration::from_millis(200);
 const DRAIN_MAX: Duration = Duration::from_secs(2);
 
 /// The time allowed for writing the last replies to the socket.
-const FAREWELL: Duration = Duration::from_millis(2);
+const REPLY_FLUSH_DELAY: Duration = Duration::from_millis(2);
 
 /// The longest time to keep replying to clients that may not have received the shutdown notice. The actual wait is twice the
 /// round trip to the farthest client, to allow for lost packets and busy machines.
@@ -101,7 +101,7 @@ const NOTICE_MAX: Duration = Duration::from_secs(1);
 
 /// The longest wait for connections to close: a few round trips of 200 ms. Without it, a pending handshake would delay shutdown
 /// by QUIC's three seconds.
-const GOODBYE_MAX: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How often operations in flight are polled while draining. It is short because clients are waiting.
 const DRAIN_POLL: Duration = Duration::from_millis(1);
@@ -321,11 +321,11 @@ impl Node {
             }
         };
         futures_util::future::join(handed_over, drained).await;
-        env.sleep_until(heard.max(env.mono().after(FAREWELL))).await;
+        env.sleep_until(heard.max(env.mono().after(REPLY_FLUSH_DELAY))).await;
         peers.close_all();
-        let goodbyes = env.mono().after(GOODBYE_MAX);
+        let close_deadline = env.mono().after(CLOSE_TIMEOUT);
         // Peers that are down cannot acknowledge the shutdown notice.
-        let _ = env.until(goodbyes, self.transport.close()).await;
+        let _ = env.until(close_deadline, self.transport.close()).await;
         tasks.stop().await;
         storage_tasks.stop().await;
         let (engine, hints, directory) = (self.engine, self.hints, self.directory);

@@ -26,7 +26,7 @@ const BATCH_SPANS: usize = 1_024;
 const BATCH_WAIT: Duration = Duration::from_secs(1);
 
 /// The timeout for exporting the remaining spans at shutdown.
-const FAREWELL_MAX: Duration = Duration::from_secs(1);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The attributes shared by all spans of a node.
 pub type Resource = Vec<(&'static str, String)>;
@@ -73,7 +73,7 @@ impl SpanQueue {
         tasks.spawn("span-exporter", async move {
             let given_up = async {
                 node.cancelled().await;
-                env.sleep(FAREWELL_MAX).await;
+                env.sleep(SHUTDOWN_TIMEOUT).await;
             };
             tokio::select! {
                 biased;

@@ -14,7 +14,7 @@ use super::{Policy, Scenario};
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The time step while data moves, because the throttle works in one-second intervals.
-const LOOK_WHILE_COPYING: Duration = Duration::from_secs(1);
+const COPY_STEP: Duration = Duration::from_secs(1);
 
 /// A scale-in this soon after a scale-out counts as flapping.
 const TOO_SOON: Duration = Duration::from_hours(2);
@@ -59,7 +59,7 @@ struct Decider {
     outs: Vec<MonoTime>,
     ins: Vec<MonoTime>,
     /// The server counts that the ratio policy has recently recommended.
-    wishes: VecDeque<(Duration, usize)>,
+    recommendations: VecDeque<(Duration, usize)>,
 }
 
 /// A scaling decision.
@@ -81,18 +81,18 @@ pub fn simulate(scenario: &Scenario) -> Option<Outcome> {
         history: History::new(&rules),
         outs: Vec::new(),
         ins: Vec::new(),
-        wishes: VecDeque::new(),
+        recommendations: VecDeque::new(),
     };
     let mut outcome = Outcome { span: scenario.traffic.span(), ..Outcome::default() };
-    let mut looked = Duration::ZERO;
+    let mut polled_at = Duration::ZERO;
     while world.now < outcome.span {
-        let step = if world.is_restless() { LOOK_WHILE_COPYING } else { POLL_INTERVAL };
+        let step = if world.is_changing() { COPY_STEP } else { POLL_INTERVAL };
         world.advance(step)?;
         outcome.note(&world, scenario, rules.objective, step);
-        if world.now < looked + POLL_INTERVAL {
+        if world.now < polled_at + POLL_INTERVAL {
             continue;
         }
-        looked = world.now;
+        polled_at = world.now;
         match decider.decide(&world, &rules) {
             Change::None => {}
             Change::Out(per_rack) => {
@@ -101,7 +101,7 @@ pub fn simulate(scenario: &Scenario) -> Option<Outcome> {
                 decider.outs.push(MonoTime::ZERO.after(world.now));
             }
             Change::In(servers) => {
-                world.dismiss(&servers)?;
+                world.decommission(&servers)?;
                 outcome.back += 1;
                 let now = MonoTime::ZERO.after(world.now);
                 let is_soon = decider.outs.last().is_some_and(|out| now.since(*out) < TOO_SOON);
@@ -180,16 +180,17 @@ impl Decider {
             clippy::cast_sign_loss,
             reason = "servers are few"
         )]
-        let wish = if is_near { servers } else { (servers as f64 * ratio).ceil() as usize };
+        let desired = if is_near { servers } else { (servers as f64 * ratio).ceil() as usize };
         let limits =
             (usize::from(rules.per_rack_min) * racks, usize::from(rules.per_rack_max) * racks);
-        let wish = wish.div_ceil(racks).saturating_mul(racks).clamp(limits.0, limits.1);
-        self.wishes.push_back((world.now, wish));
-        self.wishes.retain(|(at, _)| *at + RATIO_PATIENCE >= world.now);
-        if wish > servers {
-            return Change::Out(u16::try_from((wish - servers) / racks).unwrap_or(u16::MAX));
+        let desired = desired.div_ceil(racks).saturating_mul(racks).clamp(limits.0, limits.1);
+        self.recommendations.push_back((world.now, desired));
+        self.recommendations.retain(|(at, _)| *at + RATIO_PATIENCE >= world.now);
+        if desired > servers {
+            return Change::Out(u16::try_from((desired - servers) / racks).unwrap_or(u16::MAX));
         }
-        let patient = self.wishes.iter().map(|(_, wish)| *wish).max().unwrap_or(servers);
+        let patient =
+            self.recommendations.iter().map(|(_, desired)| *desired).max().unwrap_or(servers);
         let excess = servers.saturating_sub(patient) / racks;
         let leaving = group.racks.values().flat_map(|rack| {
             let elastic = rack.iter().rev().filter(|server| server.kind == Kind::Elastic);

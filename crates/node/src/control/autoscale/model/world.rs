@@ -104,14 +104,14 @@ impl<'a> World<'a> {
     }
 
     /// Whether data is moving or a requested server has yet to start.
-    pub(super) fn is_restless(&self) -> bool {
+    pub(super) fn is_changing(&self) -> bool {
         !self.copies.is_empty() || !self.wanted.is_empty()
     }
 
     /// Advances the simulation by `step`.
     pub(super) fn advance(&mut self, step: Duration) -> Option<()> {
         self.now += step;
-        self.go_wrong(step);
+        self.inject_faults(step);
         self.admit()?;
         self.spread_requests();
         self.copy(step);
@@ -149,7 +149,7 @@ impl<'a> World<'a> {
     }
 
     /// Starts decommissioning the servers in `names`.
-    pub(super) fn dismiss(&mut self, names: &[Name]) -> Option<()> {
+    pub(super) fn decommission(&mut self, names: &[Name]) -> Option<()> {
         let mut edits = Vec::new();
         for server in self.servers.values_mut().filter(|server| names.contains(&server.name)) {
             server.stage = Stage::Leaving;
@@ -185,14 +185,14 @@ impl<'a> World<'a> {
             });
             group.racks.entry(wanted.rack.clone()).or_default().extend(seen);
         }
-        group.unrest = self.is_restless().then(|| "data moves".to_owned());
+        group.unrest = self.is_changing().then(|| "data moves".to_owned());
         group.data = self.scenario.data * u64::from(REPLICAS);
         // While serving requests, a server spends only a quarter of its time copying.
         group.copy_rate = whole(model.copy_rate / 4.0);
         group
     }
 
-    fn go_wrong(&mut self, step: Duration) {
+    fn inject_faults(&mut self, step: Duration) {
         if self.scenario.faults == Faults::None {
             return;
         }

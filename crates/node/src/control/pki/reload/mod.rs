@@ -35,7 +35,7 @@ use crate::healing::data_dir::Directory;
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::telemetry::conditions::ConditionKind;
 
-use revocations::Herald;
+use revocations::RevocationSender;
 
 /// How long before a certificate's expiry the warning starts.
 const WARN_BEFORE: Duration = Duration::from_secs(30 * 24 * 60 * 60);
@@ -82,7 +82,7 @@ struct Inner {
     /// The clients with an expiry warning, and when each was last connected.
     clients: Mutex<BTreeMap<Identity, MonoTime>>,
     /// Notified to force a reload, even if the files are unchanged.
-    asked: Notify,
+    reload_requested: Notify,
     /// The lists of revoked certificates that are in the metadata.
     stored: Mutex<Revoked>,
 }
@@ -104,12 +104,21 @@ impl Certificates {
     /// Starts the workers that watch the files and propagate revocations to other nodes.
     pub fn start(deps: &Deps, directory: Directory, loaded: Loaded) -> Self {
         let Loaded { endpoint, paths, stamp, credentials, stored } = loaded;
-        let (clients, asked) = (Mutex::default(), Notify::new());
+        let (clients, reload_requested) = (Mutex::default(), Notify::new());
         let own = Mutex::new(credentials.clone());
         let stored = Mutex::new(stored);
         let deps = deps.clone();
         let gateway_not_after = Mutex::default();
-        let inner = Inner { deps, endpoint, paths, own, gateway_not_after, clients, asked, stored };
+        let inner = Inner {
+            deps,
+            endpoint,
+            paths,
+            own,
+            gateway_not_after,
+            clients,
+            reload_requested,
+            stored,
+        };
         let certificates = Self { inner: Arc::new(inner) };
         let watcher = Watcher {
             certificates: certificates.clone(),
@@ -120,15 +129,15 @@ impl Certificates {
         };
         let Deps { workers, tasks, .. } = &certificates.inner.deps;
         workers.start(tasks, "certificates", watcher);
-        let told = BTreeMap::new();
-        let herald = Herald { certificates: certificates.clone(), directory, told };
-        workers.start(tasks, "revocations", herald);
+        let sent = BTreeMap::new();
+        let sender = RevocationSender { certificates: certificates.clone(), directory, sent };
+        workers.start(tasks, "revocations", sender);
         certificates
     }
 
     /// Requests an immediate reload, even if the files are unchanged.
     pub fn reload(&self) {
-        self.inner.asked.notify_one();
+        self.inner.reload_requested.notify_one();
     }
 
     /// The current verifier of client certificates.
@@ -302,7 +311,7 @@ impl Worker for Watcher {
     }
 
     async fn woken(&mut self) -> Duration {
-        self.certificates.inner.asked.notified().await;
+        self.certificates.inner.reload_requested.notified().await;
         // The next step loads the files as if they had changed.
         self.tried = Stamp::default();
         Duration::ZERO

@@ -29,12 +29,12 @@ use crate::store::meta::MetaError;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The worker that sends revocation lists to peers.
-pub(super) struct Herald {
+pub(super) struct RevocationSender {
     pub(super) certificates: Certificates,
     /// Knows which nodes understand the lists.
     pub(super) directory: Directory,
     /// For each peer, the link last used and the digest of the lists sent on it.
-    pub(super) told: BTreeMap<NodeIndex, (LinkId, [u8; 32])>,
+    pub(super) sent: BTreeMap<NodeIndex, (LinkId, [u8; 32])>,
 }
 
 impl Certificates {
@@ -85,9 +85,9 @@ impl Certificates {
     }
 }
 
-impl Herald {
+impl RevocationSender {
     /// Sends `lists` to `node`, and merges the lists in its reply. Returns `None` if there is no reply.
-    async fn tell(&self, node: NodeIndex, lists: String) -> Option<()> {
+    async fn exchange(&self, node: NodeIndex, lists: String) -> Option<()> {
         let (env, peers) = (&self.certificates.inner.deps.env, &self.certificates.inner.deps.peers);
         let (request, deadline) =
             (PeerRequest::Revocations { lists }, env.mono().after(REPLY_TIMEOUT));
@@ -108,7 +108,7 @@ impl Herald {
     }
 }
 
-impl Worker for Herald {
+impl Worker for RevocationSender {
     async fn step(&mut self, _report: &Report) -> Next {
         let revoked = self.certificates.revoked();
         if revoked.is_empty() {
@@ -119,15 +119,16 @@ impl Worker for Herald {
             (&self.certificates.inner.deps.cluster, &self.certificates.inner.deps.peers);
         let view = cluster.view();
         let others = view.topology.node_indices().filter(|node| *node != cluster.own());
-        let untold = others.filter_map(|node| {
+        let outdated = others.filter_map(|node| {
             let news = (peers.newest_link(node)?, digest);
-            let is_due = self.told.get(&node) != Some(&news);
+            let is_due = self.sent.get(&node) != Some(&news);
             (is_due && self.directory.knows(node, Feature::Revocations)).then_some((node, news))
         });
-        let telling = untold
-            .map(async |(node, news)| self.tell(node, lists.clone()).await.map(|()| (node, news)));
-        let told = join_all(telling).await;
-        self.told.extend(told.into_iter().flatten());
+        let exchanges = outdated.map(async |(node, news)| {
+            self.exchange(node, lists.clone()).await.map(|()| (node, news))
+        });
+        let sent = join_all(exchanges).await;
+        self.sent.extend(sent.into_iter().flatten());
         Next::Wait(POLL_INTERVAL)
     }
 }

@@ -28,13 +28,13 @@ impl FactorDecider {
     fn next_step(
         &mut self,
         topology: &Topology,
-        told: &BTreeMap<NodeIndex, KeyspaceProgress>,
+        reported: &BTreeMap<NodeIndex, KeyspaceProgress>,
     ) -> Option<Edit> {
         let holders: Vec<NodeIndex> =
             topology.holders().filter(|node| !topology.is_lost(*node)).collect();
         let is_whole = holders.iter().all(|node| self.moves.inner.deps.lives(*node));
         let all = |has: &dyn Fn(&KeyspaceProgress) -> bool| {
-            holders.iter().all(|node| told.get(node).is_some_and(has))
+            holders.iter().all(|node| reported.get(node).is_some_and(has))
         };
         let joint = topology.factor_changes().find_map(|(id, next)| Some((id, next.joint?)));
         // A future replica may be a lost node. Its successor must copy from the current replicas before they drop their data.
@@ -78,8 +78,8 @@ impl Worker for FactorDecider {
             _ => None,
         };
         let request = MoveRequest::KeyspaceProgress;
-        let told = self.moves.ask_all(topology.holders(), &request, read).await;
-        let edit = self.next_step(&topology, &told);
+        let reported = self.moves.ask_all(topology.holders(), &request, read).await;
+        let edit = self.next_step(&topology, &reported);
         if let Err(error) = self.moves.decide(edit.into_iter().collect()).await {
             report.error(format!("the next step of a keyspace is not decided: {error}"));
         }

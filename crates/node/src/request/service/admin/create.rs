@@ -79,11 +79,11 @@ impl AdminService {
             Err(ChangeError::Meta(error)) => return Err(self.keyspaces.not_stored(&error)),
         }
         tracing::info!(keyspace = %name, "keyspace created");
-        let told = self.keyspaces.exchange_with_all(deadline).await.len();
-        let told = u16::try_from(told).unwrap_or(u16::MAX);
+        let informed = self.keyspaces.exchange_with_all(deadline).await.len();
+        let informed = u16::try_from(informed).unwrap_or(u16::MAX);
         if defined_as != name {
             self.name_keyspace(id, &name, deadline).await?;
-            return Ok((id, 1 + told));
+            return Ok((id, 1 + informed));
         }
         // An earlier, different definition from another node may have won the name. If so, tell the caller the name of its own
         // keyspace.
@@ -95,7 +95,7 @@ impl AdminService {
             );
             return Err(Invalid::Keyspace { detail }.into());
         }
-        Ok((id, 1 + told))
+        Ok((id, 1 + informed))
     }
 
     /// The definition that a request asks for; datacenters that it does not name take the topology's default.

@@ -13,7 +13,7 @@ use crate::cluster::net::{Admission, Link, LinkClose, PeerLink};
 use crate::request::service::admit::admit_peer;
 
 /// The time that a rejected process gets to read the reason before its connection is closed.
-const FAREWELL: Duration = Duration::from_millis(500);
+const REJECT_DELAY: Duration = Duration::from_millis(500);
 
 impl PeerService {
     /// Handles a peer's gossip, after checking that no other process is connected under the same name.
@@ -25,7 +25,7 @@ impl PeerService {
         self.parts.deps.tasks.spawn("identity-contest", async move {
             match service.parts.deps.peers.admit(&from, gossip.boot).await {
                 Admission::Admitted => service.on_gossip(&from, epoch, gossip),
-                Admission::Refused { rival } => service.turn_away(&from, &rival).await,
+                Admission::Refused { rival } => service.reject_duplicate(&from, &rival).await,
             }
         });
     }
@@ -57,8 +57,8 @@ impl PeerService {
             }
             Admission::Refused { rival } => {
                 let (service, from) = (self.clone(), from.clone());
-                let farewell = async move { service.turn_away(&from, &rival).await };
-                self.parts.deps.tasks.spawn("identity-refused", farewell);
+                let rejection = async move { service.reject_duplicate(&from, &rival).await };
+                self.parts.deps.tasks.spawn("identity-refused", rejection);
                 Verdict::Rival
             }
         };
@@ -83,21 +83,21 @@ impl PeerService {
     }
 
     /// Handles a peer's report that it rejected another process which claims this node's name.
-    pub(super) fn hear_of_rival(&self, address: &str) -> PeerReply {
+    pub(super) fn on_claimed_twice(&self, address: &str) -> PeerReply {
         self.parts.directory.claimed_twice(address);
         PeerReply::Noted
     }
 
     /// Closes the link of a process whose name is in use, and notifies the process that holds the name.
-    async fn turn_away(&self, from: &PeerLink, rival: &str) {
+    async fn reject_duplicate(&self, from: &PeerLink, rival: &str) {
         let (env, peers) = (&self.parts.deps.env, &self.parts.deps.peers);
-        let deadline = env.mono().after(FAREWELL);
+        let deadline = env.mono().after(REJECT_DELAY);
         if peers.ask_on(from, &PeerRequest::Status, deadline).await.is_err() {
             // The process has exited. Its message was delayed, and the name is held by its restarted successor.
             return from.link.close(LinkClose::Replaced);
         }
         let request = PeerRequest::ClaimedTwice { address: from.link.remote() };
-        let deadline = env.mono().after(FAREWELL);
+        let deadline = env.mono().after(REJECT_DELAY);
         // Best effort: older releases do not support this message.
         let _ = peers.call(from.peer, &request, bytes::Bytes::new(), deadline).await;
         env.sleep_until(deadline).await;

@@ -366,7 +366,7 @@ impl PeerService {
                 PeerReply::Purge(self.parts.purge.answer(request, planned).await)
             }
             PeerRequest::Introduce(theirs) => self.answer_introduction(from, theirs).await,
-            PeerRequest::ClaimedTwice { address } => self.hear_of_rival(&address),
+            PeerRequest::ClaimedTwice { address } => self.on_claimed_twice(&address),
             PeerRequest::Conditions => {
                 PeerReply::Conditions(self.reports.own_conditions(deadline).await)
             }

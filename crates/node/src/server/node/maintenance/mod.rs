@@ -24,7 +24,7 @@ use atoll_storage::{Budget, Debt, Engine, Error, Pending, Progress, Work};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::pace::{Held, Pacing, Turn, plan_pause, plan_turn};
+use super::pace::{Pacing, Pauses, Turn, plan_pause, plan_turn};
 use crate::runtime::env::{Env, IoKind};
 use crate::runtime::pacer::{Pacer, WorkClass};
 use crate::runtime::tasks::Tasks;
@@ -61,7 +61,7 @@ pub(super) struct Maintenance {
 /// State shared by the compaction workers.
 #[derive(Default)]
 struct Shared {
-    held: Held,
+    held: Pauses,
     /// Whether a worker flushes while compaction is held back.
     is_flushing: bool,
     /// Bytes that compaction and relocation have written, as last seen.
@@ -71,7 +71,7 @@ struct Shared {
 }
 
 /// The result of one maintenance call to the engine.
-struct Visit {
+struct JobResult {
     progress: Result<Progress, Error>,
     /// The total bytes rewritten, and the remaining debt. Read only after compaction or relocation, because it iterates over all
     /// files.
@@ -231,7 +231,7 @@ impl Maintenance {
         }
     }
 
-    async fn visit(&self, rewrite_at: MonoTime) -> Visit {
+    async fn visit(&self, rewrite_at: MonoTime) -> JobResult {
         let may_rewrite = self.env.mono() >= rewrite_at;
         let horizon = self.env.wall().after(EXPIRY_HORIZON);
         self.engine.set_expires_soon(move |record| expires_by(record, horizon));
@@ -251,7 +251,7 @@ impl Maintenance {
                 let bytes = statistics.compacted_bytes + statistics.relocated_bytes;
                 (bytes, engine.debt())
             });
-            Visit { progress, after }
+            JobResult { progress, after }
         };
         // Use normal priority if writers are about to stall on this job: under load, a low-priority job takes ten times as long.
         match is_overdue || self.pacing.is_near_bound(self.engine.debt()) {

@@ -34,7 +34,7 @@ pub struct Pacing {
 
 /// The current pauses of background work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Held {
+pub(super) struct Pauses {
     /// The end of the pause of compaction and relocation.
     pub(super) paced_until: MonoTime,
     /// The end of the pause after a failure.
@@ -75,7 +75,7 @@ pub(super) fn plan_pause(written: u64, took: Duration, debt: Debt, pacing: &Paci
 }
 
 /// Chooses a worker's next action at `now`.
-pub(super) fn plan_turn(now: MonoTime, held: Held, debt: Debt, pacing: &Pacing) -> Turn {
+pub(super) fn plan_turn(now: MonoTime, held: Pauses, debt: Debt, pacing: &Pacing) -> Turn {
     let failed = held.failed_until.since(now);
     let paced =
         if pacing.is_near_bound(debt) { Duration::ZERO } else { held.paced_until.since(now) };

@@ -60,10 +60,10 @@ fn a_unit_takes_at_least_as_long_as_the_limit_says() {
 
 #[test]
 fn a_held_task_flushes_or_waits() {
-    let free = Held::default();
-    let paced = Held { paced_until: at(1_500), ..free };
-    let failed = Held { failed_until: at(6_000), ..free };
-    let both = Held { paced_until: at(1_500), failed_until: at(6_000) };
+    let free = Pauses::default();
+    let paced = Pauses { paced_until: at(1_500), ..free };
+    let failed = Pauses { failed_until: at(6_000), ..free };
+    let both = Pauses { paced_until: at(1_500), failed_until: at(6_000) };
     let wait = |span| Turn::Wait(millis(span));
     // Columns: time in milliseconds, pauses, debt, expected action.
     let rows = [
