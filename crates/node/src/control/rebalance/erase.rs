@@ -9,6 +9,7 @@ use atoll_protocol::topology::{Edit, KeyspaceEdit};
 use super::Moves;
 use crate::runtime::workers::{Next, Report, Worker};
 
+/// How often the retention periods of dropped keyspaces are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Longest wait for the voters.

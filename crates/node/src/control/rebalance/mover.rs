@@ -14,6 +14,7 @@ use crate::cluster::state::View;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 
+/// How often the topology is checked for moves. Their progress is polled more often.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The maximum number of joint partitions. Their requests involve an extra replica, and are more exposed to a node failure.

@@ -28,6 +28,7 @@ use crate::runtime::workers::{Next, Report, Worker};
 use crate::store::replica::{Replica, ReplicaError};
 use crate::telemetry::conditions::ConditionKind;
 
+/// How often ownership and the cleanup queue are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The worker that drops data which this node no longer owns.

@@ -19,6 +19,7 @@ use crate::healing::repair::{MerkleTreeId, Urgency};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 
+/// How often an idle worker checks for incoming partitions.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The first wait of the copier. A new node connects to its sources within milliseconds.

@@ -19,6 +19,7 @@ use crate::store::meta::MetaError;
 #[cfg(test)]
 mod tests;
 
+/// How often this node checks whether it should make a proposal.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The delay after startup before this node makes its own proposals. By then it knows its peers, and any vote in progress has
