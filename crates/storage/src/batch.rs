@@ -2,9 +2,9 @@
 //!
 //! Built by the caller; becomes a log record, which the memtable keeps slices of.
 //!
-//! 1. Each operation is appended to one buffer in the log's entry format (`docs/internals/formats-storage.md`), behind room for the
-//!    header of a record: a long batch that is a record of its own is never copied.
-//! 2. The log writes the buffer; replay, the memtable and checks of value files read it back with [`operations`].
+//! 1. Each operation is appended to one buffer in the log's entry format (`docs/formats-storage.md`), behind room for the
+//!    record header, so a large batch that is logged alone is never copied.
+//! 2. The log writes the buffer. Replay, the memtable and value file verification decode it with [`operations`].
 //!
 //! Invariant: operations keep their order; a later one of the same key wins over (or joins onto) an earlier one.
 
@@ -16,10 +16,10 @@ use crate::entry::{Payload, Value, digest};
 /// Bytes in front of the operations, which the log fills with the header of its record.
 pub(crate) const HEADROOM_BYTES: usize = 32;
 
-/// Bytes from which a batch is worth a block of memory of its own, instead of a copy into one with others.
+/// Minimum size at which a batch keeps its own allocation instead of being copied into the log's shared arena.
 const LONG_BYTES: usize = 4_096;
 
-/// Bytes of an operation beside key and value: its kind, and two varints of at most 5 bytes each below 4 GiB.
+/// Maximum encoding overhead of an operation: the kind byte and two length varints (at most 5 bytes each below 4 GiB).
 const OPERATION_OVERHEAD_BYTES_MAX: usize = 1 + 5 + 5;
 
 /// Operations that are applied atomically by [`Engine::write`](crate::Engine::write).
@@ -27,7 +27,7 @@ const OPERATION_OVERHEAD_BYTES_MAX: usize = 1 + 5 + 5;
 pub struct Batch {
     /// Empty, or [`HEADROOM_BYTES`] and the operations.
     record: Vec<u8>,
-    /// Of each operation's value: taken here, where the value is in the processor's cache anyway.
+    /// The digest of each operation's value, computed on insertion while the value is still in the CPU cache.
     digests: Vec<u64>,
     key_bytes_longest: usize,
     value_bytes_longest: usize,
@@ -65,7 +65,7 @@ impl Batch {
         self.push(OperationKind::Put, key, value);
     }
 
-    /// Adds an operand that joins with what `key` holds, without reading it.
+    /// Adds a merge operand for `key`, without reading the current value.
     pub fn merge(&mut self, key: &[u8], operand: &[u8]) {
         self.push(OperationKind::Merge, key, operand);
     }
@@ -75,7 +75,7 @@ impl Batch {
         self.push(OperationKind::Delete, key, &[]);
     }
 
-    /// Sets why it is written; [`Purpose::Store`] by default.
+    /// Sets the purpose of the batch. The default is [`Purpose::Store`].
     pub fn set_purpose(&mut self, purpose: Purpose) {
         self.purpose = purpose;
     }
@@ -95,8 +95,8 @@ impl Batch {
         self.deleted.push(key);
     }
 
-    /// One batch of the operations of all, in order: they become durable and visible together. It has the lowest of their
-    /// purposes.
+    /// Concatenates `batches` in order, so that they become durable and visible together. The result has the lowest-priority
+    /// purpose among them.
     ///
     /// Cost: one copy, unless there is one batch only.
     pub fn concat(batches: Vec<Batch>) -> Batch {
@@ -121,8 +121,7 @@ impl Batch {
         all
     }
 
-    /// Makes room for `operations` more, with so many bytes of keys and values in all: what is known beforehand need not
-    /// be copied as the batch grows.
+    /// Reserves capacity for `operations` more operations whose keys and values total `bytes`, to avoid reallocation.
     pub fn reserve(&mut self, operations: usize, bytes: usize) {
         let overhead = OPERATION_OVERHEAD_BYTES_MAX.saturating_mul(operations);
         let headroom = HEADROOM_BYTES.saturating_sub(self.record.len());
@@ -181,7 +180,7 @@ impl Batch {
     }
 }
 
-/// A batch on its way to the log.
+/// A batch that is ready to be appended to the log.
 #[derive(Clone, Debug)]
 pub(crate) struct EncodedBatch {
     pub(crate) needs_sync: bool,
@@ -197,21 +196,21 @@ impl EncodedBatch {
         self.record.get(HEADROOM_BYTES..).unwrap_or_default()
     }
 
-    /// The headroom and the operations, if it is long and fills its memory: no operations are left then.
+    /// Takes the buffer, including the headroom, if it is large and has little unused capacity. This leaves no operations behind.
     pub(crate) fn take_long_record(&mut self) -> Option<Vec<u8>> {
         let (bytes, unused) = (self.record.len(), self.record.capacity() - self.record.len());
         (bytes >= LONG_BYTES && unused <= bytes / 8).then(|| std::mem::take(&mut self.record))
     }
 }
 
-/// What an operation does, as a byte in the log.
+/// The type of an operation. The discriminant is its tag in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OperationKind {
-    /// Replaces.
+    /// Replaces the value.
     Put = 1,
-    /// Joins.
+    /// Adds a merge operand.
     Merge = 2,
-    /// Removes.
+    /// Removes the key.
     Delete = 3,
 }
 
@@ -243,10 +242,10 @@ pub(crate) fn put_operation(
     value_at
 }
 
-/// One operation, read back.
+/// A decoded operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Operation {
-    /// What it does.
+    /// Put, merge or delete.
     pub(crate) kind: OperationKind,
     /// The key.
     pub(crate) key: Bytes,
@@ -257,7 +256,7 @@ pub(crate) struct Operation {
 }
 
 impl Operation {
-    /// As the memtable keeps it, given where in the segment the encoded operations begin, and the value's digest.
+    /// Converts to a memtable entry. `begin` is the segment offset of the encoded operations, and `digest` is that of the value.
     pub(crate) fn into_logged(self, begin: u64, digest: u64) -> (Bytes, Value) {
         let offset = begin + self.value_at as u64;
         let payload = Payload::Logged { bytes: self.value, offset, digest };
@@ -362,7 +361,7 @@ mod tests {
             batch.into_encoded()
         };
         assert!(part(&[1_000]).take_long_record().is_none());
-        // The second value doubles the memory.
+        // The second value doubles the buffer's capacity.
         assert!(part(&[5_000, 1]).take_long_record().is_none());
         let (mut long, same) = (part(&[5_000]), part(&[5_000]));
         let record = long.take_long_record().unwrap();

@@ -1,4 +1,4 @@
-//! CRC32C bound to where bytes belong: [`ChecksumSeed`].
+//! [`ChecksumSeed`]: a CRC32C that also covers the location of the data.
 //!
 //! Used by every format of the engine (log, SSTable, manifest, `CURRENT`).
 //!
@@ -12,14 +12,14 @@
 
 use crate::mutants::{Mutant, seeded_bug};
 
-/// Where a checksummed structure belongs: what its checksum begins with.
+/// The location of a checksummed structure, which is hashed before its content.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ChecksumSeed {
     /// The file's id.
     pub(crate) file_id: u64,
     /// Offset of the structure's first byte.
     pub(crate) offset: u64,
-    /// What tells two structures at one offset apart: first sequence number, record or block ordinal.
+    /// Distinguishes structures at the same offset: the first sequence number, or the ordinal of a record or block.
     pub(crate) sequence: u64,
 }
 

@@ -70,12 +70,12 @@ impl<'a> Reader<'a> {
         None
     }
 
-    /// A varint that must fit a length in memory.
+    /// A varint that must fit in a `usize`.
     pub(crate) fn length(&mut self) -> Option<usize> {
         usize::try_from(self.varint()?).ok()
     }
 
-    /// Bytes behind their varint length.
+    /// A byte string prefixed with its varint length.
     pub(crate) fn prefixed(&mut self) -> Option<&'a [u8]> {
         let count = self.length()?;
         self.bytes(count)
@@ -96,15 +96,15 @@ pub(crate) fn varint_bytes(value: u64) -> u64 {
     u64::from((u64::BITS - (value | 1).leading_zeros()).div_ceil(7))
 }
 
-/// Appends `bytes` behind their varint length.
+/// Appends `bytes`, prefixed with their varint length.
 pub(crate) fn put_prefixed(out: &mut Vec<u8>, bytes: &[u8]) {
     put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
-/// The first eight bytes of a key as a big-endian number; absent ones count as zero.
+/// The first eight bytes of a key as a big-endian integer, padded with zeroes.
 ///
-/// Orders keys that differ there as their bytes do; hashed keys nearly always differ there.
+/// Different prefixes sort in the same order as their keys. Hashed keys nearly always have different prefixes.
 pub(crate) fn key_prefix(key: &[u8]) -> u64 {
     match key.first_chunk() {
         Some(first) => u64::from_be_bytes(*first),
@@ -116,7 +116,7 @@ pub(crate) fn key_prefix(key: &[u8]) -> u64 {
     }
 }
 
-/// A length known to be below 4 GiB, because a limit of `Options` says so.
+/// Converts a length that a limit in `Options` keeps below 4 GiB.
 pub(crate) fn length_u32(length: usize) -> u32 {
     u32::try_from(length).expect("limits keep stored lengths below 4 GiB")
 }

@@ -1,23 +1,23 @@
-//! [`DroppedRange`]: a range of keys that was given up as a whole.
+//! [`DroppedRange`]: a range tombstone, stored in the manifest.
 //!
-//! A partition that has moved to another node is dropped with one edit of the manifest, whatever it holds.
+//! A partition that has moved to another node is dropped with one manifest edit, regardless of its size.
 //!
 //! 1. Entries of the range up to the drop's sequence number count as absent, in memtables and tables alike.
 //! 2. Tables that lie in the range are removed by the same edit; others lose those entries when they are rewritten.
-//! 3. The drop is retired when nothing older than it is left that could hold such entries.
+//! 3. The drop is retired when no older memtable or table can contain such entries.
 //!
-//! Invariant: files with ids above the drop's were written without what it dropped.
+//! Invariant: files with a higher id than the drop contain none of the dropped entries.
 
 use bytes::Bytes;
 
 /// A dropped range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DroppedRange {
-    /// Minted when it was dropped, from the same counter as ids of files.
+    /// Allocated from the file id counter at the time of the drop.
     pub(crate) id: u64,
-    /// The first key.
+    /// Start key (inclusive).
     pub(crate) start: Bytes,
-    /// The first key behind it.
+    /// End key (exclusive).
     pub(crate) end: Bytes,
     /// The last sequence number that is dropped.
     pub(crate) sequence: u64,

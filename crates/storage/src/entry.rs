@@ -1,14 +1,14 @@
-//! What is stored for a key: a put, a merge operand or a delete, with its sequence number.
+//! Entries: a put, a merge operand or a delete, with its sequence number.
 //!
-//! The unit that flows from memtable and SSTables through runs into folds.
+//! Memtables and SSTables store entries. Reads and compactions collect them by key and fold them.
 //!
-//! 1. A payload is in memory, in a value file, or both (in a memtable: the log segment is the value file to be).
+//! 1. A payload is in memory, in a value file, or both (a memtable's log segment later becomes a value file).
 //! 2. A reader that needs its bytes asks a [`Fetch`]; flush and compaction move it without reading them.
 //!
 //! Invariants
 //! - Within a source, entries are ordered by key, then by sequence number, newest first.
-//! - A put or a delete is a *base*: nothing older than it can be seen through it.
-//! - A pointer names bytes that never change; its digest is the XXH3 of the uncompressed value.
+//! - A put or a delete is a *base*: it shadows all older entries of its key.
+//! - A pointer refers to immutable bytes. Its digest is the XXH3 of the uncompressed value.
 
 use bytes::Bytes;
 
@@ -18,11 +18,11 @@ use crate::error::Error;
 /// One operation on a key, without the key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Value {
-    /// Replaces whatever is below.
+    /// Replaces the previous value.
     Put(Payload),
-    /// Joins with whatever is below.
+    /// An operand to join with the previous value.
     Merge(Payload),
-    /// Hides whatever is below.
+    /// A tombstone, which shadows all older entries.
     Delete,
 }
 
@@ -37,14 +37,14 @@ pub(crate) enum Payload {
         bytes: Bytes,
         /// Where they begin in the segment.
         offset: u64,
-        /// Their digest, taken when they were written, so that a flush does not touch them.
+        /// The digest, computed at write time so that a flush need not read the value.
         digest: u64,
     },
     /// In a value file.
     Stored(Pointer),
 }
 
-/// The place and the digest of a value in a value file.
+/// The location and digest of a value in a value file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Pointer {
     /// The value file.
@@ -73,19 +73,19 @@ impl Pointer {
     }
 }
 
-/// Reads what a pointer names.
+/// Reads separated values.
 pub(crate) trait Fetch {
-    /// The value behind `pointer`; bytes that do not match its digest are corruption.
+    /// Reads the value at `pointer`. A digest mismatch is reported as corruption.
     fn fetch(&self, pointer: &Pointer) -> Result<Bytes, Error>;
 }
 
-/// The digest of a value, as pointers carry it and scans of digests report it.
+/// The digest of a value, as stored in pointers and returned by digest scans.
 pub(crate) fn digest(value: &[u8]) -> u64 {
     xxhash_rust::xxh3::xxh3_64(value)
 }
 
 impl Value {
-    /// The bytes carried, if there are any.
+    /// The payload; `None` for a delete.
     pub(crate) fn payload(&self) -> Option<&Payload> {
         match self {
             Value::Put(payload) | Value::Merge(payload) => Some(payload),
@@ -93,7 +93,7 @@ impl Value {
         }
     }
 
-    /// The same operation with its bytes elsewhere.
+    /// Returns the same operation with a different payload.
     pub(crate) fn with_payload(&self, payload: Payload) -> Value {
         match self {
             Value::Put(_) => Value::Put(payload),
@@ -110,7 +110,7 @@ impl Value {
         }
     }
 
-    /// Whether nothing older can be seen through it.
+    /// Whether it shadows all older entries, as a put or a delete does.
     pub(crate) fn is_base(&self) -> bool {
         !matches!(self, Value::Merge(_))
     }
@@ -125,7 +125,7 @@ impl Payload {
         }
     }
 
-    /// The bytes.
+    /// Returns the bytes, reading them through `fetch` if they are in a value file.
     pub(crate) fn load(&self, fetch: &dyn Fetch) -> Result<Bytes, Error> {
         match self {
             Payload::Inline(bytes) | Payload::Logged { bytes, .. } => Ok(bytes.clone()),
@@ -146,8 +146,8 @@ impl Payload {
 /// A value and the sequence number of the write that made it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
-    /// Position in the store's total order of writes; the newest one covered, for a joined operand.
+    /// Position in the store's total order of writes. A joined entry has that of its newest input.
     pub(crate) sequence: u64,
-    /// What the write did.
+    /// The operation and its payload.
     pub(crate) value: Value,
 }

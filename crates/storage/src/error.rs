@@ -1,12 +1,11 @@
 //! The engine's errors, split by what the caller can do.
 //!
-//! Every public verb returns [`Error`]; modules below the engine build it. It is `Clone`, because a caller that writes for
-//! several others tells all of them.
+//! All fallible engine methods return [`Error`]. It is `Clone` so that the result of a group commit can go to every writer.
 //!
 //! 1. Retry later: [`Error::Overloaded`]. Nothing was written.
 //! 2. Give up on this request: [`Error::TooLarge`], [`Error::Closed`], [`Error::Merge`].
 //! 3. Ask another replica: [`Error::Corrupt`], [`Error::Disk`].
-//! 4. Ask again with patience: [`Error::NotInMemory`].
+//! 4. Retry with a blocking read: [`Error::NotInMemory`].
 //! 5. Stop the process: [`Error::Poisoned`]. A write that gets it may or may not survive.
 //!
 //! Invariant: [`Error::Poisoned`] is the only error of a write whose effect is unknown.
@@ -38,22 +37,22 @@ pub enum Error {
         file: String,
         /// Byte offset of the damaged structure.
         offset: u64,
-        /// What is wrong with it.
+        /// A description of the damage.
         what: &'static str,
     },
 
     /// The disk refused an operation; the engine's state is unchanged and the call may be tried again.
     #[error("cannot {action} {file}: {source}")]
     Disk {
-        /// The verb that failed.
+        /// The operation that failed.
         action: &'static str,
         /// The file it was applied to, relative to the disk's root.
         file: String,
-        /// The device's answer.
+        /// The underlying I/O error.
         source: Arc<io::Error>,
     },
 
-    /// A sync (or an append to a log) failed: what is on the platter is unknown until the store is opened again.
+    /// A sync or a log append failed. The state on disk is unknown until the store is reopened.
     #[error("engine is poisoned: {cause}")]
     Poisoned {
         /// The first failure.
@@ -72,18 +71,18 @@ pub enum Error {
     /// A bound was reached. Nothing was written; retry later.
     #[error("{}", overload(*what, *limit))]
     Overloaded {
-        /// Which bound.
+        /// The limit that was reached.
         what: Limit,
-        /// Its value.
+        /// The value of the limit.
         limit: u64,
     },
 
     /// The request can never fit. Nothing was written.
     #[error("{what} limit is {limit}, got {got}")]
     TooLarge {
-        /// Which bound.
+        /// The limit that was exceeded.
         what: Limit,
-        /// Its value.
+        /// The value of the limit.
         limit: u64,
         /// The size asked for.
         got: u64,
@@ -121,7 +120,7 @@ impl Error {
         }
     }
 
-    /// The same failure on a file whose unknown tail nothing may follow (log, manifest).
+    /// Escalates a disk error to `Poisoned`. For the log and the manifest, where nothing may be appended after a failed write.
     pub(crate) fn into_poison(self) -> Error {
         match self {
             Error::Disk { .. } => Error::Poisoned { cause: self.to_string() },
@@ -151,9 +150,9 @@ impl From<LockError> for Error {
     }
 }
 
-/// What has run out, if that is why a call was refused: free bytes (also inodes, and what a quota allows) or open files. Such
-/// a call has changed nothing, and works again once there is room. Only a failed *sync* says nothing of the kind: whatever
-/// its error, bytes may be gone.
+/// Returns the exhausted resource that caused `error`, if any: disk space (including inodes and quotas) or file descriptors. Such
+/// a call has changed nothing and can be retried later. This does not apply to a failed *sync*, which may have lost data
+/// regardless of its error code.
 pub fn exhausted(error: &io::Error) -> Option<Limit> {
     let is_open_files = [Errno::MFILE, Errno::NFILE]
         .iter()
@@ -181,7 +180,7 @@ fn overload(what: Limit, limit: u64) -> String {
     }
 }
 
-/// The bound behind an [`Error::Overloaded`] or [`Error::TooLarge`].
+/// The limit that caused an [`Error::Overloaded`] or [`Error::TooLarge`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Limit {
@@ -216,7 +215,7 @@ impl std::fmt::Display for Limit {
 mod tests {
     use super::*;
 
-    /// What passes once there is room poisons nothing; what may not pass does, where nothing may follow an unknown tail.
+    /// Resource exhaustion is temporary and never poisons the engine. Other errors in the log or manifest do.
     #[test]
     fn refusals_that_pass_are_told_from_failures() {
         let rows = [

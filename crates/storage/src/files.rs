@@ -26,7 +26,7 @@ pub(crate) const LOCK: &str = "LOCK";
 /// Names the live manifest.
 pub(crate) const CURRENT: &str = "CURRENT";
 
-/// Space that is set aside.
+/// The placeholder file that reserves disk space.
 pub(crate) const RESERVE: &str = "RESERVE";
 
 const TEMPORARY: &str = ".tmp";
@@ -34,7 +34,7 @@ const TEMPORARY: &str = ".tmp";
 /// The unit of read-ahead. On a volume of 3,000 IOPS and 125 MiB/s, reads of 43 KiB or more are limited by throughput.
 pub(crate) const READ_AHEAD_BYTES: u64 = 64 << 10;
 
-/// What a numbered file holds.
+/// The type of a numbered file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FileKind {
     /// A segment of the write-ahead log.
@@ -47,7 +47,6 @@ pub(crate) enum FileKind {
     Manifest,
 }
 
-/// Every kind.
 const KINDS: [FileKind; 4] =
     [FileKind::Segment, FileKind::Table, FileKind::Values, FileKind::Manifest];
 
@@ -66,7 +65,7 @@ impl FileKind {
         format!("{id:06}.{}", self.extension())
     }
 
-    /// The kind and id behind a name; `None` for names that are not ours.
+    /// Parses a file name into its kind and id. Returns `None` for any other name.
     pub(crate) fn parse(name: &str) -> Option<(FileKind, u64)> {
         let (digits, extension) = name.split_once('.')?;
         let id = digits.parse().ok()?;
@@ -82,7 +81,7 @@ pub(crate) fn temporary(name: &str) -> String {
     format!("{name}{TEMPORARY}")
 }
 
-/// The name that a file was to get by [`publish`].
+/// Strips the temporary suffix, giving the name after [`publish`].
 pub(crate) fn untemporary(name: &str) -> &str {
     name.strip_suffix(TEMPORARY).unwrap_or(name)
 }
@@ -95,9 +94,9 @@ pub(crate) fn is_temporary(name: &str) -> bool {
 /// Where a read may get its bytes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadSource {
-    /// From the system's memory, or else from the device.
+    /// The page cache, or the device on a miss.
     Disk,
-    /// From the system's memory alone: the caller cannot wait.
+    /// The page cache only, because the caller must not block.
     Memory,
 }
 
@@ -115,7 +114,7 @@ impl StoreFile {
         Ok(StoreFile { name: name.to_owned(), file: Arc::from(file) })
     }
 
-    /// Opens `name` for reading; a missing file is corruption, and `missing` says what refers to it.
+    /// Opens `name` for reading. If it does not exist, reports corruption with the message `missing`.
     pub(crate) fn open_named(
         disk: &dyn Disk,
         name: &str,
@@ -134,7 +133,7 @@ impl StoreFile {
         self.file.len().map_err(|error| Error::disk("measure", &self.name, error))
     }
 
-    /// Says that these bytes will be read soon.
+    /// Hints that these bytes will be read soon.
     pub(crate) fn prefetch(&self, offset: u64, bytes: u64) {
         self.file.prefetch(offset, bytes);
     }
@@ -175,7 +174,7 @@ impl StoreFile {
         }
     }
 
-    /// Reads `count` bytes at `offset`; a file that ends before is corrupt.
+    /// Reads `count` bytes at `offset`. A premature end of file is reported as corruption.
     pub(crate) fn read_exact(&self, offset: u64, count: usize) -> Result<Bytes, Error> {
         let mut buffer = vec![0u8; count];
         let mut filled = 0;

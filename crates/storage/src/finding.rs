@@ -1,10 +1,9 @@
-//! What inspections say: [`Damage`], [`KeyRange`] for keys, [`Note`], and [`Item`] for one structure of a file.
+//! Inspection results: [`Damage`], [`KeyRange`], [`Note`], and [`Item`] for one structure of a file.
 //!
-//! Made by the scrub, by [`verify_store`](crate::verify_store) and by [`dump_file`](crate::dump_file); data, not errors,
-//! because an inspection goes on behind what it finds.
+//! Produced by the scrub, [`verify_store`](crate::verify_store) and [`dump_file`](crate::dump_file). They are data instead of
+//! errors, because an inspection continues after it finds damage.
 //!
-//! Invariant: a file that cannot be read is damaged, whatever the reason; only what concerns no file in particular stays
-//! an error.
+//! Invariant: an unreadable file counts as damaged, whatever the cause. Only failures unrelated to a specific file are errors.
 
 use std::ops::ControlFlow;
 
@@ -12,14 +11,14 @@ use bytes::Bytes;
 
 use crate::error::Error;
 
-/// Something in a file is not what was written, or cannot be read.
+/// A corrupt or unreadable part of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
     /// The file, relative to the disk's root.
     pub file: String,
     /// Byte offset of the damaged structure; 0 if it is not known.
     pub offset: u64,
-    /// What is wrong with it.
+    /// A description of the damage.
     pub what: String,
 }
 
@@ -28,7 +27,7 @@ impl Damage {
         Damage { file: file.to_owned(), offset, what: what.into() }
     }
 
-    /// The damage that `error` tells of.
+    /// Converts `error` to a damage report.
     ///
     /// # Errors
     /// The error itself, if it concerns no file.
@@ -60,19 +59,19 @@ pub struct KeyRange {
 }
 
 impl KeyRange {
-    /// Whether one of `ranges`, which ascend without overlap, has all of this one.
+    /// Whether this range is contained in one of `ranges`, which must be sorted and disjoint.
     pub(crate) fn is_within(&self, ranges: &[KeyRange]) -> bool {
         let at = ranges.partition_point(|range| range.last < self.last);
         ranges.get(at).is_some_and(|range| range.first <= self.first)
     }
 }
 
-/// Something about a file that is no damage, but that an operator may wonder about.
+/// An informational message about a file, which does not indicate damage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
     /// The file, relative to the disk's root.
     pub file: String,
-    /// What there is to say.
+    /// The message.
     pub what: String,
 }
 
@@ -85,11 +84,11 @@ impl Note {
 /// One structure of a file, as [`dump_file`](crate::dump_file) shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Item {
-    /// Byte offset of its first byte; of an entry, of the block that it lies in.
+    /// Byte offset of the structure. For a table entry, the offset of its block.
     pub offset: u64,
-    /// What it is; `"damaged"` for bytes that do not check.
+    /// The type of the structure; `"damaged"` for bytes that fail verification.
     pub part: &'static str,
-    /// What it says, by name.
+    /// The names and values of its fields.
     pub fields: Vec<(&'static str, Field)>,
 }
 
@@ -98,12 +97,12 @@ impl Item {
         Item { offset, part, fields: Vec::new() }
     }
 
-    /// Bytes that are not what they should be.
+    /// An item for a damaged byte range.
     pub(crate) fn damaged(offset: u64, bytes: u64, what: impl Into<String>) -> Item {
         Item::new(offset, "damaged").number("bytes", bytes).text("what", what)
     }
 
-    /// An error that was met on the way.
+    /// An item for an error that occurred during the dump.
     pub(crate) fn failed(offset: u64, error: Error) -> Item {
         match Damage::of(error) {
             Ok(damage) => {
@@ -137,18 +136,18 @@ impl Item {
     }
 }
 
-/// What an [`Item`] says under one name.
+/// The value of a field of an [`Item`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Field {
     /// A count, a length, an offset, a sequence number.
     Number(u64),
     /// An XXH3-64 of a value.
     Digest(u64),
-    /// Words.
+    /// Free text.
     Text(String),
     /// A key.
     Key(Bytes),
 }
 
-/// Takes items, and says when it has enough.
+/// A callback that receives items. It returns `Break` to stop the dump.
 pub(crate) type Sink<'a> = dyn FnMut(Item) -> ControlFlow<()> + 'a;

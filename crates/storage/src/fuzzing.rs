@@ -1,13 +1,13 @@
-//! One entry point per decoder, for `fuzz/`: arbitrary bytes in, nothing out but a panic.
+//! One entry point per decoder, for `fuzz/`. Each takes arbitrary bytes and reports a failure by panicking.
 //!
-//! Compiled for tests, and with the feature `fuzzing`, which nothing shipped turns on.
+//! Compiled for tests and with the feature `fuzzing`, which release builds never enable.
 //!
-//! 1. Every function takes the bytes of the fuzzer as they are, and also makes something of them whose checksums are
-//!    right: a fuzzer does not guess a CRC32C, and what lies behind it must not panic either.
-//! 2. Where there is an encoder, what decodes is encoded and decoded again, and must be the same.
+//! 1. Each function decodes the raw input, and also a variant with valid checksums. A fuzzer cannot guess a CRC32C, but the code
+//!    after the checksum test must not panic either.
+//! 2. If there is an encoder, decoded values must survive a round trip.
 //! 3. Files are read through [`FlatDisk`], by the same functions as in the engine.
 //!
-//! Invariant: an assertion that fails here is a defect of a decoder, or of the harness; never of the input.
+//! Invariant: a failed assertion always indicates a bug in a decoder or in the harness, whatever the input.
 
 use std::ops::ControlFlow;
 
@@ -29,7 +29,7 @@ pub use crate::sstable::fuzzing::{
     block, block_round_trip, filter, footer, frame, index, prefixes, references,
 };
 
-/// Operations of a batch: decoded, and what was written read back.
+/// Fuzzes batch decoding, and checks that encoded operations round-trip.
 pub fn batch(bytes: &[u8]) {
     let encoded = Bytes::copy_from_slice(bytes);
     for operation in operations(encoded.clone()).flatten() {
@@ -54,7 +54,7 @@ pub fn batch(bytes: &[u8]) {
     assert_eq!(read, written);
 }
 
-/// Two segments of a log: replayed, walked and shown.
+/// Fuzzes replay, record iteration and the dump of a log with two segments.
 pub fn log(bytes: &[u8]) {
     let (first, second) = bytes.split_at(bytes.len() / 2);
     for raw in [true, false] {
@@ -71,7 +71,7 @@ pub fn log(bytes: &[u8]) {
             Ok(())
         });
         if let Ok(end) = replayed {
-            // Without a tear, every record was handed over.
+            // Unless the tail is torn, every record was replayed.
             assert!(raw || end.torn_bytes > 0 || end.sequence_last == sequence);
         }
         for file_id in [7, 8] {
@@ -79,14 +79,14 @@ pub fn log(bytes: &[u8]) {
             show(&disk, &FileKind::Segment.name(file_id));
         }
     }
-    // The whole file is the fuzzer's.
+    // Also use the raw input as the whole file, including the header.
     let disk = FlatDisk::default();
     disk.put(&FileKind::Segment.name(7), bytes.to_vec());
     let _ = replay(&disk, &[7], 0, |_record| Ok(()));
     show(&disk, &FileKind::Segment.name(7));
 }
 
-/// A value file: verified, walked and shown.
+/// Fuzzes the verification and dump of a value file.
 pub fn value_file(bytes: &[u8]) {
     for raw in [true, false] {
         let disk = FlatDisk::default();
@@ -106,27 +106,27 @@ pub fn value_file(bytes: &[u8]) {
     show(&disk, &FileKind::Values.name(7));
 }
 
-/// A sorted value file: written, changed anywhere, and read.
+/// Writes a sorted value file, mutates it and reads it back.
 pub fn sorted_values(bytes: &[u8]) {
     crate::value_log::fuzzing::sorted_values(bytes, show);
 }
 
-/// A manifest, as it is and as records that check.
+/// Fuzzes the manifest reader with raw input and with correctly checksummed records.
 pub fn manifest(bytes: &[u8]) {
     crate::manifest::fuzzing::manifest(bytes, show);
 }
 
-/// `CURRENT`, as it is and with the checksum it should have.
+/// Fuzzes the `CURRENT` reader with raw input and with a corrected checksum.
 pub fn current(bytes: &[u8]) {
     crate::manifest::fuzzing::current(bytes, show);
 }
 
-/// A whole table, changed anywhere, with every checksum right.
+/// Writes a table, mutates it, corrects its checksums and reads it back.
 pub fn table(bytes: &[u8]) {
     crate::sstable::fuzzing::table(bytes, show);
 }
 
-/// Every file of a store, under every name, and under none.
+/// Dumps the input under the name of each file type, and under an unrecognized name.
 pub fn dump(bytes: &[u8]) {
     for name in [CURRENT, "000007.wal", "000007.vlog", "000007.sst", "000007.manifest", "renamed"] {
         let disk = FlatDisk::default();
@@ -135,7 +135,7 @@ pub fn dump(bytes: &[u8]) {
     }
 }
 
-/// Shows a file; it ends. (An index may say anything of where its blocks are, and is shown as it is.)
+/// Checks that the dump of a file terminates. Offsets are not checked, because a fuzzed index can contain any.
 fn show(disk: &FlatDisk, name: &str) {
     let mut sink = |item: Item| {
         assert!(!item.part.is_empty());
@@ -162,9 +162,9 @@ fn walk(disk: &FlatDisk, file_id: u64) {
     assert_eq!(reached, end, "stretches tile the file");
 }
 
-/// A file of records: a valid header and `body`; with a `sequence`, the body is made into records that continue it.
+/// Builds a file from a valid header and `body`. With a `sequence`, `body` is split into records numbered after it.
 ///
-/// A record whose last payload byte is 0xff stays as it is, so that there are bad ones among the good.
+/// A payload that ends in 0xff gets no valid header, to mix bad records with good ones.
 fn records_file(file_id: u64, body: &[u8], sequence: Option<&mut u64>) -> Vec<u8> {
     let origin = if body.first() == Some(&1) { Origin::Relog } else { Origin::Fresh };
     let mut file = SegmentHeader { file_id, origin, sequence_before: 0 }.encode();
@@ -197,7 +197,7 @@ fn records_file(file_id: u64, body: &[u8], sequence: Option<&mut u64>) -> Vec<u8
     file
 }
 
-/// Harnesses rot unless they run: a few inputs each, where `fuzz/` has millions.
+/// Runs each harness on a few inputs to keep it working. `fuzz/` runs millions.
 #[cfg(test)]
 mod tests {
     use proptest::collection::vec;
@@ -229,14 +229,14 @@ mod tests {
             HARNESSES.iter().for_each(|harness| harness(&bytes));
         }
 
-        /// Bytes below 16 reach the shapes that a fuzzer finds: few kinds, short keys, no change at all.
+        /// Byte values below 16 produce the structured cases that a fuzzer finds: few kinds, short keys, no mutations.
         #[test]
         fn every_harness_holds_on_small_bytes(bytes in vec(0u8..16, 0..400)) {
             HARNESSES.iter().for_each(|harness| harness(&bytes));
         }
     }
 
-    /// A table that points to more than a hundred bytes of a value file; the harness had made none as long.
+    /// The harness's value files must be large enough for a table that points to more than a hundred bytes.
     #[test]
     fn a_table_may_point_to_much_of_a_value_file() {
         super::table(&[0x01, 0x00, 0x30, 0xff, 0x02, 0x01, 0x0b, 0x00, 0x30]);

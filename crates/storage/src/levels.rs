@@ -1,11 +1,11 @@
-//! Whether the tables that a manifest lists can be a version: what a version asserts of itself.
+//! Checks that the tables in a manifest satisfy the invariants that `version.rs` asserts.
 //!
-//! Asked before a store is opened or verified. Pure; the rules are those of `version.rs`.
+//! A pure function, called before a store is opened or verified.
 
 use crate::manifest::TableRecord;
 use crate::version::LEVELS;
 
-/// What is wrong with the levels, if anything.
+/// Describes the first violated invariant, if any.
 pub(crate) fn damage_of_levels<'a>(
     records: impl Iterator<Item = &'a TableRecord> + Clone,
 ) -> Option<&'static str> {
@@ -37,7 +37,7 @@ pub(crate) fn damage_of_levels<'a>(
     overlaps.then_some("tables of a level overlap in keys")
 }
 
-/// The lowest key that may live in a table.
+/// The lower bound of a table's live keys.
 fn key_first(record: &TableRecord) -> &[u8] {
     record.trimmed_to.as_ref().unwrap_or(&record.meta.key_first)
 }

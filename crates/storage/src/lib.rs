@@ -1,4 +1,4 @@
-//! Atoll's storage engine: a log-structured merge tree over [`Disk`] that knows only bytes.
+//! Atoll's storage engine: a log-structured merge tree over [`Disk`], with opaque bytes as keys and values.
 //!
 //! The node opens one [`Engine`] and shares it between threads; the simulator opens the same engine over its own
 //! [`Disk`]. `crates/node/src/store/replica` is the only module that turns records into the keys and values stored here.
@@ -17,7 +17,7 @@
 //! - An acknowledged write survives kill −9 and power loss ([`Durability::Fsync`]).
 //! - A damaged block is [`Error::Corrupt`], never "not found".
 //! - After a failed fsync the engine is poisoned: nothing is synced, written or read any more.
-//! - The engine starts no thread, reads no clock, runs no timer, knows no async.
+//! - The engine uses no threads of its own, no clock, no timers and no async code.
 //!
 //! Modules are listed in layer order: each uses only modules listed below itself.
 //! Formats are drawn in `docs/internals/formats-storage.md`.

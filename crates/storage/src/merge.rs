@@ -1,4 +1,4 @@
-//! The merge operator: how the engine joins values it does not understand.
+//! The merge operator, with which the engine joins (merges) opaque values.
 //!
 //! Implemented by the node (`crates/node/src/store/replica` joins record versions) and called by reads, flush and compaction.
 //!
@@ -23,8 +23,8 @@ use bytes::Bytes;
 /// 2. *Identity*: `merge(None, [a])` equals `a`. A lone operand is thus its key's value, and is neither joined nor checked.
 /// 3. *Determinism*: the result depends on the arguments alone.
 pub trait MergeOperator: Send + Sync + 'static {
-    /// Returns `existing` (the value below, or `None`) joined with `operands`, oldest first and never empty. An argument that is
-    /// the result already may be handed back as it is.
+    /// Joins `operands` (oldest first, never empty) onto the `existing` value, if any. If an argument already equals the result,
+    /// it may be returned without a copy.
     ///
     /// Must not panic and must not call the engine. Runs on reader, writer and maintenance threads at once.
     ///
@@ -46,7 +46,7 @@ pub struct MergeError {
 }
 
 impl MergeError {
-    /// An error that says why, for people.
+    /// Creates an error with a human-readable reason.
     pub fn new(reason: impl Into<String>) -> MergeError {
         MergeError { reason: reason.into() }
     }

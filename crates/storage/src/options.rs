@@ -1,4 +1,4 @@
-//! [`Options`]: every knob and bound of an engine, with its arithmetic.
+//! [`Options`]: the engine's settings and limits, with the reasons for their defaults.
 //!
 //! Built by the node from its configuration; checked once by [`Engine::open`](crate::Engine::open); plain data.
 //!
@@ -23,7 +23,7 @@ const BATCH_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
 const _: () =
     assert!(BATCH_BYTES_MAX > VALUE_BYTES_MAX + 2_048, "a largest operation fits a batch");
 
-/// How an engine is shaped. Fields may be changed between runs; no format depends on them.
+/// The engine's configuration. Fields may be changed between runs; no file format depends on them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// A memtable of this many bytes is sealed. Larger means fewer, larger level-0 tables (less write amplification)
@@ -32,8 +32,8 @@ pub struct Options {
     /// Sealed memtables beyond this make the writer flush inline. 3 × 32 MiB absorb a burst while a flush or a unit of
     /// compaction runs.
     pub memtables_sealed_max: usize,
-    /// A log segment of this many bytes seals its memtable. Above `memtable_bytes_max`, or it would decide alone;
-    /// overwriting one key fills the log as fast as the memtable, so twice the memtable is ample.
+    /// A memtable is also sealed when its log segment reaches this size. Keep it above `memtable_bytes_max`, or that limit has no
+    /// effect. Even overwrites of one key fill the memtable as fast as the log, so twice the memtable size is ample.
     pub wal_segment_bytes_max: u64,
     /// Tables point to values of at least this many bytes: first in the log, later in a sorted and compressed
     /// file. Smaller ones lie in tables. 512: a pointer takes about 20 bytes, a read of a separated value one read more
@@ -43,21 +43,21 @@ pub struct Options {
     pub cache_bytes: u64,
     /// Uncompressed bytes after which an SSTable block is closed; one block is one read. An entry is never split.
     pub block_bytes: usize,
-    /// How blocks are compressed that will be rewritten by a compaction further down.
+    /// Block compression for tables that a later compaction will rewrite into a deeper level.
     pub compression: Compression,
-    /// How blocks are compressed that nothing lies below. With `None`, sorted value files are not compressed either.
+    /// Block compression for bottommost tables. With `None`, sorted value files are not compressed either.
     pub compression_bottom: Compression,
     /// Filter size. 10 bits make about 1 % false positives (split blocks cost a little over 0.6185^10 ≈ 0.8 %);
     /// 0 turns filters off.
     pub bloom_bits_per_key: usize,
-    /// Level-0 tables from which on `maintain` merges them into level 1. A read may visit each of them, for about 40 ns if
-    /// its filter says "absent"; merging 8 instead of 4 at a time halves what level 1 is rewritten.
+    /// Number of level-0 tables at which `maintain` merges them into level 1. A read may check each one, at about 40 ns if its
+    /// filter excludes the key. Merging 8 at a time instead of 4 halves how often level 1 is rewritten.
     pub tables_l0_trigger: usize,
-    /// Level-0 tables at which the writer compacts inline, so that their number is bounded without a maintainer.
+    /// Number of level-0 tables at which the writer compacts inline. This bounds level 0 even if `maintain` is never called.
     pub tables_l0_max: usize,
     /// Bytes after which compaction closes an output table and begins the next.
     pub table_bytes: u64,
-    /// Most threads that share one unit of compaction; as many as call `maintain` at the same time, at most.
+    /// Maximum number of threads that share one unit of compaction. Also limited by the number of concurrent `maintain` callers.
     pub subcompactions_max: usize,
     /// Bytes of level 1; each deeper level holds ten times more. Near `tables_l0_trigger` × `memtable_bytes_max`,
     /// so that merging level 0 into level 1 rewrites about as much as it adds.
@@ -73,8 +73,8 @@ pub struct Options {
     /// Ordinary writes are refused while the file system has fewer free bytes, so that deletions ([`Purpose`](crate::Purpose)),
     /// flush and compaction keep room.
     pub free_bytes_min: u64,
-    /// Disk space that is set aside while there is plenty, and given up where opening, deletions, flush or compaction find none:
-    /// together with `free_bytes_min` about the log's tail of a full set of memtables. 0 sets nothing aside.
+    /// Disk space that is reserved while there is plenty, and released when opening, deletions, flush or compaction run out. With
+    /// `free_bytes_min`, it should about cover the log of a full set of memtables. 0 disables the reserve.
     pub reserve_bytes: u64,
     /// When a write is acknowledged.
     pub durability: Durability,
@@ -93,7 +93,7 @@ pub enum Durability {
 /// How a block of a table is compressed; a block that gains less than an eighth is stored as it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compression {
-    /// Not at all.
+    /// No compression.
     None,
     /// LZ4: about 2 µs per KiB to compress, 0.3 µs to decompress.
     Lz4,
@@ -130,7 +130,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Tables in level 0 from which on it is nearly full: two thirds of [`tables_l0_max`](Options::tables_l0_max).
+    /// Number of tables at which level 0 is nearly full: two thirds of [`tables_l0_max`](Options::tables_l0_max).
     pub fn tables_l0_near_max(&self) -> usize {
         self.tables_l0_max - self.tables_l0_max / 3
     }

@@ -6,7 +6,7 @@
 //! 1. Level 0 holds flushed memtables, newest first; their key ranges overlap.
 //! 2. Each deeper level holds tables sorted by key, free of overlap; deeper is older.
 //! 3. A table may be *trimmed*: its keys below a bound have moved to the next level and are not read here any more.
-//! 4. What the tables point into is summed up by value file: the live bytes of each.
+//! 4. The live bytes of each value file are summed over the tables' references.
 //!
 //! Invariants
 //! - For one key, entries of an earlier table in visiting order are newer than those of a later one.
@@ -26,25 +26,25 @@ use crate::run::{LevelCursor, Run, TablePart};
 use crate::sstable::Table;
 use crate::value_log::{ValueFile, ValueKind};
 
-/// Levels: 128 MiB in level 1 and ten times more in each deeper one make 1.4 PiB in level 6.
+/// Number of levels. With 128 MiB in level 1 and a factor of ten per level, level 6 corresponds to about 12 TiB.
 pub(crate) const LEVELS: usize = 7;
 
-/// A live table, and which part of it lives.
+/// A live table and its live key range.
 #[derive(Clone)]
 pub(crate) struct LiveTable {
     /// The open file.
     pub(crate) table: Arc<Table>,
-    /// Keys below have moved on.
+    /// Keys below this bound were already compacted into other tables.
     pub(crate) trimmed_to: Option<Bytes>,
 }
 
 impl LiveTable {
-    /// The lowest key that may live here.
+    /// The inclusive lower bound of its live keys.
     pub(crate) fn key_first(&self) -> &Bytes {
         self.trimmed_to.as_ref().unwrap_or(&self.table.meta().key_first)
     }
 
-    /// The highest key that lives here.
+    /// Its highest key.
     pub(crate) fn key_last(&self) -> &Bytes {
         &self.table.meta().key_last
     }
@@ -71,19 +71,19 @@ impl LiveTable {
         self.table.references().iter().any(|reference| is_wanted(reference.file.file_id()))
     }
 
-    /// The part that lives.
+    /// The live (untrimmed) part of the table.
     pub(crate) fn part(&self) -> TablePart {
         debug_assert!(self.key_first() <= self.key_last(), "some of it lives");
         TablePart { table: Arc::clone(&self.table), key_first: self.key_first().clone() }
     }
 }
 
-/// A value file, and how much of it lives.
+/// A value file and its live size.
 #[derive(Clone)]
 pub(crate) struct LiveValues {
     /// The open file.
     pub(crate) file: Arc<ValueFile>,
-    /// Bytes of values that live tables point to, at most: what newer tables hide is still counted.
+    /// Bytes of values that live tables point to. An upper bound, since values shadowed by newer tables still count.
     pub(crate) live_bytes: u64,
     /// The uncompressed size of those values. 0 unless the file is sorted.
     pub(crate) raw_bytes: u64,
@@ -92,7 +92,7 @@ pub(crate) struct LiveValues {
 }
 
 impl LiveValues {
-    /// Whether the values are in their long-term form.
+    /// Whether the file is sorted and compressed.
     pub(crate) fn is_sorted(&self) -> bool {
         self.file.kind() == ValueKind::Sorted
     }
@@ -104,7 +104,7 @@ pub(crate) struct Version {
     levels: [Vec<LiveTable>; LEVELS],
     values: BTreeMap<u64, LiveValues>,
     dropped: Arc<[DroppedRange]>,
-    /// Times that entries were left out since the store was opened, because they could not be read.
+    /// Number of salvages, which discard unreadable entries, since the store was opened.
     losses: u64,
 }
 
@@ -132,7 +132,7 @@ impl Version {
         for file_id in &edit.removes {
             let table = self.table(*file_id, &[]);
             next.forget_values(&table);
-            // The first of its kind: an edit may remove a table and add it again, which is behind the old one.
+            // Remove the first match. If the edit also adds the table again, the new record comes after the old one.
             let holds = |level: &&mut Vec<LiveTable>| level.iter().any(|t| t.file_id() == *file_id);
             let level = next.levels.iter_mut().find(holds).expect("the table was found above");
             let at = level.iter().position(|live| live.file_id() == *file_id);
@@ -173,7 +173,7 @@ impl Version {
         self.tables().find(|(_, live)| is_wanted(live))
     }
 
-    /// Ids of the drops that no table may hold any of, given that everything up to `sequence_flushed` is in tables.
+    /// Ids of the range drops whose entries are all gone, given that all writes up to `sequence_flushed` are in tables.
     pub(crate) fn finished_drops(&self, sequence_flushed: u64) -> Vec<u64> {
         let is_finished = |dropped: &&DroppedRange| {
             dropped.sequence <= sequence_flushed
@@ -192,13 +192,13 @@ impl Version {
         &self.dropped
     }
 
-    /// How often entries were left out since the store was opened, because they could not be read. The join of a
-    /// key's entries, from one of them down, changes at no other time: a drop takes the newest entry of its keys, too.
+    /// Number of salvages, which discard unreadable entries, since the store was opened. Nothing else can change the join of an
+    /// entry with its older entries: a range drop also removes the newest entry of each key.
     pub(crate) fn losses(&self) -> u64 {
         self.losses
     }
 
-    /// Counts that entries were left out with the change that made this version.
+    /// Records that the change which created this version discarded unreadable entries.
     pub(crate) fn count_loss(&mut self) {
         self.losses += 1;
     }
@@ -209,7 +209,7 @@ impl Version {
         &live.expect("a table lists the files that it points into").file
     }
 
-    /// The tables whose keys range over `key`, in visiting order.
+    /// The tables whose key range contains `key`, in lookup order.
     pub(crate) fn tables_of(&self, key: &[u8]) -> impl Iterator<Item = &Arc<Table>> {
         let overlapping = self.level(0).iter().filter(move |live| live.covers(key));
         let deeper = self.levels.iter().skip(1).filter_map(move |level| {
@@ -219,12 +219,12 @@ impl Version {
         overlapping.chain(deeper).map(|live| &live.table)
     }
 
-    /// Runs over keys from `start` on, before `end`, newest first: one per level-0 table, one per deeper level.
+    /// The runs over `start..end`, newest first: one per level-0 table, and one per deeper level.
     pub(crate) fn runs(&self, start: &[u8], end: Option<&[u8]>) -> Result<Vec<Run>, Error> {
         self.runs_after(0, start, end)
     }
 
-    /// The same for the tables that have an entry with a sequence number above `since`.
+    /// Like `runs`, but only for tables that have an entry with a sequence number above `since`.
     pub(crate) fn runs_after(
         &self,
         since: u64,

@@ -1,52 +1,52 @@
-//! [`Admission`]: remembers what was refused lately, so that a full cache takes a value only at its second miss.
+//! [`Admission`]: tracks recently rejected keys, so that a full cache admits a value only on its second miss.
 //!
-//! Asked by the cache for every value that was read from a file; blocks are never refused.
+//! The cache consults it for every value read from a file. Blocks are always admitted.
 //!
-//! 1. As long as less was taken in than the cache may hold, everything is admitted.
-//! 2. From then on a place that is not in the memory of refusals is written there, over whatever was, and refused.
-//! 3. A place that is still there is admitted: it was missed twice within about as many misses as there are slots.
+//! 1. Everything is admitted until the total inserted reaches the cache's capacity.
+//! 2. After that, a key whose tag is not in its slot is rejected, and its tag overwrites the slot.
+//! 3. A key whose tag is still there is admitted: it missed twice within about as many misses as there are slots.
 //!
-//! A value read once therefore costs neither a copy of its handle, nor an eviction, nor a block of memory that another
-//! thread has to free; and it pushes out nothing that is read more often.
+//! A value that is read only once therefore costs no handle clone, no eviction and no cross-thread deallocation, and it does not
+//! displace hotter entries.
 //!
-//! Invariant: no clock, no seed: one sequence of calls is answered alike in every process.
+//! Invariant: there is no clock or random seed, so the same calls give the same results in every process.
 //!
 //! Source: the doorkeeper of Einziger, Friedman, Manes, "TinyLFU: A Highly Efficient Cache Admission Policy", ACM TOS
 //! 2017; direct-mapped tags instead of a Bloom filter, so that it ages by itself.
 
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 
-/// Bytes of the cache per slot: about as many slots as small values fit, so that the memory spans a few turnovers of a
-/// cache of larger ones. Two bytes per slot make it 0.2 % of the cache.
+/// Cache bytes per slot. This gives about one slot per small value, and covers a few turnovers of a cache of larger values. At
+/// two bytes each, the slots take 0.2 % of the cache size.
 const BYTES_PER_SLOT: u64 = 1_024;
 
-/// The memory of refusals of one cache.
+/// The admission filter of one cache.
 pub(super) struct Admission {
-    /// What is refused while the cache has room would leave it empty.
+    /// The cache's capacity. Nothing is rejected until this much was inserted, so that the cache fills up.
     room_bytes: u64,
     taken_bytes: AtomicU64,
-    /// The tag of the place that was last refused here; 0 if none was. As many as a power of two.
+    /// The tag of the last key rejected in each slot, or 0. The length is a power of two.
     slots: Box<[AtomicU16]>,
 }
 
 impl Admission {
-    /// For a cache of at most `bytes`.
+    /// Creates the filter for a cache with a capacity of `bytes`.
     pub(super) fn new(bytes: u64) -> Admission {
         let slots = (bytes / BYTES_PER_SLOT).max(1).next_power_of_two();
         let slots = (0..slots).map(|_| AtomicU16::new(0)).collect();
         Admission { room_bytes: bytes, taken_bytes: AtomicU64::new(0), slots }
     }
 
-    /// Says that `bytes` were taken in.
+    /// Records that `bytes` were inserted into the cache.
     pub(super) fn took(&self, bytes: u64) {
         if self.has_room() {
             self.taken_bytes.fetch_add(bytes, Ordering::Relaxed);
         }
     }
 
-    /// Whether the place that hashes to `hash` deserves an entry; if not, it is remembered.
+    /// Returns whether to admit the key with this `hash`, and records the key if it is rejected.
     ///
-    /// Cost: one access to memory. Two threads that ask for the same place at once may both be refused.
+    /// Cost: one memory access. Two concurrent calls for the same key may both be rejected.
     pub(super) fn admits(&self, hash: u64) -> bool {
         if self.has_room() {
             return true;

@@ -1,11 +1,11 @@
-//! The hash of a cache key: without a seed, so that every process evicts alike.
+//! The hasher for cache keys. It is unseeded, so eviction is the same in every process.
 //!
-//! Asked by the cache once per question, which is why it is two multiplications and no more.
+//! It runs on every cache lookup, so it uses only one multiplication per word and one to finish.
 //!
 //! 1. Each word is mixed into the state by a multiplication with an odd constant and a rotation.
-//! 2. The end folds the upper half of a product onto the lower: shards are chosen by middle bits, slots by both ends.
+//! 2. `finish` XORs the upper half of a product into the lower half: the middle bits select the shard, and both ends the slot.
 //!
-//! Invariant: no seed. Clients do not choose file ids and offsets, and so cannot aim at one slot.
+//! Invariant: no seed. Clients do not choose file ids or offsets, so they cannot force collisions.
 //!
 //! Source: the constants are the fraction of the golden ratio (Knuth, TAOCP 3, 6.4) and one of SplitMix64's (Steele et
 //! al., 2014).

@@ -1,21 +1,21 @@
-//! [`Cache`]: checked bytes of files that do not change, kept in memory.
+//! [`Cache`]: an in-memory cache of verified data from immutable files.
 //!
-//! Shared by all tables of an engine (blocks, parts of indexes) and by its readers of value files.
+//! Shared by all tables of an engine (data blocks and index partitions) and by the readers of value files.
 //!
-//! 1. What is cached is named by file id and offset: ids are never reused, and a file's bytes never change, so nothing
-//!    is ever invalidated. What belonged to a removed file is pushed out by what is used.
-//! 2. Bytes come in only after their checksum was checked, and decompressed: a hit needs no check.
-//! 3. Each entry weighs its bytes and what keeping it costs; the weights of all stay below the bound.
-//! 4. The join of a key's entries, from one of them down, is kept under that entry's sequence number. It changes only
-//!    when entries are left out that cannot be read, and how often that happened is part of the name. Where the entry alone
-//!    equals the join, only that is noted.
-//! 5. Blocks are always taken in: each serves many keys. A full cache takes a value at its second miss ([`Admission`]).
-//! 6. Reads from memory keep rows instead of values (`rows.rs`).
+//! 1. Entries are keyed by file id and offset. Ids are never reused and files never change, so these entries need no
+//!    invalidation. Those of removed files are evicted eventually.
+//! 2. Data is inserted after checksum verification and decompression, so a hit needs neither.
+//! 3. An entry's weight is its size plus a fixed overhead. The total weight stays within the capacity.
+//! 4. The join of an entry with all older entries of its key is cached under that entry's sequence number. It changes only when a
+//!    salvage discards unreadable entries, so the number of salvages is part of the cache key. If the join equals the entry
+//!    itself, only a marker is stored.
+//! 5. Blocks are always admitted, since each serves many keys. A full cache admits a value on its second miss ([`Admission`]).
+//! 6. Memory-only reads cache rows instead of values (`rows.rs`).
 //!
 //! Invariants
-//! - The cache decides nothing: with any content, and with none, reads answer the same.
-//! - One sequence of calls leaves one content, in every process: the hasher has no seed and the number of shards does
-//!   not depend on the machine. Simulated disks therefore see the same reads.
+//! - The cache's content never affects the result of a read.
+//! - The same calls produce the same content in every process: the hasher is unseeded and the number of shards does not depend on
+//!   the machine. Simulated disks therefore see the same reads.
 //!
 //! Source: Yang et al., "FIFO Queues are All You Need for Cache Eviction" (S3-FIFO), SOSP 2023, by way of `quick_cache`.
 
@@ -44,7 +44,7 @@ use admission::Admission;
 use hasher::CacheKeyHasher;
 use rows::RowValidity;
 
-/// Independently locked parts: enough that 16 reading threads rarely meet, few enough that each holds a large value.
+/// Number of independently locked shards: enough that 16 readers rarely contend, few enough that each can hold a large value.
 const SHARDS: usize = 16;
 
 /// Bytes that an entry costs beside its content: about 80 for the slot, its links and the hash table's share, and 48
@@ -54,10 +54,10 @@ const OVERHEAD_BYTES: u64 = 128;
 /// Set in the `file_id` of a [`CacheKey`] that names a join. No file has such an id: they are minted from 1 on.
 const JOINS: u64 = 1 << 63;
 
-/// What entries weigh in the estimate of their number, in bytes: a block of the default size.
+/// Assumed entry weight when estimating the number of entries: a block of the default size.
 const ENTRY_BYTES_ESTIMATE: u64 = 4_096 + OVERHEAD_BYTES;
 
-/// What is cached; the classes are counted apart.
+/// The type of cached data. Hits and misses are counted per class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CacheClass {
     /// Payloads of data blocks and index partitions of tables.
@@ -66,19 +66,19 @@ pub(crate) enum CacheClass {
     Value,
 }
 
-/// Whether a reader leaves behind what it read.
+/// How a read uses the cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CacheUse {
-    /// It will be wanted again.
+    /// Cache the data that is read.
     Fill,
-    /// A long scan or a compaction: look, but push nothing out.
+    /// Use cached data but insert nothing. For long scans and compactions.
     Bypass,
-    /// It will be wanted again, but the reader cannot wait for the disk: what is not in memory is [`Error::NotInMemory`].
+    /// The reader must not block on the disk: data that is not in memory gives [`Error::NotInMemory`]. Blocks are still cached.
     MemoryOnly,
 }
 
 impl CacheUse {
-    /// Where a reader may get what is not in the cache.
+    /// The source to read from on a cache miss.
     pub(crate) fn source(self) -> ReadSource {
         match self {
             CacheUse::Fill | CacheUse::Bypass => ReadSource::Disk,
@@ -87,31 +87,31 @@ impl CacheUse {
     }
 }
 
-/// What the cache holds and how it was used since it was made.
+/// The current size of the cache, and its hits and misses since it was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheStatistics {
-    /// Questions for blocks.
+    /// Block lookups.
     pub blocks: CacheUsage,
-    /// Questions for values.
+    /// Value lookups.
     pub values: CacheUsage,
-    /// Entries now.
+    /// Current number of entries.
     pub entries: u64,
-    /// What they weigh now.
+    /// Current size of the entries, including overhead.
     pub bytes: u64,
 }
 
-/// How often a class was asked for.
+/// Lookup counts for one class of cached data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheUsage {
-    /// Found.
+    /// Lookups that found an entry.
     pub hits: u64,
-    /// Not found.
+    /// Lookups that found none.
     pub misses: u64,
 }
 
-/// A bounded set of checked bytes.
+/// A size-limited cache of verified data.
 pub(crate) struct Cache {
-    /// `None` if the bound is 0: nothing is kept.
+    /// `None` if the capacity is 0, which disables the cache.
     shards: Option<Shards<CacheKey, Cached, Weigh, BuildHasherDefault<CacheKeyHasher>>>,
     admission: Admission,
     rows: RowValidity,
@@ -119,7 +119,6 @@ pub(crate) struct Cache {
     values: Counters,
 }
 
-/// What an entry is found by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct CacheKey {
     file_id: u64,
@@ -127,27 +126,27 @@ struct CacheKey {
 }
 
 impl CacheKey {
-    /// Names the bytes at `offset` of file `file_id`.
+    /// The key for the data at `offset` of file `file_id`.
     fn of_file(file_id: u64, offset: u64) -> CacheKey {
         debug_assert!(file_id & JOINS == 0, "no file has such an id");
         let file_id = if seeded_bug(Mutant::CacheForgetsFile) { 0 } else { file_id };
         CacheKey { file_id, offset }
     }
 
-    /// Names the join of a key's entries from `sequence` down, after so many losses.
+    /// The key for the join of entry `sequence` with all older entries. `losses` is the number of salvages so far.
     fn of_join(losses: u64, sequence: u64) -> CacheKey {
         CacheKey { file_id: JOINS | losses, offset: sequence }
     }
 }
 
-/// What an entry holds.
+/// The content of a cache entry.
 #[derive(Clone, Debug)]
 enum Cached {
     /// Checked bytes of a file, or the result of a join.
     Bytes(Bytes),
     /// A row, in one allocation with its reference count, so that a hit touches fewer cache lines.
     Row(Arc<[u8]>),
-    /// The result of a join is the newest operand as it is. Its bytes are cached where the operand lies, and only there.
+    /// Marks a join that equals its newest operand. The bytes are cached only under the operand's own location.
     NewestOperand,
 }
 
@@ -158,9 +157,9 @@ struct Counters {
 }
 
 impl Cache {
-    /// A cache of at most `bytes`; 0 keeps nothing.
+    /// Creates a cache with a capacity of `bytes`; 0 disables it.
     ///
-    /// An entry of more than a shard (a 16th of the bytes, more of a small cache) is not kept.
+    /// Entries larger than a shard (1/16 of the capacity, or a larger fraction in a small cache) are not cached.
     pub(crate) fn new(bytes: u64) -> Cache {
         let entries = usize::try_from(bytes / ENTRY_BYTES_ESTIMATE).unwrap_or(usize::MAX);
         let options = OptionsBuilder::new()
@@ -187,12 +186,12 @@ impl Cache {
         }
     }
 
-    /// The bytes at `offset` of file `file_id`, from here or else by `read`, which may keep them here.
+    /// Returns the cached data at `offset` of file `file_id`. On a miss, calls `read`, which may insert it.
     ///
-    /// Cost, if they are here: a hash, a read lock of one shard and a reference count; nothing is copied.
+    /// Cost of a hit: a hash, a read lock on one shard and a reference count. Nothing is copied.
     ///
     /// # Errors
-    /// Those of `read`. [`Error::NotInMemory`] is no miss: the caller reads again where it can wait, and that is counted.
+    /// Those of `read`. [`Error::NotInMemory`] does not count as a miss, because the caller's blocking retry does.
     pub(crate) fn get_or_read(
         &self,
         class: CacheClass,
@@ -212,7 +211,7 @@ impl Cache {
         read
     }
 
-    /// The value at `offset` of file `file_id`, for a caller that reads it otherwise.
+    /// Looks up the value at `offset` of file `file_id`. On a miss, the caller reads it.
     pub(crate) fn value(&self, file_id: u64, offset: u64) -> Option<Bytes> {
         let found = self.find_bytes(file_id, offset);
         let counter = if found.is_some() { &self.values.hits } else { &self.values.misses };
@@ -220,21 +219,21 @@ impl Cache {
         found
     }
 
-    /// Keeps checked `bytes` of `offset` of file `file_id`. They should be an allocation of their own: a slice keeps all of
-    /// what it was cut from.
+    /// Caches the verified `bytes` at `offset` of file `file_id`. They should have their own allocation, because a slice keeps
+    /// its whole parent buffer alive.
     pub(crate) fn insert(&self, file_id: u64, offset: u64, bytes: Bytes) {
         self.insert_cached(CacheKey::of_file(file_id, offset), Cached::Bytes(bytes));
     }
 
-    /// Keeps a checked `value` as [`insert`](Cache::insert) does, if it was missed before or there is room.
+    /// Like [`insert`](Cache::insert), but only if `value` missed recently or the cache has room.
     pub(crate) fn offer(&self, file_id: u64, offset: u64, value: &Bytes) {
         self.offer_cached(CacheKey::of_file(file_id, offset), || Cached::Bytes(value.clone()));
     }
 
-    /// The value of a key whose newest entry is the operand with this sequence number, after so many
-    /// [`losses`](crate::version::Version::losses), if it was joined before.
+    /// Returns the cached join of a key whose newest entry is `operand` at `sequence`, for the given number of
+    /// [`losses`](crate::version::Version::losses).
     ///
-    /// Cost: as [`get_or_read`](Cache::get_or_read), if it is here; not counted.
+    /// Cost: that of a hit in [`get_or_read`](Cache::get_or_read). Not counted in the statistics.
     pub(crate) fn joined(&self, losses: u64, sequence: u64, operand: &Payload) -> Option<Payload> {
         match self.find(CacheKey::of_join(losses, sequence))? {
             Cached::NewestOperand => Some(operand.clone()),
@@ -243,7 +242,7 @@ impl Cache {
         }
     }
 
-    /// Keeps the result of a join, as [`offer`](Cache::offer) keeps a value.
+    /// Caches the result of a join, with the same admission policy as [`offer`](Cache::offer).
     pub(crate) fn offer_join(&self, losses: u64, join: &Join) {
         self.offer_cached(CacheKey::of_join(losses, join.sequence), || match join.is_newest {
             true => Cached::NewestOperand,
@@ -251,7 +250,7 @@ impl Cache {
         });
     }
 
-    /// What is here and how it was used; the numbers are read one after the other.
+    /// Returns the size and the lookup counts. They are not read atomically.
     pub(crate) fn statistics(&self) -> CacheStatistics {
         CacheStatistics {
             blocks: self.blocks.read(),

@@ -36,7 +36,7 @@ pub(super) struct RowValidity {
     generation: AtomicU64,
 }
 
-/// The state of the store that a row includes at least.
+/// The state of the store when a read began. The resulting row is at least this recent.
 #[derive(Clone, Copy)]
 pub(crate) struct RowStamp {
     generation: u64,

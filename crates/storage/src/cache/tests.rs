@@ -1,4 +1,4 @@
-//! The cache keeps its bound, and two of them keep the same things.
+//! The cache stays within its capacity and evicts deterministically.
 
 use bytes::Bytes;
 
@@ -7,7 +7,7 @@ use crate::entry::Payload;
 use crate::error::Error;
 use crate::fold::Join;
 
-/// What the cache has; a miss is counted.
+/// Looks up an entry, counting a hit or a miss.
 fn get(cache: &Cache, class: CacheClass, file_id: u64, offset: u64) -> Option<Bytes> {
     cache.get_or_read(class, file_id, offset, || Err(Error::Closed)).ok()
 }
@@ -47,7 +47,7 @@ fn two_caches_evict_alike_within_their_bound() {
     assert_eq!(statistics.blocks.hits + statistics.blocks.misses, 50_000);
 }
 
-/// The hits of one walk, written down: another process, machine or version that evicts differently is noticed.
+/// Pins the hit count of one access pattern, to detect eviction that differs between processes, machines or versions.
 #[test]
 fn eviction_is_the_same_everywhere() {
     let cache = Cache::new(400_000);
@@ -80,7 +80,7 @@ fn a_cache_of_nothing_and_a_value_above_a_shard_keep_nothing() {
     assert_eq!(small.statistics().entries, 0);
 }
 
-/// Values that are read once each neither enter a full cache nor push out what is there; a second miss lets one in.
+/// A full cache does not admit values that are read only once, so they evict nothing. It admits them on the second miss.
 #[test]
 fn a_full_cache_takes_values_at_their_second_miss_and_blocks_always() {
     let cache = Cache::new(200_000);
@@ -100,7 +100,7 @@ fn a_full_cache_takes_values_at_their_second_miss_and_blocks_always() {
     assert!(get(&cache, CacheClass::Block, 2, 0).is_some());
 }
 
-/// An empty result is a result; only where the newest operand is the result is that operand loaded.
+/// An empty join result must not be confused with the marker for a join that equals the newest operand.
 #[test]
 fn an_empty_join_is_not_taken_for_the_newest_operand() {
     let cache = Cache::new(1 << 20);

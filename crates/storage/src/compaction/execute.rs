@@ -1,18 +1,18 @@
 //! Executes one bounded unit of compaction or relocation.
 //!
-//! Called by the engine without any lock but the one that keeps compactions single; reads go on undisturbed.
+//! The engine holds only the lock that serializes compactions, so reads are not blocked.
 //!
 //! 1. One run per upper table of level 0, or one for the upper level; one run for the lower tables. A relocation has one
 //!    run over adjacent tables, which it rewrites in their own level.
-//! 2. Key by key: gather, fold with the inputs' floor, append to the outputs.
+//! 2. For each key, collect its entries, fold them and append the result to the outputs.
 //!    A large compaction may be cut into pieces by ranges of keys, which several threads run.
 //! 3. Stop before the next key once `budget_bytes` were taken from the inputs or written as values (in the last piece).
 //! 4. Inputs that end before that key are removed; inputs that reach it are trimmed to it (removed and added again
 //!    with a new bound); those not reached stay as they are.
 //!
 //! Invariants
-//! - At least one key is moved, so that repeating units comes to an end.
-//! - Nothing of the store changes here: the engine commits the [`Outcome`], or drops it.
+//! - Each unit moves at least one key, which guarantees progress.
+//! - The store is not modified here: the engine commits or discards the [`Outcome`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,40 +32,40 @@ use crate::version::{LiveTable, Version};
 use super::outputs::{Counts, Finished, OutputContext, OutputRules, Outputs};
 use super::pick::Inputs;
 
-/// Bytes of a key that name its partition: stored keys begin with the token, whose upper bits are the partition; 16 bits
-/// are as many as there can be.
+/// Length of the key prefix that identifies a partition. Stored keys begin with the token, whose upper bits (at most 16) are the
+/// partition number.
 const PARTITION_PREFIX_BYTES: usize = 2;
 
-/// What a unit works with.
+/// The parameters and dependencies of a unit of work.
 pub(crate) struct Job<'a> {
-    /// How new files are made.
+    /// The context for creating output files.
     pub(crate) context: OutputContext<'a>,
     /// Joins operands.
     pub(crate) merge: &'a dyn MergeOperator,
     /// Bytes to take from inputs, or to write as values, before stopping.
     pub(crate) budget_bytes: u64,
-    /// Value files that no value is to stay in.
+    /// Value files to empty: their live values are copied out.
     pub(crate) leaving: &'a BTreeSet<u64>,
-    /// Ranges whose older entries are left out.
+    /// Dropped ranges, whose older entries are discarded.
     pub(crate) dropped: &'a Arc<[DroppedRange]>,
 }
 
-/// What a unit did, to be committed.
+/// The result of a unit, ready to be committed.
 #[derive(Default)]
 pub(crate) struct Outcome {
-    /// Inputs that leave, or come back trimmed.
+    /// Input tables to remove, including those that are added again trimmed.
     pub(crate) removes: Vec<u64>,
     /// Trimmed inputs and new tables.
     pub(crate) adds: Vec<TableRecord>,
-    /// New tables, open.
+    /// Open handles of the new tables.
     pub(crate) opened: Vec<Arc<Table>>,
-    /// Inputs that leave for good.
+    /// Fully consumed input tables, whose files can be deleted.
     pub(crate) obsolete: Vec<Arc<Table>>,
-    /// Bytes of keys and values taken.
+    /// Bytes of keys and values consumed from the inputs.
     pub(crate) taken_bytes: u64,
-    /// Value files that a value could not be moved out of.
+    /// Value files that could not be emptied because a value is damaged.
     pub(crate) damaged: BTreeSet<u64>,
-    /// What was written.
+    /// Output statistics.
     pub(crate) counts: Counts,
 }
 
@@ -79,28 +79,28 @@ pub(crate) struct TableAt {
 }
 
 impl TableAt {
-    /// Names a table that was found in a version.
+    /// Identifies a table that was found in a version.
     pub(crate) fn of((level, live): (usize, &LiveTable)) -> TableAt {
         TableAt { level, file_id: live.file_id() }
     }
 }
 
-/// A range of the keys of a unit.
+/// A subcompaction: one key range of a unit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Piece {
-    /// The first key.
+    /// Start key (inclusive).
     start: Bytes,
-    /// The first key behind it; the last piece has none, and stops when its budget is spent.
+    /// End key (exclusive). The last piece has none, and stops when its budget is spent.
     end: Option<Bytes>,
 }
 
-/// What became of a piece.
+/// The result of merging one piece.
 pub(crate) struct PieceOutput {
-    /// What was written.
+    /// The completed output files.
     pub(crate) finished: Finished,
-    /// Bytes of keys and values taken.
+    /// Bytes of keys and values consumed from the inputs.
     pub(super) taken_bytes: u64,
-    /// The first key that was not taken.
+    /// The first key that was not consumed.
     pub(super) stopped_at: Option<Bytes>,
 }
 
@@ -160,7 +160,7 @@ pub(crate) fn merge_piece(
     merge_runs(job, runs, inputs.floor, budget_bytes)
 }
 
-/// The pieces of a unit, in order, as one outcome.
+/// Combines the results of a unit's pieces, given in key order.
 pub(crate) fn combine(version: &Version, inputs: &Inputs, parts: Vec<PieceOutput>) -> Outcome {
     let uppers = select(version, inputs.level, &inputs.uppers);
     let lowers = select(version, inputs.level + 1, &inputs.lowers);
@@ -183,7 +183,7 @@ pub(crate) fn relocate(
         live.file_id() == file_id || live.points_into(|id| job.leaving.contains(&id))
     };
     let table: Vec<LiveTable> = following.take_while(is_input).cloned().collect();
-    // Nothing is dropped: whether something lies below was not looked at.
+    // Deeper levels were not checked for older entries, so tombstones must be kept.
     let is_bold = seeded_bug(Mutant::RelocationTakesBottom);
     let floor = if is_bold { Floor::Bottom } else { Floor::Maybe };
     let runs = vec![chain(&table, &Piece::default())?];
@@ -227,7 +227,7 @@ fn merge_runs(
     Ok(PieceOutput { finished: outputs.finish()?, taken_bytes, stopped_at })
 }
 
-/// What the parts have made for `level`, and the first key that was not taken.
+/// Collects the outputs of `parts` as tables of `level`. Also returns the first key that was not consumed.
 pub(super) fn gather_parts(parts: Vec<PieceOutput>, level: usize) -> (Outcome, Option<Bytes>) {
     let mut outcome = Outcome::default();
     let mut stopped_at = None;
@@ -244,7 +244,7 @@ pub(super) fn gather_parts(parts: Vec<PieceOutput>, level: usize) -> (Outcome, O
     (outcome, stopped_at)
 }
 
-/// The named tables of a level, in visiting order.
+/// The tables of `level` with these ids, in lookup order.
 pub(super) fn select(version: &Version, level: usize, file_ids: &[u64]) -> Vec<LiveTable> {
     let tables = version.level(level).iter();
     let selected: Vec<_> =

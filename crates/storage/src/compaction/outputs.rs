@@ -2,15 +2,15 @@
 //!
 //! Used by compaction (many tables of `table_bytes`), by flush (one table, however large) and by relocation.
 //!
-//! 1. Each key's fold is appended; a table that has reached its size is finished before the next key.
-//! 2. Where a payload goes is decided by [`OutputRules`]: small ones into the table; large ones stay where they are, or are
-//!    written to the value file if they are nowhere yet or are to leave their file.
+//! 1. The folded entries of each key are appended. When a table reaches its target size, the next key starts a new one.
+//! 2. [`OutputRules`] decide where a payload is stored. Small ones go into the table. Large ones stay in their file, unless they
+//!    exist only in memory or their file is being emptied: then they go to the new value file.
 //! 3. `finish` completes the value file, then the tables, makes the names durable, and opens the tables for reading.
 //!
 //! Invariants
 //! - All entries of a key go into one table, so that tables of a level never overlap.
 //! - The value file is synced before the first table that points into it is finished.
-//! - Files of outputs that are not finished are removed; if that fails they are orphans for the next open.
+//! - Unfinished output files are removed. If that fails, the next open removes them as orphans.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,19 +30,19 @@ use crate::options::{Compression, Options};
 use crate::sstable::{Table, TableContext, TableMeta, TableShape, TableWriter};
 use crate::value_log::{Effort, SortedWriter, ValueKind, ValueWriter};
 
-/// Mints the ids of the store's files.
+/// Allocates file ids.
 #[derive(Debug)]
 pub(crate) struct FileIds {
     next: AtomicU64,
 }
 
 impl FileIds {
-    /// Continues at `next`.
+    /// Creates an allocator whose first id is `next`.
     pub(crate) fn starting_at(next: u64) -> FileIds {
         FileIds { next: AtomicU64::new(next) }
     }
 
-    /// An id that no file of the store has had.
+    /// Allocates an id that the store has never used.
     pub(crate) fn mint(&self) -> u64 {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         assert!(id < u64::MAX, "file ids are exhausted");
@@ -55,16 +55,16 @@ impl FileIds {
     }
 }
 
-/// What new files are made with.
+/// The dependencies for creating output files.
 #[derive(Clone, Copy)]
 pub(crate) struct OutputContext<'a> {
     /// Disk, cache and open value files.
     pub(crate) tables: TableContext<'a>,
-    /// Table shape.
+    /// The options that determine the table layout.
     pub(crate) options: &'a Options,
-    /// Names new files.
+    /// Allocates the ids of new files.
     pub(crate) file_ids: &'a FileIds,
-    /// Reads values that are to move, and knows the kinds of their files.
+    /// Reads the values to relocate, and looks up the kinds of their files.
     pub(crate) values: &'a dyn Values,
 }
 
@@ -79,9 +79,9 @@ pub(crate) trait Values: Fetch {
     }
 }
 
-/// Where payloads are, and where they shall not stay.
+/// Controls the placement of values, and the size and compression of output tables.
 pub(crate) struct OutputRules {
-    /// The segment of logged payloads.
+    /// For a flush, the log segment that contains the memtable's values.
     pub(crate) logged_in: Option<u64>,
     /// Value files to be emptied. For a flush, that can only be its segment.
     pub(crate) leaving: BTreeSet<u64>,
@@ -89,7 +89,7 @@ pub(crate) struct OutputRules {
     pub(crate) compression: Compression,
     /// A table that has reached this many bytes is finished.
     pub(crate) table_bytes: u64,
-    /// Keys whose entries are left out if their values are to leave their file and cannot be read.
+    /// Key ranges that the caller has repaired. An entry in them is discarded if its value must be moved but is unreadable.
     pub(crate) repaired: Vec<KeyRange>,
 }
 
@@ -98,7 +98,7 @@ pub(crate) struct Outputs<'a> {
     context: OutputContext<'a>,
     rules: OutputRules,
     writer: Option<TableWriter>,
-    /// With the id of its file.
+    /// The id and writer of the new value file.
     values: Option<(u64, ValueOutput)>,
     finished: Vec<TableWriter>,
     /// Value files with damage.
@@ -115,7 +115,7 @@ enum ValueOutput {
     Sorted(Box<SortedWriter>),
 }
 
-/// What was written.
+/// Output statistics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     /// Keys whose entries the merge operator refused to join, or with a damaged value among them.
@@ -129,7 +129,7 @@ pub(crate) struct Counts {
 }
 
 impl Counts {
-    /// Adds what other outputs wrote.
+    /// Adds `other` to these counts.
     pub(crate) fn add(&mut self, other: &Counts) {
         self.unfolded_keys += other.unfolded_keys;
         self.table_bytes += other.table_bytes;
@@ -140,16 +140,16 @@ impl Counts {
 
 /// Completed outputs.
 pub(crate) struct Finished {
-    /// In key order, open.
+    /// The new tables, opened and in key order.
     pub(crate) tables: Vec<Arc<Table>>,
-    /// Value files that a value could not be moved out of.
+    /// Value files that could not be emptied because a value is damaged.
     pub(crate) damaged: BTreeSet<u64>,
-    /// What was written.
+    /// Output statistics.
     pub(crate) counts: Counts,
 }
 
 impl<'a> Outputs<'a> {
-    /// Outputs placed as `rules` says.
+    /// Creates empty outputs that follow `rules`.
     pub(crate) fn new(context: OutputContext<'a>, rules: OutputRules) -> Outputs<'a> {
         Outputs {
             context,
@@ -163,7 +163,7 @@ impl<'a> Outputs<'a> {
         }
     }
 
-    /// Appends what is left of `key`, which is above all keys before it; returns the bytes of values written for it.
+    /// Appends the folded entries of `key`, which must be greater than all previous keys. Returns the value bytes written.
     pub(crate) fn add(&mut self, key: &[u8], fold: Fold) -> Result<u64, Error> {
         match fold {
             Fold::Nothing => Ok(0),
@@ -232,7 +232,7 @@ impl<'a> Outputs<'a> {
         Ok(written)
     }
 
-    /// Where a payload goes, and the bytes that were written for that; `None` if its entry is to be left out.
+    /// Decides where to store a payload. Returns the new payload and the value bytes written, or `None` to discard the entry.
     fn place(
         &mut self,
         key: &[u8],
@@ -262,7 +262,8 @@ impl<'a> Outputs<'a> {
                     }
                     Err(Error::Corrupt { .. }) if self.is_repaired(key) => return Ok(None),
                     Err(Error::Corrupt { .. }) => {
-                        // The damage stays where readers report it; the file cannot be emptied before it is repaired.
+                        // Keep the pointer, so that reads still report the damage. The file cannot be emptied until it is
+                        // repaired.
                         self.counts.damaged_values += 1;
                         self.damaged.insert(pointer.file_id);
                         (payload.clone(), 0)
@@ -311,7 +312,7 @@ impl<'a> Outputs<'a> {
         Ok((Payload::Stored(pointer), u64::from(pointer.bytes)))
     }
 
-    /// Tells the table writer of which kind the file of `pointer` is.
+    /// Declares the kind of `pointer`'s file to the table writer.
     fn declare(&mut self, pointer: &Pointer) {
         let writer = self.writer.as_mut().expect("the caller opened it");
         if writer.knows(pointer.file_id) {
@@ -329,7 +330,7 @@ impl<'a> Outputs<'a> {
         writer.declare(pointer.file_id, kind);
     }
 
-    /// Sets a table that has reached its size aside.
+    /// Ends the current table if it has reached the target size.
     fn make_room(&mut self) {
         if self.writer.as_ref().is_some_and(|writer| writer.bytes() >= self.rules.table_bytes) {
             self.finished.extend(self.writer.take());
@@ -356,7 +357,7 @@ impl<'a> Outputs<'a> {
 impl Drop for Outputs<'_> {
     fn drop(&mut self) {
         for (kind, file_id) in &self.created {
-            // Best effort: what stays is removed as an orphan at the next open.
+            // Best effort: the next open removes any remaining file as an orphan.
             let _ = self.context.tables.disk.remove(&kind.name(*file_id));
         }
     }

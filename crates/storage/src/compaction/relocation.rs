@@ -1,14 +1,14 @@
 //! Decides which value files to empty: a pure function of their sizes.
 //!
-//! Asked when no compaction is due; table-tested.
+//! Called when no compaction is due.
 //!
-//! 1. Garbage is what a value file holds beyond what a copy of its live values, with their keys, would take.
-//! 2. When all garbage exceeds a share of all bytes, the files with the greatest share of garbage are to be emptied, until
-//!    what would be left is below half of that. The share is small while nothing is written, and larger under load: a
-//!    file that waits gathers more garbage, so that less has to be copied.
+//! 1. A file's garbage is its size minus the space that a copy of its live values and their keys would take.
+//! 2. When total garbage exceeds a threshold, the files with the highest garbage ratio are chosen until the remainder is below
+//!    half the threshold. The threshold is higher under write load, because a file that waits accumulates more garbage and is
+//!    then cheaper to copy.
 //! 3. Emptying means to rewrite every table below level 0 that points into them; values are copied in key order. Level 0
 //!    is left alone: it is merged down soon enough.
-//! 4. A file is freed only after all those tables, so no more files are emptied together than the disk has room for.
+//! 4. A file is freed only after all those tables are rewritten, so free disk space limits how many are emptied together.
 //!
 //! Invariant: unless the disk is full, a file is chosen only if emptying it gains at least [`GARBAGE_PERCENT_OF_FILE`] of its
 //! bytes.
@@ -25,24 +25,24 @@ const GARBAGE_PERCENT_CALM: u64 = 12;
 /// Garbage at which emptying begins under load: disk use stays below about 1.5 times the live bytes.
 const GARBAGE_PERCENT_BUSY: u64 = 30;
 
-/// Least share of garbage of a file that is worth copying the rest: at 10 % ten bytes are copied to gain one.
+/// Minimum garbage percentage for a file to be worth emptying. At 10 %, nine bytes are copied to free one.
 const GARBAGE_PERCENT_OF_FILE: u64 = 10;
 
 /// Garbage at which emptying begins after many deletions.
 const GARBAGE_PERCENT_RECLAIM: u64 = 2;
 
-/// Least share of garbage of a file on a full disk. A file of relocated values has far less, so it is not chosen again.
+/// The same minimum on a full disk. A newly relocated file has far less garbage, so it is not chosen again.
 const GARBAGE_PERCENT_OF_FILE_FULL: u64 = 2;
 
-/// Bytes of a file that no copy could save: its header, and that of a record.
+/// Fixed overhead that does not count as garbage: the file header and one record header.
 const FILE_OVERHEAD_BYTES: u64 = 64;
 
-/// What the decision needs to know of a value file.
+/// The sizes of a value file, used to choose the files to empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FileShape {
     /// Bytes of the file.
     pub(crate) bytes: u64,
-    /// Bytes that a copy of what tables point to would take.
+    /// Bytes that a copy of its live values would take.
     pub(crate) live_bytes: u64,
 }
 
@@ -52,10 +52,10 @@ impl FileShape {
     }
 }
 
-/// Whether writers are at work.
+/// Whether the store is under write load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Demand {
-    /// They are: background work that can wait should.
+    /// Writes are arriving, so optional background work should wait.
     Busy,
     /// Nothing was written for a while.
     Calm,

@@ -1,14 +1,14 @@
-//! Writes one table anew without what of it cannot be read.
+//! Rewrites one table without its unreadable entries.
 //!
-//! Called by the engine, under the lock that keeps compactions single, once the caller has from elsewhere what is left out.
+//! The engine calls this under the compaction lock, after its caller has restored the lost keys from another source.
 //!
-//! 1. Look which ranges of keys the table cannot read (`Table::lost`); each must lie in what was repaired.
-//! 2. Fold what lies between them into new tables of the same level. Values in files that are to be left are copied; entries
-//!    of repaired keys whose values cannot be read are left out.
+//! 1. Find the table's unreadable key ranges (`Table::lost`). Each must lie within a repaired range.
+//! 2. Fold the entries between them into new tables of the same level, and copy values out of the files being emptied. Entries of
+//!    repaired keys are discarded if their values are unreadable.
 //!
 //! Invariants
-//! - Nothing is left out but what the caller says is repaired; damage that came since is an error, and nothing changes.
-//! - A table of level 0 becomes at most one: they are ordered by their age.
+//! - Only entries in repaired ranges are discarded. Newer damage to the table is an error, and nothing changes.
+//! - A table of level 0 is never split, because that level is ordered by age.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::version::{LiveTable, Version};
 use super::execute::{Job, Outcome, PieceOutput, TableAt, gather_parts, retire, select};
 use super::outputs::{OutputRules, Outputs};
 
-/// Writes a table anew in its level, without what of `repaired` cannot be read.
+/// Rewrites a table in its level, discarding unreadable entries within `repaired`.
 pub(crate) fn salvage(
     job: &Job<'_>,
     version: &Version,
@@ -54,7 +54,7 @@ pub(crate) fn salvage(
     Ok(outcome)
 }
 
-/// What of the part that lives cannot be read.
+/// The unreadable key ranges in the untrimmed part of a table.
 pub(crate) fn live_lost(live: &LiveTable) -> Result<Vec<KeyRange>, Error> {
     let mut lost = live.table.lost(&mut |_| {})?;
     lost.retain(|range| range.last >= *live.key_first());
@@ -64,7 +64,7 @@ pub(crate) fn live_lost(live: &LiveTable) -> Result<Vec<KeyRange>, Error> {
     Ok(lost)
 }
 
-/// Copies what lies between the ranges of `lost`; returns the bytes taken.
+/// Copies the entries outside the `lost` ranges. Returns the bytes consumed.
 fn copy_between(
     job: &Job<'_>,
     live: &LiveTable,
@@ -74,14 +74,14 @@ fn copy_between(
     let mut taken_bytes = 0;
     let mut start: Vec<u8> = Vec::new();
     let ends = lost.iter().map(|range| Some(range.first.as_ref())).chain([None]);
-    // The least key behind a range; behind the last range nothing is looked for.
+    // Resume at the smallest key after each lost range. The final, empty start key is a placeholder.
     let starts = lost.iter().map(|range| [range.last.as_ref(), &[0]].concat()).chain([Vec::new()]);
     for (end, next) in ends.zip(starts) {
         let run = Run::Table(live.part().cursor(&start, end)?);
         let mut merged = MergedRuns::new(vec![run], Arc::clone(job.dropped));
         let mut stack = Stack::default();
         while let Some(key_bytes) = merged.next_key(&mut stack)? {
-            // Whether something lies below was not looked at.
+            // Deeper levels were not checked for older entries.
             let fold = stack.fold(merged.key(), Floor::Maybe, job.merge, job.context.values)?;
             outputs.add(merged.key(), fold)?;
             taken_bytes += key_bytes;

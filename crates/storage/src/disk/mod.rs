@@ -1,4 +1,4 @@
-//! The seam to the operating system: everything the engine asks of a disk.
+//! The file system abstraction through which the engine does all its I/O.
 //!
 //! [`RealDisk`] is the shipped implementation and the only file of this crate that touches `std::fs`; tests and the
 //! simulator bring their own, which may lose, tear and damage what was not synced.
@@ -31,7 +31,7 @@ pub use real::RealDisk;
 
 /// A directory tree that survives the process.
 pub trait Disk: Send + Sync + 'static {
-    /// Opens `path` as `how` says.
+    /// Opens `path` in the given mode.
     fn open(&self, path: &str, how: OpenHow) -> io::Result<Box<dyn DiskFile>>;
 
     /// Renames `from` to `to`, replacing `to` atomically. Durable after [`sync_dir`](Disk::sync_dir).
@@ -52,10 +52,10 @@ pub trait Disk: Send + Sync + 'static {
     /// Bytes an unprivileged process may still write.
     fn free_bytes(&self) -> io::Result<u64>;
 
-    /// Creates `path` with `bytes` of disk space set aside for it, or replaces it; what is in it does not matter.
+    /// Creates or replaces `path` and preallocates `bytes` of disk space for it. Its content is unspecified.
     ///
     /// # Errors
-    /// Any, and then there is no such file: a disk need not be able to.
+    /// Any I/O error, including lack of support for preallocation. No file is left behind.
     fn allocate(&self, path: &str, bytes: u64) -> io::Result<()>;
 
     /// Locks `path` (created if missing) against other processes and other engines, until the guard drops.
@@ -67,13 +67,13 @@ pub trait DiskFile: Send + Sync + 'static {
     /// Reads into `buffer` from `offset`; returns the count, which may be short; 0 means end of file.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize>;
 
-    /// Fills `buffer` from `offset` without waiting for the device; false if the system's memory does not have all of it, or
-    /// if the disk cannot tell.
+    /// Fills `buffer` from `offset` without blocking on the device. Returns false if the data is not entirely in the page cache,
+    /// or if that cannot be determined.
     fn read_in_memory(&self, _offset: u64, _buffer: &mut [u8]) -> bool {
         false
     }
 
-    /// Has the device begin to read these bytes into the system's memory, and returns at once. A disk may ignore it.
+    /// Starts reading this range into the page cache, and returns immediately. Implementations may ignore the hint.
     fn prefetch(&self, _offset: u64, _bytes: u64) {}
 
     /// Writes from `bytes` at `offset`, extending the file; returns the count, which may be short.
@@ -108,19 +108,19 @@ pub enum OpenHow {
 /// Holds an exclusive lock until dropped.
 pub trait Lock: Send + Sync {}
 
-/// Why [`Disk::lock_exclusive`] gave no lock.
+/// Why [`Disk::lock_exclusive`] failed.
 #[derive(Debug)]
 pub enum LockError {
     /// Another process or engine holds it.
     Held {
-        /// The lock file, as the operator would find it.
+        /// The path of the lock file, for error messages.
         path: String,
     },
     /// The disk failed.
     Failed {
-        /// The lock file, as the operator would find it.
+        /// The path of the lock file, for error messages.
         path: String,
-        /// The device's answer.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }

@@ -3,8 +3,8 @@
 //! Handed to [`Engine::open`](crate::Engine::open) by the node. Every call is one or two system calls.
 //!
 //! 1. Paths are joined below the root directory given to [`RealDisk::new`].
-//! 2. A directory is synced through a handle that stays open from its first use on: a directory that could not be opened
-//!    because no more files may be open would pass for one that could not be synced.
+//! 2. Directory handles stay open after their first use. Otherwise, reaching the open file limit would look like a failed
+//!    directory sync.
 //! 3. Locks are `flock(2)`: they end with the process, so that kill −9 leaves no stale lock.
 //!
 //! Invariant: this is the only file of the crate that names `std::fs`.
@@ -21,8 +21,8 @@ use rustix::fs::{FallocateFlags, FlockOperation};
 
 use super::{Disk, DiskFile, Lock, LockError, OpenHow, SyncError};
 
-/// Longest read that is tried in the page cache alone: a block, or a value of the default size. Copying it takes about 1 µs,
-/// which a thread that must not wait can afford.
+/// Maximum size of a page-cache-only read: a block, or a value of the default size. Copying it takes about 1 µs, which is
+/// acceptable on a thread that must not block.
 const MEMORY_READ_BYTES_MAX: usize = 16 << 10;
 
 /// A directory of the host's file system.
@@ -151,7 +151,7 @@ fn create_dir_durably(path: &Path) -> io::Result<()> {
         _ => Path::new("."),
     };
     create_dir_durably(parent)?;
-    // Opened first: what exists is taken for durable by the next call.
+    // Open the parent first. If that failed after the directory was created, the next call would assume it is durable.
     let above = File::open(parent)?;
     match std::fs::create_dir(path) {
         Ok(()) => above.sync_all(),
@@ -167,7 +167,7 @@ struct RealFile {
 
 impl DiskFile for RealFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
-        // Not libc's: its cancellation point costs 2 % of a read from the page cache.
+        // Avoid libc's `pread`: its cancellation point costs 2 % of a read from the page cache.
         Ok(rustix::io::pread(&self.file, buffer, offset)?)
     }
 

@@ -1,4 +1,4 @@
-//! `RealDisk` keeps the promises of `Disk` that the engine leans on.
+//! `RealDisk` provides the `Disk` guarantees that the engine relies on.
 
 use super::{Disk, LockError, OpenHow, RealDisk};
 

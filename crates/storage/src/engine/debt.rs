@@ -1,7 +1,7 @@
-//! Work that waits for maintenance, and how writers slow down before they would have to do it themselves.
+//! The maintenance backlog, and write throttling to avoid stalls.
 //!
-//! A writer that finds level 0 full stalls for a whole compaction, which takes seconds in a large store. So from two thirds of that
-//! bound on, writers should pause after each write, and twice as long with about each further table.
+//! A writer that finds level 0 full stalls for a whole compaction, which takes seconds in a large store. So once level 0 is two
+//! thirds full, writers should pause after each write. The pause roughly doubles with each additional table.
 //!
 //! Source: RocksDB's `level0_slowdown_writes_trigger`.
 
@@ -11,16 +11,16 @@ use std::time::Duration;
 use super::Engine;
 use crate::options::Options;
 
-/// The first pause for each byte: it limits a writer to 250 MB/s.
+/// The initial pause per byte written. It limits a writer to 250 MB/s.
 const PAUSE_NANOS_PER_BYTE: u64 = 4;
 
-/// Lengths of the pause between the first one and a full level 0. The last limits a writer to 4 MB/s.
+/// Number of throttling steps before level 0 is full. Each doubles the pause, and the last limits a writer to 4 MB/s.
 const PAUSE_STEPS: usize = 7;
 
 /// The backlog of the rewrite, as a percentage of its limit, from which it is overdue.
 const OVERDUE_PERCENT: u64 = 50;
 
-/// Work that waits, of the kinds that writers would have to do themselves.
+/// The flush and compaction backlog. Writers stall when it reaches its limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Debt {
     /// Tables in level 0.
@@ -30,7 +30,7 @@ pub struct Debt {
 }
 
 impl Engine {
-    /// The debt of this moment. Unlike [`statistics`](Engine::statistics), it takes no lock and looks at no file.
+    /// The current backlog. Unlike [`statistics`](Engine::statistics), this takes no lock and does not iterate over files.
     pub fn debt(&self) -> Debt {
         let tree = self.store.tree.load();
         let tables_l0 = tree.version.level(0).len() as u64;

@@ -1,14 +1,13 @@
-//! [`DemandMeter`]: whether something is being written, judged without a clock.
+//! [`DemandMeter`]: detects write activity without a clock.
 //!
-//! Asked once per call of maintenance.
+//! Sampled once per maintenance call.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::progress::Work;
 use crate::compaction::Demand;
 
-/// Calls of maintenance without a write between them after which the store counts as calm: a writer that lost its
-/// processor for a moment is still at work.
+/// Consecutive maintenance calls without a write before the store counts as calm. This tolerates a briefly preempted writer.
 const CALM_CALLS: u64 = 4;
 
 /// Calls in about ten seconds, on a node whose maintenance has nothing to do.
@@ -27,12 +26,12 @@ pub(super) enum Rewriting {
     Everything,
 }
 
-/// Compares what is visible from call to call.
+/// Compares the visible sequence number between maintenance calls.
 #[derive(Default)]
 pub(super) struct DemandMeter {
-    /// What was visible at the last call.
+    /// The visible sequence number at the last call.
     sequence_seen: AtomicU64,
-    /// Calls since something became visible.
+    /// Calls since the sequence number last changed.
     calm_calls: AtomicU64,
     /// Calls since the last flush.
     unflushed_calls: AtomicU64,
@@ -59,7 +58,7 @@ impl DemandMeter {
         if is_light { Rewriting::Early } else { Rewriting::InBatches }
     }
 
-    /// Whether something was written between the last calls, given that `sequence` is visible now.
+    /// Records the visible `sequence`, and returns whether there were writes during the last few calls.
     pub(super) fn observe(&self, sequence: u64) -> Demand {
         if self.sequence_seen.swap(sequence, Ordering::Relaxed) != sequence {
             self.calm_calls.store(0, Ordering::Relaxed);

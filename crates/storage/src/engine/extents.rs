@@ -16,8 +16,8 @@ const GAP_BYTES_MAX: u64 = 1_024;
 /// Bytes of values in a page from which the scan is expected to continue, so that reading ahead pays.
 const LONG_SCAN_BYTES: u64 = 16 << 10;
 
-/// The values behind `wanted`, which it sorts by position. Each is stored in the place that comes with its pointer. With a
-/// `packer`, they are packed.
+/// Sorts `wanted` by file position, and reads each value into the slot paired with its pointer. With a `packer`, the values are
+/// packed.
 pub(super) fn read_values(
     version: &Version,
     wanted: &mut [(Pointer, &mut Bytes)],

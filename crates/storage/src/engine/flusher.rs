@@ -56,7 +56,7 @@ impl Flusher {
         self.flush(&self.running.lock(), Rewriting::Paused)
     }
 
-    /// The same, unless another thread is flushing.
+    /// Like `flush_oldest`, but does nothing if another thread is flushing.
     pub(super) fn try_flush_oldest(&self, rewriting: Rewriting) -> Result<Option<Work>, Error> {
         self.running.try_lock().map_or(Ok(None), |running| self.flush(&running, rewriting))
     }
@@ -69,7 +69,8 @@ impl Flusher {
         Ok(())
     }
 
-    /// Drops the entries of `ranges` up to `sequence`, after the running flush and compaction, which do not know of the drop.
+    /// Drops the entries of `ranges` up to `sequence`. Waits for any running flush and compaction, which would not apply the
+    /// drop.
     pub(super) fn drop_ranges(&self, ranges: &[Range<&[u8]>], sequence: u64) -> Result<(), Error> {
         let _running = self.running.lock();
         self.compactor.drop_ranges(ranges, sequence)

@@ -1,6 +1,6 @@
-//! Whether the engine may still write, and read.
+//! Tracks whether the engine accepts reads and writes.
 //!
-//! Checked at the top of every verb; shared with snapshots.
+//! Checked at the start of every operation, and shared with snapshots.
 //!
 //! 1. `Open` → `Closed` by [`Engine::close`](super::Engine::close): writes fail, reads work.
 //! 2. Any → `Poisoned` by the first failed sync or log append: everything fails until the store is opened again.
@@ -12,15 +12,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::error::Error;
 
-/// Whether an engine serves.
+/// The operating state of an engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Status {
-    /// Reads and writes.
+    /// Accepts reads and writes.
     Open,
     /// Reads only, after [`Engine::close`](super::Engine::close).
     Closed,
-    /// Nothing, after a failed sync.
+    /// Rejects all operations, after a failed sync.
     Poisoned,
 }
 
@@ -60,7 +60,7 @@ impl Health {
         let _ = self.poison.set(cause.to_owned());
     }
 
-    /// Passes `result` on, and remembers if it says that the engine is poisoned.
+    /// Returns `result` unchanged, and poisons the engine if it is `Error::Poisoned`.
     pub(super) fn settle<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
         if let Err(Error::Poisoned { cause }) = &result {
             self.poison(cause);

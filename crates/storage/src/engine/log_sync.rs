@@ -1,6 +1,6 @@
 //! [`LogSync`]: makes segments of the log durable, one plan at a time.
 //!
-//! Asked by writers, by maintenance and by flushes, which may run at once.
+//! Called concurrently by writers, maintenance and flushes.
 //!
 //! Invariants
 //! - A segment whose sync failed is never synced again: the kernel may have marked the lost pages clean.
@@ -27,12 +27,12 @@ pub(super) struct LogSync {
 }
 
 impl LogSync {
-    /// Syncs the log whose state is `durable`.
+    /// Creates the syncer for the log that `durable` tracks.
     pub(super) fn new(durable: Arc<Durable>, store: Arc<Store>) -> LogSync {
         LogSync { running: Mutex::new(()), durable, store }
     }
 
-    /// Carries out a plan of the log; what another thread has synced since is left out.
+    /// Runs the syncs in `plan`, skipping those that another thread has completed in the meantime.
     ///
     /// # Errors
     /// [`Error::Poisoned`] if a sync fails, now or ever before.

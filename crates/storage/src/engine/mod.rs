@@ -13,7 +13,7 @@
 //! Store        disk, cache, manifest, and the tree that reads see
 //! ```
 //!
-//! 1. Writes go to the [`Writer`]; reads (`read.rs`) take a view of one moment from the [`Store`], without locks.
+//! 1. Writes go to the [`Writer`]. Reads (`read.rs`) take a point-in-time view from the [`Store`], without locks.
 //! 2. [`maintain`](Engine::maintain) does one bounded unit of background work per call.
 //! 3. `scrub.rs` finds damaged files, `survey.rs` says which keys cannot be read because of them, and the [`Compactor`] replaces them.
 //! 4. `reclaim/` decides when deleted data is worth a flush and a compaction of its own.
@@ -131,16 +131,16 @@ pub struct Engine {
 impl Engine {
     /// Opens the store at the root of `disk`, creating it if there is none.
     ///
-    /// After a crash the log is replayed and logged again; every acknowledged write is there, and whatever else is
-    /// there is a prefix of what was being written.
+    /// After a crash, the log is replayed and copied to a new segment. Every acknowledged write is recovered, possibly followed
+    /// by a prefix of the writes that were in flight.
     ///
-    /// Cost: reads the log, and filters and top index of every table; writes the log again. On a full disk the reserve is
-    /// given up for that.
+    /// Cost: reads and rewrites the log, and reads the filters and top index of every table. On a full disk, the reserve is
+    /// released to make room.
     ///
     /// # Errors
-    /// [`Error::Locked`] if another engine has it open. [`Error::Corrupt`] if anything that was durable is damaged or
-    /// missing: nothing is changed then. [`Error::InvalidOptions`]; [`Error::Disk`]; [`Error::Poisoned`] if a sync
-    /// failed (open again, on a sound disk).
+    /// [`Error::Locked`] if another engine has the store open. [`Error::Corrupt`] if durable data is damaged or missing, in which
+    /// case nothing is changed. [`Error::InvalidOptions`]; [`Error::Disk`]; [`Error::Poisoned`] if a sync failed (reopen on a
+    /// healthy disk).
     pub fn open(
         disk: Arc<dyn Disk>,
         options: Options,
@@ -209,11 +209,11 @@ impl Engine {
         self.writer.write(batch)
     }
 
-    /// The same, if it has to wait for nothing; otherwise gives the batch back unwritten.
+    /// Like `write`, but returns the batch unwritten if the call would block.
     ///
-    /// A write has to wait for nothing with [`Durability::Periodic`](crate::Durability::Periodic), while no other thread
-    /// writes and neither a flush nor a compaction is due. An append to a file then costs less than handing the batch to
-    /// another thread.
+    /// A write does not block if durability is [`Durability::Periodic`](crate::Durability::Periodic), the batch requires no sync,
+    /// no other thread is writing, and no flush or compaction is needed first. The append then costs less than handing the batch
+    /// to another thread.
     ///
     /// # Errors
     /// As [`write`](Engine::write).
@@ -221,11 +221,11 @@ impl Engine {
         self.writer.try_write(batch)
     }
 
-    /// Drops everything that was written so far for keys in `start..end`: a partition that has moved away. Durable on
-    /// return; snapshots taken before still see it; what is written later stays.
+    /// Deletes all existing keys in `start..end`, for example a partition that has moved away. Durable on return. Earlier
+    /// snapshots and later writes are unaffected.
     ///
-    /// Cost: one edit of the manifest, whatever the range holds, after running flushes and compactions have ended.
-    /// Disk space of tables in the range is free at once, the rest when maintenance has rewritten what holds a part of it.
+    /// Cost: waits for running flushes and compactions, then writes one manifest edit, regardless of the range's size. Tables
+    /// entirely within the range are freed immediately, and the rest once maintenance has rewritten the overlapping tables.
     ///
     /// # Errors
     /// Nothing is dropped: [`Error::Closed`], [`Error::Overloaded`], [`Error::Disk`]. Unknown: [`Error::Poisoned`].
@@ -233,7 +233,7 @@ impl Engine {
         self.drop_ranges(&[range])
     }
 
-    /// The same for several ranges, with one edit of the manifest.
+    /// Drops several ranges with one manifest edit.
     ///
     /// # Errors
     /// As [`drop_range`](Engine::drop_range).
@@ -290,17 +290,17 @@ impl Engine {
         self.writer.sync()
     }
 
-    /// Reads one live table or value file again, from the disk and not from the cache, and checks all of it.
+    /// Verifies one live table or value file in full, bypassing the cache.
     ///
-    /// A cycle begins at [`ScrubPosition::default`] and ends when a step has no `next`; files that come and go meanwhile are
-    /// checked in this cycle or the next. `on_read` is called with the bytes of every block and record after it was read;
-    /// it may block, to keep the scrub below a rate.
+    /// A cycle begins at [`ScrubPosition::default`] and ends when a step has no `next`. Files created in the meantime are checked
+    /// in this cycle or the next. `on_read` is called with the size of each block or record read, and may block to limit the
+    /// rate.
     ///
-    /// Cost: one file, of a table at most about `table_bytes`, of a value file about `wal_segment_bytes_max`; memory for one
-    /// block or record. Holds no lock; the file stays as long as it is read.
+    /// Cost: reads one file, up to about `table_bytes` for a table or `wal_segment_bytes_max` for a value file. Keeps one block
+    /// or record in memory. Holds no lock, but pins the file while reading it.
     ///
     /// # Errors
-    /// [`Error::Poisoned`]. Damage, and a file that cannot be read, are no errors but in the step.
+    /// [`Error::Poisoned`]. Damaged or unreadable files are reported in the returned step instead.
     pub fn scrub(
         &self,
         from: ScrubPosition,
@@ -309,7 +309,7 @@ impl Engine {
         scrub::scrub(&self.store, from, on_read)
     }
 
-    /// Which keys cannot be read because `file`, which the scrub or an error named, is damaged.
+    /// Finds the keys that are unreadable because of damage to `file`, a name reported by the scrub or an error.
     ///
     /// Cost: reads a table; for a value file, all tables that point into it and the values that they point to there. `on_read`
     /// is called with the bytes of every table. Holds no lock.
@@ -321,15 +321,13 @@ impl Engine {
         survey::survey(&self.store, file, on_read)
     }
 
-    /// Writes one table anew that needs the damaged `file`, without what of the keys `repaired` (ascending, without overlap)
-    /// cannot be read: the table itself, or one that points into the value file. To be repeated while it says
-    /// [`Salvaged::More`].
+    /// Rewrites one table that depends on the damaged `file`: the file itself, or a table that points into it. Unreadable entries
+    /// within `repaired` (ascending, without overlap) are discarded. Repeat while it returns [`Salvaged::More`].
     ///
-    /// What was left out is gone, and older entries of these keys show again: for values that are joins, once the caller
-    /// has written all that others know of the keys.
+    /// Discarded entries are lost, and older entries of their keys become visible again. This is safe for joined values once the
+    /// caller has written everything that other replicas hold for these keys.
     ///
-    /// Cost: reads and writes one table, and the values that it has in the file. Waits for a running compaction, and keeps
-    /// others waiting.
+    /// Cost: reads and writes one table and its values in `file`. Waits for a running compaction, and blocks new ones.
     ///
     /// # Errors
     /// [`Error::Corrupt`] if other keys are lost, too: ask [`survey`](Engine::survey) again. [`Error::Disk`],
@@ -348,8 +346,8 @@ impl Engine {
         ValueSizes::of(&self.store.tree.version())
     }
 
-    /// Counters and sizes, each of its own moment. Waits for no I/O, except a running removal of files and the
-    /// making of a log segment ahead of its use.
+    /// Returns counters and sizes, which are not read atomically. Waits for no I/O, except for a file removal or the creation of
+    /// a spare log segment that is in progress.
     pub fn statistics(&self) -> Statistics {
         let (store, tree) = (&*self.store, self.store.tree.load_full());
         let shape = |level| {
@@ -386,7 +384,7 @@ impl Engine {
     /// directory stays locked until the engine is dropped. Closing twice is no error.
     ///
     /// # Errors
-    /// As a flush; the engine is closed all the same, and what was not flushed is still in the log.
+    /// Those of a flush. The engine is closed regardless, and unflushed writes remain in the log.
     pub fn close(&self) -> Result<(), Error> {
         self.writer.close()
     }
@@ -394,11 +392,11 @@ impl Engine {
     /// One call of maintenance:
     ///
     /// 1. Unlink files that no version needs and no reader holds any more.
-    /// 2. Make the next log segment before the active one is full, so that no writer waits for that.
+    /// 2. Create the next log segment before the active one is full, so that writers need not wait for it.
     /// 3. Flush the oldest sealed memtable, if there is one. An idle store seals the active one first.
-    /// 4. Sync the log when much of it is not durable.
-    /// 5. Otherwise do one unit of compaction or relocation, or a piece of one that another thread is at.
-    /// 6. While nothing is written, read the key tree into the cache.
+    /// 4. Sync the log if it has many unsynced bytes.
+    /// 5. If nothing was flushed, run one unit of compaction or relocation, or help with another thread's unit.
+    /// 6. While there are no writes, preload the key tree into the cache.
     fn maintain_once(
         &self,
         budget: Budget,
@@ -420,7 +418,7 @@ impl Engine {
         let has_sealed = !self.store.tree.load().sealed.is_empty();
         let step = self.compactor.step(flushed, budget, demand, rewriting)?;
         let did = match step.did {
-            // A table that cannot be read is no reason to stop: reads of it report the error.
+            // Ignore errors while warming the cache: reads of the table will report them.
             None if demand == Demand::Calm => self.warmer.warm_table(&self.store).unwrap_or(None),
             did => did,
         };

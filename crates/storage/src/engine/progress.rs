@@ -1,4 +1,4 @@
-//! What a call of maintenance may do, and what it has done.
+//! The budget and the result of a maintenance call.
 
 /// How much one [`Engine::maintain`](super::Engine::maintain) may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -8,20 +8,20 @@ pub struct Budget {
 }
 
 impl Default for Budget {
-    /// 32 MiB: about 0.3 s of one core at 100 MB/s, short enough between two looks at the flush queue.
+    /// 32 MiB: about 0.3 s on one core at 100 MB/s, so pending flushes are checked often enough.
     fn default() -> Budget {
         Budget { bytes: 32 * 1_024 * 1_024 }
     }
 }
 
-/// What one [`Engine::maintain`](super::Engine::maintain) has done.
+/// The result of one [`Engine::maintain`](super::Engine::maintain) call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
     /// There is nothing to do, or other threads do it: wait for more writes.
     Idle,
     /// A unit was done.
     Worked {
-        /// Which kind.
+        /// The kind of work done.
         did: Work,
         /// Whether to call again at once.
         pending: Pending,
@@ -44,8 +44,8 @@ pub enum Work {
 /// Whether more background work is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pending {
-    /// Not until more is written.
+    /// No work is due until more is written.
     Nothing,
-    /// Yes.
+    /// More work is due now.
     More,
 }

@@ -1,4 +1,4 @@
-//! The reading verbs of [`Engine`]: what they promise. `view.rs` keeps it.
+//! The read API of [`Engine`], implemented in `view.rs`.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,17 +21,17 @@ impl Engine {
     /// Concurrent with everything; no lock is held while the disk is read.
     ///
     /// # Errors
-    /// [`Error::Corrupt`], [`Error::Disk`] or [`Error::Merge`] concern this key; [`Error::Poisoned`] all.
+    /// [`Error::Corrupt`], [`Error::Disk`] and [`Error::Merge`] affect this key. [`Error::Poisoned`] affects all keys.
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         self.store.health.check_readable()?;
         let tree = self.store.tree.load();
         self.store.view(&tree).get(key, CacheUse::Fill)
     }
 
-    /// The same from memory alone: for a caller that must not wait for the disk, and asks again with [`get`](Engine::get) where it
-    /// may.
+    /// Reads `key` without blocking on the disk. If the data is not in memory, the caller should retry with [`get`](Engine::get)
+    /// on a thread that may block.
     ///
-    /// Cost: memory.
+    /// Cost: memory accesses only.
     ///
     /// # Errors
     /// [`Error::NotInMemory`]; otherwise as [`get`](Engine::get).
@@ -40,7 +40,7 @@ impl Engine {
         self.find_in_memory(key, |value| self.store.cache.offer_row(stamp, key, value))
     }
 
-    /// The same for a key that is about to be written: the result is not cached.
+    /// Like `get_in_memory`, but does not cache the row. For a key that is about to be written.
     ///
     /// # Errors
     /// As [`get_in_memory`](Engine::get_in_memory).
@@ -90,8 +90,8 @@ impl Engine {
         Ok(self.store.view(&tree).get(key, CacheUse::MemoryOnly)?.inspect(on_miss))
     }
 
-    /// Has the device begin to read the values of `keys`, about `bytes_max` of them. Gets of these keys then wait for all reads
-    /// at once. It reports no error: the get of the key does.
+    /// Starts reading the values of `keys`, up to about `bytes_max`, so that the disk reads for subsequent gets run in parallel.
+    /// Errors are ignored here and reported by the get.
     ///
     /// Cost: as [`get`](Engine::get) for each key, without the wait for its value.
     pub fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>, bytes_max: usize) {
@@ -106,9 +106,9 @@ impl Engine {
         }
     }
 
-    /// Entries of the range `start..end` in key order, up to `limit`, and where to go on.
+    /// Returns the entries of `start..end` in key order, up to `limit`, and the start of the next page.
     ///
-    /// Each page is a view of its own moment; for a consistent walk over pages take a [`snapshot`](Engine::snapshot).
+    /// Each page reflects a different point in time. For consistency across pages, use a [`snapshot`](Engine::snapshot).
     ///
     /// # Errors
     /// As [`get`](Engine::get), for any key of the page.
@@ -118,7 +118,7 @@ impl Engine {
         self.store.view(&tree).scan(range, limit, &|_| true)
     }
 
-    /// The same of those keys that `takes` names. The others are looked at all the same, and count for the end of a page.
+    /// Like `scan`, but returns only the keys that `takes` accepts. Other keys still count towards the limit on keys examined.
     ///
     /// # Errors
     /// As [`scan`](Engine::scan).
@@ -152,7 +152,7 @@ impl Engine {
         self.store.view(&tree).scan_packed(range, limit, takes, Some(packer))
     }
 
-    /// Keys of the range `start..end` in key order, with the digests of their values: what a comparison of replicas needs.
+    /// Returns the keys of `start..end` in order, with the digests of their values. Used to compare replicas.
     ///
     /// Cost: reads no separated value, unless operands of a key have to be joined.
     ///
@@ -164,7 +164,7 @@ impl Engine {
         self.store.view(&tree).scan_digests(range, limit, &|_| true)
     }
 
-    /// The same of those keys that `takes` names, as in [`scan_some`](Engine::scan_some).
+    /// Like `scan_digests`, but filters keys with `takes`, as [`scan_some`](Engine::scan_some) does.
     ///
     /// # Errors
     /// As [`scan_digests`](Engine::scan_digests).

@@ -1,20 +1,20 @@
-//! Opening a store: after a clean close and after a crash alike.
+//! Opens a store. The procedure is the same after a clean close and after a crash.
 //!
 //! Called by `Engine::open` only; nothing is served before it returns.
 //!
 //! 1. Lock the directory; read `CURRENT` and the manifest; open every table it lists.
 //! 2. Replay the live log segments, oldest first, into a memtable, and append every record to a draft segment.
-//! 3. Publish the draft (sync, rename, directory sync): what was only readable before is durable now.
+//! 3. Publish the draft (sync, rename, directory sync). This copy, the *relog*, makes all replayed records durable.
 //! 4. Write a new manifest that begins the log at that segment, and switch `CURRENT` to it.
 //! 5. Remove every file of ours that is not live: orphans of flush and compaction, old segments, temporary files.
 //!
 //! Invariants
-//! - A crash at any point of this leaves a store that opens to the same content: a draft is ignored until it has its
-//!   name, and from then on replaces the segments before it (`Origin::Relog`), whether or not the manifest knows yet.
-//! - A relog is only as good as the manifest it was made from: if a power loss takes an edit that was readable but not
-//!   synced (a killed flush), the relog made on top of it is abandoned, and the segments before it are replayed again.
-//! - A missing table, manifest or segment is corruption, never an empty one.
-//! - Bytes that can be read after a crash are not trusted to be on the platter: they are written and synced again.
+//! - A crash at any step leaves a store that opens with the same content. A draft is ignored until it is renamed. From then on it
+//!   replaces the earlier segments (`Origin::Relog`), even if the manifest does not refer to it yet.
+//! - A relog depends on the manifest state that it was built from. If a power loss discards an edit that was readable but not
+//!   synced (from a killed flush), the relog is abandoned and the earlier segments are replayed again.
+//! - A missing table, manifest or segment is corruption. It is never treated as empty.
+//! - Data that is readable after a crash may exist only in the page cache, so it is written and synced again.
 //!
 //! Source: Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020.
 
@@ -45,10 +45,10 @@ use crate::wal::{
 use super::store::{Recovered, Store};
 use super::tree::Tree;
 
-/// A store that was opened, with what its engine needs besides.
+/// A recovered store, with its log and directory lock.
 pub(super) struct Opened {
     pub(super) store: Store,
-    /// The log, whose only segment holds what the memtable holds.
+    /// The log. Its only segment has the same content as the memtable.
     pub(super) log: Log,
     /// Keeps other engines out.
     pub(super) lock: Box<dyn Lock>,
@@ -98,7 +98,7 @@ fn read_store(disk: &dyn Disk, names: &[String]) -> Result<State, Error> {
     }
 }
 
-/// A store whose first open was interrupted has no data; anything else without `CURRENT` has lost it.
+/// Fails if a store without `CURRENT` has data. `CURRENT` may be missing only after an interrupted first open.
 pub(crate) fn refuse_headless_store(disk: &dyn Disk, names: &[String]) -> Result<(), Error> {
     for name in names {
         let data = match FileKind::parse(name) {
@@ -128,7 +128,7 @@ fn open_version(context: &TableContext<'_>, state: &State) -> Result<Version, Er
     Ok(Version::empty().apply(&state.snapshot(), &opened?))
 }
 
-/// Replays the log into a memtable and logs it again.
+/// Replays the log into a memtable and copies it to a new segment.
 struct Relog<'a> {
     disk: &'a dyn Disk,
     merge: &'a dyn MergeOperator,
@@ -146,7 +146,7 @@ impl Relog<'_> {
         let dropped: Vec<DroppedRange> = self.state.dropped.values().cloned().collect();
         let replayed = replay(self.disk, &live, flushed, |record: Record| {
             let malformed = || Error::corrupt("the log", 0, "a record that checks is malformed");
-            // A draft vouches for itself, whatever is said here.
+            // A draft ignores the durable length passed here, because all of it is synced before it is published.
             let again =
                 draft.append(std::iter::once(record.encoded.as_ref()), record.operations, 0)?;
             assert!(again.sequence_first == record.sequence_first, "replay keeps sequence numbers");
@@ -161,7 +161,7 @@ impl Relog<'_> {
             let logged = logged.map(|(operation, sequence)| {
                 let digest = digest(&operation.value);
                 let (key, value) = operation.into_logged(begin, digest);
-                // Joins that the memtable stores must not cover what was dropped.
+                // Replace dropped entries with deletes, so that the memtable's precomputed joins exclude them.
                 let was_dropped = sequence <= floor_of(&dropped, &key);
                 (key, if was_dropped { Value::Delete } else { value })
             });
@@ -174,7 +174,7 @@ impl Relog<'_> {
     }
 }
 
-/// Ids of the segments to replay: from the low-water mark, or from the last relog above it, which replaces those.
+/// Ids of the segments to replay. They start at the last relog above the low-water mark, or at the mark if there is none.
 pub(crate) fn live_segments(
     disk: &dyn Disk,
     state: &State,
@@ -194,8 +194,8 @@ pub(crate) fn live_segments(
         if header.sequence_before <= state.sequence_flushed {
             return Ok(live.split_off(&segment_id).into_iter().collect());
         }
-        // It was logged on top of a flush whose edit could be read but was not durable yet, and that edit is lost.
-        // Nothing was served from it, and what it was to replace is still there.
+        // This relog was built on a flush whose manifest edit was readable but not durable, and is now lost. Skip it: no request
+        // was served from it, and the segments that it replaced still exist.
         live.remove(&segment_id);
         if live.last() > Some(&segment_id) {
             let name = FileKind::Segment.name(segment_id);
@@ -209,7 +209,7 @@ pub(crate) fn live_segments(
     Ok(live.into_iter().collect())
 }
 
-/// The youngest relog above the low-water mark: the manifest does not know it.
+/// The newest relog above the low-water mark, which the manifest does not refer to yet.
 fn last_relog(disk: &dyn Disk, low_water: u64, live: &BTreeSet<u64>) -> Result<Option<u64>, Error> {
     for segment_id in live.iter().rev().filter(|id| **id > low_water) {
         if read_header(disk, *segment_id)?.origin == Origin::Relog {
@@ -220,7 +220,7 @@ fn last_relog(disk: &dyn Disk, low_water: u64, live: &BTreeSet<u64>) -> Result<O
 }
 
 fn remove_orphans(disk: &dyn Disk, names: &[String], version: &Version) {
-    // The new segment and the new manifest are younger than the listing.
+    // `names` was listed before the new segment and manifest were created, so they are not removed.
     let tables: BTreeSet<u64> = version.tables().map(|(_, live)| live.file_id()).collect();
     for name in names {
         let live = match FileKind::parse(name) {
@@ -232,7 +232,7 @@ fn remove_orphans(disk: &dyn Disk, names: &[String], version: &Version) {
             None => !is_temporary(name),
         };
         if !live {
-            // What cannot be removed now is tried again at the next open.
+            // A failed removal is retried at the next open.
             let _ = disk.remove(name);
         }
     }
@@ -253,7 +253,7 @@ mod tests {
     use crate::options::Options;
     use crate::sstable::TableMeta;
 
-    /// Every checksum of such a manifest is right; opening it once ran into an assertion.
+    /// Such a manifest has valid checksums. Opening it must return an error instead of failing an assertion.
     #[test]
     fn a_manifest_with_tables_that_overlap_is_damage() {
         let table = |file_id| {

@@ -1,6 +1,6 @@
 //! The reserve, and the admission of writes when disk space is short.
 //!
-//! The reserve is a file of `reserve_bytes` that holds nothing.
+//! The reserve is a placeholder file that occupies `reserve_bytes` of disk space.
 //!
 //! 1. It is created when the store is opened, or later, while the disk has room.
 //! 2. Ordinary writes are refused below `free_bytes_min`. Writes that lead to free space have lower limits ([`Purpose`]), and
@@ -9,7 +9,7 @@
 //!    is full, the reserve is released and the work is tried once more.
 //!
 //! Invariants
-//! - Nothing depends on the reserve; a disk that cannot set space aside works without.
+//! - The reserve is optional: the engine also works on a disk that cannot preallocate space.
 //! - While the engine is open, ordinary writes do not use the space of a released reserve.
 
 use parking_lot::Mutex;
@@ -37,28 +37,28 @@ enum State {
 }
 
 impl Reserve {
-    /// Sets space aside if there is plenty.
+    /// Creates the reserve if it is missing and the disk has enough free space.
     pub(super) fn ensure(&self, disk: &dyn Disk, options: &Options) {
         if options.reserve_bytes == 0 || self.is_held() {
             return;
         }
         let exists = || disk.list(ROOT).is_ok_and(|names| names.iter().any(|name| name == RESERVE));
-        // A released reserve comes back as soon as ordinary writes do.
+        // A released reserve is recreated as soon as there is enough space for ordinary writes.
         let margin = if *self.state.lock() == State::Released { 0 } else { options.reserve_bytes };
         let wanted = options.free_bytes_min.saturating_add(options.reserve_bytes + margin);
         let has_room = || disk.free_bytes().is_ok_and(|free| free >= wanted);
-        // Without it the store works as well; the next call tries again.
+        // Ignore failures: the reserve is optional, and the next call retries.
         if exists() || has_room() && disk.allocate(RESERVE, options.reserve_bytes).is_ok() {
             *self.state.lock() = State::Held;
         }
     }
 
-    /// Whether `error` says that the disk is full and there was a reserve, which is released.
+    /// Releases the reserve if `error` reports a full disk. Returns whether it was released.
     pub(super) fn give_up(&self, disk: &dyn Disk, error: &Error) -> bool {
         matches!(error, Error::Overloaded { what: Limit::DiskFreeBytes, .. }) && self.release(disk)
     }
 
-    /// Removes the reserve; whether there was one.
+    /// Removes the reserve. Returns whether there was one.
     pub(super) fn release(&self, disk: &dyn Disk) -> bool {
         let is_removed = disk.remove(RESERVE).is_ok();
         if is_removed {

@@ -1,21 +1,21 @@
-//! Pages: how scans are cut into bounded pieces.
+//! Pagination of scans.
 //!
-//! Filled by `view.rs`, handed to the caller.
+//! `view.rs` fills the pages.
 //!
-//! Invariant: a page ends at whichever of its bounds is reached first, and then says where to go on.
+//! Invariant: a page ends at the first limit that it reaches, and then includes the start key of the next page.
 
 use bytes::Bytes;
 
-/// Keys a page may look at per entry it may return, so that a page over deleted keys ends.
+/// Maximum keys examined per requested entry. Bounds the work for a page over deleted keys.
 const KEYS_EXAMINED_PER_ENTRY: usize = 16;
 
-/// Entries that a page makes room for ahead: more grow it as they come.
+/// Maximum number of entries to preallocate for a page.
 const ENTRIES_AHEAD_MAX: usize = 1_024;
 
 /// Bounds of one [`ScanPage`] or [`DigestPage`]; it ends at whichever is reached first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScanLimit {
-    /// Most entries; 0 counts as 1.
+    /// Maximum number of entries; 0 counts as 1.
     pub entries_max: usize,
     /// Bytes of keys and values (or digests) after which the page ends; the entry that reaches it is the last.
     pub bytes_max: usize,
@@ -28,7 +28,7 @@ pub struct ScanPage {
     pub entries: Vec<(Bytes, Bytes)>,
     /// Start of the next page; `None` when the range is exhausted.
     pub next: Option<Vec<u8>>,
-    /// Keys that were looked at.
+    /// Number of keys examined.
     pub examined: usize,
 }
 
@@ -40,16 +40,16 @@ pub struct DigestPage {
     pub entries: Vec<(Bytes, u64)>,
     /// Start of the next page; `None` when the range is exhausted.
     pub next: Option<Vec<u8>>,
-    /// Keys that were looked at.
+    /// Number of keys examined.
     pub examined: usize,
 }
 
 /// A page being filled.
 pub(super) struct Page<T> {
     limit: ScanLimit,
-    /// All keys behind each other: one allocation for many.
+    /// All keys, concatenated to share one allocation.
     keys: Vec<u8>,
-    /// End of each key, and what was kept of it.
+    /// The end offset of each key in `keys`, and its result.
     kept: Vec<(usize, T)>,
     bytes: usize,
     pub(super) examined: usize,
@@ -63,7 +63,7 @@ impl<T> Page<T> {
         Page { limit, keys: Vec::new(), kept, bytes: 0, examined: 0, next: None }
     }
 
-    /// `key` was looked at; `found` is what to keep of it, with its bytes.
+    /// Counts `key` as examined. If `found` holds a size and a result, adds them to the page.
     pub(super) fn examine(&mut self, key: &[u8], found: Option<(usize, T)>) {
         self.examined += 1;
         if let Some((bytes, value)) = found {

@@ -1,17 +1,16 @@
 //! The scrub: finds damage in files before a read does.
 //!
-//! To be called from a thread of its own, one file at a time, cycle after cycle; the caller decides what becomes of what is
-//! found (`salvage.rs`).
+//! The caller runs it in repeated cycles on a dedicated thread, one file at a time, and decides how to handle damage
+//! (`salvage.rs`).
 //!
-//! 1. Live files are visited in the order of their ids, which never change and are never reused, so that a position says
-//!    what was checked, whatever was compacted meanwhile.
+//! 1. Live files are visited in id order. Ids never change and are never reused, so a position stays valid across compactions.
 //! 2. A table is checked by `Table::verify`: checksums, order, index, filters, counts, references, pointers.
-//! 3. A value file is checked record by record: checksums, operations, and that they tile the file.
-//! 4. Its name must still be in the directory: an open file stays readable without it, until the next start.
+//! 3. A value file is checked record by record: checksums, operations, and that the records cover the file without gaps.
+//! 4. The file must still be in the directory. An unlinked file stays readable through its handle, but only until a restart.
 //!
 //! Invariants
 //! - Nothing is written, cached or remembered, and nothing found here poisons the engine.
-//! - A step holds the tree that it began with: its file is not unlinked under it.
+//! - A step pins the tree that it started with, so its file is not unlinked while it is read.
 //!
 //! Source: Bairavasundaram et al., "An Analysis of Latent Sector Errors in Disk Drives", SIGMETRICS 2007: most are found
 //! by scrubbing.
@@ -29,20 +28,20 @@ use crate::value_log::ValueFile;
 use super::store::Store;
 use super::tree::Tree;
 
-/// Where in a cycle a scrub is: the lowest file id that was not checked. The default is the beginning.
+/// The progress of a scrub cycle: the lowest file id not checked yet. The default is the start of a cycle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ScrubPosition(pub u64);
 
-/// What one [`Engine::scrub`](super::Engine::scrub) has found.
+/// The result of one [`Engine::scrub`](super::Engine::scrub) call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScrubStep {
     /// The file that was checked; `None` if there was none left.
     pub file: Option<String>,
     /// Bytes of it that were checked.
     pub bytes: u64,
-    /// What is wrong with it.
+    /// The damage found in the file.
     pub damages: Vec<Damage>,
-    /// Where to go on; `None` at the end of the cycle.
+    /// The position for the next call; `None` at the end of the cycle.
     pub next: Option<ScrubPosition>,
 }
 
@@ -85,7 +84,7 @@ impl Live {
         }
     }
 
-    /// Appends what is wrong to `damages`; returns how much was read.
+    /// Appends any damage to `damages`. Returns the number of bytes read.
     fn verify(
         &self,
         on_read: &mut dyn FnMut(u64),

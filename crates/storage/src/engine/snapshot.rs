@@ -1,4 +1,4 @@
-//! [`Snapshot`]: a view that the caller keeps.
+//! [`Snapshot`]: a point-in-time view that lasts across reads.
 
 use std::ops::Range;
 use std::sync::Arc;

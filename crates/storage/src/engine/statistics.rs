@@ -3,7 +3,7 @@
 //! Counted where things happen, with relaxed atomics; collected on demand by
 //! [`Engine::statistics`](super::Engine::statistics).
 //!
-//! Invariant: counters only rise while the engine is open; sizes are of the moment they were read, each by itself.
+//! Invariant: counters only increase while the engine is open. Sizes are read one by one, not as a consistent snapshot.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -17,7 +17,7 @@ use super::health::Status;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Statistics {
-    /// Whether it serves.
+    /// Whether the engine is open, closed or poisoned.
     pub status: Status,
     /// Sequence number of the last visible write.
     pub sequence_visible: u64,
@@ -29,13 +29,13 @@ pub struct Statistics {
     pub table_bytes: u64,
     /// Tables and their bytes by level, from level 0.
     pub levels: Vec<LevelShape>,
-    /// Ranges that were dropped and are not all gone from tables.
+    /// Dropped ranges whose entries have not all been removed yet.
     pub dropped_ranges: u64,
     /// Value files: log segments that were flushed, and files of joined or relocated values.
     pub value_files: u64,
     /// Bytes of value files.
     pub value_file_bytes: u64,
-    /// Bytes of values in them that tables point to; what newer tables hide is still counted.
+    /// Bytes of values that tables point to, including values shadowed by newer tables.
     pub value_live_bytes: u64,
     /// How much of that is sorted and compressed.
     pub values: ValueSizes,
@@ -53,7 +53,7 @@ pub struct Statistics {
     pub groups: u64,
     /// Operations written.
     pub entries: u64,
-    /// Bytes of batches written, as the log takes them: what write amplification is relative to.
+    /// Encoded bytes of all batches written: the denominator of write amplification.
     pub written_bytes: u64,
     /// Memtables flushed.
     pub flushes: u64,
@@ -61,7 +61,7 @@ pub struct Statistics {
     pub flushed_bytes: u64,
     /// Units of compaction done.
     pub compactions: u64,
-    /// Pieces of them that threads other than their owner did.
+    /// Pieces of compactions that were run by helper threads.
     pub subcompactions: u64,
     /// Bytes of keys and values that compaction has taken from its inputs.
     pub compaction_bytes: u64,
@@ -69,7 +69,7 @@ pub struct Statistics {
     pub compacted_bytes: u64,
     /// Units of relocation done.
     pub relocations: u64,
-    /// Tables written anew because they, or value files that they pointed into, are damaged.
+    /// Tables rewritten because they, or value files that they pointed into, were damaged.
     pub salvages: u64,
     /// Bytes that relocation wrote, tables included.
     pub relocated_bytes: u64,
@@ -83,7 +83,7 @@ pub struct Statistics {
     pub removals_pending: u64,
     /// Bytes that recovery cut off as the torn tail of the log.
     pub torn_bytes: u64,
-    /// What the cache holds and how often it helped.
+    /// Cache size, hits and misses.
     pub cache: CacheStatistics,
 }
 
@@ -152,7 +152,7 @@ fn ratio(part: u64, whole: u64) -> f64 {
     if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
 }
 
-/// A number that only rises.
+/// A monotonic counter.
 #[derive(Debug, Default)]
 pub(super) struct Counter(AtomicU64);
 
@@ -188,7 +188,7 @@ pub(super) struct Counters {
 }
 
 impl Counters {
-    /// The counted part of the statistics.
+    /// Returns statistics with only the counters filled in.
     pub(super) fn collect(&self) -> Statistics {
         Statistics {
             status: Status::Open,
@@ -228,7 +228,7 @@ impl Counters {
         }
     }
 
-    /// Counts what outputs could not do.
+    /// Counts the merge failures and damaged values of a flush or compaction.
     pub(super) fn count_outputs(&self, counts: &Counts) {
         self.merge_failures.add(counts.unfolded_keys);
         self.damaged_values.add(counts.damaged_values);

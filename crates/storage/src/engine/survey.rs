@@ -3,8 +3,8 @@
 //! Called through `Engine::survey`, before the caller fetches these keys from elsewhere and `Engine::salvage` replaces the
 //! file.
 //!
-//! 1. Of a table: the ranges of its unreadable blocks.
-//! 2. Of a value file: the keys whose pointers into it lead to damaged values.
+//! 1. For a table, it reports the key ranges of the unreadable blocks.
+//! 2. For a value file, it reports the keys that point to damaged values in it.
 //!
 //! Invariant: nothing is changed, and no lock is held.
 
@@ -23,16 +23,16 @@ use crate::version::{LiveTable, Version};
 use super::store::Store;
 use super::view::Reading;
 
-/// Ranges that one survey names: at 64 bytes a key 2 MiB. The next survey finds the others, once these are salvaged.
+/// Maximum ranges per survey: 2 MiB with 64-byte keys. The next survey finds the rest, once these are salvaged.
 const LOST_RANGES_MAX: usize = 16 * 1_024;
 
-/// What [`Engine::survey`](super::Engine::survey) has found.
+/// The result of [`Engine::survey`](super::Engine::survey).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Survey {
     /// The file is not in use (any more).
     Unused,
-    /// The file is in use, and these keys cannot be read because of it: ascending, without overlap; none if all can. Some may
-    /// exist that are not named, if there are very many.
+    /// The file is in use, and these key ranges are unreadable (ascending, without overlap, possibly none). A very long list is
+    /// truncated.
     Lost(Vec<KeyRange>),
 }
 

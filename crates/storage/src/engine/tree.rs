@@ -1,4 +1,4 @@
-//! [`Tree`]: memtables and tables of one moment; [`CurrentTree`]: the one that reads see now.
+//! [`Tree`] is the set of memtables and tables at one point in time. [`CurrentTree`] holds the latest one.
 //!
 //! Writers, flushes and compactions replace the tree; reads take it without a lock.
 //!
@@ -18,9 +18,9 @@ use crate::version::Version;
 /// The store's memtables and tables at one moment.
 #[derive(Clone)]
 pub(super) struct Tree {
-    /// Takes writes.
+    /// The memtable that receives writes.
     pub(super) active: Arc<Memtable>,
-    /// Wait for their flush; newest first.
+    /// Memtables waiting to be flushed, newest first.
     pub(super) sealed: Vec<Arc<Memtable>>,
     pub(super) version: Arc<Version>,
 }
@@ -32,7 +32,7 @@ impl Tree {
     }
 }
 
-/// The tree that reads see, and up to which write they see it.
+/// The current tree and the highest sequence number visible to reads.
 pub(super) struct CurrentTree {
     tree: ArcSwap<Tree>,
     /// Held while the tree is replaced.
@@ -41,7 +41,7 @@ pub(super) struct CurrentTree {
 }
 
 impl CurrentTree {
-    /// Shows all of `tree`.
+    /// Starts with all entries of `tree` visible.
     pub(super) fn new(tree: Tree) -> CurrentTree {
         CurrentTree {
             sequence_visible: tree.active.sequence_last().into(),
@@ -50,22 +50,22 @@ impl CurrentTree {
         }
     }
 
-    /// The tree, for a short look: cheaper than [`load_full`](CurrentTree::load_full).
+    /// Borrows the tree briefly. Cheaper than [`load_full`](CurrentTree::load_full).
     pub(super) fn load(&self) -> Guard<Arc<Tree>> {
         self.tree.load()
     }
 
-    /// The tree, to keep.
+    /// Returns an owned reference to the tree, for longer use.
     pub(super) fn load_full(&self) -> Arc<Tree> {
         self.tree.load_full()
     }
 
-    /// The version of the tree, to keep.
+    /// Returns an owned reference to the current version.
     pub(super) fn version(&self) -> Arc<Version> {
         Arc::clone(&self.tree.load().version)
     }
 
-    /// Replaces the tree by what `change` makes of it.
+    /// Replaces the tree with the result of `change`.
     pub(super) fn replace(&self, change: impl FnOnce(&Tree) -> Tree) {
         let _changing = self.changing.lock();
         let next = change(&self.tree.load());
@@ -77,7 +77,7 @@ impl CurrentTree {
         self.sequence_visible.load(Ordering::Acquire)
     }
 
-    /// Shows reads everything up to `sequence`, all of which is in memtables or tables.
+    /// Makes all writes up to `sequence` visible. They must already be in memtables or tables.
     pub(super) fn publish(&self, sequence: u64) {
         debug_assert!(sequence <= self.tree.load().active.sequence_last());
         self.sequence_visible.fetch_max(sequence, Ordering::Release);

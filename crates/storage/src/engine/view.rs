@@ -1,13 +1,13 @@
-//! What a read sees: memtables and tables of one moment, up to one sequence number.
+//! The read path: a point-in-time view of the memtables and tables, up to one sequence number.
 //!
 //! Taken once at the top of every read; kept longer by a [`Snapshot`](super::Snapshot).
 //!
 //! 1. Take the current [`Tree`], then the visible sequence number (in this order: everything in the tree's sealed
 //!    memtables and tables is then visible).
-//! 2. A get gathers active memtable, sealed memtables, tables, newest to oldest, until a base is found, or an operand of which
-//!    the cache has the join.
+//! 2. A get searches the active memtable, the sealed memtables and the tables, newest first, until it finds a put, a delete, or
+//!    an operand whose join is cached.
 //! 3. A scan merges runs over all of them and stops at its limit.
-//! 4. Values are read through the cache by gets; scans read what is cached, and leave the cache as it is.
+//! 4. Gets add values to the cache. Scans use cached values but add none.
 //! 5. A scan reads the values of its page in file order, and reads ahead in sorted files (`extents.rs`).
 //!
 //! Invariants
@@ -37,7 +37,7 @@ use super::extents::read_values;
 use super::scan::{DigestPage, Page, ScanLimit, ScanPage};
 use super::tree::Tree;
 
-/// What a read works with.
+/// A tree as of one sequence number, with the cache and merge operator needed to read it.
 #[derive(Clone, Copy)]
 pub(super) struct View<'a> {
     pub(super) tree: &'a Tree,
@@ -78,7 +78,7 @@ impl View<'_> {
         lookup.resolve()
     }
 
-    /// Has the device begin to read the values that tables have of `key`; about their bytes.
+    /// Starts reading the separated values that tables hold for `key`. Returns the estimated size of its value.
     pub(super) fn prefetch(&self, key: &[u8]) -> Result<usize, Error> {
         let (version, usage) = (&*self.tree.version, CacheUse::Fill);
         let (hash, mut stack) = (KeyHash::of(key), Stack::default());
@@ -161,7 +161,8 @@ impl View<'_> {
         Ok(DigestPage { entries, next, examined })
     }
 
-    /// Walks the keys of `range`; `take` says what to keep of each that `takes` names, with its bytes.
+    /// Iterates over `range`. For each key that `takes` accepts, the last argument computes the size and result to put in the
+    /// page.
     fn walk<T>(
         &self,
         range: Range<&[u8]>,
@@ -203,17 +204,17 @@ impl View<'_> {
     }
 }
 
-/// A point read under way: gathers entries from newest to oldest until they settle the answer.
+/// A point read in progress. Collects entries from newest to oldest until they determine the value.
 struct Lookup<'a> {
     view: View<'a>,
     key: &'a [u8],
     reading: Reading<'a>,
-    /// What was found so far.
+    /// The entries found so far.
     stack: Stack,
     join: CachedJoin,
 }
 
-/// Whether the cache was asked for the join that begins with the key's newest entry.
+/// Whether the cached join for the key's newest entry has been looked up yet.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum CachedJoin {
     Unasked,
@@ -227,8 +228,7 @@ impl<'a> Lookup<'a> {
         Lookup { view, key, reading, stack, join: CachedJoin::Unasked }
     }
 
-    /// Breaks with the answer if the entries so far settle it: down to a base, or because the cache has the join that begins
-    /// with the newest one.
+    /// Breaks with the value if no older entries are needed: a base was found, or the join for the newest entry is cached.
     fn settle(&mut self) -> Result<ControlFlow<Option<Payload>>, Error> {
         if self.join == CachedJoin::Unasked
             && let Some((sequence, operand)) = self.stack.newest_operand()
@@ -246,7 +246,7 @@ impl<'a> Lookup<'a> {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// The value, given that all entries that matter were found; what had to be joined for it is offered to the cache.
+    /// Computes the value once all relevant entries are collected. The result of a join is offered to the cache.
     fn resolve(&self) -> Result<Option<Payload>, Error> {
         if let Some(payload) = self.stack.lone_payload() {
             return Ok(Some(payload.clone()));
@@ -261,7 +261,7 @@ impl<'a> Lookup<'a> {
     }
 }
 
-/// Reads the values that pointers of a version name.
+/// Reads separated values from the value files of a version.
 #[derive(Clone, Copy)]
 pub(super) struct Reading<'a> {
     pub(super) version: &'a Version,
@@ -269,7 +269,7 @@ pub(super) struct Reading<'a> {
     pub(super) usage: CacheUse,
 }
 
-/// A [`Reading`] that takes values from this source, whatever its use of the cache says.
+/// A [`Reading`] with an explicit read source, which overrides the one implied by its cache mode.
 struct FromSource<'a>(&'a Reading<'a>, ReadSource);
 
 impl Fetch for FromSource<'_> {
@@ -285,7 +285,7 @@ impl Fetch for Reading<'_> {
 }
 
 impl Reading<'_> {
-    /// Has the device begin to read the values of a key. The bytes that the key is likely to take in a page, if it has any.
+    /// Starts reading the separated values in `stack`. Returns the estimated size of the key's value, or `None` if it has none.
     fn prefetch(&self, stack: &Stack) -> Option<usize> {
         let lengths = stack.payloads().map(|payload| match payload {
             Payload::Inline(bytes) | Payload::Logged { bytes, .. } => bytes.len(),

@@ -1,13 +1,13 @@
-//! [`Warmer`]: reads blocks of tables that mostly hold pointers into the cache ahead of their use.
+//! [`Warmer`]: preloads the cache with tables that mostly hold pointers.
 //!
 //! Called by `maintain` while nothing is written. Such tables are the *key tree*.
 //!
 //! 1. A table is a part of the key tree if its entries are short: pointers to separated values.
-//! 2. One table after the other is walked, filling the cache, as long as all of them fit in half of it.
+//! 2. Tables are loaded one at a time, as long as together they fit in half of the cache.
 //!
 //! A cold read of a separated value then costs one device read, after a restart as well as after a compaction.
 //!
-//! Invariant: each table is walked once; what reads push out again is not worth keeping.
+//! Invariant: each table is loaded only once. Blocks that reads later evict are not worth reloading.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,10 +24,10 @@ use super::store::Store;
 /// Bytes per entry up to which a table counts as a part of the key tree: a pointer, and a key of some length.
 const ENTRY_BYTES_MAX: u64 = 128;
 
-/// Knows the tables that were read into the cache.
+/// Tracks which tables have been loaded into the cache.
 #[derive(Default)]
 pub(super) struct Warmer {
-    /// Ids of live tables.
+    /// Ids of the live tables that were already loaded.
     warmed: Mutex<BTreeSet<u64>>,
 }
 

@@ -5,12 +5,12 @@
 //! 1. The caller pushes entries from newest to oldest until the stack is settled (a put or delete was pushed) or there
 //!    are no older ones.
 //! 2. `resolve` answers a read: the base joined with the operands above it.
-//! 3. `fold` makes the fewest entries that mean the same to whatever lies below.
+//! 3. `fold` reduces the stack to the fewest equivalent entries.
 //!
 //! Invariants
 //! - Nothing is pushed on a settled stack: older entries are hidden.
-//! - Without a base, and with possible entries below, operands fold into one operand (associativity).
-//! - At the bottom there is nothing below: a delete disappears and operands become a put.
+//! - If there is no base and older entries may exist, the operands fold into one operand (associativity).
+//! - If no older entries can exist, a delete is discarded and operands become a put.
 //! - If the operator fails, or a value is damaged, `fold` returns every entry as it was: nothing is lost.
 //!
 //! Snapshots need no care here: they pin the memtables and tables they read, which are never changed in place.
@@ -27,13 +27,13 @@ use crate::mutants::{Mutant, seeded_bug};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Stack {
     entries: SmallVec<[Entry; 1]>,
-    /// Entries up to this sequence number were dropped with the range that the key lies in.
+    /// Entries up to this sequence number were deleted by a range drop.
     floor: u64,
-    /// Whether there was such an entry: what is below it was dropped, too.
+    /// Whether a dropped entry was reached, in which case all older ones are dropped too.
     reached_floor: bool,
 }
 
-/// Whether a fold's result lies on top of anything.
+/// Whether the key may have entries older than those being folded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Floor {
     /// Older entries of the key may exist below.
@@ -42,10 +42,10 @@ pub(crate) enum Floor {
     Bottom,
 }
 
-/// What a read sees, and how it came about.
+/// The value of a key, and whether it required a join.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Resolved {
-    /// Nothing.
+    /// The key does not exist.
     Absent,
     /// The payload of one entry.
     Lone(Bytes),
@@ -60,23 +60,23 @@ pub(crate) struct Join {
     pub(crate) sequence: u64,
     /// Their join.
     pub(crate) value: Bytes,
-    /// Whether the newest operand equals the join: it knew the others.
+    /// Whether the join equals the newest operand, which means that it subsumes the older entries.
     pub(crate) is_newest: bool,
 }
 
-/// What a fold leaves to store.
+/// The entries to store after a fold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fold {
     /// The key is gone.
     Nothing,
-    /// One entry stands for all.
+    /// A single entry replaces the whole stack.
     One(Entry),
     /// The operator failed, or a value is damaged: all entries, newest first.
     Unfolded(Vec<Entry>),
 }
 
 impl Stack {
-    /// Adds the next older entry. What comes from a file has been asked for by [`accepts`](Stack::accepts) before.
+    /// Adds the next older entry. Callers must first check entries from a file with [`accepts`](Stack::accepts).
     pub(crate) fn push(&mut self, entry: Entry) {
         debug_assert!(!self.is_settled(), "older entries are hidden by the base");
         debug_assert!(self.accepts(entry.sequence), "entries are pushed from newest to oldest");
@@ -93,7 +93,7 @@ impl Stack {
         self.entries.last().is_none_or(|newer| newer.sequence > sequence)
     }
 
-    /// Empties it for a key whose entries up to `floor` were dropped.
+    /// Resets the stack for a key whose entries up to `floor` were dropped.
     pub(crate) fn begin(&mut self, floor: u64) {
         self.clear();
         self.floor = floor;
@@ -109,7 +109,7 @@ impl Stack {
         self.entries.is_empty() && !self.reached_floor
     }
 
-    /// Forgets all entries and the floor, keeping the memory.
+    /// Clears the entries and the floor, keeping the allocation.
     pub(crate) fn clear(&mut self) {
         self.entries.clear();
         self.floor = 0;
@@ -169,7 +169,7 @@ impl Stack {
         self.entries.iter().map(|entry| entry.value.payload_bytes())
     }
 
-    /// The value a read sees, given that nothing older matters.
+    /// Computes the key's value. The stack must hold all relevant entries.
     pub(crate) fn resolve(
         &self,
         key: &[u8],
@@ -203,10 +203,10 @@ impl Stack {
         }
     }
 
-    /// The fewest entries with the same meaning; leaves the stack empty.
+    /// Reduces the stack to the fewest equivalent entries, and leaves it empty.
     ///
-    /// Reads values only where operands have to be joined. A damaged one leaves the key's entries as they are: reads of the
-    /// key report the damage, and other keys are compacted all the same.
+    /// Reads values only to join operands. If one is damaged, the entries are returned unchanged, so reads of this key still
+    /// report the damage and the compaction can continue.
     pub(crate) fn fold(
         &mut self,
         key: &[u8],
@@ -237,7 +237,7 @@ impl Stack {
                 Ok(Ok(joined)) => {
                     let base =
                         settled || floor == Floor::Bottom || seeded_bug(Mutant::OperandsBecomePut);
-                    // A join that equals the newest operand stays where that one is written.
+                    // If the join equals the newest operand, reuse its payload to avoid rewriting the value.
                     let kept = newest.value.payload().filter(|_| joined.is_newest);
                     let joined = kept.cloned().unwrap_or(Payload::Inline(joined.value));
                     let value = if base { Value::Put(joined) } else { Value::Merge(joined) };
@@ -265,7 +265,7 @@ impl Stack {
     }
 }
 
-/// The value of a stack without anything below.
+/// Classifies a stack by whether its value needs a join, assuming that there are no older entries.
 enum Lone<'a> {
     /// Nothing, or a delete.
     Absent,

@@ -1,4 +1,4 @@
-//! Every shape of a stack against what it must mean.
+//! Checks the read and fold results for each combination of entries.
 
 use bytes::Bytes;
 

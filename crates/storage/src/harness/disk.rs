@@ -1,4 +1,4 @@
-//! [`FlatDisk`]: files in memory, for harnesses. Nothing fails but writes beyond a limit, if there is one, and nothing is lost.
+//! [`FlatDisk`]: an in-memory disk for harnesses. It never loses data, and writes fail only beyond an optional size limit.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,17 +10,17 @@ use crate::disk::{Disk, DiskFile, Lock, LockError, OpenHow, SyncError};
 
 type Content = Arc<Mutex<Vec<u8>>>;
 
-/// Files by name.
+/// A map from file names to contents.
 #[derive(Clone, Default)]
 pub(crate) struct FlatDisk {
     files: Arc<Mutex<BTreeMap<String, Content>>>,
     file_bytes_max: Option<usize>,
-    /// Bytes of all files together, at most.
+    /// Maximum total size of all files.
     capacity: Option<u64>,
 }
 
 impl FlatDisk {
-    /// A disk that takes so much of each file, and then says that it is full.
+    /// A disk that reports being full when a file reaches `file_bytes_max`.
     #[cfg(test)]
     pub(crate) fn full_at(file_bytes_max: usize) -> Self {
         Self { file_bytes_max: Some(file_bytes_max), ..Self::default() }
@@ -44,7 +44,7 @@ impl FlatDisk {
         self.files.lock().insert(name.to_owned(), Arc::new(Mutex::new(bytes)));
     }
 
-    /// What a file holds; nothing if there is none.
+    /// The content of a file; empty if it does not exist.
     pub(crate) fn bytes(&self, name: &str) -> Vec<u8> {
         self.files.lock().get(name).map(|content| content.lock().clone()).unwrap_or_default()
     }

@@ -1,6 +1,6 @@
-//! What harnesses are made of: files in memory, and a fuzzer's bytes taken apart.
+//! Test and fuzzing utilities: an in-memory disk and a reader for fuzzer input.
 //!
-//! Compiled for tests, and with the feature `fuzzing`; below the decoders, so that the entry points beside them may use it.
+//! Compiled for tests and with the feature `fuzzing`. It is layered below the decoders so that their fuzz targets can use it.
 
 mod disk;
 
@@ -9,5 +9,5 @@ mod source;
 pub(crate) use disk::FlatDisk;
 pub(crate) use source::Source;
 
-/// Shows a file with the functions of `inspect`, which lie above the decoders.
+/// A callback that dumps a file. It is passed in because `inspect` is layered above the decoders.
 pub(crate) type Show = fn(&FlatDisk, &str);

@@ -1,14 +1,14 @@
-//! [`Source`]: takes a fuzzer's bytes apart into what a harness needs.
+//! [`Source`]: splits fuzzer input into numbers and slices.
 //!
-//! Reading beyond the end gives zeroes and empty slices, so that every input is one.
+//! Reading past the end returns zeroes and empty slices, so every input is valid.
 
-/// Bytes that are taken from the front.
+/// A reader over fuzzer input.
 pub(crate) struct Source<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> Source<'a> {
-    /// From the first byte.
+    /// Starts at the first byte.
     pub(crate) fn new(bytes: &'a [u8]) -> Source<'a> {
         Source { rest: bytes }
     }
@@ -34,7 +34,7 @@ impl<'a> Source<'a> {
         u64::from_le_bytes(bytes)
     }
 
-    /// A slice whose length is in its first byte; the length is cut where the bytes end.
+    /// A slice with a one-byte length prefix, truncated at the end of the input.
     pub(crate) fn short(&mut self) -> &'a [u8] {
         let count = usize::from(self.byte()).min(self.rest.len());
         let (taken, rest) = self.rest.split_at(count);

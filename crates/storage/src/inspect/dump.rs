@@ -1,8 +1,8 @@
-//! Shows what one file holds, structure by structure.
+//! Dumps the structures of one file.
 //!
-//! 1. The kind of a file is that of its name; of a file that was renamed, what its first or last bytes say.
-//! 2. Its id, to which all checksums are bound, is in the name too, or in its header.
-//! 3. Each format reads its own files (`dissect.rs` beside it) and hands over [`Item`]s.
+//! 1. The file type comes from the name or, for a renamed file, from the magic number in its header or footer.
+//! 2. The file id, which seeds all checksums, comes from the same place.
+//! 3. Each format has its own `dissect.rs`, which parses the file and emits [`Item`]s.
 //!
 //! No lock is taken: files do not change, except for the end of the live log and of the manifest, which may show a
 //! structure that is being written as damaged.
@@ -22,13 +22,13 @@ use crate::value_log::dissect_records;
 
 use super::error::InspectError;
 
-/// Length of the header of a log segment up to and with the file id, in bytes: 8 magic + 4 versions and flags + 8 id.
+/// Length of a log segment's header through the file id: 8 magic + 4 version and flags + 8 id.
 const HEAD_BYTES: u64 = 20;
 
 /// Length of a table's footer, in bytes: 8 magic + 4 version + 4 blocks + 8 id, and more.
 const FOOTER_BYTES: u64 = 96;
 
-/// What a file of a store is.
+/// The format of a store file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileFormat {
     /// `CURRENT`: names the live manifest.
@@ -44,7 +44,7 @@ pub enum FileFormat {
 }
 
 impl FileFormat {
-    /// The format in a word.
+    /// The name of the format.
     pub fn as_str(self) -> &'static str {
         match self {
             FileFormat::Current => "current",
@@ -65,7 +65,7 @@ impl FileFormat {
     }
 }
 
-/// Hands everything in the file `name` to `sink`, in the order of the format, until it has enough; says what it is.
+/// Passes each structure of the file `name` to `sink`, until it returns `Break`. Returns the file's format.
 ///
 /// # Errors
 /// [`InspectError::UnknownFile`]; [`InspectError::Storage`] if the file cannot be opened.
@@ -78,7 +78,7 @@ pub fn dump_file(
     let end = file.len()?;
     let (format, file_id) = recognise(&file, name, end)?
         .ok_or_else(|| InspectError::UnknownFile { file: name.to_owned() })?;
-    // Whether there was enough makes no difference here.
+    // It does not matter whether the sink stopped early.
     let _ = match format {
         FileFormat::Current => dissect_current(&file.read_all()?, sink),
         FileFormat::Manifest => dissect_manifest(&file.read_all()?, file_id, sink),
@@ -88,7 +88,7 @@ pub fn dump_file(
     Ok(format)
 }
 
-/// What the file is, and its id.
+/// Detects the file's format and id.
 fn recognise(file: &StoreFile, name: &str, end: u64) -> Result<Option<(FileFormat, u64)>, Error> {
     let name = untemporary(name);
     if name == CURRENT {

@@ -1,8 +1,8 @@
-//! [`InspectError`]: there was nothing to inspect.
+//! [`InspectError`]: failures that prevent an inspection.
 
 use crate::error::Error;
 
-/// Why nothing was inspected.
+/// Why a store or file could not be inspected.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum InspectError {
@@ -11,11 +11,11 @@ pub enum InspectError {
         "not a store: {found}; a store has CURRENT and files such as 000012.manifest, 000013.wal, 000014.sst"
     )]
     NotAStore {
-        /// What was found instead.
+        /// A description of what was found instead.
         found: String,
     },
 
-    /// The file is none of a store.
+    /// The file is not in any of the store's formats.
     #[error(
         "{file} is not a file of a store: they are named CURRENT, *.manifest, *.wal, *.vlog or *.sst, \
          and begin with ATOLLCUR, ATOLLMAN or ATOLLWAL, or end with a footer that begins with ATOLLSST"
@@ -25,7 +25,7 @@ pub enum InspectError {
         file: String,
     },
 
-    /// The directory is locked, or the disk refused.
+    /// The directory is locked, or an I/O operation failed.
     #[error(transparent)]
     Storage(#[from] Error),
 }

@@ -1,10 +1,10 @@
 //! Checks the live log as recovery would read it, without recovering.
 //!
-//! 1. The manifest and the segments' headers say which segments are live; the same function as in recovery decides.
-//! 2. Every segment is walked record by record: counts, and operations that are not well-formed.
-//! 3. The replay of recovery judges the end of the log: clean, torn (a note), or corrupt.
+//! 1. Find the live segments from the manifest and the segment headers, with the same function as recovery.
+//! 2. Read each segment record by record, counting operations and reporting malformed ones.
+//! 3. Replay the log to classify its end as clean, torn (reported as a note) or corrupt.
 //!
-//! Cost: two reads of the live log; memory for all of it, as recovery takes.
+//! Cost: reads the live log twice and, like recovery, holds all of it in memory.
 
 use crate::disk::{Disk, OpenHow};
 use crate::engine::live_segments;
@@ -17,7 +17,7 @@ use crate::wal::replay;
 
 use super::report::Checked;
 
-/// What is to be said about the live log.
+/// The result of verifying the live log.
 #[derive(Default)]
 pub(super) struct LogReport {
     /// Ids of the live segments, oldest first.
@@ -27,7 +27,7 @@ pub(super) struct LogReport {
     pub(super) notes: Vec<Note>,
 }
 
-/// Checks the log of a store whose manifest says `state`, in a directory that lists `names`.
+/// Verifies the log, given the manifest's `state` and the directory listing `names`.
 pub(super) fn verify_log(
     disk: &dyn Disk,
     state: &State,
@@ -70,15 +70,15 @@ pub(super) fn verify_log(
     Ok(report)
 }
 
-/// How a segment ends.
+/// Whether a segment is valid up to its end.
 enum Ending {
-    /// With a valid record.
+    /// It contains only valid records.
     Whole,
-    /// Somewhere in it is something else.
+    /// It contains bytes that are not a valid record.
     Bad,
 }
 
-/// Counts the records of a segment; those whose operations are malformed are damages.
+/// Counts the operations of a segment, and adds records with malformed operations to `damages`.
 fn verify_segment(
     disk: &dyn Disk,
     file_id: u64,

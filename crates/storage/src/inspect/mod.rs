@@ -1,13 +1,13 @@
-//! Looks at a store from outside, without opening it: [`verify_store`] and [`dump_file`].
+//! Offline inspection of a store, without opening an engine: [`verify_store`] and [`dump_file`].
 //!
 //! Used by `atoll storage`, for a store whose node is stopped, and for single files of any store.
 //!
-//! 1. `verify.rs` reads everything that an open would need, and more, and says what is wrong with it.
-//! 2. `dump.rs` shows what one file holds, structure by structure.
+//! 1. `verify.rs` reads all live files and reports damage.
+//! 2. `dump.rs` lists the structures of one file.
 //!
 //! Invariants
 //! - Nothing is changed: no recovery, no truncation, no removal, not even a lock file where there is none.
-//! - What is damaged is data; an error means that there was nothing to look at.
+//! - Damage is part of the result. An error means that the inspection could not run.
 
 mod dump;
 

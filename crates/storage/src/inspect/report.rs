@@ -1,15 +1,15 @@
-//! [`StoreReport`]: what was checked of a store, and what is wrong with it.
+//! [`StoreReport`]: the result of verifying a store.
 
 use crate::finding::{Damage, Note};
 
-/// What was checked of one kind of file.
+/// Totals for the verified files of one kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Checked {
     /// Files that could be read to their end.
     pub files: u64,
     /// Their bytes.
     pub bytes: u64,
-    /// Their entries: of tables, operations of value files and log, edits of the manifest.
+    /// Their entries (tables), operations (value files and log) or edits (manifest).
     pub entries: u64,
 }
 
@@ -21,7 +21,7 @@ impl Checked {
     }
 }
 
-/// What [`verify_store`](super::verify_store) found.
+/// The result of [`verify_store`](super::verify_store).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreReport {
     /// `CURRENT` and the live manifest.
@@ -32,8 +32,8 @@ pub struct StoreReport {
     pub value_files: Checked,
     /// Segments of the live log.
     pub log: Checked,
-    /// Everything that is wrong.
+    /// All damage found.
     pub damages: Vec<Damage>,
-    /// What is not wrong, but worth a look.
+    /// Informational findings that are not damage.
     pub notes: Vec<Note>,
 }

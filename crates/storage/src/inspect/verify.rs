@@ -1,15 +1,15 @@
-//! Reads a whole store, closed as it is, and says what is wrong with it.
+//! Verifies a whole store offline.
 //!
-//! 1. Lock the directory, so that no engine changes it meanwhile.
-//! 2. `CURRENT`, the manifest that it names (the youngest one, if it names none), and that its tables can be a version.
-//! 3. Every table, past any cache; every value file that a table points into, once.
-//! 4. The live log (`log.rs`).
-//! 5. What is left over in the directory: noted, because the next open removes it, or because it is no file of a store.
+//! 1. Lock the directory, so that no engine modifies it.
+//! 2. Check `CURRENT`, its manifest (the newest one if `CURRENT` is unusable), and that the tables form valid levels.
+//! 3. Verify every table, bypassing the cache, and each referenced value file once.
+//! 4. Verify the live log (`log.rs`).
+//! 5. Add a note for each remaining file: either the next open removes it, or it does not belong to the store.
 //!
 //! Invariants
-//! - Nothing is changed. A store without a lock file is read without a lock.
-//! - One bad file hides no other, except that without a manifest it is unknown what there should be, and without the
-//!   references of a table which value files are left over.
+//! - Nothing is modified. A store without a lock file is read without a lock.
+//! - One damaged file does not stop the others from being checked, with two exceptions: without a manifest the live files are
+//!   unknown, and without a table's references orphaned value files cannot be identified.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -61,7 +61,7 @@ pub fn verify_store(
     Ok(inspection.report)
 }
 
-/// The files of the directory, among them at least one of a store.
+/// Lists the directory. Fails unless it contains at least one store file.
 fn list(disk: &dyn Disk) -> Result<Vec<String>, InspectError> {
     let not_a_store = |found: &str| InspectError::NotAStore { found: found.to_owned() };
     let names = disk.list(ROOT).map_err(|error| match error.kind() {
@@ -81,12 +81,12 @@ fn list(disk: &dyn Disk) -> Result<Vec<String>, InspectError> {
 /// The lock, if the store has a lock file.
 fn lock(disk: &dyn Disk, names: &[String]) -> Result<Option<Box<dyn Lock>>, Error> {
     if !names.iter().any(|name| name == LOCK) {
-        // A copy, say. Locking would make the file.
+        // The directory may be a copy. Do not lock it, because that would create the file.
         return Ok(None);
     }
     match disk.lock_exclusive(LOCK) {
         Ok(lock) => Ok(Some(lock)),
-        // Nothing changes what is on a read-only file system.
+        // A read-only file system needs no lock.
         Err(LockError::Failed { source, .. }) if source.kind() == ErrorKind::ReadOnlyFilesystem => {
             Ok(None)
         }
@@ -94,7 +94,7 @@ fn lock(disk: &dyn Disk, names: &[String]) -> Result<Option<Box<dyn Lock>>, Erro
     }
 }
 
-/// A verification under way.
+/// The state of a verification in progress.
 struct Inspection<'a> {
     disk: &'a dyn Disk,
     names: Vec<String>,
@@ -102,7 +102,7 @@ struct Inspection<'a> {
     on_damage: &'a mut dyn FnMut(&Damage),
     /// Names that are accounted for.
     live: BTreeSet<String>,
-    /// What tables point into.
+    /// The value files that tables reference.
     value_files: BTreeMap<u64, ValueKind>,
     /// Tables whose references are not known.
     unread: Vec<String>,
@@ -121,7 +121,7 @@ impl Inspection<'_> {
         self.report.notes.push(Note::new(file, what));
     }
 
-    /// What the manifest says; `None` if there is none to be read.
+    /// Verifies the manifest and returns its state; `None` if no manifest is readable.
     fn manifest(&mut self) -> Result<Option<State>, Error> {
         let Some(manifest_id) = self.manifest_id()? else {
             return Ok(None);
@@ -156,7 +156,7 @@ impl Inspection<'_> {
         Ok(Some(state))
     }
 
-    /// The live manifest, or the youngest one if `CURRENT` does not say.
+    /// The id of the live manifest, or of the newest one if `CURRENT` is missing or damaged.
     fn manifest_id(&mut self) -> Result<Option<u64>, Error> {
         let current = if is_present(&self.names) {
             read_current(self.disk)
@@ -251,7 +251,7 @@ impl Inspection<'_> {
         Ok(())
     }
 
-    /// Notes what is in the directory and not accounted for.
+    /// Adds a note for each file that is not accounted for.
     fn leftovers(&mut self) {
         let without_manifest = self.report.manifest.entries == 0;
         let leftovers: Vec<String> =

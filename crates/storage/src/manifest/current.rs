@@ -46,7 +46,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<u64> {
     (reader.remaining() == 0 && crc == seed().checksum(&[covered])).then_some(manifest_id)
 }
 
-/// Whether a directory listing holds a `CURRENT`: without one, the store was never created.
+/// Whether a directory listing contains `CURRENT`.
 pub(crate) fn is_present(names: &[String]) -> bool {
     names.iter().any(|name| name == CURRENT)
 }

@@ -2,7 +2,7 @@
 //!
 //! Called by `inspect/dump.rs`, and by offline verification, which needs to know where a manifest ends.
 //!
-//! Invariant: what does not check is shown as damaged, and the next record that checks follows, whatever its ordinal.
+//! Invariant: invalid bytes are reported as damaged, and the dump resumes at the next valid record, whatever its ordinal.
 
 use std::ops::ControlFlow;
 
@@ -14,27 +14,27 @@ use super::current;
 use super::edit::{Edit, TableRecord};
 use super::log::{HEADER_BYTES, decode_record, header_checks};
 
-/// A part of a manifest behind its header.
+/// A section of a manifest after the header.
 pub(crate) enum ManifestPart {
-    /// A record that checks, with its edit if that is well-formed.
+    /// A record with a valid checksum.
     Record {
-        /// Where it begins.
+        /// Offset in the file.
         offset: usize,
-        /// Its edit.
+        /// The edit; `None` if it is malformed.
         edit: Option<Edit>,
         /// Bytes of header and edit.
         bytes: usize,
     },
-    /// Bytes that are no valid record.
+    /// Bytes that are not a valid record.
     Damaged {
-        /// Where they begin.
+        /// Offset in the file.
         offset: usize,
-        /// How many they are.
+        /// Length of the damaged range.
         bytes: usize,
     },
 }
 
-/// The parts of manifest `file_id`, of which `bytes` are all.
+/// Splits `bytes`, the whole content of manifest `file_id`, into records and damaged ranges.
 pub(crate) fn parts(bytes: &Bytes, file_id: u64) -> impl Iterator<Item = ManifestPart> {
     let mut offset = HEADER_BYTES;
     std::iter::from_fn(move || {
@@ -117,7 +117,7 @@ fn table_item(offset: u64, record: &TableRecord) -> Item {
     }
 }
 
-/// Hands what a `CURRENT` says to `sink`.
+/// Passes the decoded content of `CURRENT` to `sink`.
 pub(crate) fn dissect_current(bytes: &[u8], sink: &mut Sink<'_>) -> ControlFlow<()> {
     sink(match current::decode(bytes) {
         Some(manifest_id) => Item::new(0, "current").number("manifest_id", manifest_id),

@@ -1,4 +1,4 @@
-//! [`Edit`]: one atomic change of the store's files, and its bytes.
+//! [`Edit`]: one atomic change to the store's set of files, and its encoding.
 //!
 //! Built by flush, compaction and recovery; encoded into a manifest record; applied by `State`.
 //!
@@ -13,7 +13,7 @@ use crate::sstable::TableMeta;
 /// First byte of an encoded edit. Version 1 knew no dropped ranges, and was never released.
 const VERSION: u8 = 2;
 
-/// A table of the store, where it lies in the tree, and which part of it is still alive.
+/// A table's entry in the manifest: its level, metadata and live key range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TableRecord {
     /// Level; 0 takes flushes, each deeper level is sorted and free of overlap.
@@ -24,16 +24,16 @@ pub(crate) struct TableRecord {
     pub(crate) trimmed_to: Option<Bytes>,
 }
 
-/// What a record of the manifest changes. The three numbers are always the current ones.
+/// The change in one manifest record. The last three fields always hold absolute values, even if unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Edit {
-    /// Files that leave the store. A file may be removed and added again, to change its record.
+    /// Ids of the tables to remove. A table may be removed and added again, to change its record.
     pub(crate) removes: Vec<u64>,
-    /// Tables that join the store.
+    /// Tables to add.
     pub(crate) adds: Vec<TableRecord>,
     /// Ranges that are dropped from now on.
     pub(crate) drops: Vec<DroppedRange>,
-    /// Drops that are done with, by id.
+    /// Ids of range drops that are complete and can be forgotten.
     pub(crate) retires: Vec<u64>,
     /// Every write up to this sequence number is in a table.
     pub(crate) sequence_flushed: u64,
@@ -44,7 +44,7 @@ pub(crate) struct Edit {
 }
 
 impl Edit {
-    /// The edit's bytes.
+    /// Serializes the edit.
     pub(crate) fn encode(&self) -> Vec<u8> {
         debug_assert!(self.adds.iter().all(|record| record.meta.file_id < self.file_id_next));
         debug_assert!(self.removes.iter().all(|file_id| *file_id < self.file_id_next));
@@ -63,7 +63,7 @@ impl Edit {
         out
     }
 
-    /// The edit in `bytes`; `None` if they are not exactly one.
+    /// Decodes an edit. Returns `None` if it is malformed or has trailing bytes.
     pub(crate) fn decode(bytes: &Bytes) -> Option<Edit> {
         let mut reader = Reader::new(bytes);
         if reader.u8()? != VERSION {

@@ -1,4 +1,4 @@
-//! Doors to the decoders of this folder; see `crate::fuzzing`.
+//! Fuzz targets for the manifest decoders; see `crate::fuzzing`.
 
 use bytes::Bytes;
 
@@ -11,7 +11,7 @@ use super::edit::Edit;
 use super::log::{encode_header, encode_record, read_state};
 use super::read_current;
 
-/// One edit, and what comes of encoding it again.
+/// Decodes an edit and checks that it round-trips.
 pub fn manifest_edit(bytes: &[u8]) {
     let Some(edit) = Edit::decode(&Bytes::copy_from_slice(bytes)) else {
         return;
@@ -22,7 +22,7 @@ pub fn manifest_edit(bytes: &[u8]) {
     }
 }
 
-/// A manifest: the bytes as they are, and as the edits of records that check.
+/// Fuzzes the manifest reader with raw input and with correctly checksummed records.
 pub(crate) fn manifest(bytes: &[u8], show: Show) {
     let name = FileKind::Manifest.name(7);
     let mut file = encode_header(7);
@@ -44,7 +44,7 @@ pub(crate) fn manifest(bytes: &[u8], show: Show) {
     }
 }
 
-/// `CURRENT`: the bytes as they are, and with the checksum they should have.
+/// Fuzzes the `CURRENT` reader with raw input and with a corrected checksum.
 pub(crate) fn current(bytes: &[u8], show: Show) {
     let mut patched = bytes.to_vec();
     patched.truncate(current::CURRENT_BYTES - 4);

@@ -3,7 +3,7 @@
 //! Written by the engine (one edit per flush or compaction), read once by recovery.
 //!
 //! 1. A record is a header (length, ordinal, checksum) and an encoded edit.
-//! 2. Reading applies records until the end or the first bad one; a bad one with a valid one behind it is corruption.
+//! 2. Reading applies records up to the end or the first bad one. A bad record followed by a valid one is corruption.
 //! 3. When the file has grown by [`REWRITE_BYTES`] of edits, the next commit moves to a new file with one snapshot.
 //!
 //! Invariants
@@ -40,10 +40,10 @@ const RECORD_HEADER_BYTES: usize = 16;
 /// Length of a record's checksum, in bytes: a CRC32C.
 const CHECKSUM_BYTES: usize = 4;
 
-/// Edits that a manifest collects before it is rewritten: about 4 000 flushes of 250 bytes.
+/// Bytes of edits after which the manifest is rewritten: about 4 000 flushes of 250 bytes each.
 const REWRITE_BYTES: u64 = 1_024 * 1_024;
 
-/// The store's files, as all edits so far leave them.
+/// The store's set of files after applying all edits so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct State {
     /// Live tables by file id.
@@ -87,7 +87,7 @@ impl State {
         forward.then_some(())
     }
 
-    /// The edit that makes this state out of nothing.
+    /// An edit that recreates this state from an empty one.
     pub(crate) fn snapshot(&self) -> Edit {
         Edit {
             removes: Vec::new(),
@@ -156,7 +156,7 @@ impl Manifest {
         self.file_id
     }
 
-    /// What all edits add up to.
+    /// The state after all committed edits.
     pub(crate) fn state(&self) -> &State {
         &self.state
     }
@@ -214,7 +214,7 @@ fn is_of_version_1(bytes: &[u8]) -> bool {
 }
 
 pub(super) fn header_checks(bytes: &[u8], file_id: u64) -> bool {
-    // Nothing in it varies but the id.
+    // The header depends only on the file id.
     bytes.starts_with(&encode_header(file_id))
 }
 
@@ -229,7 +229,7 @@ pub(super) fn encode_record(file_id: u64, offset: u64, ordinal: u64, payload: &[
     out
 }
 
-/// The payload of the record at `offset`, with this ordinal (any if `None`), and the offset behind it.
+/// Decodes the record at `offset`, which must have this ordinal (any if `None`). Returns its payload and end offset.
 pub(super) fn decode_record(
     bytes: &Bytes,
     file_id: u64,

@@ -1,4 +1,4 @@
-//! States survive reopening, edits are all or nothing, damage is told from a torn tail, golden bytes.
+//! Manifest tests: reopening, atomic edits, corruption versus a torn tail, and golden bytes.
 
 use bytes::Bytes;
 

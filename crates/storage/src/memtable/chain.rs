@@ -1,9 +1,9 @@
-//! [`Chain`]: everything that was written for one key since the memtable began.
+//! [`Chain`]: all entries of one key in a memtable.
 //!
-//! Every [`CHAIN_FOLD_LENGTH`] operands the writer stores the join so far beside the link, so that a hot key costs a read
-//! a constant number of operands instead of all of them.
+//! Every [`CHAIN_FOLD_LENGTH`] operands, the writer stores the join so far in the newest link. This bounds the number of operands
+//! that a read of a hot key has to join.
 //!
-//! Invariant: links are appended, never changed, but for the join that is stored beside the newest one.
+//! Invariant: links are append-only. The only modification is storing a join in the newest link.
 
 use bytes::Bytes;
 
@@ -15,12 +15,12 @@ use crate::merge::MergeOperator;
 /// Operands after which a chain stores their join: a read joins at most 17, and joins cost 1/16 of a write each.
 const CHAIN_FOLD_LENGTH: usize = 16;
 
-/// Links that a chain has room for when it gets its second one.
+/// Initial capacity of a chain when it gets its second entry.
 const LINKS_FIRST: usize = 4;
 
 /// The entries of a key, oldest first.
 pub(super) enum Chain {
-    /// Most keys have one.
+    /// A single entry, the common case.
     One(Entry),
     /// Two or more.
     Many(Vec<Link>),
@@ -57,7 +57,7 @@ impl Chain {
     }
 }
 
-/// Appends to a chain; returns the bytes of a stored join.
+/// Appends `entry` to `chain`. Returns the size of the join that this stored, or 0 if it stored none.
 pub(super) fn append(
     chain: &mut Chain,
     key: &[u8],
@@ -115,7 +115,7 @@ pub(super) fn visible(chain: &Chain, sequence: u64) -> impl Iterator<Item = Entr
     one.into_iter().chain(many)
 }
 
-/// A memtable holds all its values.
+/// A `Fetch` that is never called, because a memtable holds all its values in memory.
 struct InMemory;
 
 impl Fetch for InMemory {

@@ -20,11 +20,11 @@ use super::{Memtable, SHARDS, shard_of};
 /// Keys a cursor copies per lock acquisition: long enough to amortise the lock, short enough not to stall the writer.
 pub(super) const CURSOR_KEYS_MAX: usize = 128;
 
-/// Iterates over a memtable; stands at an entry until it is taken.
+/// Iterates over a memtable. It stays on the current entry until `take` is called.
 pub(crate) struct MemtableCursor {
     memtable: Arc<Memtable>,
     shard: usize,
-    /// Where to go on in the shard.
+    /// The position at which to resume in the current shard.
     from: Bound<Bytes>,
     end: Option<Bytes>,
     sequence: u64,
@@ -50,12 +50,12 @@ impl MemtableCursor {
         cursor
     }
 
-    /// The key of the entry it stands at; `None` at the end.
+    /// The current key; `None` at the end.
     pub(crate) fn key(&self) -> Option<&[u8]> {
         self.ready.front().map(|(key, _)| key.as_ref())
     }
 
-    /// Takes that entry and moves on.
+    /// Returns the current entry and advances.
     pub(crate) fn take(&mut self) -> Option<Entry> {
         let (_, entry) = self.ready.pop_front()?;
         if self.ready.is_empty() {
@@ -75,7 +75,7 @@ impl MemtableCursor {
         }
     }
 
-    /// Copies the next keys of the shard; returns the last one, or `None` if there may be none behind.
+    /// Buffers the shard's next keys. Returns the key to resume after, or `None` if the shard is exhausted.
     fn copy_from_shard(&mut self) -> Option<Bytes> {
         let chains = self.memtable.shards.get(self.shard)?.read();
         if let (Bound::Included(start) | Bound::Excluded(start), Some(end)) =

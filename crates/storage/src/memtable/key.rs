@@ -1,7 +1,7 @@
-//! Keys as the memtable's trees compare them.
+//! Key types for the memtable's B-trees.
 //!
-//! The first eight bytes stand beside the pointer to the key, as a number: hashed keys differ there, so that a search
-//! compares numbers and does not follow pointers.
+//! The first eight bytes of a key are stored inline as an integer. Hashed keys differ in these bytes, so a search compares
+//! integers and does not follow pointers.
 //!
 //! Invariant: the order is that of the keys' bytes.
 
@@ -12,13 +12,13 @@ use bytes::Bytes;
 
 use crate::codec::key_prefix;
 
-/// What two keys are compared by.
+/// Lets owned and borrowed keys be compared with each other.
 pub(super) trait KeyView {
-    /// The first bytes as a big-endian number (absent ones count as zero), and all bytes.
+    /// The zero-padded prefix as a big-endian integer, and the full key.
     fn view(&self) -> (u64, &[u8]);
 }
 
-/// A key in a tree.
+/// An owned key, stored in a B-tree.
 #[derive(Clone, Debug)]
 pub(super) struct MemtableKey {
     prefix: u64,
@@ -37,7 +37,7 @@ impl MemtableKey {
     }
 }
 
-/// A key that is looked for.
+/// A borrowed key for lookups.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Probe<'a> {
     prefix: u64,
@@ -45,12 +45,12 @@ pub(super) struct Probe<'a> {
 }
 
 impl<'a> Probe<'a> {
-    /// Looks for `bytes`.
+    /// Wraps `bytes`.
     pub(super) fn new(bytes: &'a [u8]) -> Probe<'a> {
         Probe { prefix: key_prefix(bytes), bytes }
     }
 
-    /// As a tree takes it.
+    /// The borrowed form that `BTreeMap` lookups accept.
     pub(super) fn view(&self) -> &(dyn KeyView + 'a) {
         self
     }
@@ -90,7 +90,7 @@ impl PartialOrd for dyn KeyView + '_ {
 
 impl Ord for dyn KeyView + '_ {
     fn cmp(&self, other: &Self) -> Ordering {
-        // Equal prefixes of keys of different lengths are told apart by the bytes.
+        // The full keys break ties between equal prefixes, including ties caused by padding.
         self.view().cmp(&other.view())
     }
 }

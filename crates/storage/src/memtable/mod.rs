@@ -1,12 +1,12 @@
 //! The memtable: the newest entries, in memory, in key order.
 //!
-//! A writer inserts what the log has taken; reads look here first; flush turns a sealed memtable
+//! Writers insert entries after logging them. Reads look here first. A flush turns a sealed memtable
 //! into an SSTable. Each memtable belongs to exactly one log segment, which becomes a value file when it is flushed.
 //!
-//! 1. Keys are dealt to shards by their first bits: small trees, and locks that are rarely contended. Stored keys begin
-//!    with a token, so that shards fill evenly (`docs/internals/decisions/0006`: measured against a skiplist).
+//! 1. Keys are sharded by their first bits, which keeps trees small and locks rarely contended. Stored keys begin
+//!    with a token, so that shards fill evenly (`docs/decisions/0006`: measured against a skiplist).
 //! 2. Each key has a *chain* (`chain.rs`): its entries, oldest first, only ever appended to.
-//! 3. A reader at sequence number *s* ignores links newer than *s*; nothing is changed under it.
+//! 3. A reader at sequence number *s* ignores links newer than *s*, so later writes do not affect it.
 //!
 //! Invariants
 //! - Sequence numbers within a chain strictly rise.
@@ -112,9 +112,9 @@ impl Memtable {
         chains.get(Probe::new(key).view()).map(Chain::payload_sizes).unwrap_or_default()
     }
 
-    /// Hands every key, in order, to `each`, with its entries on the stack, newest first, without what was `dropped`.
+    /// Calls `each` for every key in order, with a stack of its entries that excludes the `dropped` ones.
     ///
-    /// Holds the lock of a shard meanwhile: for a sealed memtable, which takes no writes.
+    /// Holds a shard's lock during the calls, so use it only on a sealed memtable.
     pub(crate) fn walk(
         &self,
         dropped: &[DroppedRange],
@@ -141,7 +141,7 @@ impl Memtable {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// The newest sequence number inserted, or the one before the first.
+    /// The last sequence number inserted. If the memtable is empty, the one that precedes it.
     pub(crate) fn sequence_last(&self) -> u64 {
         self.sequence_last.load(Ordering::Relaxed)
     }
@@ -151,7 +151,7 @@ impl Memtable {
         self.shards.iter().all(|shard| shard.read().is_empty())
     }
 
-    /// Entries up to `sequence` with keys from `start`, before `end`; copies a few keys per lock.
+    /// A cursor over the entries of `start..end` up to `sequence`. It copies a few keys per lock acquisition.
     pub(crate) fn cursor(
         self: &Arc<Memtable>,
         start: &[u8],
@@ -166,7 +166,7 @@ impl Memtable {
     }
 }
 
-/// The shard of a key; ascends with the key.
+/// The shard of a key. Shards are in key order.
 fn shard_of(key: &[u8]) -> usize {
     usize::from(key.first().copied().unwrap_or(0) >> (u8::BITS - SHARD_BITS))
 }

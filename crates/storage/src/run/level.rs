@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::fold::Stack;
 use crate::sstable::{Table, TableCursor};
 
-/// A table, from some key on.
+/// A table with a lower bound on its keys.
 #[derive(Clone)]
 pub(crate) struct TablePart {
     /// The open file.
@@ -22,14 +22,14 @@ pub(crate) struct TablePart {
 }
 
 impl TablePart {
-    /// A cursor over the part's keys from `start` on, before `end`. Leaves the cache as it is.
+    /// A cursor over the part's keys in `start..end`. It does not fill the cache.
     pub(crate) fn cursor(&self, start: &[u8], end: Option<&[u8]>) -> Result<TableCursor, Error> {
         let start = start.max(self.key_first.as_ref());
         self.table.cursor(start, end, CacheUse::Bypass)
     }
 }
 
-/// Stands at an entry until it is taken.
+/// Iterates over the tables of one level in key order.
 pub(crate) struct LevelCursor {
     current: Option<TableCursor>,
     rest: std::vec::IntoIter<TablePart>,
@@ -38,7 +38,7 @@ pub(crate) struct LevelCursor {
 }
 
 impl LevelCursor {
-    /// A cursor over keys of `tables` from `start` on, before `end`.
+    /// A cursor over the keys of `tables` in `start..end`.
     pub(crate) fn new(
         tables: Vec<TablePart>,
         start: &[u8],
@@ -57,12 +57,12 @@ impl LevelCursor {
         Ok(cursor)
     }
 
-    /// The key of the entry it stands at; `None` at the end.
+    /// The current key; `None` at the end.
     pub(crate) fn key(&self) -> Option<&[u8]> {
         self.current.as_ref().and_then(TableCursor::key)
     }
 
-    /// Takes that entry, which is to be pushed on `stack` if that is not settled, and moves on.
+    /// Returns the current entry and advances. Fails unless the entry is older than those on `stack`.
     pub(super) fn take(&mut self, stack: &Stack) -> Result<Option<Entry>, Error> {
         let Some(current) = &mut self.current else {
             return Ok(None);

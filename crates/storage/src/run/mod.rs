@@ -1,10 +1,10 @@
-//! Runs and their merge: many sorted sources seen as one.
+//! A merging iterator over sorted sources of entries (runs).
 //!
 //! Scans and compaction give their sources newest first; each step yields one key with everything stored for it.
 //!
-//! 1. Every source stands at its next entry and shows its key.
-//! 2. Sources are kept in the order of those keys; on equal keys the newest source goes first. A source that moved on
-//!    walks back into its place: long stretches of one source cost one comparison each.
+//! 1. Each source is a cursor, positioned at its next entry.
+//! 2. Sources are sorted by their current key, newest source first on a tie. After a source advances, an insertion sort step
+//!    restores the order, so consecutive entries from one source cost one comparison each.
 //! 3. All entries of the first key are pushed on one [`Stack`], until it is settled; the older ones are skipped.
 //!
 //! Invariants
@@ -27,7 +27,7 @@ use crate::sstable::TableCursor;
 
 pub(crate) use level::{LevelCursor, TablePart};
 
-/// Bytes that a pointer takes in a table, about: what a compaction moves instead of the value.
+/// Approximate size of a pointer in a table. A compaction copies the pointer instead of the value.
 const POINTER_BYTES: u64 = 20;
 
 /// A sorted source of entries.
@@ -41,7 +41,7 @@ pub(crate) enum Run {
 }
 
 impl Run {
-    /// The key of the entry it stands at; `None` at the end.
+    /// The current key; `None` at the end.
     fn key(&self) -> Option<&[u8]> {
         match self {
             Run::Memtable(cursor) => cursor.key(),
@@ -50,7 +50,7 @@ impl Run {
         }
     }
 
-    /// Takes that entry, which is to be pushed on `stack` if that is not settled, and moves on.
+    /// Returns the current entry and advances. An entry from a table must be older than those on `stack`.
     fn take(&mut self, stack: &Stack) -> Result<Option<Entry>, Error> {
         match self {
             Run::Memtable(cursor) => Ok(cursor.take()),
@@ -60,19 +60,19 @@ impl Run {
     }
 }
 
-/// Several runs as one.
+/// Merges several runs into one stream in key order.
 pub(crate) struct MergedRuns {
-    /// Those that are not at their end, by their rank: lower is newer.
+    /// The runs that are not exhausted, sorted by current key and then by rank (lower is newer).
     runs: Vec<Ranked>,
-    /// The key that was taken last.
+    /// The last key yielded.
     key: Vec<u8>,
-    /// Ranges whose older entries are left out.
+    /// Dropped ranges, whose older entries are skipped.
     dropped: Arc<[DroppedRange]>,
 }
 
 struct Ranked {
     rank: usize,
-    /// The first bytes of the key that the run stands at, so that most comparisons follow no pointer.
+    /// The prefix of the run's current key, so that most comparisons follow no pointer.
     prefix: u64,
     run: Run,
 }
@@ -102,7 +102,7 @@ impl Ranked {
 }
 
 impl MergedRuns {
-    /// Merges `runs`, newest first, without what was `dropped`.
+    /// Merges `runs`, given newest first, and skips the entries in `dropped`.
     pub(crate) fn new(runs: Vec<Run>, dropped: Arc<[DroppedRange]>) -> MergedRuns {
         let ranked = runs.into_iter().enumerate().map(|(rank, run)| Ranked::new(rank, run));
         let mut runs: Vec<_> = ranked.filter(|ranked| ranked.run.key().is_some()).collect();
@@ -120,7 +120,7 @@ impl MergedRuns {
         &self.key
     }
 
-    /// Moves to the next key and puts its entries on `stack`, emptied first; `None` at the end, else their bytes.
+    /// Advances to the next key and replaces the content of `stack` with its entries. Returns their size, or `None` at the end.
     pub(crate) fn next_key(&mut self, stack: &mut Stack) -> Result<Option<u64>, Error> {
         stack.clear();
         let Some(first) = self.runs.first() else {
@@ -149,7 +149,7 @@ impl MergedRuns {
         Ok(Some(taken_bytes))
     }
 
-    /// Brings the first run, which has moved on, to its place.
+    /// Restores the sort order after the first run has advanced, or removes that run if it is exhausted.
     fn settle_first(&mut self) {
         if self.runs.first().is_some_and(|first| first.run.key().is_none()) {
             self.runs.remove(0);
@@ -204,7 +204,7 @@ mod tests {
         Run::Memtable(memtable.cursor(&[], None, u64::MAX))
     }
 
-    /// The manifest gives tables their places; one in a wrong place must not hide what is newer.
+    /// If the manifest orders tables wrongly, an older entry must not silently shadow a newer one.
     #[test]
     fn an_older_source_with_a_newer_entry_is_corrupt() {
         let disk = FlatDisk::default();

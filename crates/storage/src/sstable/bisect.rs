@@ -1,20 +1,20 @@
-//! Bisecting sorted keys by their first eight bytes.
+//! Binary search over sorted keys, using their eight-byte prefixes.
 //!
-//! Shared by index blocks and by the restart points of data blocks. Both keep the beginnings of their keys together, as
-//! big-endian numbers, apart from the keys.
+//! Shared by index blocks and by the restart points of data blocks. Both store the prefixes contiguously as big-endian integers,
+//! separate from the keys.
 //!
-//! 1. Integers are bisected: one or two cache lines instead of one for each key compared.
-//! 2. Only keys that begin alike are compared as a whole. Stored keys begin with their token, a hash of 64 bits, so
-//!    that this is nearly always one key, the wanted one.
+//! 1. The search runs on the integers, which touches one or two cache lines instead of one per comparison.
+//! 2. Full keys are compared only if their prefixes are equal. Stored keys begin with their token, a 64-bit hash, so this is
+//!    nearly always just the wanted key.
 //!
-//! Invariant: beginnings order like their keys. Short keys are padded with zeroes: equal beginnings decide nothing.
+//! Invariant: prefixes sort like their keys. Short keys are padded with zeroes, so equal prefixes do not imply equal keys.
 
 use crate::codec::key_prefix;
 
-/// Length of the comparable beginning of a key, in bytes: a 64-bit number.
+/// Length of a key prefix, in bytes: a 64-bit integer.
 pub(super) const PREFIX_BYTES: usize = 8;
 
-/// The first bytes of a key; as a big-endian number they order like the key.
+/// The prefix of a key. As a big-endian integer, it sorts like the key.
 pub(super) fn prefix(key: &[u8]) -> [u8; PREFIX_BYTES] {
     key_prefix(key).to_be_bytes()
 }

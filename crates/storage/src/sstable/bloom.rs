@@ -1,13 +1,13 @@
-//! The filter: says "certainly absent" for most absent keys, without a read.
+//! The Bloom filter, which rules out most absent keys without a disk read.
 //!
 //! Built by the table writer from the hashes of all keys; asked by point reads before any block is touched.
 //!
 //! 1. A key is hashed once per read with XXH3 (64 bits), whatever the number of tables.
 //! 2. The upper 32 bits choose one 32-byte block; the lower 32 bits, times eight odd constants, choose one bit in each
 //!    of its eight words.
-//! 3. A key may be present only if all eight bits are set: one cache line per question.
+//! 3. A key may be present only if all eight bits are set. A lookup touches one cache line.
 //!
-//! Invariant: never a false "absent". A filter that cannot be decoded is corruption, not "maybe".
+//! Invariant: there are no false negatives. A filter that cannot be decoded is reported as corruption.
 //!
 //! Source: Putze et al., 2007; the constants are those of Apache Parquet's split-block filter.
 
@@ -78,7 +78,7 @@ pub(crate) struct Filter {
 }
 
 impl Filter {
-    /// The filter in `bytes`; `None` if they are not one.
+    /// Decodes a filter. Returns `None` if it is malformed.
     pub(crate) fn decode(mut bytes: Bytes) -> Option<Filter> {
         if bytes.first() != Some(&VERSION) {
             return None;

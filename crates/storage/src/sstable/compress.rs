@@ -1,16 +1,15 @@
-//! Compression of data blocks: tried by the writer, undone when a block is read from disk.
+//! Compression of data blocks.
 //!
-//! The frame says how its payload is stored; the cache holds payloads as they were before.
+//! Each frame records how its payload is compressed. The cache holds uncompressed payloads.
 //!
-//! 1. A compressed payload is its uncompressed length, 4 bytes, and what LZ4 or Zstandard made of it.
-//! 2. It is stored only if it saves an eighth; less is not worth undoing at every read.
-//! 3. After [`REFUSALS_MAX`] blocks in a row that saved too little only every [`RETRY_INTERVAL`]th is tried, so that
-//!    tables of hashed keys and pointers cost nearly nothing.
+//! 1. A compressed payload is the uncompressed length (4 bytes), followed by the LZ4 or Zstandard output.
+//! 2. It is used only if it saves an eighth. A smaller gain is not worth decompressing on every read.
+//! 3. After [`REFUSALS_MAX`] incompressible blocks in a row, only every [`RETRY_INTERVAL`]th is tried, so tables of hashed keys
+//!    and pointers waste little CPU time.
 //!
 //! Invariants
-//! - Decompression allocates at most [`RAW_BYTES_MAX`], and for LZ4 at most 255 times its input: a byte of LZ4 stands
-//!   for no more than 255.
-//! - What is not exactly the promised length is malformed.
+//! - Decompression allocates at most [`RAW_BYTES_MAX`], and for LZ4 at most 255 times its input (LZ4's maximum ratio).
+//! - A payload that does not decompress to exactly the stored length is malformed.
 
 use crate::options::Compression;
 use std::cell::RefCell;
@@ -23,24 +22,24 @@ use crate::codec::{Reader, length_u32};
 /// 16 MiB) four times over. Longer ones are stored as they are.
 pub(super) const RAW_BYTES_MAX: usize = 64 * 1_024 * 1_024;
 
-/// Length of the uncompressed length, in bytes: a 32-bit number.
+/// Size of the field that holds the uncompressed length, in bytes.
 const LENGTH_BYTES: usize = 4;
 
-/// What one byte of LZ4 can stand for, in bytes: the longest run that a length byte adds.
+/// Maximum expansion ratio of LZ4: one length byte adds at most 255 bytes of output.
 const LZ4_RATIO_MAX: usize = 255;
 
 /// Level of Zstandard: the fastest of the regular ones; 3 (the default) saves about 3 % more for twice the time.
 const ZSTD_LEVEL: i32 = 1;
 
-/// Blocks in a row that may save too little before most are not tried any more: 32 KiB of evidence.
+/// Consecutive incompressible blocks (32 KiB) after which the compressor backs off.
 const REFUSALS_MAX: u32 = 8;
 
-/// Of blocks that will hardly shrink, one in so many is tried: an eighth of the cost, and 32 KiB until it is noticed
-/// that they shrink again.
+/// While backing off, one in this many blocks is tried. That costs an eighth as much, and detects compressible data within 32
+/// KiB.
 const RETRY_INTERVAL: u32 = 8;
 
 impl Compression {
-    /// The byte that stands for it in a frame.
+    /// The tag that is stored in a frame.
     pub(super) fn tag(self) -> u8 {
         match self {
             Compression::None => 0,
@@ -49,7 +48,7 @@ impl Compression {
         }
     }
 
-    /// The compression behind a tag.
+    /// Decodes a tag.
     pub(super) fn from_tag(tag: u8) -> Option<Compression> {
         match tag {
             0 => Some(Compression::None),
@@ -70,7 +69,7 @@ pub(super) struct Compressor {
 }
 
 impl Compressor {
-    /// A compressor for a table of its own.
+    /// Creates a compressor for one table.
     pub(super) fn new(compression: Compression) -> Compressor {
         let zstd = (compression == Compression::Zstd).then(|| {
             zstd::bulk::Compressor::new(ZSTD_LEVEL).expect("a context is made of memory alone")
@@ -78,7 +77,7 @@ impl Compressor {
         Compressor { compression, zstd, out: Vec::new(), refusals: 0 }
     }
 
-    /// How `payload` is to be stored, and as what.
+    /// Returns the compression used and the bytes to store.
     pub(super) fn compress<'a>(&'a mut self, payload: &'a [u8]) -> (Compression, &'a [u8]) {
         let hopeless =
             self.refusals >= REFUSALS_MAX && !self.refusals.is_multiple_of(RETRY_INTERVAL);
@@ -97,7 +96,7 @@ impl Compressor {
         }
     }
 
-    /// Fills `out` with length and compressed bytes; returns how many there are.
+    /// Writes the length and the compressed data to `out`. Returns their total size.
     fn run(&mut self, payload: &[u8]) -> Option<usize> {
         let bound = match self.compression {
             Compression::None => return None,
@@ -115,7 +114,7 @@ impl Compressor {
     }
 }
 
-/// What `stored` was before it was compressed; `None` if it is malformed.
+/// Decompresses `stored`. Returns `None` if it is malformed.
 pub(crate) fn decompress(compression: Compression, stored: Bytes) -> Option<Bytes> {
     if compression == Compression::None {
         return Some(stored);
@@ -158,8 +157,7 @@ mod tests {
 
     use super::{Compression, Compressor, LENGTH_BYTES, decompress};
 
-    /// "atoll " forty times, compressed; written down, because what was written must be readable for ever. (What the
-    /// libraries make of it may change.)
+    /// Golden data: "atoll " forty times, compressed. Existing files must stay readable even if the libraries' output changes.
     const LZ4: &str = "f00000006f61746f6c6c200600d16061746f6c6c20";
     const ZSTD: &str = "f000000028b52ffd20f06d00003061746f6c6c200100e750a508";
 

@@ -1,11 +1,11 @@
 //! Shows the structures of a table: footer, filters, references, index, blocks, entries.
 //!
 //! Called by `inspect/dump.rs`. Unlike [`Table`](super::Table) it needs no manifest and no value files, and continues
-//! after what is damaged.
+//! past damage.
 //!
-//! 1. The footer says where everything is; without it nothing is found.
-//! 2. Filters and references are shown by their sizes and contents; without the references pointers cannot be named.
-//! 3. The top index leads to the partitions, these to the data blocks; what a damaged one names is passed over.
+//! 1. The footer locates all other parts, so the dump stops if it is damaged.
+//! 2. Filters are shown by size, and references by content. Pointers cannot be decoded without the references.
+//! 3. The top index lists the partitions, which list the data blocks. Blocks under a damaged index block are skipped.
 
 use std::ops::ControlFlow;
 
@@ -57,7 +57,7 @@ fn footer_item(offset: u64, footer: &Footer) -> Item {
         .number("sequence_max", footer.sequence_max)
 }
 
-/// A table that is being shown.
+/// The state of a table dump.
 struct Dissection<'a, 's> {
     file: &'a StoreFile,
     file_id: u64,
@@ -146,14 +146,14 @@ impl Dissection<'_, '_> {
         ControlFlow::Continue(())
     }
 
-    /// What `decode` makes of the payload of `block`; nothing, and a damaged item, if it does not check.
+    /// Reads and decodes `block`. If either fails, emits a damaged item and returns `None`.
     fn part<T>(
         &mut self,
         block: TableBlock,
         malformed: &'static str,
         decode: impl FnOnce(&bytes::Bytes) -> Option<T>,
     ) -> ControlFlow<(), Option<T>> {
-        // An index that checks may still say anything; a length is not trusted with memory.
+        // An index can be wrong despite a valid checksum, so check the length before allocating.
         if block.offset.saturating_add(u64::from(block.bytes)) > self.parts_end {
             let what = "the index leads out of the table";
             (self.sink)(Item::damaged(block.offset, u64::from(block.bytes), what))?;

@@ -3,7 +3,7 @@
 //! Written last by the table writer; read first by [`Table`](super::Table).
 //!
 //! The blocks before it, in order and without gaps: data blocks, index partitions, filter, prefixes, references, top
-//! index. Their ordinals count on through all of them.
+//! index. They are numbered consecutively, regardless of kind.
 //!
 //! Invariant: fixed size, own checksum, version byte; decoding never panics.
 
@@ -19,7 +19,7 @@ const VERSION: u8 = 2;
 /// Size of the footer, in bytes; see the layout in `docs/internals/formats-storage.md`.
 pub(super) const FOOTER_BYTES: usize = 96;
 
-/// Size of the footer of version 1, in bytes; recognised, to say why such a table is not read.
+/// Size of a version 1 footer, in bytes. It is recognized only to give a specific error.
 const FOOTER_V1_BYTES: usize = 72;
 
 /// Length of the footer's checksum, in bytes: a CRC32C.
@@ -55,7 +55,7 @@ pub(crate) struct Footer {
 }
 
 impl Footer {
-    /// The footer's bytes.
+    /// Serializes the footer.
     pub(super) fn encode(&self) -> Vec<u8> {
         assert!(self.partitions > 0 && self.blocks >= self.partitions, "no empty partition");
         assert!(self.entries >= u64::from(self.blocks), "no empty block");
@@ -84,7 +84,7 @@ impl Footer {
         out
     }
 
-    /// The footer of file `file_id` at `offset`, or what is wrong with `bytes`.
+    /// Decodes the footer at `offset` of file `file_id`, or returns the reason why it is invalid.
     pub(crate) fn decode(bytes: &[u8], file_id: u64, offset: u64) -> Result<Footer, &'static str> {
         const DOES_NOT_CHECK: &str = "footer does not check";
         if is_of_version_1(bytes) {
@@ -106,7 +106,7 @@ impl Footer {
         if valid { Ok(footer) } else { Err(DOES_NOT_CHECK) }
     }
 
-    /// The fields, and the checksum behind them.
+    /// Parses the fields and the trailing checksum, without verifying them.
     fn parse(bytes: &[u8]) -> Option<(Footer, u32)> {
         let mut reader = Reader::new(bytes);
         if reader.bytes(MAGIC.len())? != MAGIC || reader.u8()? != VERSION {
@@ -140,7 +140,7 @@ impl Footer {
         (reader.remaining() == 0).then_some((footer, crc))
     }
 
-    /// Whether the parts could fill the file from 0 to `offset`.
+    /// Whether the offsets and sizes are consistent with parts that cover exactly `0..offset`.
     fn tiles_up_to(&self, offset: u64) -> bool {
         let parts = [self.filter_bytes, self.prefixes_bytes, self.references_bytes, self.top_bytes];
         let end = parts
@@ -154,7 +154,7 @@ impl Footer {
             && self.partitions > 0
     }
 
-    /// The filter.
+    /// The location of the Bloom filter.
     pub(super) fn filter(&self) -> TableBlock {
         TableBlock {
             kind: BlockKind::Filter,
@@ -164,17 +164,17 @@ impl Footer {
         }
     }
 
-    /// The prefixes.
+    /// The location of the prefix filter.
     pub(super) fn prefixes(&self) -> TableBlock {
         behind(self.filter(), BlockKind::Prefixes, self.prefixes_bytes)
     }
 
-    /// The references.
+    /// The location of the value file references.
     pub(super) fn references(&self) -> TableBlock {
         behind(self.prefixes(), BlockKind::References, self.references_bytes)
     }
 
-    /// The top index.
+    /// The location of the top index.
     pub(super) fn top(&self) -> TableBlock {
         behind(self.references(), BlockKind::Top, self.top_bytes)
     }
@@ -185,7 +185,7 @@ impl Footer {
     }
 }
 
-/// The block behind `before`. Sums cannot overflow: the parts tile the file.
+/// The block that follows `before`. The sums cannot overflow, because all parts lie within the file.
 fn behind(before: TableBlock, kind: BlockKind, bytes: u32) -> TableBlock {
     let offset = before.offset + u64::from(before.bytes);
     debug_assert!(offset > before.offset, "no block is empty");

@@ -1,12 +1,11 @@
-//! Frames: how any block lies in a table file.
+//! Frames: the on-disk envelope of every block in a table.
 //!
 //! Written by the table writer, read by [`Table`](super::Table).
 //!
-//! 1. The payload as stored, one byte that says what it is, one that says how it is compressed, and the checksum of
-//!    all three.
-//! 2. The checksum is bound to file id, offset and the block's ordinal in the file.
+//! 1. A frame is the stored payload, a kind byte, a compression byte, and a checksum of all three.
+//! 2. The checksum also covers the file id, the offset and the block's ordinal in the file.
 //!
-//! Invariant: a payload leaves this module only if its checksum and its kind are right, and decompressed.
+//! Invariant: a payload is returned, decompressed, only if its checksum and kind are correct.
 
 use bytes::Bytes;
 
@@ -19,10 +18,10 @@ use crate::mutants::{Mutant, seeded_bug};
 use super::compress::decompress;
 use crate::options::Compression;
 
-/// Length of kind, compression and CRC32C behind each payload, in bytes.
+/// Length of the trailer after each payload: kind, compression and CRC32C.
 pub(super) const TRAILER_BYTES: usize = 6;
 
-/// What a payload is.
+/// The type of a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BlockKind {
     /// Entries.
@@ -52,10 +51,10 @@ impl BlockKind {
     }
 }
 
-/// Which block of a table, and where its frame is.
+/// The identity and location of a block in a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TableBlock {
-    /// What it holds.
+    /// The block's type.
     pub(crate) kind: BlockKind,
     /// Its number in the file, from 0, over all kinds.
     pub(crate) ordinal: u64,
@@ -83,7 +82,7 @@ pub(super) fn seal(
     payload.len() + TRAILER_BYTES
 }
 
-/// The payload of a frame of `kind` whose checksum begins with `seed`, or what is wrong with it.
+/// Verifies a frame against `kind` and `seed`. Returns its decompressed payload, or the reason why it is invalid.
 pub(crate) fn open(
     mut frame: Bytes,
     kind: BlockKind,
@@ -112,7 +111,7 @@ pub(super) fn read(file: &StoreFile, file_id: u64, block: TableBlock) -> Result<
     read_from(ReadSource::Disk, file, file_id, block)
 }
 
-/// The same, from where `source` allows.
+/// Like `read`, with an explicit read source.
 pub(super) fn read_from(
     source: ReadSource,
     file: &StoreFile,

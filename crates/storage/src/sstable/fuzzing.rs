@@ -1,4 +1,4 @@
-//! Doors to the decoders of this folder; see `crate::fuzzing`.
+//! Fuzz targets for the SSTable decoders; see `crate::fuzzing`.
 
 use std::sync::Arc;
 
@@ -31,10 +31,10 @@ const KINDS: [BlockKind; 6] = [
     BlockKind::Top,
 ];
 
-/// Id of the table, and of the value files before it.
+/// The table's file id. Its value files have the ids 1 and 2.
 const TABLE: u64 = 3;
 
-/// A footer, as it is and with the checksum it should have.
+/// Fuzzes the footer decoder with raw input and with a corrected checksum.
 pub fn footer(bytes: &[u8]) {
     let mut source = Source::new(bytes);
     let (file_id, offset) = (source.number(), source.number());
@@ -57,7 +57,7 @@ fn patch(bytes: &mut [u8], seed: ChecksumSeed) {
     }
 }
 
-/// A frame of any kind, as it is and with the checksum it should have; compressed payloads, too.
+/// Fuzzes the frame decoder, including decompression, with raw input and with a corrected checksum.
 pub fn frame(bytes: &[u8]) {
     let seed = ChecksumSeed { file_id: TABLE, offset: 40, sequence: 2 };
     let mut patched = bytes.to_vec();
@@ -70,7 +70,7 @@ pub fn frame(bytes: &[u8]) {
     }
 }
 
-/// The payload of a data block: walked, sought, searched.
+/// Fuzzes iteration, seeks and point lookups in a data block.
 pub fn block(bytes: &[u8]) {
     let mut source = Source::new(bytes);
     let probe = source.short();
@@ -100,7 +100,7 @@ pub fn block(bytes: &[u8]) {
     }
 }
 
-/// Entries in, the same entries out: by a walk, by seeking, by searching.
+/// Builds a block and checks that iteration, seeks and point lookups return its entries.
 pub fn block_round_trip(bytes: &[u8]) {
     let entries = entries(&mut Source::new(bytes));
     if entries.is_empty() {
@@ -167,7 +167,7 @@ fn entries(source: &mut Source<'_>) -> Vec<(Vec<u8>, Entry)> {
     entries
 }
 
-/// An index block: decoded, walked, bisected.
+/// Fuzzes decoding, iteration and binary search of an index block.
 pub fn index(bytes: &[u8]) {
     let mut source = Source::new(bytes);
     let probe = source.short();
@@ -189,7 +189,7 @@ pub fn index(bytes: &[u8]) {
     let _ = (index.begins(), index.ends());
 }
 
-/// The filter over whole keys.
+/// Fuzzes the Bloom filter decoder.
 pub fn filter(bytes: &[u8]) {
     let mut source = Source::new(bytes);
     let hash = KeyHash::of(source.short());
@@ -198,7 +198,7 @@ pub fn filter(bytes: &[u8]) {
     }
 }
 
-/// The filter over the first bytes of keys.
+/// Fuzzes the prefix filter decoder.
 pub fn prefixes(bytes: &[u8]) {
     let mut source = Source::new(bytes);
     let (start, end) = (source.short(), source.short());
@@ -209,16 +209,16 @@ pub fn prefixes(bytes: &[u8]) {
     }
 }
 
-/// The references to value files.
+/// Fuzzes the decoder of value file references.
 pub fn references(bytes: &[u8]) {
     if let Some(records) = references::decode(bytes) {
         assert_eq!(references::decode(&references::encode(&records)), Some(records));
     }
 }
 
-/// A whole table: written, then changed anywhere, with every checksum right; opened, read and verified.
+/// Writes a table, mutates it and corrects its checksums, then opens, reads and verifies it.
 ///
-/// Half of the inputs change nothing, and must be read back as they were written.
+/// A quarter of the inputs mutate nothing, and must be read back unchanged.
 pub(crate) fn table(bytes: &[u8], show: Show) {
     let mut source = Source::new(bytes);
     let (shape, changes) = (source.byte(), source.byte() % 8);
@@ -227,7 +227,7 @@ pub(crate) fn table(bytes: &[u8], show: Show) {
     let Some((key_first, _)) = entries.first() else { return };
     let disk = FlatDisk::default();
     for (kind, file_id) in [(ValueKind::Segment, 1), (ValueKind::Values, 2)] {
-        // Room for whatever the entries point to: a table that points to more is refused.
+        // Large enough for all pointers: a table that references more bytes than the file has is rejected.
         disk.put(&kind.file_kind().name(file_id), vec![0; 64 * 1_024]);
     }
     let (values, cache) = (ValueFiles::default(), Arc::new(Cache::new(10_000)));
@@ -278,7 +278,7 @@ fn write(disk: &FlatDisk, shape: u8, entries: &[(Vec<u8>, Entry)]) -> TableMeta 
     writer.finish().expect("nothing fails here")
 }
 
-/// Gives every block and the footer the checksum they should have.
+/// Recomputes the checksums of all blocks and the footer.
 fn patch_table(file: &mut [u8], blocks: &[TableBlock]) {
     let range = |offset: u64, bytes: usize| {
         let offset = usize::try_from(offset).unwrap_or(usize::MAX);
@@ -307,7 +307,7 @@ fn check_sound(table: &Arc<Table>, entries: &[(Vec<u8>, Entry)]) {
     read(table, entries);
 }
 
-/// Reads in every way there is.
+/// Exercises verification, point lookups and cursors.
 fn read(table: &Arc<Table>, entries: &[(Vec<u8>, Entry)]) {
     let _ = table.verify(&mut |_block| {});
     for (key, _) in entries {

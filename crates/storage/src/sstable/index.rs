@@ -1,12 +1,12 @@
 //! The index of a table, in two levels: where each block is and which key it ends with.
 //!
-//! Filled by the table writer; bisected by every read. A *partition* names data blocks and comes through the cache; the
-//! *top index* names partitions in the same form and stays in memory.
+//! Built by the table writer and searched by every read. An index *partition* lists data blocks and is read through the cache.
+//! The *top index* lists partitions in the same format and stays in memory.
 //!
-//! 1. An index block is searched as it lies on disk, so that the cache holds plain bytes and a hit decodes nothing.
-//! 2. The first eight bytes of each key stand together as big-endian numbers: bisecting compares integers, and keys
-//!    only where these are equal.
-//! 3. Blocks adjoin: each is from the end of the one before (the first from the start in the header) to its own end.
+//! 1. An index block is searched in its on-disk form, so the cache holds plain bytes and a hit needs no decoding.
+//! 2. The eight-byte key prefixes are stored contiguously as big-endian integers. A binary search compares full keys only if
+//!    their prefixes are equal.
+//! 3. Blocks are contiguous, so only their end offsets are stored. The header holds the start of the first block.
 //!
 //! Invariants
 //! - Last keys never descend; equal ones mean that the entries of a key cross blocks.
@@ -30,7 +30,7 @@ const KEY_END_BYTES: usize = 4;
 /// Length of a handle without its key, in bytes.
 const HANDLE_BYTES: usize = PREFIX_BYTES + END_BYTES + KEY_END_BYTES;
 
-/// A block that an index names.
+/// An index entry: the location and last key of a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Handle<'a> {
     /// Its number in the file.
@@ -39,7 +39,7 @@ pub(crate) struct Handle<'a> {
     pub(crate) offset: u64,
     /// Bytes of its frame.
     pub(crate) bytes: u32,
-    /// The last key in it, or in the last block it names.
+    /// The block's last key. For a partition, the last key of its last data block.
     pub(crate) key_last: &'a [u8],
 }
 
@@ -58,7 +58,7 @@ pub(super) struct IndexBuilder {
 }
 
 impl IndexBuilder {
-    /// An index of blocks from number `first_ordinal` and offset `start` on.
+    /// Starts an index whose first block has the ordinal `first_ordinal` and the offset `start`.
     pub(super) fn new(first_ordinal: u32, start: u64) -> IndexBuilder {
         IndexBuilder {
             first_ordinal,
@@ -72,7 +72,7 @@ impl IndexBuilder {
         }
     }
 
-    /// Names the next block.
+    /// Adds the next block.
     pub(super) fn add(&mut self, key_last: &[u8], frame_bytes: u32) {
         assert!(frame_bytes > 0, "a block has a frame");
         self.end += u64::from(frame_bytes);
@@ -84,27 +84,27 @@ impl IndexBuilder {
         self.key_ends.extend_from_slice(&length_u32(self.keys.len()).to_le_bytes());
     }
 
-    /// Whether no block was named.
+    /// Whether no block was added.
     pub(super) fn is_empty(&self) -> bool {
         self.prefixes.is_empty()
     }
 
-    /// Bytes that the index block has.
+    /// The encoded size of the index block.
     pub(super) fn bytes(&self) -> usize {
         HEADER_BYTES + self.prefixes.len() + self.ends.len() + self.key_ends.len() + self.keys.len()
     }
 
-    /// The number of the block that would be named next.
+    /// The ordinal of the next block to be added.
     pub(super) fn next_ordinal(&self) -> u32 {
         self.first_ordinal + self.count()
     }
 
-    /// The last key of the last block named.
+    /// The last key of the last block added.
     pub(super) fn key_last(&self) -> &[u8] {
         self.keys.get(self.key_last_at..).unwrap_or_default()
     }
 
-    /// The payload.
+    /// Returns the encoded index block.
     pub(super) fn finish(self) -> Vec<u8> {
         assert!(!self.is_empty(), "an index names a block");
         let mut out = Vec::with_capacity(self.bytes());
@@ -133,7 +133,7 @@ pub(crate) struct IndexBlock {
 }
 
 impl IndexBlock {
-    /// The index block in `bytes` from disk; `None` if they are not one. Checks every handle.
+    /// Decodes an index block read from disk, validating every handle. Returns `None` if it is malformed.
     pub(crate) fn decode(bytes: Bytes) -> Option<IndexBlock> {
         let index = IndexBlock::of_checked(bytes)?;
         let mut before = Handle { ordinal: 0, offset: 0, bytes: 0, key_last: &[] };
@@ -159,14 +159,14 @@ impl IndexBlock {
         (fits && count > 0).then_some(IndexBlock { bytes, count, first_ordinal, start })
     }
 
-    /// How many blocks it names.
+    /// Number of indexed blocks.
     pub(crate) fn len(&self) -> usize {
         self.count
     }
 
     /// Position of the first block that may hold keys from `key` on; [`len`](IndexBlock::len) if none does.
     pub(crate) fn first_for(&self, key: &[u8]) -> usize {
-        // All keys were read once, by `decode`: none is missing.
+        // `decode` has validated every key, so the search cannot fail.
         let below = count_below(self.prefixes(), key, |at| self.key_last(at)).unwrap_or_default();
         debug_assert!(below == 0 || self.key_last(below - 1).is_none_or(|last| last < key));
         below
@@ -185,7 +185,7 @@ impl IndexBlock {
         (u64::from(self.first_ordinal), self.start)
     }
 
-    /// The number after that of the last block, and the offset where that one ends.
+    /// The ordinal and offset that follow the last block.
     pub(crate) fn ends(&self) -> (u64, u64) {
         let end = self.end(self.count).unwrap_or(self.start);
         (u64::from(self.first_ordinal) + self.count as u64, end)
@@ -211,7 +211,7 @@ impl IndexBlock {
         Some(u64::from_le_bytes(*self.bytes.get(from..)?.first_chunk()?))
     }
 
-    /// Where the keys before position `at` end, from the first key on.
+    /// The total length of the keys before position `at`.
     fn key_end(&self, at: usize) -> Option<usize> {
         let Some(before) = at.checked_sub(1).filter(|_| at <= self.count) else {
             return (at == 0).then_some(0);
@@ -284,7 +284,7 @@ mod tests {
             builder.add(b"apricot 12", 300);
             let mut bytes = builder.finish();
             bytes[at % 71] ^= 1 << bit;
-            // Whatever still decodes can be walked and bisected.
+            // Any index that still decodes must support iteration and search.
             if let Some(index) = IndexBlock::decode(Bytes::from(bytes)) {
                 prop_assert!((0..index.len()).all(|at| index.handle(at).is_some()));
                 prop_assert!(index.first_for(b"apq") <= index.len());

@@ -8,14 +8,14 @@
 //! 3. Two filters: over whole keys (split-block Bloom), and the set of the keys' first two bytes.
 //! 4. The references: which value files the entries point into, with how many bytes.
 //! 5. A fixed footer. Opening reads footer, top index, filters and references, which stay in memory; partitions and
-//!    data blocks come through the cache, so that a point read costs no disk read, one, or two.
+//!    data blocks come through the cache, so a point read usually costs at most two disk reads.
 //!
 //! Invariants
 //! - Keys ascend; entries of one key descend by sequence number.
 //! - Every byte of the file is covered by a checksum that is bound to file id, offset and block ordinal: damage is
 //!   [`Error::Corrupt`](crate::Error::Corrupt), never "not found".
 //! - A table is read only if the manifest lists it, and it is listed only after it was synced.
-//! - What a table's references say is alive is the sum of its pointers, counted once, by the writer.
+//! - The live bytes in a table's references are the sum over its pointers, computed once by the writer.
 //!
 //! Source: LevelDB's table format and RocksDB's partitioned index; Putze et al., "Cache-, Hash- and Space-Efficient
 //! Bloom Filters", 2007.
@@ -57,7 +57,7 @@ pub(crate) use writer::{TableShape, TableWriter};
 
 use bytes::Bytes;
 
-/// What the manifest knows about a table.
+/// A table's metadata, as stored in the manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TableMeta {
     /// The file's id.

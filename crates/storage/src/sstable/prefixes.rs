@@ -1,19 +1,19 @@
-//! The prefix filter: which first two bytes the keys of a table have.
+//! The prefix filter: the set of two-byte key prefixes in a table.
 //!
-//! Filled by the table writer; asked by scans before a table is opened for them. Keys begin with what they are
-//! partitioned by, so that a scan of one partition skips the tables without it.
+//! Built by the table writer, and checked before a scan reads the table. Keys begin with their partition's token bits, so a scan
+//! of one partition skips the tables that do not contain it.
 //!
 //! 1. A prefix is the first two bytes of a key, big endian; shorter keys are padded with zeroes.
 //! 2. The set is written as runs of adjacent prefixes: the gap since the last one, and the length.
 //!
-//! Invariant: never a false "absent". The set is exact, but of prefixes: a range inside one prefix may still be empty.
+//! Invariant: there are no false negatives. The set is exact, but a range within a present prefix may still be empty.
 
 use crate::codec::{Reader, put_varint};
 
 /// First byte of an encoded filter; another layout gets another number.
 const VERSION: u8 = 1;
 
-/// How many prefixes there are: two bytes of eight bits.
+/// Number of possible two-byte prefixes.
 const PREFIXES: u32 = 1 << 16;
 
 /// Adjacent prefixes that are all present.
@@ -41,7 +41,7 @@ impl PrefixFilter {
         }
     }
 
-    /// The filter's bytes.
+    /// Serializes the filter.
     pub(super) fn encode(&self) -> Vec<u8> {
         debug_assert!(self.runs.is_sorted_by(|left, right| left.last < right.first));
         let mut out = vec![VERSION];
@@ -54,7 +54,7 @@ impl PrefixFilter {
         out
     }
 
-    /// The filter in `bytes`; `None` if they are not one.
+    /// Decodes a filter. Returns `None` if it is malformed.
     pub(crate) fn decode(bytes: &[u8]) -> Option<PrefixFilter> {
         let mut reader = Reader::new(bytes);
         if reader.u8()? != VERSION {
@@ -78,7 +78,7 @@ impl PrefixFilter {
         (!runs.is_empty()).then_some(PrefixFilter { runs })
     }
 
-    /// Whether the table may hold keys from `start` on, before `end`.
+    /// Whether the table may hold keys in `start..end`.
     pub(crate) fn may_contain_range(&self, start: &[u8], end: Option<&[u8]>) -> bool {
         let at = self.runs.partition_point(|run| run.last < prefix(start));
         let Some(run) = self.runs.get(at) else {
@@ -87,15 +87,15 @@ impl PrefixFilter {
         let first = run.first.max(prefix(start));
         match end {
             None => true,
-            // All keys of its prefix are at or above such an end. (Below one that ends with 0 is its own beginning, which
-            // padding gives the same prefix.)
+            // Such an `end` is the smallest key with its prefix, so that prefix is excluded. This does not hold if it ends in 0:
+            // the same key without the 0 is smaller, and is padded to the same prefix.
             Some(end) if end.len() <= 2 && end.last() != Some(&0) => first < prefix(end),
             Some(end) => first <= prefix(end),
         }
     }
 }
 
-/// The first two bytes of a key as a number that orders like them.
+/// The first two bytes of a key as a big-endian integer, padded with zeroes.
 fn prefix(key: &[u8]) -> u16 {
     match key {
         [] => 0,

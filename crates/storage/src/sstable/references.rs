@@ -1,11 +1,11 @@
-//! The references of a table: which value files its entries point into, and how many bytes of each are alive for it.
+//! The references of a table: the value files that it points into, with the live bytes in each.
 //!
-//! Counted by the table writer; opened with the table. The sum over all live tables is what is alive of a value file.
+//! Counted by the table writer and loaded when the table is opened. The sum over all live tables is a value file's live size.
 //!
-//! 1. Pointers in entries name a file by its position in this list, one byte instead of eight.
-//! 2. The list is in the order in which the writer met the files.
+//! 1. A pointer identifies its file by its index in this list, which takes one byte instead of eight.
+//! 2. Files are listed in order of first use.
 //!
-//! Invariant: `live_bytes` is what a copy of all that the table points to in the file would take, keys included.
+//! Invariant: `live_bytes` is the space that a copy of the referenced values would take, including any stored keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,13 +38,13 @@ pub(super) struct ReferenceCounter {
 }
 
 impl ReferenceCounter {
-    /// Says of which kind a file is, before the first pointer into it.
+    /// Declares the kind of a file. Must precede the first pointer into it.
     pub(super) fn declare(&mut self, file_id: u64, kind: ValueKind) {
         let before = self.kinds.insert(file_id, kind);
         assert!(before.is_none_or(|before| before == kind), "ids are unique across kinds");
     }
 
-    /// Whether the kind of a file was said.
+    /// Whether the file's kind has been declared.
     pub(super) fn knows(&self, file_id: u64) -> bool {
         self.kinds.contains_key(&file_id)
     }
@@ -67,13 +67,13 @@ impl ReferenceCounter {
         at as u64
     }
 
-    /// What was counted.
+    /// The references counted so far.
     pub(super) fn records(&self) -> &[ReferenceRecord] {
         &self.records
     }
 }
 
-/// The bytes of `records`.
+/// Serializes `records`.
 pub(super) fn encode(records: &[ReferenceRecord]) -> Vec<u8> {
     let mut out = vec![VERSION];
     for record in records {

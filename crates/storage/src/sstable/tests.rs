@@ -1,4 +1,4 @@
-//! A table returns what was written, refuses every damaged byte, and keeps its bytes.
+//! Table tests: round trips, detection of every damaged byte, and a stable encoding.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -204,7 +204,7 @@ fn an_index_that_leads_out_of_the_table_asks_for_no_memory() {
     let top = *blocks(&bench.open(&meta).unwrap()).last().unwrap();
     let at = usize::try_from(top.offset).unwrap();
     let mut bytes = bench.bytes(&meta);
-    // Behind count, first ordinal, start and the key's beginning: where the only partition ends.
+    // Corrupt the end offset of the only partition. It follows the count, first ordinal, start and key prefix.
     bytes[at + 24 + 3] = 0xff;
     let payload = bytes[at..at + usize::try_from(top.bytes).unwrap() - 6].to_vec();
     let seed = ChecksumSeed { file_id: 3, offset: top.offset, sequence: top.ordinal };
@@ -307,7 +307,7 @@ fn every_flipped_bit_is_corrupt_and_never_absent() {
     }
 }
 
-/// Its checksums are right: a defect of the writer, or a forgery. Found by the fuzz target `table`.
+/// The checksums are valid, as they would be after a writer bug or a forgery.
 #[test]
 fn entries_that_do_not_descend_across_blocks_are_corrupt_for_every_reader() {
     let bench = Bench::new(Compression::None, 1 << 20);
@@ -415,7 +415,7 @@ fn golden_bytes() {
     assert_eq!(hex, GOLDEN);
 }
 
-/// Sorted keys out of few letters, so that they share much and cross blocks; some with several entries.
+/// Sorted keys from a small alphabet, so that they share long prefixes and cross blocks. Some have several entries.
 fn arbitrary_entries() -> impl Strategy<Value = Entries> {
     let key = prop::collection::vec(0u8..4, 0..12);
     let values = prop::collection::vec((0u8..5, 0u32..150), 1..6);

@@ -11,7 +11,7 @@
 //! Invariants
 //! - Entries arrive in key order, entries of one key newest first.
 //! - The kind of a value file is declared before the first pointer into it.
-//! - A file that is not finished is an orphan, removed at the next open; a finished one without an entry cannot exist.
+//! - An unfinished file is an orphan, removed at the next open. A finished table has at least one entry.
 
 use bytes::Bytes;
 
@@ -45,7 +45,7 @@ pub(crate) struct TableShape {
     pub(crate) block_bytes: usize,
     /// Bits of the filter for each key; 0 for none.
     pub(crate) bloom_bits_per_key: usize,
-    /// What data blocks are compressed with.
+    /// Compression of data blocks.
     pub(crate) compression: Compression,
 }
 
@@ -54,7 +54,7 @@ pub(crate) struct TableWriter {
     shape: TableShape,
     out: Output,
     block: BlockBuilder,
-    /// The block being finished; kept for its memory.
+    /// Reusable buffer for the block being finished.
     payload: Vec<u8>,
     compressor: Compressor,
     index: IndexBuilder,
@@ -66,7 +66,7 @@ pub(crate) struct TableWriter {
     content: Content,
 }
 
-/// The file, and what is still to be written to it.
+/// The output file and its write buffer.
 struct Output {
     file_id: u64,
     file: StoreFile,
@@ -77,7 +77,7 @@ struct Output {
     frames: u32,
 }
 
-/// What was added so far.
+/// A summary of the entries added so far.
 struct Content {
     key_first: Option<Bytes>,
     entries: u64,
@@ -114,7 +114,7 @@ impl TableWriter {
         })
     }
 
-    /// Says of which kind value file `file_id` is; needed before the first pointer into it, harmless without one.
+    /// Declares the kind of value file `file_id`. Required before the first pointer into it, and harmless if none follows.
     pub(crate) fn declare(&mut self, file_id: u64, kind: ValueKind) {
         assert!(file_id != self.out.file_id, "ids are unique across kinds");
         self.references.declare(file_id, kind);
@@ -193,7 +193,7 @@ impl TableWriter {
         Ok(())
     }
 
-    /// Closes the open partition and begins the next one behind the blocks so far.
+    /// Closes the current index partition and starts a new one at the next block.
     fn finish_partition(&mut self) {
         let next = IndexBuilder::new(self.index.next_ordinal(), self.bytes());
         let partition = std::mem::replace(&mut self.index, next);

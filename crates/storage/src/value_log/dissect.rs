@@ -2,7 +2,7 @@
 //!
 //! Called by `inspect/dump.rs`; both kinds of file have the same format.
 //!
-//! Invariant: what does not check is shown as damaged, and the next valid record follows.
+//! Invariant: invalid bytes are reported as damaged, and the dump resumes at the next valid record.
 
 use std::ops::ControlFlow;
 
@@ -79,7 +79,7 @@ fn dissect_record(
     sink(item)?;
     let begin = offset + record_header_bytes();
     let mut at = begin;
-    // Only sorted files omit keys. Their footer may be what is damaged.
+    // Recognize a sorted file by its missing keys, because its footer may be damaged.
     let is_sorted = has_no_keys(&encoded);
     for (number, operation) in (0u64..).zip(operations(encoded)) {
         let Some(operation) = operation else {

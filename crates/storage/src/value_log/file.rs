@@ -18,13 +18,13 @@ use super::compress::{Encoding, decompress};
 use super::dictionary::{Dictionaries, Dictionary};
 use super::footer::Footer;
 
-/// The longest value that a caller which cannot wait decompresses. It takes about 0.1 ms.
+/// The largest value that a non-blocking read decompresses. It takes about 0.1 ms.
 const MEMORY_VALUE_BYTES_MAX: u32 = 64 << 10;
 
 /// The footer of a sorted file, and the framing of the footer and the dictionary.
 const SORTED_FRAMING_BYTES: u64 = 52;
 
-/// Which kind of file values lie in.
+/// The type of a value file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ValueKind {
     /// A log segment whose memtable was flushed.
@@ -36,7 +36,7 @@ pub(crate) enum ValueKind {
 }
 
 impl ValueKind {
-    /// The kind as a file.
+    /// The corresponding file kind, which determines the extension.
     pub(crate) fn file_kind(self) -> FileKind {
         match self {
             ValueKind::Segment => FileKind::Segment,
@@ -44,7 +44,7 @@ impl ValueKind {
         }
     }
 
-    /// The byte that stands for it in a table.
+    /// The tag that is stored in a table's references.
     pub(crate) fn tag(self) -> u8 {
         match self {
             ValueKind::Segment => 1,
@@ -53,7 +53,7 @@ impl ValueKind {
         }
     }
 
-    /// The kind behind a tag.
+    /// Decodes a tag.
     pub(crate) fn from_tag(tag: u8) -> Option<ValueKind> {
         match tag {
             1 => Some(ValueKind::Segment),
@@ -71,7 +71,7 @@ pub(crate) struct ValueFile {
     file: StoreFile,
     /// Length of the file when it was opened; it does not grow.
     bytes: u64,
-    /// Bytes that are in use although no pointer names them.
+    /// Size of the dictionary and footer, which are live although no pointer refers to them.
     overhead_bytes: u64,
     /// Loaded when the file is opened. If that fails, reads that need it try again.
     dictionary: OnceLock<Arc<Dictionary>>,
@@ -114,7 +114,7 @@ impl ValueFile {
         Ok(Arc::new(opened))
     }
 
-    /// The value behind `pointer`: one read of exactly its bytes, from where `source` allows.
+    /// Reads and verifies the value at `pointer`, with one read of exactly its bytes from `source`.
     pub(crate) fn read(&self, pointer: &Pointer, source: ReadSource) -> Result<Bytes, Error> {
         debug_assert!(pointer.file_id == self.file_id, "the pointer is into this file");
         let count = usize::try_from(pointer.stored_bytes())
@@ -197,13 +197,13 @@ impl ValueFile {
         self.file.try_fill(offset, buffer, source)
     }
 
-    /// Says that the value behind `pointer` will be read soon.
+    /// Hints that the value at `pointer` will be read soon.
     pub(crate) fn prefetch(&self, pointer: &Pointer) {
         debug_assert!(pointer.file_id == self.file_id, "the pointer is into this file");
         self.file.prefetch(pointer.offset, pointer.stored_bytes().into());
     }
 
-    /// The same for a reader that continues in key order, which is the order of all files but log segments.
+    /// Like `prefetch`, for a reader that continues in key order. Also reads ahead, except in log segments, which are unsorted.
     pub(crate) fn read_ahead(&self, pointer: &Pointer) {
         match self.kind {
             ValueKind::Segment => self.prefetch(pointer),

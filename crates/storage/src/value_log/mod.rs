@@ -5,10 +5,9 @@
 //!
 //! 1. A *value file* is a log segment (`.wal`) whose memtable was flushed, or a file written by [`ValueWriter`]
 //!    (`.vlog`); in both, values lie in records of operations, with the same checksums.
-//! 2. A pointer carries the digest of its value, so that one read of exactly the value's bytes is enough to know that
-//!    they are the right ones.
-//! 3. Each table lists the value files that it points into, and how many bytes of each. What a file's references add
-//!    up to is alive; the rest is garbage. Nothing is counted anywhere else, so no crash can make the count wrong.
+//! 2. A pointer includes the digest of its value, so a read can verify the value without reading the rest of its record.
+//! 3. Each table lists the value files that it points into, with the live bytes in each. The sum over all tables is a file's live
+//!    size, and the rest is garbage. There is no separate counter that a crash could leave inconsistent.
 //! 4. A file without references is removed; one with much garbage is emptied by relocating the rest
 //!    (`compaction/relocation.rs`).
 //!

@@ -55,7 +55,7 @@ impl Packer {
     /// A page has at most this many times its limit in unpacked bytes, plus one value.
     pub const EXPANSION_MAX: u32 = 4;
 
-    /// What a packed value counts against the size of a page.
+    /// The size that a packed value counts towards a page's limit.
     pub fn weight(packed: &[u8]) -> usize {
         packed.len().max(Self::unpacked_len(packed) / Self::EXPANSION_MAX as usize)
     }

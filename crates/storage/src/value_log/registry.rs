@@ -1,8 +1,8 @@
-//! [`ValueFiles`]: finds or opens the value file behind a reference.
+//! [`ValueFiles`]: the registry of open value files.
 //!
-//! Owned by the engine; asked when a table is opened, never by a read.
+//! Owned by the engine. Used when a table is opened, never on the read path.
 //!
-//! Invariant: at most one [`ValueFile`] per id is open, so that the count of its holders says whether it is in use.
+//! Invariant: at most one [`ValueFile`] per id is open, so its reference count shows whether the file is in use.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -27,8 +27,7 @@ impl ValueFiles {
         &self.dictionaries
     }
 
-    /// The file, opened if it is not open yet. Ids are unique across kinds: a file of another kind is corruption of the table
-    /// that says so.
+    /// Returns the file, opening it if necessary. Ids are unique across kinds, so a kind mismatch means that a table is corrupt.
     pub(crate) fn open(
         &self,
         disk: &dyn Disk,
@@ -46,7 +45,7 @@ impl ValueFiles {
         let file = ValueFile::open(disk, kind, file_id, &self.dictionaries)?;
         assert!(file.file_id() == file_id);
         if open.len().is_power_of_two() {
-            // Now and then, so that opening a store with many files is not quadratic.
+            // Prune dead entries only occasionally, so that opening a store with many files is not quadratic.
             open.retain(|_, file| file.strong_count() > 0);
         }
         open.insert(file_id, Arc::downgrade(&file));

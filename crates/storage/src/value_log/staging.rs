@@ -35,7 +35,7 @@ const PROBES: u64 = 8;
 /// The size of the reads that load a file into the page cache.
 const LOAD_BYTES: usize = 128 << 10;
 
-/// What one step reads. A volume of 125 MiB/s delivers it in 32 ms, so the pacer can keep it from being throttled.
+/// Bytes read per step. A volume of 125 MiB/s delivers them in 32 ms, so the pacer can keep it from being throttled.
 const STEP_BYTES: u64 = 4 << 20;
 
 /// Sorted copies of log segments.

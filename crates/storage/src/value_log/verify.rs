@@ -1,17 +1,16 @@
-//! Reads a file of records again, record by record, and checks all that can be checked.
+//! Verifies a log segment or value file, record by record.
 //!
-//! Called by the scrub and by offline inspection; [`RecordWalk`] also reads segments of the live log.
+//! Called by the scrub and by offline inspection. [`RecordWalk`] also reads segments of the live log.
 //!
-//! 1. A record is read as a whole, once its header says that it lies within the file: at most a group of
-//!    batches, or a record of a value file.
-//! 2. Its checksum is bound to file id and offset. Its operations must be well-formed and as many as it says.
-//! 3. Records tile the file from the header to its last byte, and their sequence numbers continue each other.
-//! 4. After a bad record the walk continues where that record says that it ends, if a valid one begins there, or else at
-//!    the next valid one.
+//! 1. A record is read whole, if the length in its header fits within the file. It holds one group of batches, or one write
+//!    buffer of a value file.
+//! 2. Its checksum also covers the file id and offset. Its operations must be well-formed and match the count in the header.
+//! 3. Records must fill the file after the header without gaps, and have consecutive sequence numbers.
+//! 4. After a bad record, reading resumes at its stated end if a valid record starts there, or else at the next valid record.
 //!
 //! Invariants
-//! - Whatever the bytes are, the walk ends, and its stretches tile the file.
-//! - Nothing is kept: memory is one record, and [`SEARCH_BYTES`] while it searches.
+//! - The walk terminates on any input, and the sections that it returns cover the file without gaps.
+//! - Memory use is one record, plus [`SEARCH_BYTES`] during a search.
 
 use bytes::{Buf, Bytes};
 
@@ -30,10 +29,10 @@ use super::footer::Footer;
 /// How much is read at once in search of the next valid record, in bytes: 64 KiB, a large read for any disk.
 const SEARCH_BYTES: u64 = 64 * 1_024;
 
-/// Damages of one file that are told apart; a file with more is lost, and a longer list is of no use.
+/// Maximum damage reports per file. A file with more is effectively lost, so a longer list would not help.
 const DAMAGES_MAX: usize = 32;
 
-/// What was read of a file of records.
+/// Totals from the verification of one file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RecordTally {
     /// Bytes from the beginning of the file that were read.
@@ -43,8 +42,7 @@ pub(crate) struct RecordTally {
 }
 
 impl ValueFile {
-    /// Reads every byte of the file again and appends what is wrong to `damages`; calls `each` with the bytes of every
-    /// part after it was read.
+    /// Reads the whole file and appends any damage to `damages`. Calls `each` with the size of every part read.
     ///
     /// # Errors
     /// [`Error::Disk`] if the file cannot be read.
@@ -98,7 +96,7 @@ impl ValueFile {
             }
         }
         assert!(tally.bytes == bytes, "header and records tile the file");
-        // A file that was truncated between two records has no other fault.
+        // Only the missing footer reveals a truncation at a record boundary.
         if self.kind() == ValueKind::Sorted
             && damages.len() == before
             && let Err(error) = Footer::read(self.file(), bytes)
@@ -109,7 +107,7 @@ impl ValueFile {
     }
 }
 
-/// What is wrong with the header of a file of records, if anything.
+/// Describes the damage to the file header, if any.
 fn header_damage(file: &StoreFile, file_id: u64) -> Result<Option<&'static str>, Error> {
     let Some(count) = usize::try_from(segment_header_bytes().min(file.len()?)).ok() else {
         return Ok(Some("header does not check"));
@@ -119,7 +117,7 @@ fn header_damage(file: &StoreFile, file_id: u64) -> Result<Option<&'static str>,
     Ok(header.is_none().then_some("header does not check"))
 }
 
-/// Whether `encoded` are operations, this many, and nothing else.
+/// Whether `encoded` consists of exactly `count` valid operations.
 pub(crate) fn are_well_formed(encoded: Bytes, count: u32) -> bool {
     let mut whole = 0;
     for operation in operations(encoded) {
@@ -131,28 +129,28 @@ pub(crate) fn are_well_formed(encoded: Bytes, count: u32) -> bool {
     whole == u64::from(count)
 }
 
-/// A part of a file of records, behind its header.
+/// A section of a log segment or value file, after the file header.
 pub(crate) enum Stretch {
-    /// A record that checks.
+    /// A record with a valid checksum.
     Record {
-        /// Where it begins.
+        /// Offset in the file.
         offset: u64,
         /// Its header.
         header: RecordHeader,
         /// Its operations.
         encoded: Bytes,
     },
-    /// Bytes that are no valid record.
+    /// Bytes that are not a valid record.
     Damaged {
-        /// Where they begin.
+        /// Offset in the file.
         offset: u64,
-        /// How many they are.
+        /// Length of the damaged range.
         bytes: u64,
     },
 }
 
 impl Stretch {
-    /// Where it begins.
+    /// Offset in the file.
     pub(crate) fn offset(&self) -> u64 {
         match self {
             Stretch::Record { offset, .. } | Stretch::Damaged { offset, .. } => *offset,
@@ -178,7 +176,7 @@ pub(crate) struct RecordWalk<'a> {
 }
 
 impl<'a> RecordWalk<'a> {
-    /// From the first record of the file, which is `end` bytes long.
+    /// Starts at the first record of the file, which is `end` bytes long.
     pub(crate) fn new(file: &'a StoreFile, file_id: u64, end: u64) -> RecordWalk<'a> {
         RecordWalk { file, file_id, end, offset: segment_header_bytes().min(end) }
     }
@@ -223,7 +221,7 @@ impl<'a> RecordWalk<'a> {
         Ok(Some((header, bytes)))
     }
 
-    /// How long the record at `offset` says that it is, if that is within the file.
+    /// The unverified length in the record header at `offset`, if it fits within the file.
     fn claimed_bytes(&self, offset: u64) -> Result<Option<u64>, Error> {
         let room = self.end.saturating_sub(offset);
         if room < record_header_bytes() {
@@ -238,7 +236,7 @@ impl<'a> RecordWalk<'a> {
         Ok(claimed.filter(|claimed| *claimed <= room))
     }
 
-    /// Where the next valid record behind the bad one at the current offset begins, or the end of the file.
+    /// The offset of the first valid record after the current, bad one, or the end of the file.
     fn next_valid(&self) -> Result<u64, Error> {
         if let Some(claimed) = self.claimed_bytes(self.offset)? {
             let behind = self.offset + claimed;
@@ -248,7 +246,7 @@ impl<'a> RecordWalk<'a> {
         }
         let mut from = self.offset + 1;
         while from < self.end {
-            // Consecutive pieces overlap, so that no magic is cut.
+            // Consecutive reads overlap, so that a magic number on a boundary is not missed.
             let bytes = (self.end - from).min(SEARCH_BYTES);
             let piece = self.file.read_exact(from, usize::try_from(bytes).unwrap_or(0))?;
             for (ahead, window) in (0u64..).zip(piece.windows(RECORD_MAGIC.len())) {

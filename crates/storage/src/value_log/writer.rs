@@ -8,7 +8,7 @@
 //!
 //! Invariants
 //! - A file that is not finished is an orphan, removed at the next open.
-//! - A pointer handed out is good once the file is finished.
+//! - Returned pointers become valid once the file is finished.
 
 use bytes::Bytes;
 
@@ -21,12 +21,10 @@ use crate::files::{FileKind, StoreFile};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::wal::{Origin, RECORD_HEADER_BYTES, RecordHeader, SegmentHeader};
 
-/// Bytes of operations after which a record is written: large writes, and a small part of the file to distrust when one
-/// of its bytes rots.
+/// Target size of a record: large enough for efficient writes, small enough that a corrupt byte invalidates little of the file.
 const RECORD_BYTES: usize = 256 * 1_024;
 
-/// Bytes after which what was written is synced: one long sync at the end would keep the file system's journal, and with
-/// it the writers of the log, waiting.
+/// Bytes between intermediate syncs. One long sync at the end would block the file system's journal, and thus the log's writers.
 const SYNC_BYTES: u64 = 8 * 1_024 * 1_024;
 
 /// Writes one value file.
@@ -35,12 +33,12 @@ pub(crate) struct ValueWriter {
     file: StoreFile,
     /// Bytes of the file before the open record.
     end: u64,
-    /// Bytes that were synced on the way.
+    /// Bytes synced so far.
     synced: u64,
     /// The open record: room for its header, then operations.
     record: Vec<u8>,
     operations: u32,
-    /// Operations in records before the open one: what the records are numbered by.
+    /// Number of operations in earlier records, which determines the next record's sequence number.
     written: u64,
 }
 

@@ -2,10 +2,10 @@
 //!
 //! Encoded by `segment.rs`, decoded by `replay.rs`; pure.
 //!
-//! 1. The header names the file and the sequence number before its first record.
+//! 1. The header holds the file id and, for a segment written by recovery, the sequence number before its first record.
 //! 2. A record is a header of [`RECORD_HEADER_BYTES`] and the operations of a group of batches.
 //!
-//! Invariant: decoding never panics; anything that does not check is `None`.
+//! Invariant: decoding never panics, and returns `None` for invalid input.
 
 use crate::batch::HEADROOM_BYTES;
 use crate::checksum::ChecksumSeed;
@@ -14,13 +14,13 @@ use crate::codec::Reader;
 /// First bytes of every segment.
 pub(crate) const SEGMENT_MAGIC: [u8; 8] = *b"ATOLLWAL";
 
-/// First bytes of every record; what the search for valid records behind a bad one looks for.
+/// First bytes of every record. Used to find the next valid record after a bad one.
 pub(crate) const RECORD_MAGIC: [u8; 4] = *b"AREC";
 
-/// What stands behind the last record of a preallocated segment. Not zero: zeros are what a crash or a bad disk leaves.
+/// The fill byte after the last record of a preallocated segment. It is not zero, because crashes and bad disks leave zeroes.
 pub(crate) const PADDING: u8 = 0xa5;
 
-/// The version written and read. Version 1 named the sequence number before a fresh segment, too, and was never released.
+/// The format version. Version 1, which was never released, also stored `sequence_before` for fresh segments.
 pub(crate) const VERSION: u8 = 2;
 
 /// 8 magic + 1 version + 1 origin + 2 zero + 8 file id + 8 sequence + 4 CRC.
@@ -39,7 +39,7 @@ const CHECKSUM_BYTES: usize = 4;
 pub(crate) enum Origin {
     /// For new writes; follows the segment before it.
     Fresh,
-    /// By recovery: holds everything that all segments with smaller ids held.
+    /// Written by recovery. Contains the replayed log, and supersedes all segments with smaller ids.
     Relog,
 }
 
@@ -50,12 +50,12 @@ pub(crate) struct SegmentHeader {
     pub(crate) file_id: u64,
     /// Why it was created.
     pub(crate) origin: Origin,
-    /// The sequence number before the first record of a relog; 0 for a fresh one, which is made ahead of its use.
+    /// For a relog, the sequence number before its first record. 0 for a fresh segment, which is created in advance.
     pub(crate) sequence_before: u64,
 }
 
 impl SegmentHeader {
-    /// The header's bytes.
+    /// Serializes the header.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(SEGMENT_HEADER_BYTES);
         out.extend_from_slice(&SEGMENT_MAGIC);
@@ -101,14 +101,13 @@ impl SegmentHeader {
 /// The first bytes of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RecordHeader {
-    /// Bytes of operations behind the header.
+    /// Size of the operations that follow the header.
     pub(crate) payload_bytes: u32,
     /// Number of operations, and of sequence numbers.
     pub(crate) operations: u32,
     /// Sequence number of the first operation.
     pub(crate) sequence_first: u64,
-    /// Bytes of this segment that were durable when the record was written, together with all segments before it; 0 if
-    /// those were not.
+    /// The durable length of this segment when the record was written; 0 if an earlier segment was not yet fully durable.
     pub(crate) durable_bytes: u64,
 }
 
@@ -130,7 +129,7 @@ impl RecordHeader {
         out
     }
 
-    /// The record at `offset` of file `file_id`, whose bytes are the front of `bytes`.
+    /// Verifies the record at the start of `bytes`, which were read at `offset` of file `file_id`, and returns its header.
     pub(crate) fn decode(bytes: &[u8], file_id: u64, offset: u64) -> Option<RecordHeader> {
         let mut reader = Reader::new(bytes);
         if reader.bytes(RECORD_MAGIC.len())? != RECORD_MAGIC {

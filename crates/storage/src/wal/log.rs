@@ -1,15 +1,15 @@
-//! [`Log`]: the segment that takes writes, and [`Durable`]: what of the log an fsync has confirmed.
+//! [`Log`] holds the active segment, and [`Durable`] tracks how much of the log has been synced.
 //!
-//! The log is behind the lock of writers; what is durable has a lock of its own, so that a sync outside of the writers'
-//! lock can be noted, and a flush can ask for the syncs that it needs.
+//! The log is protected by the writers' lock. The sync state has its own lock, so that syncs can be recorded, and flushes can
+//! plan theirs, without the writers' lock.
 //!
-//! 1. [`Log::append`] adds a record to the active segment; the record says what was durable then.
-//! 2. [`Log::roll`] makes a segment that was prepared ahead the active one; nothing is synced.
-//! 3. [`Log::plan_sync`] and [`Durable::plan_sealed`] name the files to sync, oldest first; [`Durable::confirm`] takes
-//!    note of each that was.
+//! 1. [`Log::append`] adds a record to the active segment. The record stores the durable length at that time.
+//! 2. [`Log::roll`] switches to a segment that was prepared in advance, without syncing.
+//! 3. [`Log::plan_sync`] and [`Durable::plan_sealed`] list the files to sync, oldest first. [`Durable::confirm`] records each
+//!    completed sync.
 //!
 //! Invariants
-//! - A record vouches for earlier segments only once all of them are durable.
+//! - A record stores a nonzero durable length only if all earlier segments are durable.
 //! - A sealed segment counts as durable only without its padding.
 //! - Plans are carried out one at a time (the engine's syncing lock), and a file whose sync failed is never synced again.
 
@@ -25,7 +25,8 @@ use crate::mutants::{Mutant, seeded_bug};
 
 use super::segment::{Appended, Segment};
 
-/// Padding is written for at least so many records like the last one. Longer records gain less than it costs to write twice.
+/// Preallocate only if the padding fits this many records of the last one's size. For larger records, writing the bytes twice
+/// costs more than it saves.
 const RECORDS_PER_PADDING_MIN: usize = 8;
 
 /// The log of a running engine.
@@ -36,7 +37,7 @@ pub(crate) struct Log {
     durable: Arc<Durable>,
 }
 
-/// What an fsync has confirmed.
+/// Tracks how much of the log has been synced.
 pub(crate) struct Durable {
     marks: Mutex<Marks>,
 }
@@ -53,7 +54,7 @@ struct Marks {
 pub(crate) struct SyncStep {
     file_id: u64,
     file: StoreFile,
-    /// What was written when the sync was planned.
+    /// The segment's length when the sync was planned.
     bytes: u64,
 }
 
@@ -65,20 +66,20 @@ impl SyncStep {
 }
 
 impl Log {
-    /// The log whose only segment, durable so far, is `active`.
+    /// Creates a log whose only segment is `active`, which must be fully synced.
     pub(crate) fn new(active: Segment) -> Log {
         let (active_id, active_bytes) = (active.file_id(), active.bytes());
         let marks = Marks { sealed: Vec::new(), active_id, active_bytes };
         Log { active, padding_bytes: 0, durable: Arc::new(Durable { marks: Mutex::new(marks) }) }
     }
 
-    /// Has segments grow by `padding_bytes` at once while records are short. The sync of a file that has not grown needs no commit
-    /// of the file system's journal. Only for a log whose records are each synced before the next call.
+    /// Extends segments by `padding_bytes` at a time while records are small. Syncing a file that has not grown needs no commit
+    /// of the file system's journal. Use this only if every record is synced before the next call.
     pub(crate) fn preallocating(self, padding_bytes: usize) -> Log {
         Log { padding_bytes, ..self }
     }
 
-    /// Appends one record of the operations of all `batches`; a long one that is alone is taken, not copied. See
+    /// Appends the operations of all `batches` as one record. A single large batch is moved instead of copied. See
     /// [`Segment::append`].
     pub(crate) fn append(
         &mut self,
@@ -103,7 +104,7 @@ impl Log {
         Ok(appended)
     }
 
-    /// Goes on in `next`, which is empty and has its name.
+    /// Seals the active segment and switches to `next`, which must be empty and published.
     pub(crate) fn roll(&mut self, mut next: Segment) -> Result<(), Error> {
         assert!(next.file_id() > self.active.file_id(), "segments are in order of their ids");
         let is_trimmed = self.active.trim()? && !seeded_bug(Mutant::TrimNotSynced);
@@ -125,7 +126,7 @@ impl Log {
         self.active.skip_to(sequence);
     }
 
-    /// What has to be synced, in this order, so that everything appended so far is durable.
+    /// The syncs needed, in order, to make all appended records durable.
     pub(crate) fn plan_sync(&self) -> Vec<SyncStep> {
         let marks = self.durable.marks.lock();
         let mut steps = marks.sealed.clone();
@@ -140,14 +141,14 @@ impl Log {
         &self.active
     }
 
-    /// What is durable.
+    /// The log's sync state.
     pub(crate) fn durable(&self) -> &Arc<Durable> {
         &self.durable
     }
 }
 
 impl Durable {
-    /// What has to be synced so that sealed segment `file_id` and those before it are durable.
+    /// The syncs needed to make sealed segment `file_id` and all earlier ones durable.
     pub(crate) fn plan_sealed(&self, file_id: u64) -> Vec<SyncStep> {
         let marks = self.marks.lock();
         assert!(file_id < marks.active_id, "the segment is sealed");
@@ -168,7 +169,7 @@ impl Durable {
         marks.sealed.iter().all(|unsynced| unsynced.file_id != step.file_id)
     }
 
-    /// `step` was synced.
+    /// Records that `step` has completed.
     pub(crate) fn confirm(&self, step: &SyncStep) {
         let mut marks = self.marks.lock();
         if marks.active_id == step.file_id {
@@ -179,7 +180,7 @@ impl Durable {
             .retain(|unsynced| unsynced.file_id != step.file_id || unsynced.bytes > step.bytes);
     }
 
-    /// Bytes of active segment `file_id` that a record may vouch for; 0 if an earlier segment is not durable.
+    /// The durable length to store in the next record of active segment `file_id`; 0 if an earlier segment is not durable.
     fn vouched_bytes(&self, file_id: u64) -> u64 {
         let marks = self.marks.lock();
         debug_assert!(marks.active_id == file_id);

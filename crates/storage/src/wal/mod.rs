@@ -1,11 +1,12 @@
-//! The write-ahead log: what was acknowledged, until an SSTable holds it; and the first home of large values.
+//! The write-ahead log. It holds acknowledged writes until they are flushed, and is the initial storage of large values.
 //!
 //! Written by the engine's writers, one after the other; read back by recovery. One segment per memtable. After the flush a segment
 //! that holds separated values stays, as a value file (`value_log`).
 //!
-//! 1. A segment is created under a temporary name, synced, renamed, and the directory synced; ahead of its use.
-//! 2. One group of batches is one record: one checksum, one write, one fsync. Either all of it is found or none.
-//! 3. Each record says how many bytes of the segment were durable when it was written, and all segments before it.
+//! 1. A segment is created in advance under a temporary name, synced and renamed. Then the directory is synced.
+//! 2. One group of batches is one record, with one checksum, one write and one fsync. It is recovered entirely or not at all.
+//! 3. Each record stores the segment's durable length at the time of writing. If that is not 0, the record *vouches* for these
+//!    bytes and all earlier segments: it proves that they had been synced.
 //! 4. Replay reads records until the end or the first bad one, and decides what the bad one is:
 //!    the torn tail of a crash, or damage to bytes that had been durable.
 //!
@@ -13,7 +14,7 @@
 //! - A file named `*.wal` has a valid header.
 //! - Sequence numbers continue without a gap within a segment and from one segment to the next.
 //! - Segments become durable in order.
-//! - Something bad followed by a valid record that vouches for it is corruption; nothing is ever skipped.
+//! - A bad record is corruption if a later valid record vouches for it. Replay never skips a record.
 //!
 //! Source: RocksDB's `kPointInTimeRecovery`, made strict.
 

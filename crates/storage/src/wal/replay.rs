@@ -1,17 +1,17 @@
-//! Reads the log back after a crash and judges its end.
+//! Replays the log after a crash, and distinguishes a torn tail from corruption.
 //!
 //! Called by recovery with the live segments, oldest first.
 //!
-//! 1. Check each header; a segment without one is corrupt (it was synced before it got its name).
-//! 2. Hand over records as long as they check and continue the sequence numbers, from segment to segment.
-//! 3. At the first bad record, or where a segment does not continue the one before it, search what lies behind for a
-//!    valid record that was written when the missing bytes were already durable.
-//! 4. Found: corruption, wherever it is. Not found: the torn tail of a crash. The log ends here, and what was written
-//!    behind it, in this segment or a later one, was never acknowledged as durable.
+//! 1. Check each segment header. A bad one is corruption, because it was synced before the file was renamed.
+//! 2. Emit records, across segments, while their checksums are valid and their sequence numbers consecutive.
+//! 3. At the first bad record or gap between segments, search the rest of the log for a valid record that was written after the
+//!    missing bytes had become durable.
+//! 4. If there is one, the log is corrupt. Otherwise this is the torn tail of a crash: the log ends here, and no later record was
+//!    acknowledged as durable.
 //!
 //! Invariants
-//! - Three-way end: clean, torn, corrupt; never "skip and continue".
-//! - Valid records behind a tear that vouch for nothing were never durable, hence never acknowledged as such.
+//! - The log ends clean, torn or corrupt. Replay never skips a record and continues.
+//! - Valid records after a torn write that do not vouch for it were never durable, and so never acknowledged as durable.
 //!
 //! Cost: one read of each segment; the search in step 3 is linear, plus a checksum per occurrence of the magic.
 
@@ -26,22 +26,22 @@ use super::format::{
     PADDING, RECORD_HEADER_BYTES, RECORD_MAGIC, RecordHeader, SEGMENT_HEADER_BYTES, SegmentHeader,
 };
 
-/// A record, as replay hands it over.
+/// A replayed record.
 pub(crate) struct Record {
     /// Sequence number of its first operation.
     pub(crate) sequence_first: u64,
-    /// How many operations it says it has.
+    /// The operation count from its header.
     pub(crate) operations: u32,
     /// The operations.
     pub(crate) encoded: Bytes,
 }
 
-/// What a replay found.
+/// The result of a replay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Replayed {
     /// The last sequence number of a valid record, or the one before the log.
     pub(crate) sequence_last: u64,
-    /// Bytes behind the last valid record that were cut off.
+    /// Bytes discarded after the last valid record.
     pub(crate) torn_bytes: u64,
 }
 
@@ -53,9 +53,9 @@ pub(crate) fn read_header(disk: &dyn Disk, file_id: u64) -> Result<SegmentHeader
         .ok_or_else(|| file.corrupt(0, "segment header does not check"))
 }
 
-/// Hands over the records of `segments`, oldest first, that follow `sequence_before`.
+/// Calls `on_record` for each record of `segments` (oldest first), starting after `sequence_before`.
 ///
-/// Holds all segments in memory: as much as their memtables held.
+/// Holds all segments in memory, which takes about as much as their memtables did.
 pub(crate) fn replay(
     disk: &dyn Disk,
     segments: &[u64],
@@ -87,7 +87,7 @@ fn continues(segments: &[SegmentReader], sequence_last: u64) -> bool {
         return true;
     };
     let record = RecordHeader::decode(&next.rest, next.file_id, next.offset);
-    // A bad record is judged as the end of its own segment.
+    // A bad record is handled when its own segment is replayed.
     record.is_none_or(|record| record.sequence_first == sequence_last + 1)
 }
 
@@ -110,7 +110,7 @@ impl SegmentReader {
         Ok(SegmentReader { file_id, file, offset: SEGMENT_HEADER_BYTES as u64, rest })
     }
 
-    /// The next record, if it checks and continues the sequence.
+    /// The next record, if it is valid and directly follows `sequence_last`.
     fn next_record(&mut self, sequence_last: u64) -> Option<Record> {
         let header = RecordHeader::decode(&self.rest, self.file_id, self.offset)
             .filter(|header| header.sequence_first == sequence_last + 1)?;
@@ -124,7 +124,7 @@ impl SegmentReader {
         Some(Record { sequence_first, operations, encoded })
     }
 
-    /// Decides what the end of the log in this segment is: the torn bytes, or an error for corruption.
+    /// Classifies the point where replay stopped. Returns the size of the torn tail, or an error for corruption.
     fn judge_end(&self, later: &[SegmentReader]) -> Result<u64, Error> {
         let mut torn_bytes = self.unread_bytes();
         let mut vouched = self.is_vouched_for(1, |record| record.durable_bytes > self.offset);
@@ -139,7 +139,7 @@ impl SegmentReader {
         Ok(torn_bytes)
     }
 
-    /// Bytes behind the last record that was read, without the padding at their end.
+    /// Bytes after the last record read, excluding trailing padding.
     fn unread_bytes(&self) -> u64 {
         self.rest.iter().rposition(|byte| *byte != PADDING).map_or(0, |last| last as u64 + 1)
     }

@@ -1,16 +1,16 @@
 //! [`Segment`]: one file of the log, open for appending.
 //!
-//! Owned by [`Log`](super::Log), which knows what is durable; also written by recovery, before it has a name.
+//! Owned by [`Log`](super::Log), which tracks durability. Recovery also writes one, before publishing it.
 //!
 //! 1. [`Segment::draft`] creates the file under its temporary name, with its header.
 //! 2. Recovery appends what it replayed; a fresh segment stays empty.
 //! 3. [`Segment::publish`] syncs, renames and syncs the directory: from now on the segment exists.
 //! 4. [`Segment::append`] adds one record per group of batches.
-//! 5. [`Segment::preallocate`] writes padding behind the last record, and [`Segment::trim`] removes it.
+//! 5. [`Segment::preallocate`] writes padding after the last record, and [`Segment::trim`] removes it.
 //!
 //! Invariants
-//! - Every record carries what an fsync had confirmed when it was written.
-//! - An append refused by a full disk leaves the segment as it was, so that it heals; any other failure poisons.
+//! - Every record stores the durable length at the time it was written.
+//! - An append that fails on a full disk is rolled back and can be retried. Any other failure poisons the engine.
 
 use bytes::{Buf, Bytes, BytesMut};
 
@@ -22,8 +22,7 @@ use crate::mutants::{Mutant, seeded_bug};
 
 use super::format::{Origin, PADDING, RECORD_HEADER_BYTES, RecordHeader, SegmentHeader};
 
-/// Bytes of memory that records are built in, one after the other, and that the memtable keeps slices of: few large
-/// allocations instead of one for each record.
+/// Size of the arena in which records are built, to avoid an allocation per record. The memtable keeps slices of it.
 const ARENA_BYTES: usize = 1_024 * 1_024;
 
 /// A log segment open for appending.
@@ -32,22 +31,22 @@ pub(crate) struct Segment {
     file: StoreFile,
     stage: Stage,
     end: u64,
-    /// Where the padding ends; not behind `end` if there is none.
+    /// End offset of the padding; at most `end` if there is none.
     padded_end: u64,
     sequence_last: u64,
     arena: BytesMut,
 }
 
-/// Whether the file has its name.
+/// Whether the file has its final name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     /// Under a temporary name, which recovery ignores.
     Draft,
-    /// Found by recovery.
+    /// Under its final name, visible to recovery.
     Published,
 }
 
-/// Where an append landed.
+/// The content and position of an appended record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Appended {
     /// The operations, as they were written.
@@ -72,7 +71,7 @@ impl Landed {
 }
 
 impl Segment {
-    /// Creates segment `file_id` under a temporary name. `sequence_before` is for a relog; a fresh one learns it later.
+    /// Creates segment `file_id` under a temporary name. `sequence_before` is for a relog; a fresh segment gets it on activation.
     pub(crate) fn draft(
         disk: &dyn Disk,
         file_id: u64,
@@ -95,7 +94,7 @@ impl Segment {
         })
     }
 
-    /// Makes everything appended so far durable and gives the file its name.
+    /// Syncs the file and durably renames it to its final name.
     pub(crate) fn publish(mut self, disk: &dyn Disk) -> Result<Segment, Error> {
         assert!(self.stage == Stage::Draft, "a segment is published once");
         if !seeded_bug(Mutant::DraftNotSynced) {
@@ -106,10 +105,10 @@ impl Segment {
         Ok(self)
     }
 
-    /// Appends one record that holds the operations of `batches`, `operations` in number.
+    /// Appends `batches` as one record. `operations` is their total operation count.
     ///
-    /// `vouched_bytes` of this segment are durable, with all segments before it; 0 if those are not. All of a draft is
-    /// durable before anyone can read it, so that its records vouch for each other.
+    /// `vouched_bytes` is the segment's durable length, or 0 if an earlier segment is not durable. A draft ignores it and marks
+    /// all preceding bytes as durable, because the whole draft is synced before recovery can see it.
     pub(crate) fn append<'a>(
         &mut self,
         batches: impl Iterator<Item = &'a [u8]> + Clone,
@@ -127,8 +126,7 @@ impl Segment {
         Ok(landed.with(record.freeze()))
     }
 
-    /// Appends a `record` whose operations are behind [`RECORD_HEADER_BYTES`] of any content. See
-    /// [`append`](Segment::append).
+    /// Like [`append`](Segment::append), for a `record` that already starts with [`RECORD_HEADER_BYTES`] of space for the header.
     pub(crate) fn append_record(
         &mut self,
         mut record: Vec<u8>,
@@ -163,7 +161,7 @@ impl Segment {
         let written = self.file.write_all(self.end, record).map_err(Error::into_poison);
         let refused = matches!(written, Err(Error::Overloaded { .. }));
         if refused && !seeded_bug(Mutant::PartialAppendKept) {
-            // A full disk may have taken a part, which must not stay behind the last record when this segment is sealed.
+            // A full disk may have accepted part of the record. Truncate it, or it could remain when the segment is sealed.
             self.file.set_len(self.end).map_err(Error::into_poison)?;
         }
         written?;
@@ -175,7 +173,7 @@ impl Segment {
         Ok(Landed { sequence_first: header.sequence_first, begin })
     }
 
-    /// Writes `bytes` of padding behind the last record, unless some is left. A full disk takes less, which is no error.
+    /// Writes `bytes` of padding after the last record, unless some is left. A partial write on a full disk is not an error.
     pub(super) fn preallocate(&mut self, bytes: usize) -> Result<(), Error> {
         if self.padded_end > self.end {
             return Ok(());
@@ -212,19 +210,19 @@ impl Segment {
         self.end
     }
 
-    /// A segment without records continues after `sequence`.
+    /// Advances an empty segment, so that its first record follows `sequence`.
     pub(super) fn skip_to(&mut self, sequence: u64) {
         assert!(sequence > self.sequence_last, "sequence numbers rise");
         self.sequence_last = sequence;
     }
 
-    /// A fresh segment goes on behind `sequence`.
+    /// Initializes a fresh segment, so that its first record follows `sequence`.
     pub(super) fn begin_after(&mut self, sequence: u64) {
         assert!(self.sequence_last == 0, "a segment begins once");
         self.sequence_last = sequence;
     }
 
-    /// The last sequence number appended, or the one before the first.
+    /// The last sequence number appended. If the segment is empty, the one that precedes it.
     pub(crate) fn sequence_last(&self) -> u64 {
         self.sequence_last
     }

@@ -1,4 +1,4 @@
-//! The three ends of a log, misdirected bytes, and the golden bytes of the format.
+//! Log tests: clean, torn and corrupt ends, misdirected writes, and the golden bytes of the format.
 
 use super::format::{RECORD_HEADER_BYTES, RecordHeader, SEGMENT_HEADER_BYTES, SegmentHeader};
 use super::{Log, Origin, Segment, replay};
@@ -8,7 +8,7 @@ use crate::error::Error;
 use crate::files::{FileKind, StoreFile};
 use crate::harness::FlatDisk;
 
-/// A log of one or more segments, with one record of two operations after the other.
+/// A log of one or more segments, in which each record has two operations.
 struct Written {
     _dir: tempfile::TempDir,
     disk: RealDisk,
@@ -23,9 +23,9 @@ const BEFORE: u64 = 100;
 enum After {
     /// The record is synced before the next one is written.
     Sync,
-    /// It is not.
+    /// The record is not synced.
     Nothing,
-    /// It is not, and the next one goes to a new segment.
+    /// The record is not synced, and the next one goes to a new segment.
     Roll,
     /// It is synced, and the next one goes to a new segment.
     SyncAndRoll,
@@ -76,7 +76,7 @@ impl Written {
         assert_eq!(file.write_at(0, bytes).unwrap(), bytes.len());
     }
 
-    /// The first sequence numbers of the records that come back, and the bytes cut off.
+    /// Returns the first sequence number of each replayed record, and the size of the torn tail.
     fn replay(&self) -> Result<(Vec<u64>, u64), Error> {
         let mut firsts = Vec::new();
         let replayed = replay(&self.disk, &self.segments, BEFORE, |record| {
@@ -156,7 +156,7 @@ fn a_flip_before_durable_records_is_corruption_and_in_the_last_record_a_tear() {
 
 #[test]
 fn unsynced_records_vouch_for_nothing() {
-    // Records 1 and 2 were never synced: a hole in 1 with a whole 2 is what a power loss may leave.
+    // Records 1 and 2 were never synced, so a power loss may lose record 1 and keep record 2.
     let written = Written::new(&[After::Sync, After::Nothing, After::Nothing]);
     let bytes = written.bytes(ID);
     let record = record_bytes(&written, 3);
@@ -177,7 +177,7 @@ fn a_torn_segment_ends_the_log_unless_a_later_one_vouches_for_it() {
         let written = Written::new(&[after_first, After::Nothing, After::Nothing]);
         let bytes = written.bytes(ID);
         let later = written.bytes(ID + 1).len() - SEGMENT_HEADER_BYTES;
-        // All of the first segment's record, a part of it, or a byte of it is lost.
+        // All or part of the first segment's record is lost.
         for cut in [SEGMENT_HEADER_BYTES, bytes.len() - 3] {
             written.overwrite(ID, &bytes[..cut]);
             match written.replay() {

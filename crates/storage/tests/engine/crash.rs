@@ -129,8 +129,8 @@ fn a_relog_on_top_of_a_lost_manifest_edit_is_abandoned() {
         put(&engine, &format!("key{index:02}"), "some value").unwrap();
     }
     let expected = content(&engine.snapshot(), 50);
-    // The flush dies before its edit is durable. The next process reads the edit all the same, relogs on top of it,
-    // durably, and dies before its own manifest is. Then the power goes, and with it the edit.
+    // The flush fails before its edit is durable. The next process still reads that edit, durably rewrites the log based on it,
+    // and fails before its own manifest is durable. A power loss then discards the edit.
     disk.fail(Call::Sync, ".manifest", 0);
     assert!(matches!(engine.maintain(Budget::default()), Err(Error::Poisoned { .. })));
     drop(engine);
@@ -208,7 +208,7 @@ fn a_full_disk_refuses_and_heals() {
     for name in [".wal", ".manifest", ".sst"] {
         let mut refused = 0;
         for index in 0..200 {
-            // The log's and the tables' first writes are headers or go through; an edit is one write.
+            // Let the first write to a log or table succeed, since it may be a header. A manifest edit is a single write.
             disk.fail(Call::Space, name, u64::from(name != ".manifest"));
             let outcome = put(&engine, &format!("{name}{index:03}"), &"x".repeat(1_500));
             let outcome = outcome.and(engine.maintain(Budget::default()).map(|_| ()));
@@ -274,16 +274,16 @@ fn a_full_disk_never_prevents_a_start() {
     assert!(disk.names().contains(&"RESERVE".to_owned()));
     for name in [".wal", ".manifest"] {
         let image = disk.crash(Loss::Nothing);
-        // Another program has filled the disk; room is only where the reserve was.
+        // Another program has filled the disk, so only releasing the reserve frees space.
         image.fail(Call::Space, name, 0);
         let engine = open_with(&image, options.clone()).unwrap();
         assert_eq!(content(&engine.snapshot(), 50), expected, "{name}");
         put(&engine, "after", "1").unwrap();
-        // There is room again: the reserve is made anew.
+        // Space is available again, so maintenance recreates the reserve.
         while engine.maintain(Budget::default()).unwrap() != Progress::Idle {}
         assert!(image.names().contains(&"RESERVE".to_owned()));
     }
-    // Without a reserve it is an error that says so, and nothing is lost.
+    // Without a reserve, opening reports the full disk and loses nothing.
     let image = disk.crash(Loss::Nothing);
     atoll_storage::Disk::remove(&image, "RESERVE").unwrap();
     image.fail(Call::Space, ".wal", 0);

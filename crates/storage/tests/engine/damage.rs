@@ -97,7 +97,7 @@ fn every_missing_file_is_corrupt() {
     let engine = open(&disk);
     put(&engine, "in the log", "1").unwrap();
     drop(engine);
-    // The reserve holds nothing.
+    // Skip the reserve, which holds no data.
     for name in disk.names().into_iter().filter(|name| name != "RESERVE") {
         let image = disk.crash(crate::mem_disk::Loss::Nothing);
         atoll_storage::Disk::remove(&image, &name).unwrap();

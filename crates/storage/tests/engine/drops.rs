@@ -1,4 +1,4 @@
-//! Dropped ranges: gone at once for readers, for good after crashes, and in the end from the disk.
+//! Range drops take effect immediately, survive crashes, and eventually free disk space.
 
 use atoll_storage::{Budget, Engine, Error, Options};
 
@@ -112,7 +112,7 @@ fn a_drop_is_found_whole_or_not_at_all() {
 
 #[test]
 fn a_hot_keys_operands_are_not_joined_across_the_drop() {
-    // More operands than a memtable leaves unjoined, before and after, in one memtable.
+    // Write enough operands before and after the drop to trigger the memtable's precomputed joins, without filling it.
     let roomy =
         Options { memtable_bytes_max: 1 << 20, wal_segment_bytes_max: 1 << 20, ..options() };
     let disk = MemDisk::default();

@@ -1,4 +1,4 @@
-//! Many writers, few fsyncs, and every bound of the write path.
+//! Group commit with concurrent writers, and the limits of the write path.
 
 use std::sync::Barrier;
 
@@ -9,7 +9,7 @@ use crate::mem_disk::{Loss, MemDisk};
 
 const WRITERS: usize = 16;
 
-/// All writers at once, each reading what it wrote: `writes` each.
+/// Runs all writers concurrently. Each does `writes` puts and reads them back.
 fn write_from_many_threads(engine: &Engine, writes: usize) {
     let start = Barrier::new(WRITERS);
     std::thread::scope(|scope| {
@@ -60,7 +60,7 @@ fn writers_that_do_not_wait_for_fsyncs_lose_nothing_to_each_other() {
     assert_eq!(content(&reopened.snapshot(), 1_000).len(), WRITERS * WRITES);
 }
 
-/// It takes what costs no more than an append, and gives back everything else unwritten.
+/// `try_write` accepts a batch that needs only an append, and returns any other batch unwritten.
 #[test]
 fn a_write_that_would_wait_is_given_back() {
     let batch = |key: &str| {

@@ -1,4 +1,4 @@
-//! Opens engines with tiny bounds, and the operator they all use.
+//! Shared test helpers: engines with tiny limits, and their merge operator.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -96,7 +96,7 @@ pub(crate) fn ingest<'a>(engine: &Engine, operands: impl IntoIterator<Item = (&'
     assert!(engine.commit_ingest(prepare(engine, operands)).unwrap());
 }
 
-/// The value of `key`, also if only memory is asked, if that knows it.
+/// Gets `key`, and checks that memory-only reads agree whenever they succeed.
 pub(crate) fn get(engine: &Engine, key: &str) -> Option<String> {
     let at_once = engine.get_in_memory(key.as_bytes());
     let value = engine.get(key.as_bytes()).unwrap();
@@ -110,7 +110,7 @@ pub(crate) fn get(engine: &Engine, key: &str) -> Option<String> {
     value.map(|value| String::from_utf8(value.to_vec()).unwrap())
 }
 
-/// Runs maintenance until there is nothing to do, also nothing that waits for calm; returns the units.
+/// Runs maintenance until idle, including work that waits for a pause in writes. Returns the number of units done.
 pub(crate) fn settle(engine: &Engine) -> usize {
     settle_by(|| engine.maintain(Budget { bytes: 1 }))
 }
@@ -137,7 +137,7 @@ fn settle_by(maintain: impl Fn() -> Result<Progress, Error>) -> usize {
 
 pub(crate) type Content = BTreeMap<String, String>;
 
-/// Everything below `~`, page by page.
+/// Scans all keys below `~`, page by page.
 pub(crate) fn content(snapshot: &Snapshot, entries_max: usize) -> Content {
     let mut all = Content::new();
     let mut start = Vec::new();

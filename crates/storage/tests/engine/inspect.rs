@@ -70,7 +70,7 @@ fn scrub(engine: &Engine) -> (Vec<String>, Vec<Damage>) {
         let mut read = 0;
         let step = engine.scrub(from, &mut |bytes| read += bytes).unwrap();
         if step.damages.is_empty() {
-            // All but the footer of a table.
+            // `on_read` reports every byte except a table's footer.
             assert!(read <= step.bytes && read + 96 >= step.bytes, "{read} of {}", step.bytes);
         }
         assert!(step.next.is_none_or(|next| next > from), "a cycle ends");
@@ -145,7 +145,7 @@ fn verification_finds_every_flip_in_every_file() {
             if report.damages.iter().any(|damage| damage.file == name) {
                 continue;
             }
-            // What nothing later vouches for cannot be told from the torn tail of a crash.
+            // Unless a later record proves that the bytes were durable, damage looks like the torn tail of a crash.
             let torn = |note: &atoll_storage::Note| note.file == name && note.what.contains("torn");
             assert!(report.notes.iter().any(torn), "{position} of {name}: {report:?}");
             assert!(name.ends_with(".wal") || name.ends_with(".manifest"), "{position} of {name}");
@@ -281,12 +281,12 @@ fn a_dump_goes_on_behind_what_is_damaged() {
         items
     };
     let values = value_files(&disk).remove(0);
-    // One with several blocks.
+    // Pick a table with several blocks.
     let table = disk.named(".sst").into_iter().max_by_key(|name| disk.bytes(name).len()).unwrap();
     for name in [table, values, disk.named(".manifest").remove(0)] {
         let sound = shown(&name);
         assert!(sound.iter().all(|item| item.part != "damaged"), "{name}: {sound:?}");
-        // Behind the header, in the first record or block.
+        // Offset 60 is after the header, in the first record or block.
         disk.flip(&name, 60);
         let damaged = shown(&name);
         disk.flip(&name, 60);

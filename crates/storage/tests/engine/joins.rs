@@ -1,4 +1,4 @@
-//! What was joined once is known: reads do not join it again, and never answer with what does not hold any more.
+//! Cached joins: reads reuse them, and never return a stale one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use crate::harness::{CloneDisk, get, merge, put, settle, tiny};
 use crate::mem_disk::MemDisk;
 
-/// The highest of all, handed back as it is; counts how often it was asked.
+/// A merge operator that returns its greatest input unchanged, and counts its calls.
 #[derive(Clone, Default)]
 struct Highest(Arc<AtomicUsize>);
 
@@ -27,7 +27,7 @@ impl MergeOperator for Highest {
     }
 }
 
-/// Nothing is flushed or folded unless it is asked for.
+/// Limits large enough that nothing is flushed or folded automatically.
 fn roomy() -> Options {
     Options {
         memtable_bytes_max: 1 << 20,
@@ -37,7 +37,7 @@ fn roomy() -> Options {
     }
 }
 
-/// What `key` comes to, and how many joins that took.
+/// Returns the value of `key` and the number of joins that the read needed.
 fn read(engine: &Engine, joins: &Highest, key: &str) -> (Option<String>, usize) {
     let before = joins.0.load(Ordering::Relaxed);
     let value = engine.get(key.as_bytes()).unwrap();
@@ -70,7 +70,7 @@ fn what_lies_in_tables_is_joined_once() {
     for operand in ["short", "a value of its own", "of its own, too"] {
         let engine = open();
         merge(&engine, "k", operand).unwrap();
-        // Flushes.
+        // Closing flushes the memtable.
         engine.close().unwrap();
     }
     let engine = open();
@@ -93,7 +93,7 @@ fn without_a_cache_everything_is_joined_again() {
     assert_eq!(read(&engine, &joins, "k"), (Some("b".into()), 1));
 }
 
-/// The bytes that occur an odd number of times, so that equal operands come to nothing.
+/// A merge operator that keeps the bytes that occur an odd number of times, so equal operands cancel out.
 struct Odd;
 
 impl MergeOperator for Odd {
@@ -121,7 +121,7 @@ fn a_join_that_comes_to_nothing_is_answered_as_empty_from_the_cache_too() {
     (0..3).for_each(|_| assert_eq!(get(&engine, "k").as_deref(), Some("")));
 }
 
-/// One byte: the highest first one of all.
+/// A merge operator that returns the greatest first byte of its inputs.
 struct Initial;
 
 impl MergeOperator for Initial {
@@ -138,7 +138,7 @@ impl MergeOperator for Initial {
 
 #[test]
 fn what_was_joined_with_something_left_out_since_is_joined_anew() {
-    // The older operand does not fit into the cache, what both come to does.
+    // The older operand is too large for the cache, but the join fits.
     let older = "z".repeat(100_000);
     let options = Options { cache_bytes: 64_000, ..roomy() };
     let disk = MemDisk::default();
@@ -149,7 +149,7 @@ fn what_was_joined_with_something_left_out_since_is_joined_anew() {
     drop(engine);
     let engine = open();
     merge(&engine, "k", "b").unwrap();
-    // A cache that thinks itself full takes it in the second time.
+    // The cache counts as full, so it admits the join only on the second miss.
     (0..2).for_each(|_| assert_eq!(get(&engine, "k").as_deref(), Some("z")));
     let place = |file: &String| disk.bytes(file).windows(4).position(|bytes| bytes == b"zzzz");
     let file = disk.names().into_iter().find(|file| place(file).is_some()).unwrap();

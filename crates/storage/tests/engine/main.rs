@@ -1,4 +1,4 @@
-//! The engine through its facade: one binary, one module per promise.
+//! Integration tests of the engine's public API: one binary, with one module per guarantee.
 //!
 //! `mem_disk` is the disk that crashes: it forgets or tears what was not synced. `harness` opens engines over it.
 //! No test sleeps, and none asserts on time.

@@ -1,4 +1,4 @@
-//! A disk in memory that knows what is durable.
+//! An in-memory disk that tracks which data is durable.
 //!
 //! 1. A file is a list of bytes and the part of it that was synced; a directory entry is volatile until `sync_dir`.
 //! 2. [`MemDisk::crash`] makes the image that a power loss could leave; what happens to unsynced writes is [`Loss`].
@@ -16,14 +16,14 @@ use atoll_storage::{Disk, DiskFile, Lock, LockError, OpenHow, SyncError};
 /// Bytes per transfer: an odd number, so that structures are split.
 const TRANSFER_BYTES: usize = 1_021;
 
-/// What a crash does to writes that were not synced.
+/// The effect of a crash on unsynced writes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Loss {
     /// The process died; the page cache survives.
     Nothing,
     /// Power loss: unsynced bytes and names are gone.
     Everything,
-    /// Power loss: of unsynced bytes a prefix of this many thousandths survives; names are gone.
+    /// Power loss: a prefix of the unsynced bytes survives, given in thousandths. Unsynced directory entries are lost.
     TornTail(u64),
     /// Power loss: 64-byte sectors of unsynced bytes survive or not, by the bits of this seed; all names survive.
     Sectors(u64),
@@ -69,7 +69,7 @@ pub(crate) struct MemDisk {
 }
 
 impl MemDisk {
-    /// The disk as a new process finds it after a crash now. This disk goes on undisturbed.
+    /// Returns the disk image that a crash at this point would leave. This disk is unaffected.
     pub(crate) fn crash(&self, loss: Loss) -> MemDisk {
         let names = self.shared.names.lock().unwrap();
         let survivors = match loss {
@@ -188,7 +188,7 @@ impl Shared {
             return Ok(());
         }
         Err(match planned {
-            // A log meets a quota: there must be no difference.
+            // Log files get a quota error instead, which the engine must treat like a full disk.
             Call::Space if name.ends_with(".wal") => io::ErrorKind::QuotaExceeded.into(),
             Call::Space => io::ErrorKind::StorageFull.into(),
             _ => io::Error::other("injected"),

@@ -100,7 +100,7 @@ fn run(steps: &[Step], options: &Options) {
             }
             Step::Crash(loss) => {
                 if options.durability == Durability::Periodic {
-                    engine.sync().unwrap(); // the model knows no lost writes
+                    engine.sync().unwrap(); // the model does not allow for lost writes
                 }
                 disk = disk.crash(*loss);
                 engine = open_with(&disk, options.clone()).unwrap();

@@ -1,4 +1,4 @@
-//! Damaged files are got rid of: what of them can be read stays, what cannot is left out once the caller says that it is repaired.
+//! Salvage of damaged files: readable data is kept, and unreadable entries are discarded once the caller has repaired them.
 
 use atoll_storage::{Engine, Error, KeyRange, Salvaged, ScrubPosition, Survey, verify_store};
 
@@ -12,7 +12,7 @@ fn key(index: usize) -> String {
 }
 
 fn value(index: usize) -> String {
-    // Every other one is separated.
+    // Every second value is long enough to be separated.
     if index.is_multiple_of(2) { format!("v{index}") } else { format!("a separated value {index}") }
 }
 
@@ -51,7 +51,7 @@ fn is_lost(lost: &[KeyRange], key: &str) -> bool {
     lost.iter().any(|range| (&range.first[..]..=&range.last[..]).contains(&key.as_bytes()))
 }
 
-/// Salvages `file` to its end; returns the tables written anew.
+/// Salvages `file` completely. Returns the number of tables rewritten.
 fn salvage(engine: &Engine, file: &str, repaired: &[KeyRange]) -> usize {
     let mut tables = 1;
     loop {
@@ -70,7 +70,7 @@ enum State {
     Salvaged,
 }
 
-/// Every sound key reads as it was; the lost ones fail before they are salvaged, and are absent afterwards.
+/// Checks that undamaged keys are intact. Lost keys may fail before the salvage, and be absent after it.
 fn check(engine: &Engine, lost: &[KeyRange], state: State) -> usize {
     let mut corrupt = 0;
     for index in 0..KEYS {
@@ -89,8 +89,8 @@ fn check(engine: &Engine, lost: &[KeyRange], state: State) -> usize {
     corrupt
 }
 
-/// Whatever bit flips, in tables and value files: what a survey does not name can be read, and after the salvage the store is
-/// sound and complete but for what was named.
+/// After any bit flip in a table or value file, keys that the survey does not report stay readable. After the salvage, the store
+/// is undamaged and lacks only reported keys.
 #[test]
 fn a_flip_anywhere_costs_what_it_hit_and_no_more() {
     let stored = stored();
@@ -105,7 +105,7 @@ fn a_flip_anywhere_costs_what_it_hit_and_no_more() {
                 atoll_storage::Options { cache_bytes: 0, ..tiny() },
                 std::sync::Arc::new(crate::harness::Concat),
             ) else {
-                // Parts that an open table needs, or the log.
+                // The flip hit table metadata or the live log, so the store cannot be opened.
                 continue;
             };
             if scrub(&engine).is_empty() {
@@ -116,7 +116,7 @@ fn a_flip_anywhere_costs_what_it_hit_and_no_more() {
             losses += check(&engine, &lost, State::Damaged);
             assert!(lost.len() <= 1 || !name.ends_with(".sst"), "one flip, one range: {lost:?}");
             if !lost.is_empty() {
-                // Others than these are not given up.
+                // Salvage discards only the listed ranges, so with an empty list the damage remains.
                 let refused = engine.salvage(&name, &[]);
                 match refused {
                     Err(Error::Corrupt { file, .. }) => assert_eq!(file, name),
@@ -143,7 +143,7 @@ fn a_flip_anywhere_costs_what_it_hit_and_no_more() {
     assert!(hits > 100 && losses > 100, "{hits} damaged stores, {losses} lost keys");
 }
 
-/// What others hold of a lost key is written first; then the salvage makes it readable.
+/// A lost key is first restored, as if from other replicas. It becomes readable after the salvage.
 #[test]
 fn what_was_written_again_reads_after_the_salvage() {
     let disk = stored();
@@ -167,7 +167,7 @@ fn what_was_written_again_reads_after_the_salvage() {
     assert_eq!(get(&engine, &key(keys[0])), None);
 }
 
-/// Nothing is compacted with a damaged table, and its repair has to write all the same.
+/// A damaged table blocks compaction, but writes must continue because the repair needs them.
 #[test]
 fn a_damaged_table_keeps_no_write_out() {
     let disk = stored();
@@ -194,7 +194,7 @@ fn a_damaged_table_keeps_no_write_out() {
     }
 }
 
-/// A crash at any call of the disk leaves the damaged table or the salvaged one, and every sound key.
+/// A crash at any sync leaves either the damaged or the salvaged table, and loses no undamaged key.
 #[test]
 fn a_crash_leaves_the_table_damaged_or_salvaged() {
     let stored = stored();

@@ -1,4 +1,4 @@
-//! A compaction that several threads are at.
+//! Compactions that are shared between threads.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,7 +11,7 @@ use atoll_storage::{
 use crate::harness::{Concat, content, put, settle, tiny};
 use crate::mem_disk::MemDisk;
 
-/// Holds the next thread that creates a table, until it is let through.
+/// Blocks the next thread that creates a table, until the gate is opened.
 #[derive(Default)]
 struct Gate {
     state: Mutex<State>,
@@ -22,9 +22,9 @@ struct Gate {
 enum State {
     #[default]
     Open,
-    /// The next one will be held.
+    /// The next thread will be blocked.
     Armed,
-    /// A thread is held.
+    /// A thread is blocked.
     Holding,
 }
 
@@ -100,7 +100,7 @@ fn options() -> Options {
     Options { tables_l0_trigger: 2, tables_l0_max: 100, level_bytes_base: 1 << 20, ..tiny() }
 }
 
-/// First bytes differ, as those of hashed keys do: pieces are cut between them.
+/// Keys differ in their first byte, like hashed keys, so that a compaction can be split between them.
 fn key(index: usize) -> String {
     let first = char::from(b'a' + u8::try_from(index % 23).unwrap());
     format!("{first}{index:05}")
@@ -112,7 +112,7 @@ fn write_round(engine: &Engine, round: usize) {
     }
 }
 
-/// Flushes everything; what is left is compaction.
+/// Flushes all sealed memtables, so that only compaction remains.
 fn flush_all(engine: &Engine) {
     while engine.statistics().memtables_sealed > 0 {
         engine.maintain(Budget { bytes: 1 }).unwrap();

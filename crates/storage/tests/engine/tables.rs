@@ -85,7 +85,7 @@ fn deleted_keys_disappear_at_the_bottom() {
     let engine = open_with(&disk, options).unwrap();
     settle(&engine);
     assert!(content(&engine.snapshot(), 100).is_empty());
-    // What level 1 and deeper still hold is not yet overlapped by newer tables; level 0 is empty.
+    // The tombstones have reached the bottom level, so no tables remain.
     assert_eq!(engine.statistics().tables_l0, 0);
     assert_eq!(engine.statistics().tables, 0);
 }

@@ -1,4 +1,4 @@
-//! Separated values: written once, found again, collected when dead, never answered when damaged.
+//! Separated values: they are written once, read back, garbage collected, and never returned if damaged.
 
 use atoll_storage::{Batch, Budget, Compression, Durability, Engine, Error, Options, ScanLimit};
 
@@ -194,7 +194,7 @@ fn a_damaged_value_fails_its_key_only_and_keeps_its_file() {
     drop(engine);
     let engine = open_with(&disk, options).unwrap();
     settle_unsorted(&engine);
-    // One byte of the value of key 3.
+    // Corrupt one byte of the value of key 3.
     let needle = long(3, 0).into_bytes();
     let (name, at) = disk
         .names()
@@ -216,7 +216,7 @@ fn a_damaged_value_fails_its_key_only_and_keeps_its_file() {
         other => panic!("{other:?}"),
     }
     assert_eq!(get(&engine, &key(4)), Some(long(4, 0)));
-    // Its file becomes garbage around it, cannot be emptied, and maintenance comes to an end all the same.
+    // Overwrite all other values. The damaged file cannot be emptied, but maintenance must still terminate.
     for round in 1..6 {
         for index in (0..40).filter(|index| *index != 3) {
             put(&engine, &key(index), &long(index, round)).unwrap();
@@ -246,7 +246,7 @@ fn a_missing_or_foreign_value_file_is_corruption() {
         Err(Error::Corrupt { file, .. }) => assert_eq!(file, names[0]),
         other => panic!("{:?}", other.map(|_| ())),
     }
-    // A read of a value finds another file under the name.
+    // Replace one value file with the content of another.
     let image = disk.crash(Loss::Nothing);
     image.put(&names[0], disk.bytes(&names[1]));
     let engine = open_with(&image, separating()).unwrap();
@@ -340,7 +340,7 @@ fn periodic_durability_syncs_the_segment_before_its_table() {
         put(&engine, &key(index), &long(index, 0)).unwrap();
         if index % 40 == 39 {
             settle(&engine);
-            // What a table points to is there after a power loss, although `sync` was never called.
+            // Values that a table points to survive a power loss, although `sync` was never called.
             let image = open_with(&disk.crash(Loss::Everything), options.clone()).unwrap();
             let found = content(&image.snapshot(), 50);
             assert!(found.len() + 40 > index, "{} of {index}", found.len());

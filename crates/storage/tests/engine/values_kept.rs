@@ -1,4 +1,4 @@
-//! Separated values stay what they are: while they are relocated, when they are damaged, when the disk is full.
+//! Separated values are never silently changed by relocation, damage or a full disk.
 
 use atoll_storage::{Budget, Engine, Error, Options};
 
@@ -16,7 +16,7 @@ fn reopened(disk: &MemDisk, engine: Engine) -> Engine {
     open_with(disk, options()).unwrap()
 }
 
-/// The file that holds `text`, and where.
+/// The name of the file that contains `text`, and the offset of the text.
 fn find(disk: &MemDisk, text: &str) -> (String, usize) {
     let holds = |name: &String| {
         let bytes = disk.bytes(name);

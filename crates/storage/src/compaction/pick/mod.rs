@@ -2,9 +2,9 @@
 //!
 //! Called by `maintain` and by writers under back-pressure; table-tested.
 //!
-//! 1. Every level gets a score in thousandths of its allowance: level 0 by number of tables, deeper ones by bytes.
-//!    Level 0 that is partly trimmed counts as full, so that what was begun is finished.
-//! 2. The highest score of at least 1 000 wins; the shallower level on a tie. The deepest level has no allowance.
+//! 1. Each level is scored in thousandths of its size limit: level 0 by number of tables, deeper levels by bytes. Level 0 counts
+//!    as full if it has a trimmed table, so that a partial compaction gets finished.
+//! 2. The highest score of at least 1 000 wins, and the shallower level on a tie. The deepest level has no limit.
 //! 3. From level 0 the oldest tables are taken: those up to the newest trimmed one, or else all.
 //! 4. From a deeper level one table is taken: a trimmed one, or else the one with the least overlap below per byte.
 //! 5. All tables of the next level that overlap take part.
@@ -22,31 +22,31 @@ const FULL: u64 = 1_000;
 /// How much larger each level is than the one above.
 const LEVEL_RATIO: u64 = 10;
 
-/// What the choice needs to know of a table.
+/// The table metadata used to pick a compaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Shape {
     /// The file's id.
     pub(crate) file_id: u64,
-    /// Its bytes, dead ones included.
+    /// File size, including the trimmed part.
     pub(crate) bytes: u64,
     /// Lowest live key.
     pub(crate) key_first: Bytes,
     /// Highest key.
     pub(crate) key_last: Bytes,
-    /// Whether a unit has begun to move it.
+    /// Whether the table is partly compacted.
     pub(crate) progress: TableProgress,
 }
 
 /// Whether a compaction of a table has begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TableProgress {
-    /// All its keys live.
+    /// All its keys are live.
     Whole,
-    /// Its lower keys have moved on.
+    /// Its lower keys were already compacted into other tables.
     Trimmed,
 }
 
-/// Allowances.
+/// The size limits that trigger compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Allowance {
     /// Tables of level 0 that make it full.
@@ -55,7 +55,7 @@ pub(crate) struct Allowance {
     pub(crate) level_bytes_base: u64,
 }
 
-/// What to do next.
+/// The picker's decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Choice {
     /// Every level is within its allowance.
@@ -67,23 +67,23 @@ pub(crate) enum Choice {
 /// Tables to merge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Inputs {
-    /// Where the upper ones are; outputs go one deeper.
+    /// The level of the upper tables. Outputs go to the next level.
     pub(crate) level: usize,
-    /// Tables of `level`, in visiting order.
+    /// Tables of `level`, in lookup order.
     pub(crate) uppers: Vec<u64>,
     /// Tables of the next level, in key order.
     pub(crate) lowers: Vec<u64>,
-    /// Whether anything older may lie below the outputs.
+    /// Whether deeper levels may hold older entries of these keys.
     pub(crate) floor: Floor,
 }
 
-/// Chooses; `levels` are in visiting order.
+/// Picks the next compaction. The tables of each level must be in lookup order.
 pub(crate) fn choose(levels: &[Vec<Shape>], allowance: Allowance) -> Choice {
     debug_assert!(allowance.tables_l0 > 0 && allowance.level_bytes_base > 0);
     let movable = levels.len().saturating_sub(1);
     let scored = levels.iter().take(movable).enumerate();
     let scored = scored.map(|(number, level)| (score(number, level, allowance), number));
-    // Of equal scores the last maximum would win; reversed numbers make it the shallowest.
+    // `max_by_key` returns the last of equal maxima, so reverse the level number to prefer the shallowest.
     let best = scored.max_by_key(|(score, number)| (*score, std::cmp::Reverse(*number)));
     let Some((score, number)) = best else {
         return Choice::Nothing;
@@ -135,7 +135,7 @@ fn is_trimmed(table: &Shape) -> bool {
     table.progress == TableProgress::Trimmed
 }
 
-/// The oldest tables of level 0, down from the newest trimmed one, or all.
+/// The newest trimmed table of level 0 and all older ones, or all tables if none is trimmed.
 fn oldest(level: &[Shape]) -> &[Shape] {
     let start = level.iter().position(is_trimmed).unwrap_or(0);
     level.get(start..).unwrap_or_default()
@@ -186,7 +186,7 @@ fn touches(table: &Shape, span: &Shape) -> bool {
     table.key_first <= span.key_last && table.key_last >= span.key_first
 }
 
-/// The key range that covers all tables so far, as a shape.
+/// Extends the key range of `span` to cover `table`.
 fn widen(span: Option<Shape>, table: &Shape) -> Option<Shape> {
     let Some(mut span) = span else {
         return Some(table.clone());

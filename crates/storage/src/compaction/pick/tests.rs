@@ -1,11 +1,11 @@
-//! The choice as a table: a tree drawn in text, and what is merged.
+//! Table-driven tests of the compaction picker: a tree in text notation, and the expected inputs.
 
 use bytes::Bytes;
 
 use super::{Allowance, Choice, Shape, TableProgress, choose};
 use crate::fold::Floor;
 
-/// `id:first-last*bytes`, a `/` after the id if trimmed; tables by space, levels by `|`.
+/// Parses tables written as `id:first-last*bytes`, with `/` after the id if trimmed. Spaces separate tables, and `|` levels.
 fn tree(text: &str) -> Vec<Vec<Shape>> {
     text.split('|').map(|level| level.split_whitespace().map(shape).collect()).collect()
 }
@@ -43,18 +43,18 @@ fn table_of_choices() {
         // Below the trigger; at the trigger, newest first; only overlapping tables of level 1.
         ("2:a-z*9 1:a-z*9||", "nothing"),
         ("3:b-c*9 2:c-d*9 1:b-b*9|4:a-a*9 5:c-e*9 6:f-g*9|", "0 [3, 2, 1] [5] bottom"),
-        // What was begun is finished first, with the oldest tables only.
+        // A partial compaction is finished first, with the oldest tables only.
         ("9:a-z*9 3/:m-z*9 2:a-z*9 1/:m-z*9|4:a-k*9 5:l-z*9|", "0 [3, 2, 1] [4, 5] bottom"),
         ("9:a-z*9 3/:m-z*9|4:a-k*9 5:l-z*9|", "0 [3] [5] bottom"),
-        // A deeper level that is full; the table with the least overlap per byte; the trimmed one before all.
+        // In a full deeper level, a trimmed table is preferred, then the one with the least overlap per byte.
         ("|1:a-c*60 2:d-f*60|3:a-b*50 4:e-e*20|", "1 [2] [4] bottom"),
         ("|1/:b-c*60 2:d-f*60|3:a-b*50 4:e-e*20|", "1 [1] [3] bottom"),
         // The higher score wins.
         ("3:a-z*9 2:a-z*9 1:a-z*9|4:a-c*500|", "1 [4] [] bottom"),
-        // Deeper data under the span of uppers and lowers keeps the floor.
+        // A merge is not bottommost if a deeper table overlaps the key range of the upper and lower inputs.
         ("3:d-e*9 2:d-e*9 1:d-e*9|4:a-d*9|5:a-b*9|", "0 [3, 2, 1] [4]"),
         ("3:d-e*9 2:d-e*9 1:d-e*9|4:c-d*9|5:a-b*9|", "0 [3, 2, 1] [4] bottom"),
-        // The last level has nowhere to go.
+        // The last level is never compacted.
         ("|1:a-c*9999", "nothing"),
     ];
     for (text, expected) in cases {

@@ -1,7 +1,7 @@
 //! Chooses the next unit of compaction or relocation.
 //!
-//! 1. The merge that [`pick`](crate::compaction::pick) chooses. While nothing is written, level 0 is merged early, so that
-//!    what it hides is known to be garbage.
+//! 1. The merge that [`pick`](crate::compaction::pick) chooses. While there are no writes, level 0 is merged early, so that the
+//!    values it shadows are counted as garbage.
 //! 2. If no merge is due, a table that holds a part of a dropped range.
 //! 3. During a reclamation pass, the shallowest table with entries from before the pass is merged down, until all of them are
 //!    in the deepest level.
@@ -26,16 +26,16 @@ use crate::version::{LEVELS, LiveTable, Version};
 use super::rewrite::{Plan, Rewrite, short_runs};
 use super::stage::Stage;
 
-/// Share of level 0 in all bytes from which on it is merged down while nothing is written: what it hides is garbage that
-/// is not known yet.
+/// Without writes, level 0 is merged down once it holds this percentage of all data. Until then, the values that it shadows still
+/// count as live.
 const LEVEL_0_PERCENT_CALM: u64 = 4;
 
 /// The value files that a pass of relocation empties.
 #[derive(Default)]
 pub(super) struct Emptying {
-    /// Those of the pass that is going on.
+    /// The files of the current pass.
     pub(super) leaving: BTreeSet<u64>,
-    /// Those that cannot be emptied, because a value in them is damaged.
+    /// Files that cannot be emptied because they contain a damaged value.
     pub(super) damaged: BTreeSet<u64>,
     pub(super) rewrite: Rewrite,
     pub(super) stage: Stage,
@@ -49,7 +49,7 @@ impl Emptying {
     }
 }
 
-/// What the choice depends on, besides the tables.
+/// The load and disk space conditions that affect the choice.
 #[derive(Clone, Copy)]
 pub(super) struct Situation {
     pub(super) demand: Demand,
@@ -72,13 +72,13 @@ impl Situation {
     }
 }
 
-/// A unit to do.
+/// A unit of background work.
 pub(super) enum Unit {
     /// Merge tables of one level into the next.
     Merge(Inputs),
-    /// Write a table anew in its level.
+    /// Rewrite a table within its level.
     Relocate(TableAt),
-    /// The same for a pass of the rewrite.
+    /// Like `Relocate`, but as part of a pass that sorts and compresses values.
     Rewrite(TableAt),
     /// Estimate how much of a value file is about to expire.
     Sample(u64),
@@ -96,7 +96,7 @@ pub(super) fn choose_unit(
     situation: Situation,
 ) -> Option<Unit> {
     if situation.is_short() || reclaiming.is_some() {
-        // Its files may have the garbage that is to be freed.
+        // Cancel the rewrite pass: garbage collection skips its files, which may hold the garbage to free.
         emptying.rewrite.pass.clear();
     }
     let unit = choose_next(options, emptying, reclaiming, version, situation)
@@ -197,7 +197,7 @@ fn choose_rewrite(
     next_relocation(version, &rewrite.pass).map(Unit::Rewrite)
 }
 
-/// A reclamation pass stays urgent up to twice the limit of writes, so that they are not refused again at once.
+/// A reclamation pass stays urgent until free space is twice the write threshold, so that writes are not soon refused again.
 fn urgency(situation: Situation, reclaiming: Option<u64>) -> Urgency {
     let Situation { demand, free_bytes, free_bytes_min, .. } = situation;
     match reclaiming {
@@ -217,7 +217,7 @@ fn allowance(options: &Options, version: &Version, demand: Demand) -> Allowance 
     }
 }
 
-/// Whether level 0 may hide enough of what lies below to be merged before it is full.
+/// Whether level 0 may shadow enough older data to justify merging it before it is full.
 fn hides_garbage(version: &Version) -> bool {
     let bytes = |live: &LiveTable| {
         let values = live.table.references().iter().map(|reference| reference.live_bytes);

@@ -1,16 +1,16 @@
 //! [`Compactor`]: compaction and relocation, one bounded unit after the other.
 //!
 //! Called by maintenance, and by writers when level 0 is full; [`Flusher`](super::flusher::Flusher) and the facade use it,
-//! and it knows only the [`Store`].
+//! and it depends only on the [`Store`].
 //!
 //! 1. `choose.rs` says which unit is due.
 //! 2. A merge may be shared with other threads of maintenance (`share.rs`); a relocation is done here.
 //! 3. The outcome is one edit of the manifest.
-//! 4. A dropped range is one edit, too; so is each table that `salvage.rs` writes anew.
+//! 4. A range drop is also one edit, and so is each table that `salvage.rs` rewrites.
 //!
 //! Invariants
 //! - One unit, drop or salvage runs at a time.
-//! - Nothing is remembered across a restart: a value file that was emptied has no references any more.
+//! - No state needs to survive a restart: an emptied value file simply has no references.
 
 mod choose;
 
@@ -65,7 +65,7 @@ pub(super) struct Compactor {
     reclaiming: Mutex<Option<u64>>,
     /// A unit with pieces that other threads may take.
     offered: Mutex<Option<Arc<SharedUnit>>>,
-    /// Calls of maintenance that found a unit running, since the last one began.
+    /// Maintenance calls that found a unit running since the last merge began. Estimates the number of available threads.
     helpers_seen: AtomicUsize,
     /// The backlog of the rewrite, as a percentage of its limit.
     pub(super) backlog_percent: AtomicU64,
@@ -73,7 +73,7 @@ pub(super) struct Compactor {
     store: Arc<Store>,
 }
 
-/// What one call of maintenance has done.
+/// The result of one maintenance step.
 pub(super) struct Step {
     pub(super) did: Option<Work>,
     pub(super) pending: Pending,
@@ -108,7 +108,7 @@ impl Compactor {
         self.run_unit(&mut self.running.lock(), budget, demand, Rewriting::Paused)
     }
 
-    /// Does one unit, or a piece of the running one, unless the caller has `flushed`; says whether more is due.
+    /// Runs one unit, or helps with the running one, unless the caller has just flushed. Also reports whether more work is due.
     pub(super) fn step(
         &self,
         flushed: Option<Work>,
@@ -229,7 +229,7 @@ impl Compactor {
         };
         let room =
             (situation.free_bytes / UNIT_FRACTION_OF_FREE).max(store.options.table_bytes / 16);
-        // Less than a table would leave many small tables behind.
+        // A budget below the table size would produce many small tables.
         let budget = Budget { bytes: budget.bytes.max(store.options.table_bytes).min(room) };
         let (work, outcome) = match &unit {
             Unit::Merge(inputs) => {
@@ -310,8 +310,7 @@ impl Compactor {
         emptying.rewrite.lasting_bytes.insert(file_id, lasting.unwrap_or(u64::MAX));
     }
 
-    /// Merges `inputs`, with the help of other threads if there are any: as many as have called `maintain` since the last unit
-    /// began, and found it running.
+    /// Merges `inputs`, offering one extra piece for each `maintain` call that found a unit running since the last merge began.
     fn merge_shared(
         &self,
         leaving: &BTreeSet<u64>,
@@ -338,7 +337,7 @@ impl Compactor {
         let Some(error) = failed else {
             return Ok(combine(version, inputs, parts));
         };
-        // Nothing of a unit with a failed piece is committed.
+        // If any piece fails, discard the output of all pieces.
         let tables = parts.into_iter().flat_map(|part| part.finished.tables);
         let tables: Vec<Arc<Table>> = tables.collect();
         self.store.remove_unused(&tables);
@@ -354,7 +353,7 @@ impl Compactor {
         has_helped
     }
 
-    /// Whether there was a piece to run.
+    /// Runs an unclaimed piece of `unit`. Returns false if there is none.
     fn run_piece(&self, unit: &SharedUnit) -> bool {
         let Some(piece) = unit.take(&self.store.health) else {
             return false;
@@ -364,7 +363,6 @@ impl Compactor {
         true
     }
 
-    /// What a unit, or a piece of one, works with.
     fn job<'a>(
         &'a self,
         reading: &'a Reading<'a>,

@@ -1,12 +1,12 @@
-//! Replaces a damaged file without losing what of it can still be read.
+//! Replaces a damaged file while keeping its readable data.
 //!
-//! Called through `Engine::salvage`, once the caller has written here, from elsewhere, the keys that `Engine::survey` named.
+//! Called through `Engine::salvage`, after the caller has restored the keys that `Engine::survey` reported from another source.
 //!
 //! 1. Choose a table: the damaged one, or one that points into the damaged value file.
-//! 2. Write it anew without what cannot be read; sound values are copied out of the damaged file.
-//! 3. Swap the two with one edit: a crash finds the table before or after it.
+//! 2. Rewrite it without the unreadable entries. Intact values are copied out of the damaged file.
+//! 3. Swap the tables in one manifest edit, so a crash leaves either the old or the new one.
 //!
-//! Invariant: nothing is left out that the caller has not named; a table with other damage stays as it is.
+//! Invariant: only keys that the caller lists are discarded. A table with other damage is left unchanged.
 
 use std::collections::BTreeSet;
 
@@ -20,19 +20,19 @@ use crate::version::Version;
 
 use super::Compactor;
 
-/// What [`Engine::salvage`](crate::Engine::salvage) has done.
+/// The result of [`Engine::salvage`](crate::Engine::salvage).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Salvaged {
     /// Nothing is left to do: the file is not in use any more.
     Done,
-    /// One table was written anew, and others still need the file.
+    /// One table was rewritten, but others still reference the file.
     More,
-    /// One table was written anew, and still needs the file: a value was lost that was not named.
+    /// One table was rewritten but still references the file, because a value outside the repaired ranges is damaged.
     Again,
 }
 
 impl Compactor {
-    /// Writes one table anew that needs the damaged `file`, without what of the keys `repaired` cannot be read.
+    /// Rewrites one table that depends on the damaged `file`, discarding unreadable entries within `repaired`.
     pub(crate) fn salvage(&self, file: &str, repaired: &[KeyRange]) -> Result<Salvaged, Error> {
         let store = &*self.store;
         store.health.check_writable()?;

@@ -32,7 +32,7 @@ pub(super) struct SharedUnit {
     done: Condvar,
 }
 
-/// How far a piece is.
+/// The state of a piece.
 enum Stage {
     Waiting,
     Taken,
@@ -87,7 +87,7 @@ impl SharedUnit {
     }
 }
 
-/// A piece that a thread works on; gives the piece its result when it is dropped.
+/// A piece that a thread has claimed. Dropping it publishes the result.
 pub(super) struct TakenPiece<'a> {
     unit: &'a SharedUnit,
     number: usize,

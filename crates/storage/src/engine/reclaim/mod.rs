@@ -46,7 +46,7 @@ pub enum Reclaim {
     ValueFiles,
 }
 
-/// What is remembered from one interval to the next.
+/// The reclamation state that is kept between intervals.
 pub(super) struct Reclaimer {
     state: Mutex<State>,
     /// Whether all new garbage in value files counts as deleted data: after a range drop, and in the first interval.
@@ -144,7 +144,7 @@ impl Engine {
             || purpose != Purpose::Store && reserve.is_held()
     }
 
-    /// Releases the reserve for other files on a full disk that are needed to delete data; whether there was one.
+    /// Releases the reserve, to make room on a full disk for other files that a deletion needs. Returns whether there was one.
     pub fn release_reserve(&self) -> bool {
         self.store.reserve.is_held() && self.store.reserve.release(&*self.store.disk)
     }

@@ -24,7 +24,7 @@ const DATA_FRACTION: u64 = 3;
 /// recent bytes), or about 32 if it is purged every 24 intervals.
 const BURST_INTERVALS: u64 = 64;
 
-/// What the decision is based on.
+/// The inputs of the decision.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Evidence {
     /// Estimated bytes that a pass would free.

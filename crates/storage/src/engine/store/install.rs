@@ -2,9 +2,9 @@
 //!
 //! Used by flush, compaction and relocation.
 //!
-//! 1. Commit the edit; from here on a crash finds the new tables.
-//! 2. Replace the tree as a whole.
-//! 3. What left, tables and value files, waits in the removal list for its last reader.
+//! 1. Commit the edit. From here on, recovery sees the new tables.
+//! 2. Replace the tree atomically.
+//! 3. Queue obsolete tables and value files for removal after their last reader.
 //!
 //! Invariant: nothing is unlinked before the edit that drops it is durable.
 
@@ -28,17 +28,17 @@ use crate::engine::tree::Tree;
 /// A change of the table set.
 #[derive(Default)]
 pub(crate) struct Change {
-    /// Tables that leave, or come back with another record.
+    /// Tables to remove, including those that are added again with a new record.
     pub(crate) removes: Vec<u64>,
-    /// Tables that join, or come back.
+    /// Tables to add, or to add again.
     pub(crate) adds: Vec<TableRecord>,
-    /// New tables, open.
+    /// Open handles of the new tables.
     pub(crate) opened: Vec<Arc<Table>>,
-    /// Tables that leave for good.
+    /// Tables whose files can be deleted.
     pub(crate) obsolete: Vec<Arc<Table>>,
     /// Ranges that are dropped.
     pub(crate) drops: Vec<DroppedRange>,
-    /// Whether what cannot be read is left out, so that the joins of newer entries of the same keys change.
+    /// Whether unreadable entries were discarded, which invalidates cached joins and rows.
     pub(crate) gives_up: bool,
 }
 
@@ -49,7 +49,7 @@ impl From<Outcome> for Change {
     }
 }
 
-/// How far a flush or an ingestion moves the log.
+/// The new start of the log after a flush or an ingestion.
 #[derive(Clone, Copy)]
 pub(crate) struct Flushed {
     pub(crate) sequence: u64,
@@ -57,7 +57,7 @@ pub(crate) struct Flushed {
 }
 
 impl Store {
-    /// Commits a change of the table set, then shows it to reads.
+    /// Commits a change of the table set, then makes it visible to reads.
     pub(crate) fn install(&self, change: Change, flushed: Option<Flushed>) -> Result<(), Error> {
         let mut manifest = self.manifest.lock();
         self.health.check_readable()?;
@@ -115,7 +115,7 @@ impl Store {
         self.removals.extend(obsolete.into_iter().map(Removal::table).chain(empty));
     }
 
-    /// Removes new files that a full disk kept out of the manifest. After a failed sync they may be in it.
+    /// Removes the new files if the commit failed on a full disk. After a failed sync they stay: the manifest may list them.
     fn abandon(&self, opened: &[Arc<Table>], error: &Error) {
         if matches!(error, Error::Overloaded { .. }) {
             self.remove_unused(opened);
@@ -129,7 +129,7 @@ impl Store {
         for table in opened {
             for reference in table.references() {
                 let file = &reference.file;
-                // Neither in use by others nor a segment whose memtable goes on waiting for its flush.
+                // Keep files that other tables use, and log segments, whose memtable still has to be flushed.
                 let is_own = !version.values().contains_key(&file.file_id());
                 let is_segment = file.kind() == ValueKind::Segment;
                 if is_own && (!is_segment || seeded_bug(Mutant::AbandonedFlushUnlinksSegment)) {
@@ -156,7 +156,7 @@ impl Store {
             }
             Err(poisoned @ Error::Poisoned { .. }) => Err(poisoned),
             Err(_) => {
-                // The long manifest still works; the next edit tries again.
+                // The old manifest remains valid. The next edit retries the rewrite.
                 let name = FileKind::Manifest.name(file_id);
                 self.removals.extend([Removal::unread(name)]);
                 Ok(())

@@ -1,6 +1,6 @@
-//! [`Store`]: what every part of the engine stands on: the disk, the cache, the manifest, and the tree that reads see.
+//! [`Store`]: the engine's shared state: the disk, the cache, the manifest, and the tree that reads see.
 //!
-//! At the bottom of the engine: writer, flusher and compactor use it, and it knows none of them.
+//! This is the lowest layer of the engine. The writer, flusher and compactor use it, and it depends on none of them.
 //!
 //! 1. Reads take a [`View`] of the current tree.
 //! 2. Flush and compaction make new files in an [`output_context`](Store::output_context), and commit them with
@@ -39,7 +39,7 @@ use super::view::{Reading, View};
 pub(super) use install::{Change, Flushed};
 pub(super) use removals::{Removal, Removals, unlink};
 
-/// The files of an open store, and what reads see of them.
+/// The shared state of an open store.
 pub(super) struct Store {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) options: Options,
@@ -57,7 +57,7 @@ pub(super) struct Store {
     manifest: Mutex<Manifest>,
 }
 
-/// What recovery has opened and read.
+/// The state that recovery has loaded.
 pub(super) struct Recovered {
     pub(super) cache: Arc<Cache>,
     pub(super) file_ids: FileIds,
@@ -92,20 +92,20 @@ impl Store {
         }
     }
 
-    /// The view of this moment; `tree` was taken just now.
+    /// Returns a view at the current sequence number. `tree` must have been loaded just before.
     pub(super) fn view<'a>(&'a self, tree: &'a Tree) -> View<'a> {
-        // The tree came first: everything below its active memtable is then covered by the sequence number.
+        // The tree was loaded first, so this sequence number covers all its sealed memtables and tables.
         let sequence = self.tree.sequence_visible();
         debug_assert!(tree.sealed.iter().all(|memtable| memtable.sequence_last() <= sequence));
         View { tree, sequence, cache: &self.cache, merge: &*self.merge }
     }
 
-    /// Reads values of `version` for background work: the cache stays as it is.
+    /// A value reader for background work on `version`. It does not fill the cache.
     pub(super) fn reading<'a>(&'a self, version: &'a Version) -> Reading<'a> {
         Reading { version, cache: &self.cache, usage: CacheUse::Bypass }
     }
 
-    /// What new files are made with.
+    /// The dependencies for creating output files.
     pub(super) fn output_context<'a>(&'a self, reading: &'a Reading<'a>) -> OutputContext<'a> {
         OutputContext {
             tables: TableContext {

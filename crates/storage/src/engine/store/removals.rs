@@ -1,4 +1,4 @@
-//! [`Removals`]: files that have left the store and wait for their last reader.
+//! [`Removals`]: obsolete files, which are deleted when their last reader is done.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub(crate) struct Removal {
     held: Held,
 }
 
-/// What readers may still hold.
+/// The handle whose reference count shows whether the file is still in use.
 enum Held {
     Nothing,
     Table(Arc<Table>),
@@ -60,7 +60,7 @@ impl Removals {
         self.waiting.lock().extend(removals);
     }
 
-    /// How many wait.
+    /// Number of pending removals.
     pub(crate) fn count(&self) -> usize {
         self.waiting.lock().len()
     }
@@ -71,13 +71,13 @@ impl Removals {
         let before = waiting.len();
         waiting.retain(|removal| !removal.is_free() || !unlink(disk, &removal.name));
         if waiting.len() < before {
-            // A table that is gone holds its value files no more.
+            // Dropping a table may have released the last reference to a value file.
             waiting.retain(|removal| !removal.is_free() || !unlink(disk, &removal.name));
         }
     }
 }
 
-/// Removes a file; whether it is gone.
+/// Removes a file. Returns true if it no longer exists.
 pub(crate) fn unlink(disk: &dyn Disk, name: &str) -> bool {
     match disk.remove(name) {
         Ok(()) => true,

@@ -5,10 +5,10 @@
 //!    refuse if closed or poisoned.
 //! 3. Make room: seal a full memtable (`segments.rs`); if too many are sealed or level 0 is full, flush or compact first.
 //! 4. Append the group as one record; fsync (with `Durability::Fsync`).
-//! 5. Let others append; insert it in the memtable; publish its sequence number: now it is visible.
+//! 5. Release the log lock, insert the group into the memtable, and publish its sequence number to make it visible.
 //!
 //! Invariants
-//! - What a reader sees is in the log, and durable with `Durability::Fsync`.
+//! - Every visible write is in the log, and durable with `Durability::Fsync`.
 //! - An error before step 4 writes nothing. An error of the append or the fsync poisons the engine, except a full disk,
 //!   which writes nothing either.
 //! - A panic while the log is locked or a batch is inserted poisons the engine: log and memtable might disagree.
@@ -44,16 +44,16 @@ use super::store::{Change, Flushed, Store};
 use queue::{CommitQueue, Group, Turn};
 use short_lock::ShortLock;
 
-/// Bytes of log between two looks at the free space of the disk: a look costs about as much as an append.
+/// Log bytes between two checks of free disk space. A check costs about as much as an append.
 const FREE_SPACE_EVERY_BYTES: u64 = 1_024 * 1_024;
 
-/// Unsynced bytes of log that maintenance syncs: 8 MiB take about 10 ms.
+/// Maintenance syncs the log once this many bytes are unsynced. Syncing 8 MiB takes about 10 ms.
 const WRITE_BEHIND_BYTES: u64 = 8 * 1_024 * 1_024;
 
-/// Most bytes of log that are preallocated at once. The write that does it waits for them: 1 MiB gave a p99 of 5 ms.
+/// Maximum bytes of log to preallocate at once. The triggering write waits for this: at 1 MiB, p99 latency is 5 ms.
 const PADDING_BYTES_MAX: u64 = 256 * 1_024;
 
-/// Takes writes.
+/// Appends batches to the log and inserts them into the active memtable.
 pub(super) struct Writer {
     /// Held while a batch is appended.
     log: ShortLock<OpenLog>,
@@ -73,14 +73,14 @@ pub(super) struct Writer {
     store: Arc<Store>,
 }
 
-/// What the log lock guards.
+/// The state protected by the log lock.
 struct OpenLog {
     log: Log,
-    /// Tables in level 0 when a damaged table last kept them from being compacted; 0 if none does.
+    /// The number of level 0 tables when an inline compaction last failed on a damaged table; 0 after a successful one.
     blocked_tables: usize,
 }
 
-/// The parts of the engine that a writer uses: they know nothing of it.
+/// The lower layers of the engine that the writer depends on.
 pub(super) struct WriterDeps {
     pub(super) flusher: Arc<Flusher>,
     pub(super) compactor: Arc<Compactor>,
@@ -160,7 +160,7 @@ impl Writer {
         self.log_sync.run(&plan)
     }
 
-    /// With `Durability::Periodic`, syncs the log if much of it is not durable: a flush would wait for one long sync.
+    /// With `Durability::Periodic`, syncs the log if many bytes are unsynced, so that a flush need not wait for one long sync.
     pub(super) fn write_behind(&self) -> Result<(), Error> {
         if self.store.options.durability == Durability::Fsync
             || self.log_sync.unsynced_bytes(self.log_bytes()) < WRITE_BEHIND_BYTES
@@ -179,11 +179,11 @@ impl Writer {
         }
         let (sequence, plan) = {
             let mut open = self.log.lock();
-            // A memtable stores joins of a hot key's operands: none of them may cover what is dropped and what is not.
+            // Seal the memtable, so that its precomputed joins never mix dropped operands with later ones.
             self.seal(&mut open.log)?;
             (open.log.active().sequence_last(), open.log.plan_sync())
         };
-        // After a crash no new write may get a sequence number that counts as dropped.
+        // Sync first. Otherwise, new writes after a crash could reuse sequence numbers that the drop covers.
         self.log_sync.run(&plan)?;
         self.flusher.drop_ranges(ranges, sequence)
     }
@@ -240,7 +240,7 @@ impl Writer {
         self.log_bytes.load(Ordering::Relaxed)
     }
 
-    /// Log segments that were made ahead: 0 or 1.
+    /// Number of spare log segments: 0 or 1.
     pub(super) fn spare_segments(&self) -> u8 {
         u8::from(self.spare.lock().is_some())
     }
@@ -254,7 +254,7 @@ impl Writer {
             && tree.version.level(0).len() < options.tables_l0_max
     }
 
-    /// Waits until what was appended is inserted.
+    /// Takes the insert lock, waiting until all appended records are in the memtable.
     ///
     /// # Errors
     /// [`Error::Poisoned`] if an insert has panicked.
@@ -301,7 +301,7 @@ impl Writer {
         assert!(tree.active.segment_id() == log.active().file_id(), "one memtable per segment");
         let _inserting = self.lock_inserting()?;
         drop(open);
-        // Dropped before the lock: the next insert is told.
+        // Dropped before the insert lock is released, so that after a panic the next writer finds the engine poisoned.
         let _guard = PoisonOnPanic(&store.health);
         on_logged();
         let sequence_last = appended.sequence_first + u64::from(count) - 1;
@@ -332,8 +332,8 @@ impl Writer {
         self.make_room(open)
     }
 
-    /// A damaged table cannot be compacted, and its repair has to write. So level 0 grows beyond its limit until then, and each new
-    /// table there brings another try.
+    /// Seals, flushes and compacts as needed before a write. A damaged table blocks compaction, but repairing it requires writes.
+    /// So level 0 may exceed its limit until the repair, and compaction is retried for each new table.
     fn make_room(&self, open: &mut OpenLog) -> Result<(), Error> {
         let (store, options) = (&*self.store, &self.store.options);
         if store.tree.load().active.bytes() >= options.memtable_bytes_max

@@ -1,11 +1,11 @@
-//! The queue of writers behind group commit: one leads, the others wait.
+//! The group commit queue: one writer leads each group while the others wait.
 //!
-//! Used by the [`Writer`](super::Writer) with `Durability::Fsync`; knows nothing of logs.
+//! Used by the [`Writer`](super::Writer) with `Durability::Fsync`. It does not access the log.
 //!
 //! 1. A writer adds its batch to the last group in the queue, or begins a new one, which it will lead.
 //! 2. If no writer leads, it leads at once. Otherwise the first of a group waits for its turn, the others for the outcome.
-//! 3. The leader closes its group as late as possible: what queued during the previous fsync is there by itself, without
-//!    a timer.
+//! 3. The leader closes its group as late as possible, so it includes the batches queued during the previous fsync without
+//!    needing a timer.
 //! 4. Once the group is in the log, the next group's first writer leads. Once it is in the memtable, all followers are woken at once.
 //!
 //! Invariants
@@ -24,8 +24,8 @@ use crate::error::{Error, Limit};
 
 use crate::engine::health::Health;
 
-/// Bytes after which a group takes no more followers: a write this long costs more than its fsync (about 0.6 ms
-/// against 0.4 ms), so that waiting for the next group is no loss.
+/// Maximum size of a group with followers. Writing this much takes longer than the fsync (about 0.6 ms against 0.4 ms), so larger
+/// groups would gain nothing.
 const GROUP_BYTES_MAX: usize = 1_024 * 1_024;
 
 pub(super) struct CommitQueue {
@@ -51,7 +51,7 @@ enum Leadership {
 /// A group that writers may join until its leader closes it.
 struct Forming {
     parts: Mutex<FormingBatches>,
-    /// Set when its first writer is to lead.
+    /// Set when the group's first writer becomes the leader.
     turn: OnceLock<()>,
     outcome: OnceLock<Result<(), Error>>,
 }
@@ -62,15 +62,15 @@ struct FormingBatches {
     bytes: usize,
 }
 
-/// What became of a writer that queued.
+/// The result of joining the queue.
 pub(super) enum Turn<'a> {
-    /// It leads this group.
+    /// The caller is the leader and must commit this group.
     Lead(Group<'a>),
-    /// Another writer led.
+    /// Another writer committed the batch, with this result.
     Done(Result<(), Error>),
 }
 
-/// Which part of its group a writer is.
+/// A writer's role in its group.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
     /// The first: it leads, at once or when its turn comes.
@@ -85,7 +85,7 @@ impl CommitQueue {
         CommitQueue { state: Mutex::new(state), waiting_max, waiting, health }
     }
 
-    /// Counts a writer as waiting, as long as it holds what it is given.
+    /// Counts a writer against the queue limit until the returned guard is dropped.
     pub(super) fn enter(&self) -> Result<Entered<'_>, Error> {
         let entered = Entered { queue: self };
         if self.waiting.fetch_add(1, Ordering::Relaxed) >= self.waiting_max {
@@ -123,7 +123,7 @@ impl CommitQueue {
 }
 
 impl State {
-    /// Adds a part to the last group if it fits, or to a new one.
+    /// Adds a batch to the last group if it fits, or else starts a new group.
     fn add(&mut self, part: EncodedBatch) -> (Arc<Forming>, Role) {
         let bytes = part.operations().len();
         if let Some(last) = self.forming.back() {
@@ -143,7 +143,7 @@ impl State {
     }
 }
 
-/// The place of a writer in the queue.
+/// A guard that holds a writer's slot in the queue.
 pub(super) struct Entered<'a> {
     queue: &'a CommitQueue,
 }
@@ -154,7 +154,7 @@ impl Drop for Entered<'_> {
     }
 }
 
-/// A group in the hands of its leader.
+/// The leader's handle to its group.
 pub(super) struct Group<'a> {
     queue: &'a CommitQueue,
     group: Arc<Forming>,
@@ -163,7 +163,7 @@ pub(super) struct Group<'a> {
 }
 
 impl Group<'_> {
-    /// Closes the group: the leader's batch, and those that joined it.
+    /// Closes the group to new followers and returns its batches.
     pub(super) fn close(&mut self) -> Vec<EncodedBatch> {
         let mut state = self.queue.state.lock();
         let closed = state.forming.pop_front();
@@ -174,13 +174,13 @@ impl Group<'_> {
         parts
     }
 
-    /// Lets the next group use the log, unless that has happened.
+    /// Passes leadership to the next group. Idempotent.
     pub(super) fn hand_over(&mut self) {
         if std::mem::replace(&mut self.leadership, Leadership::Vacant) == Leadership::Vacant {
             return;
         }
         let mut state = self.queue.state.lock();
-        // Failed before it was closed: the outcome is that of all who joined so far.
+        // If the leader failed before closing the group, dequeue it now. Its followers get the same error.
         state.forming.retain(|forming| !Arc::ptr_eq(forming, &self.group));
         match state.forming.front() {
             Some(next) => next.turn.set(()).expect("a group's turn comes once"),

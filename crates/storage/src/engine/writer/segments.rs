@@ -1,9 +1,9 @@
-//! Log segments of the writer: one per memtable, made ahead of its use, so that a full memtable is a swap.
+//! Log segment rotation. Each memtable has one segment, created in advance so that replacing a full memtable is only a swap.
 //!
-//! 1. Maintenance makes the next segment once the active memtable or segment is half full.
-//! 2. [`Writer::seal`] takes it, or makes one if there is none, and begins a new memtable.
+//! 1. Maintenance creates a spare segment once the active memtable or segment is half full.
+//! 2. [`Writer::seal`] takes the spare, or creates a segment if there is none, and starts a new memtable.
 //!
-//! Invariant: a segment is made and taken under the lock of the spare one, so that ids rise from segment to segment.
+//! Invariant: segments are created and taken under the `spare` lock, so their ids increase in order of use.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,7 +29,7 @@ impl Writer {
             return Ok(());
         };
         if is_near && (spare.is_none() || seeded_bug(Mutant::SpareForgotten)) {
-            // Without room on the disk there is none; writers find out for themselves.
+            // Do without a spare if the disk is full or failing. The writer that needs the segment gets the error.
             match prepare_segment(&self.store) {
                 Ok(segment) => *spare = Some(segment),
                 Err(Error::Overloaded { .. } | Error::Disk { .. }) => {}
@@ -41,14 +41,14 @@ impl Writer {
 
     /// Seals the active memtable, unless it is empty, and begins a new one in a new segment.
     pub(super) fn seal(&self, log: &mut Log) -> Result<(), Error> {
-        // What was appended is inserted first; nothing is appended meanwhile.
+        // Wait for pending memtable inserts. The caller holds the log lock, so no new ones can start.
         drop(self.lock_inserting()?);
         let active = Arc::clone(&self.store.tree.load().active);
         if active.is_empty() {
             return Ok(());
         }
         assert!(active.segment_id() == log.active().file_id(), "one segment per memtable");
-        // Held until there is one: maintenance must not prepare another with a smaller id meanwhile.
+        // Hold the lock until the next segment exists, so that maintenance cannot prepare a spare with a smaller id.
         let mut spare = self.spare.lock();
         let next = match spare.take() {
             Some(next) => next,
@@ -57,7 +57,7 @@ impl Writer {
         drop(spare);
         self.store.health.settle(log.roll(next))?;
         if self.store.options.durability == Durability::Fsync {
-            // So that the first record of the new segment vouches for the old one.
+            // Sync now, so that the first record of the new segment marks the old segment as durable.
             self.log_sync.run(&log.plan_sync())?;
         }
         let sequence = log.active().sequence_last();
@@ -81,13 +81,13 @@ impl Writer {
     }
 }
 
-/// An empty segment with its name.
+/// Creates an empty segment and publishes it under its final name.
 fn prepare_segment(store: &Store) -> Result<Segment, Error> {
     let file_id = store.file_ids.mint();
     let published = Segment::draft(&*store.disk, file_id, Origin::Fresh, 0)
         .and_then(|draft| draft.publish(&*store.disk));
     if published.is_err() {
-        // Best effort, so that a full disk does not collect drafts; the next open removes what stays.
+        // Best effort, so that drafts do not pile up on a full disk. The next open removes any that remain.
         let _ = store.disk.remove(&temporary(&FileKind::Segment.name(file_id)));
     }
     store.health.settle(published)

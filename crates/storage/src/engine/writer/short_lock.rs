@@ -1,18 +1,18 @@
-//! A mutex for steps of a few microseconds. To sleep and be woken takes longer than that, so one thread may wait awake.
+//! A mutex for critical sections of a few microseconds. Sleeping and waking takes longer than that, so one waiter may spin.
 //!
-//! Only one does, and only if no other waits: threads that sleep are woken for nothing if one that is awake takes the lock first
-//! (decision 0020).
+//! A thread spins only if it is the sole waiter. Otherwise it could take the lock ahead of sleeping threads, which would be woken
+//! for nothing (decision 0020).
 
 use std::hint;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Tries of a thread that waits awake, and pauses between two of them: some 10 to 40 µs in all, which is several such steps.
+/// Spin attempts, and pause instructions per attempt: about 10 to 40 µs in total, or several critical sections.
 const TRIES: u32 = 128;
 const PAUSES_PER_TRY: u32 = 8;
 
-/// A mutex of the standard library: that of `parking_lot` hands a contended lock now and then to the thread that has waited
-/// longest, and many writers then switch threads for each batch.
+/// Wraps the standard library's mutex. The one in `parking_lot` periodically hands a contended lock to the longest waiter, which
+/// causes a context switch per batch when there are many writers.
 pub(super) struct ShortLock<T> {
     mutex: Mutex<T>,
     /// Threads that wait in [`lock_soon`](Self::lock_soon).
@@ -24,17 +24,17 @@ impl<T> ShortLock<T> {
         Self { mutex: Mutex::new(content), waiting: AtomicU32::new(0) }
     }
 
-    /// Takes it if it is free.
+    /// Acquires the lock if it is free.
     pub(super) fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
         self.mutex.try_lock().ok()
     }
 
-    /// Takes it, and sleeps until it can. After a panic the engine is poisoned, which every caller checks.
+    /// Acquires the lock without spinning. Ignores mutex poisoning: a panic also poisons the engine, which every caller checks.
     pub(super) fn lock(&self) -> MutexGuard<'_, T> {
         self.mutex.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes it from a thread that will give it back at once.
+    /// Acquires a lock that should be released shortly. Spins first if no other thread is waiting.
     pub(super) fn lock_soon(&self) -> MutexGuard<'_, T> {
         if let Some(guard) = self.try_lock() {
             return guard;

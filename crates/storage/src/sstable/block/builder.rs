@@ -1,8 +1,8 @@
-//! [`BlockBuilder`]: collects the entries of one data block after the other.
+//! [`BlockBuilder`]: encodes entries into data blocks, one block at a time.
 //!
 //! Owned by the table writer, which closes a block when it is large enough.
 //!
-//! Invariants: keys never descend; a block is never empty; its first key is whole.
+//! Invariants: keys never descend, a block is never empty, and its first key is stored in full.
 
 use crate::codec::{length_u32, put_varint};
 use crate::entry::{Entry, Payload, Value};
@@ -17,15 +17,15 @@ use super::{COUNT_BYTES, RESTART_BYTES, RESTART_INTERVAL, RESTART_SPAN_BYTES};
 #[derive(Debug, Default)]
 pub(crate) struct BlockBuilder {
     body: Vec<u8>,
-    /// Beginnings of the keys of restart points, and where these begin.
+    /// The key prefixes and offsets of the restart points.
     restart_prefixes: Vec<u8>,
     restart_offsets: Vec<u8>,
     key_last: Vec<u8>,
     count: usize,
-    /// Entries since the last restart point, and where that one is.
+    /// The number of entries since the last restart point, and its offset.
     since_restart: usize,
     restart_at: usize,
-    /// Memory for encoded pointers.
+    /// Scratch buffer for encoding pointers.
     pointer: Vec<u8>,
 }
 
@@ -87,7 +87,7 @@ impl BlockBuilder {
         &self.key_last
     }
 
-    /// Makes `payload` the block's payload; the builder starts over, keeping its memory.
+    /// Writes the finished block to `payload` and resets the builder, keeping its buffers.
     pub(crate) fn finish(&mut self, payload: &mut Vec<u8>) {
         assert!(!self.is_empty(), "blocks are never empty");
         assert!(self.restarts() > 0 && self.restarts() <= self.count, "the first key is whole");

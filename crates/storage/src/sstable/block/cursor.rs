@@ -2,12 +2,12 @@
 //!
 //! Owned by the table's cursor, which gives it the next block when it is at the end of one.
 //!
-//! 1. The current key is in a buffer that all entries and all blocks share: a step cuts it and appends the suffix.
-//! 2. The value stays in the block until it is asked for; then it is a slice of the block's bytes.
+//! 1. The current key is in a reused buffer. Each step truncates it to the shared prefix and appends the suffix.
+//! 2. Values are not copied. They are returned on demand as slices of the block.
 //!
 //! Invariants
 //! - At the end, and after an error, there is no current key and no current entry.
-//! - Keys ascend and equal keys descend by sequence number, from block to block as well: what does not is malformed.
+//! - Keys ascend and equal keys descend by sequence number, also across blocks. Any other order is malformed.
 
 use std::cmp::Ordering;
 
@@ -17,21 +17,21 @@ use crate::sstable::bisect::{PREFIX_BYTES, prefix};
 use super::entry::{EntryHead, Stored};
 use super::{Block, Malformed};
 
-/// Stands on an entry of a block, or at its end.
+/// A cursor over the entries of a block.
 #[derive(Debug, Default)]
 pub(crate) struct BlockCursor {
     block: Block,
-    /// Where the entry behind the current one begins.
+    /// Offset of the next entry.
     next: usize,
     /// The current key; at the end of a block, its last one.
     key: Vec<u8>,
-    /// The sequence number of that key's entry; `None` where the walk begins.
+    /// The sequence number of that key's entry; `None` before the first entry.
     sequence: Option<u64>,
     current: Option<(EntryHead, Stored)>,
 }
 
 impl BlockCursor {
-    /// Moves to the first entry of `block`, which is behind all entries walked so far.
+    /// Moves to the first entry of `block`, which must sort after all entries visited so far.
     pub(crate) fn enter(&mut self, block: Block, file_ids: &[u64]) -> Result<(), Malformed> {
         self.block = block;
         self.go_to(0, file_ids)
@@ -62,7 +62,7 @@ impl BlockCursor {
         let suffix = head.suffix(body);
         let rest = self.key.get(head.shared..).ok_or(Malformed)?;
         if let Some(newer) = self.sequence {
-            // Up to `rest` and `suffix` both keys are the same.
+            // The keys share a prefix, so only the remainders need comparing.
             match rest.cmp(suffix) {
                 Ordering::Less => {}
                 Ordering::Equal if newer > head.sequence => {}
@@ -78,7 +78,7 @@ impl BlockCursor {
         Ok(())
     }
 
-    /// Moves to the end and lets the block go.
+    /// Moves to the end and releases the block.
     pub(crate) fn leave(&mut self) {
         self.current = None;
         self.block = Block::default();
@@ -97,7 +97,7 @@ impl BlockCursor {
         self.current.map(|(head, stored)| head.entry(stored, &self.block.payload))
     }
 
-    /// Whether every restart point is one of `offsets`, where all entries of the block begin, and has its whole key.
+    /// Whether every restart point is at an entry boundary and stores its full key. `offsets` lists the start of every entry.
     pub(crate) fn has_restarts_among(&self, offsets: &[usize]) -> bool {
         let body = self.block.body();
         let prefixes = self.block.restart_prefixes();
@@ -112,7 +112,7 @@ impl BlockCursor {
             && restarts.zip(prefixes).filter(|restart| whole(*restart)).count() == prefixes.len()
     }
 
-    /// Where the entry behind the current one begins.
+    /// Offset of the next entry.
     pub(crate) fn next_offset(&self) -> usize {
         self.next
     }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use crate::codec::{Reader, put_varint};
 use crate::entry::{Entry, Payload, Pointer, Value};
 
-/// Kinds of entries; the byte that each begins with.
+/// Entry type tags. Each entry starts with one.
 pub(super) mod kind {
     /// A put with its value.
     pub(in super::super) const PUT: u8 = 1;
@@ -26,40 +26,40 @@ pub(super) mod kind {
     pub(in super::super) const MERGE_POINTER: u8 = 5;
 }
 
-/// All of an entry but its bytes.
+/// The decoded header of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct EntryHead {
-    /// What the entry is.
+    /// The entry's type tag.
     pub(super) kind: u8,
     /// Bytes that its key shares with the key before.
     pub(super) shared: usize,
     /// Position in the store's order of writes.
     pub(super) sequence: u64,
-    /// Where the rest of the key begins.
+    /// Offset of the key suffix.
     pub(super) suffix_at: usize,
-    /// Where the value or pointer begins, behind the key.
+    /// Offset of the value or pointer, which follows the key suffix.
     pub(super) payload_at: usize,
     /// Where the next entry begins.
     pub(super) end: usize,
 }
 
-/// What an entry does, with its bytes still in the block.
+/// The decoded operation of an entry. Inline values remain in the block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stored {
-    /// Replaces, with bytes of the block.
+    /// A put with an inline value.
     Put,
-    /// Joins, with bytes of the block.
+    /// An inline merge operand.
     Merge,
-    /// Hides.
+    /// A tombstone.
     Delete,
-    /// Replaces, with bytes of a value file.
+    /// A put whose value is in a value file.
     PutPointer(Pointer),
-    /// Joins, with bytes of a value file.
+    /// A merge operand in a value file.
     MergePointer(Pointer),
 }
 
 impl EntryHead {
-    /// The head of the entry at `at`, whose parts all lie within `body`.
+    /// Decodes the header at offset `at`. Returns `None` unless the whole entry lies within `body`.
     #[inline]
     pub(super) fn decode(body: &[u8], at: usize) -> Option<EntryHead> {
         let bytes = body.get(at..)?;
@@ -82,7 +82,7 @@ impl EntryHead {
         })
     }
 
-    /// The same for lengths of more than one byte.
+    /// The slow path of `decode`, for lengths that take more than one byte.
     fn decode_long(body: &[u8], at: usize) -> Option<EntryHead> {
         let mut rest = body.get(at..)?;
         let (kind, behind) = rest.split_first()?;
@@ -109,13 +109,13 @@ impl EntryHead {
         })
     }
 
-    /// The rest of the key.
+    /// The part of the key that is not shared with the previous key.
     #[inline]
     pub(super) fn suffix<'a>(&self, body: &'a [u8]) -> &'a [u8] {
         body.get(self.suffix_at..self.payload_at).unwrap_or_default()
     }
 
-    /// What the entry does; `file_ids` are those of the table's references.
+    /// Decodes the operation. `file_ids` lists the value files that the table references.
     #[inline]
     pub(super) fn stored(&self, body: &[u8], file_ids: &[u64]) -> Option<Stored> {
         match self.kind {
@@ -128,7 +128,7 @@ impl EntryHead {
         }
     }
 
-    /// The entry, with a slice of the block's payload for its bytes.
+    /// Builds the entry. An inline value is a slice of the block's `payload`.
     #[inline]
     pub(super) fn entry(&self, stored: Stored, payload: &Bytes) -> Entry {
         debug_assert!(self.payload_at <= self.end && self.end <= payload.len());
@@ -163,7 +163,7 @@ impl EntryHead {
     }
 }
 
-/// Appends a pointer to the file at `position` of the references.
+/// Encodes a pointer. `position` is the index of its file in the table's references.
 pub(super) fn put_pointer(out: &mut Vec<u8>, position: u64, pointer: &Pointer) {
     put_varint(out, position);
     put_varint(out, pointer.offset);
@@ -185,9 +185,9 @@ fn varint(bytes: &[u8]) -> Option<(u64, usize)> {
     if stops == 0 {
         return varint_slow(bytes);
     }
-    // All bits up to the one that stops, without the flags.
+    // Keep the bytes through the varint's last one, and clear the continuation bits.
     let taken = word & (stops ^ (stops - 1)) & !STOPS;
-    // Neighbours move together: bytes to 14 bits, those to 28, those to 56.
+    // Pack adjacent groups of 7 bits into 14, then 28, then 56 bits.
     let pairs = (taken & 0x007f_007f_007f_007f) | ((taken & 0x7f00_7f00_7f00_7f00) >> 1);
     let quads = (pairs & 0x0000_3fff_0000_3fff) | ((pairs & 0x3fff_0000_3fff_0000) >> 2);
     let value = (quads & 0x0fff_ffff) | ((quads & 0x0fff_ffff_0000_0000) >> 4);

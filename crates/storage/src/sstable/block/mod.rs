@@ -2,16 +2,16 @@
 //!
 //! Filled by the table writer; searched by point reads, walked by cursors.
 //!
-//! 1. An entry stores how many bytes its key shares with the entry before it, and the rest.
-//! 2. Every [`RESTART_SPAN_BYTES`] a key is stored whole; the beginnings of these keys and the offsets of their entries
-//!    end the block. How often is the writer's choice: readers do not rely on it.
-//! 3. A search bisects the beginnings, which lie together, then walks from one whole key to the next.
+//! 1. An entry stores the length of the prefix that its key shares with the previous key, and the remaining suffix.
+//! 2. Every [`RESTART_SPAN_BYTES`], a key is stored in full (a restart point). The block ends with the prefixes and offsets of
+//!    the restart points. Readers do not depend on their spacing.
+//! 3. A lookup does a binary search on these prefixes, then scans forward from the restart point.
 //! 4. A value is in the block, or a pointer is: the position of a value file among the table's references, and where in
 //!    that file the value is.
 //!
 //! Invariants
 //! - Decoding never panics; malformed bytes are [`Malformed`] (the frame's checksum has passed by then, so it means a
-//!   bug or a targeted forgery, and is reported as corruption all the same).
+//!   bug or a targeted forgery, and is reported as corruption too).
 //! - Keys of a block ascend, equal keys descend by sequence number.
 //! - Point reads allocate and copy nothing but the entry they return.
 
@@ -36,12 +36,11 @@ use crate::codec::Reader;
 
 use super::bisect::PREFIX_BYTES;
 
-/// Bytes of entries after which a key is stored whole: four cache lines, of which a search walks two on average. A cold
-/// line is what a search costs most. A restart point is 12 bytes, 5 % of that, and what its key could have shared
-/// (little: keys begin with a hash).
+/// Bytes between restart points: four cache lines, of which a search scans two on average. Cache misses dominate the cost of a
+/// search. A restart point takes 12 bytes (5 %), plus the lost prefix compression, which is small because keys begin with a hash.
 const RESTART_SPAN_BYTES: usize = 256;
 
-/// Entries after which a key is stored whole in any case: bounds the walk where entries are tiny.
+/// Maximum entries between restart points. Bounds the scan when entries are tiny.
 const RESTART_INTERVAL: usize = 16;
 
 /// Length of one restart offset, in bytes: a 32-bit number.
@@ -53,7 +52,7 @@ const RESTART_BYTES: usize = PREFIX_BYTES + OFFSET_BYTES;
 /// Length of the count of restart points, in bytes: a 32-bit number.
 const COUNT_BYTES: usize = 4;
 
-/// The block's bytes contradict its format.
+/// The block's encoding is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Malformed;
 
@@ -87,13 +86,13 @@ impl Block {
         self.payload.get(..self.body_bytes).unwrap_or_default()
     }
 
-    /// Beginnings of the keys that are whole.
+    /// The key prefixes of the restart points.
     fn restart_prefixes(&self) -> &[[u8; PREFIX_BYTES]] {
         let end = self.body_bytes + self.restarts * PREFIX_BYTES;
         self.payload.get(self.body_bytes..end).unwrap_or_default().as_chunks().0
     }
 
-    /// Where entry number `at` of those whose keys are whole begins.
+    /// Offset of restart point number `at`.
     fn restart_offset(&self, at: usize) -> Option<usize> {
         let offsets = self.payload.get(self.body_bytes + self.restarts * PREFIX_BYTES..)?;
         let offset =

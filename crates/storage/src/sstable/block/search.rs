@@ -1,14 +1,14 @@
-//! Point reads in a block: bisect the restart points, walk one interval, copy no key.
+//! Point reads in a block: a binary search on the restart points, then a linear scan that copies no keys.
 //!
 //! Called by [`Table::gather`](super::super::Table) for each block that may hold the key.
 //!
-//! While walking, only one thing is known of the key before: how many of its first bytes are those of the wanted key.
-//! It is below the wanted one, so that the next key, of which the first `shared` bytes are the same,
+//! The scan tracks only `matched`, the length of the common prefix of the previous key and the wanted key. The previous key is
+//! smaller than the wanted one. For the next key, which shares `shared` bytes with the previous one:
 //!
-//! 1. is below too if it shares more than that: it differs where the key before differs;
-//! 2. is else decided by its own suffix, because all that is in front of it equals the wanted key.
+//! 1. If `shared > matched`, it is smaller too, because it differs from the wanted key in the same byte.
+//! 2. Otherwise its shared prefix matches the wanted key, so comparing its suffix is enough.
 //!
-//! Invariant: what is found does not depend on how much of a key the writer chose to share.
+//! Invariant: the result does not depend on how long a prefix the writer chose to share.
 //!
 //! Source: the same trick as in WiredTiger's row-store search ("skip" lengths); any prefix-compressed list allows it.
 
@@ -81,7 +81,7 @@ impl Block {
     }
 }
 
-/// How many first bytes are the same.
+/// Length of the common prefix.
 #[inline]
 pub(super) fn common(left: &[u8], right: &[u8]) -> usize {
     let (left_words, _) = left.as_chunks::<8>();

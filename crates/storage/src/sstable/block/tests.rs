@@ -1,4 +1,4 @@
-//! Blocks return what was added, by search and by walk, and keep their bytes.
+//! Data block tests: searches and cursors return the entries added, and the encoding is stable.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -89,7 +89,7 @@ fn entries_out_of_order_are_malformed() {
         assert!(cursor.advance(&[]).is_err());
         assert!(cursor.key().is_none());
     }
-    // What newer blocks or tables hold of the key is on the stack.
+    // The stack already holds the key's entries from newer blocks or tables.
     let mut stack = Stack::default();
     stack.push(merge(5));
     assert!(build(&[(b"key", merge(6))]).gather(b"key", &[], &mut stack.clone()).is_err());
@@ -108,7 +108,7 @@ fn entries_out_of_order_are_malformed() {
     }
 }
 
-/// Sorted keys out of few letters, so that they share much; some with several entries.
+/// Sorted keys from a small alphabet, so that they share long prefixes. Some have several entries.
 fn keyed() -> impl Strategy<Value = Vec<(Vec<u8>, Entry)>> {
     let key = prop::collection::vec(0u8..3, 0..10);
     let keys =

@@ -1,11 +1,11 @@
 //! [`TableCursor`]: walks the entries of a table in key order, one block in memory at a time.
 //!
-//! The leaf of every scan and compaction.
+//! Every scan and compaction reads tables through it.
 //!
-//! 1. It stands on an entry from the beginning on, and lends its key: nothing is copied or allocated for an entry.
-//! 2. The last key of a block says whether the end of the range lies in it; only then are keys compared with the end.
+//! 1. A new cursor is already positioned on its first entry. Keys are borrowed, so there is no allocation per entry.
+//! 2. Keys are compared with the end of the range only in the block that contains it, as determined by the block's last key.
 //!
-//! Invariant: at the end of the range, and after an error, it stands on nothing, for good.
+//! Invariant: at the end of the range, or after an error, the cursor is permanently exhausted.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::sstable::block::{BlockCursor, Malformed};
 use super::Table;
 use super::walk::IndexWalk;
 
-/// Stands on an entry of a table, or at the end of its range.
+/// A cursor over a key range of a table.
 pub(crate) struct TableCursor {
     table: Arc<Table>,
     fill: CacheUse,
@@ -30,19 +30,19 @@ pub(crate) struct TableCursor {
     reach: Reach,
 }
 
-/// How far the range goes.
+/// Where the range ends, relative to the current block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reach {
-    /// All entries of the current block are before its end.
+    /// The range extends past the current block.
     BeyondBlock,
-    /// It ends in the current block.
+    /// The range ends in the current block.
     WithinBlock,
-    /// It has ended.
+    /// The cursor is exhausted.
     Done,
 }
 
 impl Table {
-    /// Stands on the first entry with a key from `start` on, before `end`.
+    /// Returns a cursor positioned on the first entry in `start..end`.
     ///
     /// Cost: one partition and one block, from the cache or from disk; nothing if
     /// [`may_contain_range`](Table::may_contain_range) says no.
@@ -57,7 +57,7 @@ impl Table {
 }
 
 impl TableCursor {
-    /// Stands on the first entry of `table` from `start` on, before `end`.
+    /// Creates a cursor positioned on the first entry of `table` in `start..end`.
     pub(super) fn new(
         table: Arc<Table>,
         start: &[u8],
@@ -93,8 +93,7 @@ impl TableCursor {
         self.block.key()
     }
 
-    /// The current entry; an inline payload is a slice of the block. Costs a reference count, so that walking without
-    /// asking is cheaper.
+    /// The current entry. An inline payload is a slice of the block, so each call costs a reference count.
     #[inline]
     pub(crate) fn entry(&self) -> Option<Entry> {
         self.block.entry()
@@ -117,7 +116,7 @@ impl TableCursor {
     /// Moves to the next entry, or to the end.
     ///
     /// # Errors
-    /// The cursor is at its end then, and stays there.
+    /// Fails if a block is unreadable or malformed. The cursor is then exhausted.
     #[inline]
     pub(crate) fn advance(&mut self) -> Result<(), Error> {
         debug_assert!(self.reach != Reach::Done || self.key().is_none());

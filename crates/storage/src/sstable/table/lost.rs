@@ -1,13 +1,13 @@
-//! What of a damaged table cannot be read: ranges of keys.
+//! Finds the unreadable key ranges of a damaged table.
 //!
-//! Asked before a table is salvaged, and again while it is.
+//! Called before a salvage, and again during it.
 //!
-//! 1. Every partition of the index is read, then every data block that it names, through the cache and without filling it.
-//! 2. An unreadable block may hold keys from the last key of the block before it, which may go on in it, up to its own last
-//!    key; an unreadable partition those of all its blocks.
-//! 3. Neighbours become one range.
+//! 1. Read every index partition and its data blocks, using the cache without filling it.
+//! 2. An unreadable block covers the keys from the previous block's last key (whose entries may continue in it) to its own last
+//!    key. An unreadable partition covers the keys of all its blocks.
+//! 3. Merge adjacent ranges.
 //!
-//! Invariant: a cursor over keys outside of all ranges meets no unreadable block.
+//! Invariant: a cursor over keys outside these ranges never reaches an unreadable block.
 
 use bytes::Bytes;
 
@@ -24,7 +24,7 @@ impl Table {
     /// The ranges of keys that cannot be read, ascending; calls `each` with the bytes of every block after it was read.
     ///
     /// # Errors
-    /// [`Error::Disk`] if the disk refuses; then nothing is known.
+    /// [`Error::Disk`] on an I/O error, which leaves the extent of the damage unknown.
     pub(crate) fn lost(&self, each: &mut dyn FnMut(u64)) -> Result<Vec<KeyRange>, Error> {
         let mut lost = Lost { ranges: Vec::new(), before: self.meta.key_first.clone() };
         for at in 0..self.top.len() {
@@ -50,12 +50,12 @@ impl Table {
 
 struct Lost {
     ranges: Vec<KeyRange>,
-    /// The last key of the block before; of the first block, its first key.
+    /// The last key of the previous block. Initially the table's first key.
     before: Bytes,
 }
 
 impl Lost {
-    /// The block that ends with `key_last` cannot be read.
+    /// Records that the block ending with `key_last` is unreadable.
     fn note(&mut self, key_last: &[u8]) {
         let last = Bytes::copy_from_slice(key_last);
         let first = std::mem::replace(&mut self.before, last.clone());
@@ -73,7 +73,7 @@ fn read_partition(table: &Table, handle: &Handle<'_>) -> Result<IndexBlock, Erro
     IndexBlock::of_checked(payload).ok_or_else(|| table.malformed(block.offset))
 }
 
-/// Reads a data block as far as a cursor does.
+/// Reads a data block and decodes all its entries, as a cursor would.
 fn walk_block(table: &Table, handle: &Handle<'_>) -> Result<(), Error> {
     let block = table.read_block(handle, CacheUse::Bypass)?;
     let malformed = |_malformed| table.malformed(handle.offset);
@@ -85,7 +85,7 @@ fn walk_block(table: &Table, handle: &Handle<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// `None` if what was read is damaged.
+/// Maps `Error::Corrupt` to `None`.
 fn unless_corrupt<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
     match read {
         Ok(value) => Ok(Some(value)),

@@ -1,10 +1,10 @@
 //! [`Table`]: an open SSTable.
 //!
 //! Shared by versions and cursors through `Arc`; keeps its file and the value files it points into open, so that
-//! removal of a name does not disturb it.
+//! it stays readable after they are unlinked.
 //!
 //! 1. `open` reads the footer and the parts in front of it, compares them with the manifest's [`TableMeta`], and opens
-//!    the value files behind the references.
+//!    the referenced value files.
 //! 2. `gather` answers a point read: filter, top index, one partition, one block (more only if entries of the key cross
 //!    blocks); the last two from the cache, if they are there.
 //! 3. `cursor` walks entries from a key on, one block in memory at a time.
@@ -42,14 +42,14 @@ use super::index::{Handle, IndexBlock};
 use super::prefixes::PrefixFilter;
 use super::references::{self, ReferenceRecord};
 
-/// What tables are opened with.
+/// The dependencies for opening tables.
 #[derive(Clone, Copy)]
 pub(crate) struct TableContext<'a> {
-    /// Where the files are.
+    /// The disk that holds the files.
     pub(crate) disk: &'a dyn Disk,
     /// The open value files.
     pub(crate) values: &'a ValueFiles,
-    /// What blocks are read through.
+    /// The block cache.
     pub(crate) cache: &'a Arc<Cache>,
 }
 
@@ -73,12 +73,12 @@ pub(crate) struct Table {
     prefixes: PrefixFilter,
     top: IndexBlock,
     references: Vec<Reference>,
-    /// Ids of the files of `references`, as pointers are decoded with them.
+    /// The file ids of `references`, for decoding pointers.
     file_ids: Vec<u64>,
     cache: Arc<Cache>,
 }
 
-/// What of a table stays in memory while it is open.
+/// The parts of a table that stay in memory while it is open.
 struct TableHead {
     footer: Footer,
     filter: Filter,
@@ -116,7 +116,7 @@ impl Table {
         Ok(Table { meta, file, footer, filter, prefixes, top, references, file_ids, cache })
     }
 
-    /// What the manifest says about it.
+    /// The table's metadata from the manifest.
     pub(crate) fn meta(&self) -> &TableMeta {
         &self.meta
     }
@@ -126,7 +126,7 @@ impl Table {
         &self.references
     }
 
-    /// Whether it may hold keys from `start` on, before `end`; reads nothing.
+    /// Whether the table may hold keys in `start..end`. Does no I/O.
     pub(crate) fn may_contain_range(&self, start: &[u8], end: Option<&[u8]>) -> bool {
         start <= self.meta.key_last.as_ref()
             && end.is_none_or(|end| self.meta.key_first.as_ref() < end)
@@ -156,7 +156,7 @@ impl Table {
     ) -> Result<Bytes, Error> {
         let (file_id, offset) = (self.meta.file_id, block.offset);
         self.cache.get_or_read(CacheClass::Block, file_id, offset, || {
-            // A walk that crosses into a new window is likely to continue.
+            // A scan that crosses a read-ahead boundary is likely to continue.
             let end = offset + u64::from(block.bytes);
             if fill == CacheUse::Bypass && offset / READ_AHEAD_BYTES < end / READ_AHEAD_BYTES {
                 self.file.read_ahead(offset, block.bytes.into());

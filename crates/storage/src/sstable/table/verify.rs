@@ -1,13 +1,13 @@
-//! Reads a whole table again and checks all that can be checked.
+//! Full verification of a table.
 //!
-//! Called by the scrub and by tests. Normal reads check checksums and what they touch; this checks what no single read
-//! can see, such as whether the entries are as many as the footer says.
+//! Called by the scrub and by tests. Normal reads validate only the blocks that they touch. This also checks properties of the
+//! whole table, such as the entry count in the footer.
 //!
 //! 1. The parts in front of the footer are read again and compared with the manifest.
 //! 2. Every data block is read through the index, and its entries are walked.
 //! 3. Order, last keys, restart points, filters, counts, sequence numbers and references must agree.
 //!
-//! Invariant: reads past the cache, and leaves nothing in it.
+//! Invariant: the cache is neither read nor filled.
 
 use crate::entry::{Entry, Payload};
 use crate::error::Error;
@@ -20,8 +20,7 @@ use super::walk::Partitions;
 use super::{Table, TableHead};
 
 impl Table {
-    /// Reads every byte of the file again, past the cache, and checks it; calls `each` after every block. Returns the
-    /// length of the file.
+    /// Reads and verifies the whole file, bypassing the cache. Calls `each` after every block, and returns the file's length.
     ///
     /// # Errors
     /// [`Error::Corrupt`] with the first contradiction: within a block, or between entries, index, filters, references,
@@ -52,7 +51,7 @@ impl Table {
     }
 }
 
-/// What the entries so far add up to.
+/// Running totals over the entries verified so far.
 struct Tally<'a> {
     table: &'a Table,
     parts: &'a TableHead,

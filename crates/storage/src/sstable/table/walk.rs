@@ -1,11 +1,11 @@
-//! The two ways through a table's index.
+//! Two iterators over a table's index.
 //!
-//! [`IndexWalk`] serves reads: from the block that may hold a key on, through the cache. [`Partitions`] serves the scrub:
-//! all blocks from the first on, past the cache.
+//! [`IndexWalk`] serves reads: it starts at the block that may hold a key, and uses the cache. [`Partitions`] serves the scrub:
+//! it visits all blocks and bypasses the cache.
 //!
 //! Invariants
-//! - A partition is read when its first block is wanted, not before.
-//! - Whatever a partition says lies within the file's data blocks.
+//! - A partition is read only when its first block is needed.
+//! - Every block handle returned lies within the file's data section.
 
 use bytes::Bytes;
 
@@ -18,10 +18,10 @@ use crate::sstable::index::{Handle, IndexBlock};
 
 use super::{Table, block_of};
 
-/// Names the data blocks of a table, from one of them on.
+/// Iterates over the handles of a table's data blocks.
 pub(super) struct IndexWalk {
     fill: CacheUse,
-    /// Position of the partition behind the current one, in the top index.
+    /// Position of the next partition in the top index.
     partition_next: usize,
     partition: Option<IndexBlock>,
     /// Position of the next block, in the current partition.
@@ -48,7 +48,7 @@ impl Table {
             block
                 .gather(key, &self.file_ids, stack)
                 .map_err(|_malformed| self.malformed(handle.offset))?;
-            // Only a block that ends with `key` can have more of it behind.
+            // The entries of `key` can continue in the next block only if this block ends with it.
             if stack.is_settled() || handle.key_last != key {
                 break;
             }
@@ -58,7 +58,7 @@ impl Table {
 }
 
 impl IndexWalk {
-    /// A walk from the first block of `table` that may hold keys from `key` on.
+    /// Starts at the first block of `table` that may hold `key` or a greater key.
     pub(super) fn start(table: &Table, key: &[u8], fill: CacheUse) -> Result<IndexWalk, Error> {
         let first = table.top.first_for(key);
         let mut walk = IndexWalk { fill, partition_next: first, partition: None, at: 0 };
@@ -67,7 +67,7 @@ impl IndexWalk {
         Ok(walk)
     }
 
-    /// A walk that is at its end.
+    /// An exhausted iterator.
     pub(super) fn ended(fill: CacheUse) -> IndexWalk {
         IndexWalk { fill, partition_next: usize::MAX, partition: None, at: 0 }
     }
@@ -101,7 +101,7 @@ impl IndexWalk {
     }
 }
 
-/// The payload if it is a partition within the table's data blocks.
+/// Decodes an index partition, and checks that its blocks lie within the table's data section.
 pub(super) fn checked(table: &Table, payload: Bytes) -> Option<(Bytes, IndexBlock)> {
     let partition = IndexBlock::decode(payload.clone())?;
     let (ordinals, offset) = partition.ends();
@@ -111,18 +111,18 @@ pub(super) fn checked(table: &Table, payload: Bytes) -> Option<(Bytes, IndexBloc
 
 /// All data blocks of a table with their last keys, from disk; ends after the first error.
 ///
-/// Partitions must adjoin, end with the keys that the top index says, and name exactly the footer's blocks.
+/// Partitions must be contiguous, end with the keys listed in the top index, and cover exactly the footer's data blocks.
 pub(super) struct Partitions<'a> {
     table: &'a Table,
     partition_next: usize,
     partition: Option<IndexBlock>,
     at: usize,
-    /// Where the blocks named so far end, and how many they are.
+    /// The block count and end offset of the partitions loaded so far.
     reached: (u64, u64),
 }
 
 impl<'a> Partitions<'a> {
-    /// From the first block of `table` on.
+    /// Starts at the first block of `table`.
     pub(super) fn new(table: &'a Table) -> Partitions<'a> {
         Partitions { table, partition_next: 0, partition: None, at: 0, reached: (0, 0) }
     }
