@@ -82,7 +82,7 @@ pub(crate) fn temporary(name: &str) -> String {
 }
 
 /// Strips the temporary suffix, giving the name after [`publish`].
-pub(crate) fn untemporary(name: &str) -> &str {
+pub(crate) fn final_name(name: &str) -> &str {
     name.strip_suffix(TEMPORARY).unwrap_or(name)
 }
 

@@ -38,7 +38,7 @@ impl Admission {
     }
 
     /// Records that `bytes` were inserted into the cache.
-    pub(super) fn took(&self, bytes: u64) {
+    pub(super) fn record_insert(&self, bytes: u64) {
         if self.has_room() {
             self.taken_bytes.fetch_add(bytes, Ordering::Relaxed);
         }
@@ -74,16 +74,16 @@ mod tests {
     fn everything_is_admitted_until_the_cache_was_filled_once() {
         let admission = Admission::new(4_096);
         (0..10).for_each(|place| assert!(admission.admits(place << 48)));
-        admission.took(4_095);
+        admission.record_insert(4_095);
         assert!(admission.admits(77 << 48));
-        admission.took(1);
+        admission.record_insert(1);
         assert!(!admission.admits(77 << 48));
     }
 
     #[test]
     fn a_place_is_admitted_at_its_second_miss_unless_another_came_between() {
         let admission = Admission::new(4 * 1_024);
-        admission.took(4 * 1_024);
+        admission.record_insert(4 * 1_024);
         let (ours, same_slot, other_slot) = (5 << 48 | 2, 6 << 48 | 2, 7 << 48 | 3);
         assert_eq!(
             [ours, other_slot, ours].map(|hash| admission.admits(hash)),
@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn a_tag_of_zero_is_not_taken_for_an_empty_slot() {
         let admission = Admission::new(1);
-        admission.took(1);
+        admission.record_insert(1);
         assert_eq!([0, 0].map(|hash| admission.admits(hash)), [false, true]);
     }
 }

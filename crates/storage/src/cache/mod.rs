@@ -112,7 +112,7 @@ pub struct CacheUsage {
 /// A size-limited cache of verified data.
 pub(crate) struct Cache {
     /// `None` if the capacity is 0, which disables the cache.
-    shards: Option<Shards<CacheKey, Cached, Weigh, BuildHasherDefault<CacheKeyHasher>>>,
+    shards: Option<Shards<CacheKey, Cached, EntryWeighter, BuildHasherDefault<CacheKeyHasher>>>,
     admission: Admission,
     rows: RowValidity,
     blocks: Counters,
@@ -171,7 +171,7 @@ impl Cache {
         let shards = (bytes > 0).then(|| {
             Shards::with_options(
                 options,
-                Weigh,
+                EntryWeighter,
                 BuildHasherDefault::default(),
                 DefaultLifecycle::default(),
             )
@@ -262,7 +262,7 @@ impl Cache {
 
     fn insert_cached(&self, key: CacheKey, cached: Cached) {
         if let Some(shards) = &self.shards {
-            self.admission.took(weight_of(&cached));
+            self.admission.record_insert(weight_of(&cached));
             shards.insert(key, cached);
         }
     }
@@ -306,9 +306,9 @@ impl Counters {
 
 /// An entry's weight: its bytes and [`OVERHEAD_BYTES`].
 #[derive(Clone, Copy)]
-struct Weigh;
+struct EntryWeighter;
 
-impl Weighter<CacheKey, Cached> for Weigh {
+impl Weighter<CacheKey, Cached> for EntryWeighter {
     fn weight(&self, _key: &CacheKey, cached: &Cached) -> u64 {
         weight_of(cached)
     }

@@ -45,7 +45,7 @@ pub(crate) struct Job<'a> {
     /// Bytes to take from inputs, or to write as values, before stopping.
     pub(crate) budget_bytes: u64,
     /// Value files to empty: their live values are copied out.
-    pub(crate) leaving: &'a BTreeSet<u64>,
+    pub(crate) files_to_empty: &'a BTreeSet<u64>,
     /// Dropped ranges, whose older entries are discarded.
     pub(crate) dropped: &'a Arc<[DroppedRange]>,
 }
@@ -180,12 +180,12 @@ pub(crate) fn relocate(
     assert!(level > 0, "tables of level 0 are in the order of their age, and cannot be split");
     let following = version.level(level).iter().skip_while(|live| live.file_id() != file_id);
     let is_input = |live: &&LiveTable| {
-        live.file_id() == file_id || live.points_into(|id| job.leaving.contains(&id))
+        live.file_id() == file_id || live.points_into(|id| job.files_to_empty.contains(&id))
     };
     let table: Vec<LiveTable> = following.take_while(is_input).cloned().collect();
     // Deeper levels were not checked for older entries, so tombstones must be kept.
-    let is_bold = seeded_bug(Mutant::RelocationTakesBottom);
-    let floor = if is_bold { Floor::Bottom } else { Floor::Maybe };
+    let assumes_bottom = seeded_bug(Mutant::RelocationTakesBottom);
+    let floor = if assumes_bottom { Floor::Bottom } else { Floor::Maybe };
     let runs = vec![chain(&table, &Piece::default())?];
     let part = merge_runs(job, runs, floor, job.budget_bytes)?;
     let (mut outcome, stopped_at) = gather_parts(vec![part], level);
@@ -202,7 +202,7 @@ fn merge_runs(
 ) -> Result<PieceOutput, Error> {
     let rules = OutputRules {
         logged_in: None,
-        leaving: job.leaving.clone(),
+        files_to_empty: job.files_to_empty.clone(),
         compression: match floor {
             Floor::Maybe => job.context.options.compression,
             Floor::Bottom => job.context.options.compression_bottom,

@@ -84,7 +84,7 @@ pub(crate) struct OutputRules {
     /// For a flush, the log segment that contains the memtable's values.
     pub(crate) logged_in: Option<u64>,
     /// Value files to be emptied. For a flush, that can only be its segment.
-    pub(crate) leaving: BTreeSet<u64>,
+    pub(crate) files_to_empty: BTreeSet<u64>,
     /// How blocks are compressed.
     pub(crate) compression: Compression,
     /// A table that has reached this many bytes is finished.
@@ -244,7 +244,7 @@ impl<'a> Outputs<'a> {
             Payload::Inline(bytes) if separate => self.write_value(key, entry, bytes)?,
             Payload::Inline(_) => (payload.clone(), 0),
             Payload::Logged { bytes, .. } if !separate => (Payload::Inline(bytes.clone()), 0),
-            Payload::Logged { bytes, .. } if !self.rules.leaving.is_empty() => {
+            Payload::Logged { bytes, .. } if !self.rules.files_to_empty.is_empty() => {
                 self.write_value(key, entry, bytes)?
             }
             Payload::Logged { bytes, offset, digest } => {
@@ -254,7 +254,7 @@ impl<'a> Outputs<'a> {
                     Pointer { file_id, offset: *offset, bytes, encoded_bytes: 0, digest: *digest };
                 (Payload::Stored(pointer), 0)
             }
-            Payload::Stored(pointer) if self.rules.leaving.contains(&pointer.file_id) => {
+            Payload::Stored(pointer) if self.rules.files_to_empty.contains(&pointer.file_id) => {
                 match self.context.values.fetch_in_order(key, pointer) {
                     Ok(bytes) => self.write_value(key, entry, &bytes)?,
                     Err(Error::Corrupt { .. }) if seeded_bug(Mutant::RelocationBlessesDamage) => {
@@ -291,7 +291,7 @@ impl<'a> Outputs<'a> {
             self.created.push((FileKind::Values, file_id));
             let OutputContext { tables, options, .. } = self.context;
             let file = ValueWriter::create(tables.disk, file_id)?;
-            let output = if self.rules.leaving.is_empty() {
+            let output = if self.rules.files_to_empty.is_empty() {
                 ValueOutput::Joined(file)
             } else {
                 let sorted =
@@ -315,7 +315,7 @@ impl<'a> Outputs<'a> {
     /// Declares the kind of `pointer`'s file to the table writer.
     fn declare(&mut self, pointer: &Pointer) {
         let writer = self.writer.as_mut().expect("the caller opened it");
-        if writer.knows(pointer.file_id) {
+        if writer.is_declared(pointer.file_id) {
             return;
         }
         let kind = if self.rules.logged_in == Some(pointer.file_id) {

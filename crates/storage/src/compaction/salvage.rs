@@ -32,7 +32,7 @@ pub(crate) fn salvage(
     let tables = select(version, level, &[file_id]);
     let rules = OutputRules {
         logged_in: None,
-        leaving: job.leaving.clone(),
+        files_to_empty: job.files_to_empty.clone(),
         compression: job.context.options.compression,
         table_bytes: if level == 0 { u64::MAX } else { job.context.options.table_bytes },
         repaired: repaired.to_vec(),

@@ -20,7 +20,7 @@ use crate::sstable::KeyHash;
 use super::Engine;
 use super::recent::Commit;
 use super::scan::{Page, ScanLimit};
-use super::view::{Reading, View};
+use super::view::{ValueReader, View};
 
 /// Identifies the current value of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -199,7 +199,7 @@ impl View<'_> {
         Ok(stack.sequence().zip(digest).map(|(sequence, digest)| Revision { sequence, digest }))
     }
 
-    fn bypassing(&self) -> Reading<'_> {
-        Reading { version: &self.tree.version, cache: self.cache, usage: CacheUse::Bypass }
+    fn bypassing(&self) -> ValueReader<'_> {
+        ValueReader { version: &self.tree.version, cache: self.cache, usage: CacheUse::Bypass }
     }
 }

@@ -92,8 +92,8 @@ impl Flusher {
             self.log_sync.sync_sealed(segment_id)?;
         }
         let is_sorted = rewriting == Rewriting::Early && self.compactor.is_worth_sorting(memtable);
-        let leaving = BTreeSet::from_iter(is_sorted.then_some(segment_id));
-        let tables = store.health.settle(write_memtable(store, memtable, leaving))?;
+        let files_to_empty = BTreeSet::from_iter(is_sorted.then_some(segment_id));
+        let tables = store.health.settle(write_memtable(store, memtable, files_to_empty))?;
         assert!(tables.iter().all(|t| t.meta().sequence_max <= memtable.sequence_last()));
         let newer = tree.sealed.iter().rev().nth(1).unwrap_or(&tree.active);
         let flushed =
@@ -123,13 +123,13 @@ impl Flusher {
 fn write_memtable(
     store: &Store,
     memtable: &Memtable,
-    leaving: BTreeSet<u64>,
+    files_to_empty: BTreeSet<u64>,
 ) -> Result<Vec<Arc<Table>>, Error> {
     let version = store.tree.version();
     let reading = store.reading(&version);
     let rules = OutputRules {
         logged_in: Some(memtable.segment_id()),
-        leaving,
+        files_to_empty,
         compression: store.options.compression,
         table_bytes: u64::MAX,
         repaired: Vec::new(),

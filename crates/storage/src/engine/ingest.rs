@@ -156,7 +156,7 @@ impl Ingest {
         let reading = store.reading(&version);
         let rules = OutputRules {
             logged_in: None,
-            leaving: BTreeSet::new(),
+            files_to_empty: BTreeSet::new(),
             compression: store.options.compression,
             table_bytes: u64::MAX,
             repaired: Vec::new(),

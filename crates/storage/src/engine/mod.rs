@@ -148,7 +148,7 @@ impl Engine {
     ) -> Result<Engine, Error> {
         let opened = recovery::open(Arc::clone(&disk), options.clone(), Arc::clone(&merge));
         let opened = match opened {
-            Err(error) if Reserve::default().give_up(&*disk, &error) => {
+            Err(error) if Reserve::default().release_if_full(&*disk, &error) => {
                 recovery::open(disk, options, merge)
             }
             opened => opened,

@@ -116,8 +116,8 @@ pub(crate) fn refuse_headless_store(disk: &dyn Disk, names: &[String]) -> Result
 }
 
 fn file_id_after(names: &[String]) -> u64 {
-    let untemporary = names.iter().map(|name| name.trim_end_matches(".tmp"));
-    let highest = untemporary.filter_map(FileKind::parse).map(|(_, id)| id).max();
+    let final_names = names.iter().map(|name| name.trim_end_matches(".tmp"));
+    let highest = final_names.filter_map(FileKind::parse).map(|(_, id)| id).max();
     highest.unwrap_or(0).saturating_add(1)
 }
 

@@ -54,7 +54,7 @@ impl Reserve {
     }
 
     /// Releases the reserve if `error` reports a full disk. Returns whether it was released.
-    pub(super) fn give_up(&self, disk: &dyn Disk, error: &Error) -> bool {
+    pub(super) fn release_if_full(&self, disk: &dyn Disk, error: &Error) -> bool {
         matches!(error, Error::Overloaded { what: Limit::DiskFreeBytes, .. }) && self.release(disk)
     }
 

@@ -21,7 +21,7 @@ use crate::finding::KeyRange;
 use crate::version::{LiveTable, Version};
 
 use super::store::Store;
-use super::view::Reading;
+use super::view::ValueReader;
 
 /// Maximum ranges per survey: 2 MiB with 64-byte keys. The next survey finds the rest, once these are salvaged.
 const LOST_RANGES_MAX: usize = 16 * 1_024;
@@ -68,7 +68,7 @@ pub(super) fn survey(
 
 /// The keys of all tables whose pointers into value file `file_id` lead to damaged values.
 fn lost_values(
-    reading: &Reading<'_>,
+    reading: &ValueReader<'_>,
     version: &Version,
     file_id: u64,
     on_read: &mut dyn FnMut(u64),
@@ -82,7 +82,7 @@ fn lost_values(
 }
 
 fn add_lost_values(
-    reading: &Reading<'_>,
+    reading: &ValueReader<'_>,
     live: &LiveTable,
     file_id: u64,
     lost: &mut BTreeSet<KeyRange>,

@@ -48,7 +48,7 @@ pub(super) struct View<'a> {
 
 impl View<'_> {
     pub(super) fn get(&self, key: &[u8], usage: CacheUse) -> Result<Option<Bytes>, Error> {
-        let reading = Reading { version: &self.tree.version, cache: self.cache, usage };
+        let reading = ValueReader { version: &self.tree.version, cache: self.cache, usage };
         match self.find(key, usage)? {
             Some(Payload::Inline(bytes) | Payload::Logged { bytes, .. }) => Ok(Some(bytes)),
             Some(Payload::Stored(pointer)) => reading.fetch(&pointer).map(Some),
@@ -58,7 +58,7 @@ impl View<'_> {
 
     /// The value of `key`, or a pointer to it. Separated values are read only if they have to be joined.
     pub(super) fn find(&self, key: &[u8], usage: CacheUse) -> Result<Option<Payload>, Error> {
-        let reading = Reading { version: &self.tree.version, cache: self.cache, usage };
+        let reading = ValueReader { version: &self.tree.version, cache: self.cache, usage };
         let mut lookup = Lookup::new(*self, key, reading);
         let forgets = !self.tree.sealed.is_empty() && seeded_bug(Mutant::SealedMemtableUnread);
         let memtables_max = if forgets { 1 } else { usize::MAX };
@@ -89,7 +89,7 @@ impl View<'_> {
                 break;
             }
         }
-        Ok(Reading { version, cache: self.cache, usage }.prefetch(&stack).unwrap_or(0))
+        Ok(ValueReader { version, cache: self.cache, usage }.prefetch(&stack).unwrap_or(0))
     }
 
     pub(super) fn scan(
@@ -168,14 +168,14 @@ impl View<'_> {
         range: Range<&[u8]>,
         limit: ScanLimit,
         takes: &dyn Fn(&[u8]) -> bool,
-        take: impl Fn(&Stack, &[u8], &Reading<'_>) -> Result<Option<(usize, T)>, Error>,
+        take: impl Fn(&Stack, &[u8], &ValueReader<'_>) -> Result<Option<(usize, T)>, Error>,
     ) -> Result<Page<T>, Error> {
         let mut page = Page::new(limit);
         if range.start >= range.end {
             return Ok(page);
         }
         let fetch =
-            Reading { version: &self.tree.version, cache: self.cache, usage: CacheUse::Bypass };
+            ValueReader { version: &self.tree.version, cache: self.cache, usage: CacheUse::Bypass };
         let dropped = Arc::clone(self.tree.version.dropped());
         let mut merged = MergedRuns::new(self.runs(range.clone())?, dropped);
         let mut stack = Stack::default();
@@ -208,7 +208,7 @@ impl View<'_> {
 struct Lookup<'a> {
     view: View<'a>,
     key: &'a [u8],
-    reading: Reading<'a>,
+    reading: ValueReader<'a>,
     /// The entries found so far.
     stack: Stack,
     join: CachedJoin,
@@ -217,23 +217,23 @@ struct Lookup<'a> {
 /// Whether the cached join for the key's newest entry has been looked up yet.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum CachedJoin {
-    Unasked,
-    Asked,
+    Unchecked,
+    Checked,
 }
 
 impl<'a> Lookup<'a> {
-    fn new(view: View<'a>, key: &'a [u8], reading: Reading<'a>) -> Lookup<'a> {
+    fn new(view: View<'a>, key: &'a [u8], reading: ValueReader<'a>) -> Lookup<'a> {
         let mut stack = Stack::default();
         stack.begin(floor_of(view.tree.version.dropped(), key));
-        Lookup { view, key, reading, stack, join: CachedJoin::Unasked }
+        Lookup { view, key, reading, stack, join: CachedJoin::Unchecked }
     }
 
     /// Breaks with the value if no older entries are needed: a base was found, or the join for the newest entry is cached.
     fn settle(&mut self) -> Result<ControlFlow<Option<Payload>>, Error> {
-        if self.join == CachedJoin::Unasked
+        if self.join == CachedJoin::Unchecked
             && let Some((sequence, operand)) = self.stack.newest_operand()
         {
-            self.join = CachedJoin::Asked;
+            self.join = CachedJoin::Checked;
             let losses = self.view.tree.version.losses();
             let joined = self.view.cache.joined(losses, sequence, operand);
             if joined.is_some() {
@@ -263,14 +263,14 @@ impl<'a> Lookup<'a> {
 
 /// Reads separated values from the value files of a version.
 #[derive(Clone, Copy)]
-pub(super) struct Reading<'a> {
+pub(super) struct ValueReader<'a> {
     pub(super) version: &'a Version,
     pub(super) cache: &'a Cache,
     pub(super) usage: CacheUse,
 }
 
-/// A [`Reading`] with an explicit read source, which overrides the one implied by its cache mode.
-struct FromSource<'a>(&'a Reading<'a>, ReadSource);
+/// A [`ValueReader`] with an explicit read source, which overrides the one implied by its cache mode.
+struct FromSource<'a>(&'a ValueReader<'a>, ReadSource);
 
 impl Fetch for FromSource<'_> {
     fn fetch(&self, pointer: &Pointer) -> Result<Bytes, Error> {
@@ -278,13 +278,13 @@ impl Fetch for FromSource<'_> {
     }
 }
 
-impl Fetch for Reading<'_> {
+impl Fetch for ValueReader<'_> {
     fn fetch(&self, pointer: &Pointer) -> Result<Bytes, Error> {
         self.fetch_from(pointer, self.usage.source())
     }
 }
 
-impl Reading<'_> {
+impl ValueReader<'_> {
     /// Starts reading the separated values in `stack`. Returns the estimated size of the key's value, or `None` if it has none.
     fn prefetch(&self, stack: &Stack) -> Option<usize> {
         let lengths = stack.payloads().map(|payload| match payload {
@@ -311,7 +311,7 @@ impl Reading<'_> {
     }
 }
 
-impl Values for Reading<'_> {
+impl Values for ValueReader<'_> {
     fn fetch_in_order(&self, _key: &[u8], pointer: &Pointer) -> Result<Bytes, Error> {
         match self.fetch_from(pointer, ReadSource::Memory) {
             Err(Error::NotInMemory) => {

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use crate::codec::Reader;
 use crate::disk::{Disk, OpenHow};
 use crate::error::Error;
-use crate::files::{CURRENT, FileKind, StoreFile, untemporary};
+use crate::files::{CURRENT, FileKind, StoreFile, final_name};
 use crate::finding::Item;
 use crate::manifest::{dissect_current, dissect_manifest};
 use crate::sstable::dissect_table;
@@ -90,7 +90,7 @@ pub fn dump_file(
 
 /// Detects the file's format and id.
 fn recognise(file: &StoreFile, name: &str, end: u64) -> Result<Option<(FileFormat, u64)>, Error> {
-    let name = untemporary(name);
+    let name = final_name(name);
     if name == CURRENT {
         return Ok(Some((FileFormat::Current, 0)));
     }

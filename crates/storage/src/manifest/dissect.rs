@@ -12,7 +12,7 @@ use crate::finding::{Item, Sink};
 
 use super::current;
 use super::edit::{Edit, TableRecord};
-use super::log::{HEADER_BYTES, decode_record, header_checks};
+use super::log::{HEADER_BYTES, decode_record, is_header_valid};
 
 /// A section of a manifest after the header.
 pub(crate) enum ManifestPart {
@@ -60,7 +60,7 @@ pub(crate) fn dissect_manifest(
     file_id: u64,
     sink: &mut Sink<'_>,
 ) -> ControlFlow<()> {
-    sink(if header_checks(bytes, file_id) {
+    sink(if is_header_valid(bytes, file_id) {
         Item::new(0, "header").number("file_id", file_id)
     } else {
         Item::damaged(0, HEADER_BYTES.min(bytes.len()) as u64, "header does not check")

@@ -172,7 +172,7 @@ pub(crate) fn read_state(disk: &dyn Disk, file_id: u64) -> Result<State, Error> 
         let what = "the store was written in format 1: open it with the version that wrote it";
         return Err(file.corrupt(0, what));
     }
-    if !header_checks(&bytes, file_id) {
+    if !is_header_valid(&bytes, file_id) {
         return Err(file.corrupt(0, "manifest header does not check"));
     }
     let mut state = State::default();
@@ -213,7 +213,7 @@ fn is_of_version_1(bytes: &[u8]) -> bool {
     bytes.strip_prefix(&MAGIC).is_some_and(|rest| rest.first() == Some(&1))
 }
 
-pub(super) fn header_checks(bytes: &[u8], file_id: u64) -> bool {
+pub(super) fn is_header_valid(bytes: &[u8], file_id: u64) -> bool {
     // The header depends only on the file id.
     bytes.starts_with(&encode_header(file_id))
 }

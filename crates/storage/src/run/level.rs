@@ -53,7 +53,7 @@ impl LevelCursor {
             start: Bytes::copy_from_slice(start),
             end: end.map(Bytes::copy_from_slice),
         };
-        cursor.go_on()?;
+        cursor.open_next_table()?;
         Ok(cursor)
     }
 
@@ -69,13 +69,13 @@ impl LevelCursor {
         };
         let entry = current.take(stack)?;
         if current.key().is_none() {
-            self.go_on()?;
+            self.open_next_table()?;
         }
         Ok(entry)
     }
 
     /// Opens tables until one has an entry.
-    fn go_on(&mut self) -> Result<(), Error> {
+    fn open_next_table(&mut self) -> Result<(), Error> {
         self.current = None;
         for live in self.rest.by_ref() {
             let cursor = live.cursor(&self.start, self.end.as_deref())?;

@@ -142,7 +142,7 @@ impl MergedRuns {
                 }
             }
             first.update_prefix();
-            self.settle_first();
+            self.reposition_first();
         }
         assert!(!stack.is_empty(), "a key comes with an entry");
         debug_assert!(self.peek_key().is_none_or(|next| next > self.key.as_slice()), "keys ascend");
@@ -150,7 +150,7 @@ impl MergedRuns {
     }
 
     /// Restores the sort order after the first run has advanced, or removes that run if it is exhausted.
-    fn settle_first(&mut self) {
+    fn reposition_first(&mut self) {
         if self.runs.first().is_some_and(|first| first.run.key().is_none()) {
             self.runs.remove(0);
             return;

@@ -79,10 +79,11 @@ impl Compressor {
 
     /// Returns the compression used and the bytes to store.
     pub(super) fn compress<'a>(&'a mut self, payload: &'a [u8]) -> (Compression, &'a [u8]) {
-        let hopeless =
+        let is_backing_off =
             self.refusals >= REFUSALS_MAX && !self.refusals.is_multiple_of(RETRY_INTERVAL);
         let worth = payload.len() - payload.len() / 8;
-        let made = if hopeless || payload.len() > RAW_BYTES_MAX { None } else { self.run(payload) };
+        let made =
+            if is_backing_off || payload.len() > RAW_BYTES_MAX { None } else { self.run(payload) };
         match made.filter(|made| *made <= worth) {
             Some(made) => {
                 self.refusals = 0;

@@ -45,7 +45,7 @@ impl ReferenceCounter {
     }
 
     /// Whether the file's kind has been declared.
-    pub(super) fn knows(&self, file_id: u64) -> bool {
+    pub(super) fn is_declared(&self, file_id: u64) -> bool {
         self.kinds.contains_key(&file_id)
     }
 

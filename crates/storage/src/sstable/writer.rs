@@ -121,8 +121,8 @@ impl TableWriter {
     }
 
     /// Whether `file_id` was declared.
-    pub(crate) fn knows(&self, file_id: u64) -> bool {
-        self.references.knows(file_id)
+    pub(crate) fn is_declared(&self, file_id: u64) -> bool {
+        self.references.is_declared(file_id)
     }
 
     /// Appends an entry; its payload is inline, or stored in a declared value file.

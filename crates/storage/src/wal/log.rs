@@ -39,10 +39,10 @@ pub(crate) struct Log {
 
 /// Tracks how much of the log has been synced.
 pub(crate) struct Durable {
-    marks: Mutex<Marks>,
+    marks: Mutex<SyncState>,
 }
 
-struct Marks {
+struct SyncState {
     /// Segments before the active one that are not durable, oldest first.
     sealed: Vec<SyncStep>,
     active_id: u64,
@@ -69,7 +69,7 @@ impl Log {
     /// Creates a log whose only segment is `active`, which must be fully synced.
     pub(crate) fn new(active: Segment) -> Log {
         let (active_id, active_bytes) = (active.file_id(), active.bytes());
-        let marks = Marks { sealed: Vec::new(), active_id, active_bytes };
+        let marks = SyncState { sealed: Vec::new(), active_id, active_bytes };
         Log { active, padding_bytes: 0, durable: Arc::new(Durable { marks: Mutex::new(marks) }) }
     }
 

@@ -73,7 +73,7 @@ pub(crate) fn replay(
             on_record(record)?;
         }
         if !segment.rest.is_empty() || !continues(later, sequence_last) {
-            let torn_bytes = segment.judge_end(later)?;
+            let torn_bytes = segment.classify_tail(later)?;
             return Ok(Replayed { sequence_last, torn_bytes });
         }
         rest = later;
@@ -125,7 +125,7 @@ impl SegmentReader {
     }
 
     /// Classifies the point where replay stopped. Returns the size of the torn tail, or an error for corruption.
-    fn judge_end(&self, later: &[SegmentReader]) -> Result<u64, Error> {
+    fn classify_tail(&self, later: &[SegmentReader]) -> Result<u64, Error> {
         let mut torn_bytes = self.unread_bytes();
         let mut vouched = self.is_vouched_for(1, |record| record.durable_bytes > self.offset);
         for segment in later {

@@ -58,12 +58,12 @@ pub(crate) struct Appended {
 }
 
 /// [`Appended`] without the operations.
-struct Landed {
+struct RecordPosition {
     sequence_first: u64,
     begin: u64,
 }
 
-impl Landed {
+impl RecordPosition {
     fn with(self, mut record: Bytes) -> Appended {
         record.advance(RECORD_HEADER_BYTES);
         Appended { operations: record, sequence_first: self.sequence_first, begin: self.begin }
@@ -122,8 +122,8 @@ impl Segment {
         self.arena.resize(RECORD_HEADER_BYTES, 0);
         batches.for_each(|batch| self.arena.extend_from_slice(batch));
         let mut record = self.arena.split();
-        let landed = self.write(&mut record, operations, vouched_bytes)?;
-        Ok(landed.with(record.freeze()))
+        let position = self.write(&mut record, operations, vouched_bytes)?;
+        Ok(position.with(record.freeze()))
     }
 
     /// Like [`append`](Segment::append), for a `record` that already starts with [`RECORD_HEADER_BYTES`] of space for the header.
@@ -133,8 +133,8 @@ impl Segment {
         operations: u32,
         vouched_bytes: u64,
     ) -> Result<Appended, Error> {
-        let landed = self.write(&mut record, operations, vouched_bytes)?;
-        Ok(landed.with(Bytes::from(record)))
+        let position = self.write(&mut record, operations, vouched_bytes)?;
+        Ok(position.with(Bytes::from(record)))
     }
 
     /// Fills in the header of a record, which covers its operations, and writes both.
@@ -143,7 +143,7 @@ impl Segment {
         record: &mut [u8],
         operations: u32,
         vouched_bytes: u64,
-    ) -> Result<Landed, Error> {
+    ) -> Result<RecordPosition, Error> {
         assert!(operations > 0, "a record holds at least one operation");
         let (head, body) = record
             .split_at_mut_checked(RECORD_HEADER_BYTES)
@@ -170,7 +170,7 @@ impl Segment {
         let begin = self.end + if misplaces { 0 } else { RECORD_HEADER_BYTES as u64 };
         self.end += header.record_bytes();
         self.sequence_last = header.sequence_last();
-        Ok(Landed { sequence_first: header.sequence_first, begin })
+        Ok(RecordPosition { sequence_first: header.sequence_first, begin })
     }
 
     /// Writes `bytes` of padding after the last record, unless some is left. A partial write on a full disk is not an error.

@@ -32,19 +32,19 @@ const LEVEL_0_PERCENT_CALM: u64 = 4;
 
 /// The value files that a pass of relocation empties.
 #[derive(Default)]
-pub(super) struct Emptying {
+pub(super) struct RelocationState {
     /// The files of the current pass.
-    pub(super) leaving: BTreeSet<u64>,
+    pub(super) files_to_empty: BTreeSet<u64>,
     /// Files that cannot be emptied because they contain a damaged value.
     pub(super) damaged: BTreeSet<u64>,
     pub(super) rewrite: Rewrite,
     pub(super) stage: Stage,
 }
 
-impl Emptying {
+impl RelocationState {
     /// Gives up emptying these files: a value in each is damaged.
     pub(super) fn note_damaged(&mut self, damaged: &BTreeSet<u64>) {
-        self.leaving.retain(|file_id| !damaged.contains(file_id));
+        self.files_to_empty.retain(|file_id| !damaged.contains(file_id));
         self.damaged.extend(damaged);
     }
 }
@@ -90,7 +90,7 @@ pub(super) enum Unit {
 /// chosen its last files to empty.
 pub(super) fn choose_unit(
     options: &Options,
-    emptying: &mut Emptying,
+    emptying: &mut RelocationState,
     reclaiming: &mut Option<u64>,
     version: &Version,
     situation: Situation,
@@ -101,9 +101,9 @@ pub(super) fn choose_unit(
     }
     let unit = choose_next(options, emptying, reclaiming, version, situation)
         .or_else(|| choose_rewrite(options, emptying, version, situation));
-    let Emptying { stage, leaving, rewrite, .. } = emptying;
+    let RelocationState { stage, files_to_empty, rewrite, .. } = emptying;
     stage.release_unless(|id| {
-        !situation.is_short() && (leaving.contains(id) || rewrite.pass.contains(id))
+        !situation.is_short() && (files_to_empty.contains(id) || rewrite.pass.contains(id))
     });
     if !situation.is_short() {
         return unit;
@@ -122,7 +122,7 @@ pub(super) fn choose_unit(
 
 fn choose_next(
     options: &Options,
-    emptying: &mut Emptying,
+    emptying: &mut RelocationState,
     reclaiming: &mut Option<u64>,
     version: &Version,
     situation: Situation,
@@ -148,7 +148,7 @@ fn choose_next(
             return Some(Unit::Relocate(table));
         }
     }
-    if let Some(table) = next_relocation(version, &emptying.leaving) {
+    if let Some(table) = next_relocation(version, &emptying.files_to_empty) {
         return Some(Unit::Relocate(table));
     }
     let files: BTreeMap<u64, FileShape> = version
@@ -162,9 +162,9 @@ fn choose_next(
         })
         .collect();
     let chosen = choose_files(&files, urgency(situation, *reclaiming));
-    emptying.leaving = limit_files(&files, &chosen, room);
-    let table = next_relocation(version, &emptying.leaving);
-    if table.is_none() || emptying.leaving.len() == chosen.len() {
+    emptying.files_to_empty = limit_files(&files, &chosen, room);
+    let table = next_relocation(version, &emptying.files_to_empty);
+    if table.is_none() || emptying.files_to_empty.len() == chosen.len() {
         *reclaiming = None;
     }
     table.map(Unit::Relocate)
@@ -172,7 +172,7 @@ fn choose_next(
 
 fn choose_rewrite(
     options: &Options,
-    Emptying { rewrite, damaged, .. }: &mut Emptying,
+    RelocationState { rewrite, damaged, .. }: &mut RelocationState,
     version: &Version,
     situation: Situation,
 ) -> Option<Unit> {
@@ -234,9 +234,11 @@ fn next_with_dropped(version: &Version) -> Option<TableAt> {
     find_below_level_0(version, |live| holds_dropped(version, live))
 }
 
-/// The next table below level 0 that points into a file of `leaving`.
-fn next_relocation(version: &Version, leaving: &BTreeSet<u64>) -> Option<TableAt> {
-    find_below_level_0(version, |live| live.points_into(|file_id| leaving.contains(&file_id)))
+/// The next table below level 0 that points into a file of `files_to_empty`.
+fn next_relocation(version: &Version, files_to_empty: &BTreeSet<u64>) -> Option<TableAt> {
+    find_below_level_0(version, |live| {
+        live.points_into(|file_id| files_to_empty.contains(&file_id))
+    })
 }
 
 fn find_below_level_0(

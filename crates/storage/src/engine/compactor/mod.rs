@@ -46,11 +46,11 @@ use crate::version::{LiveTable, Version};
 use super::demand::Rewriting;
 use super::progress::{Budget, Pending, Work};
 use super::store::{Change, Store, unlink};
-use super::view::Reading;
+use super::view::ValueReader;
 
 pub use salvage::Salvaged;
 
-use choose::{Emptying, Situation, Unit, choose_unit};
+use choose::{RelocationState, Situation, Unit, choose_unit};
 use share::SharedUnit;
 use stage::StagedReading;
 
@@ -60,7 +60,7 @@ const UNIT_FRACTION_OF_FREE: u64 = 8;
 /// Merges tables downwards and empties value files.
 pub(super) struct Compactor {
     /// Held while a unit runs.
-    running: Mutex<Emptying>,
+    running: Mutex<RelocationState>,
     /// The sequence number up to which a reclamation pass merges tables down, while one runs.
     reclaiming: Mutex<Option<u64>>,
     /// A unit with pieces that other threads may take.
@@ -177,7 +177,7 @@ impl Compactor {
     /// The next unit, and the version that it was chosen from.
     fn choose(
         &self,
-        emptying: &mut Emptying,
+        emptying: &mut RelocationState,
         situation: Situation,
     ) -> Option<(Unit, Arc<Version>)> {
         let Store { options, tree, .. } = &*self.store;
@@ -196,11 +196,11 @@ impl Compactor {
     }
 
     /// Gives up the plans that would make the next unit fail with `error` again.
-    fn replan(&self, emptying: &mut Emptying, error: &Error) {
+    fn replan(&self, emptying: &mut RelocationState, error: &Error) {
         match error {
             // The files were chosen when the disk had more room.
             Error::Overloaded { .. } => {
-                emptying.leaving.clear();
+                emptying.files_to_empty.clear();
                 emptying.rewrite.pass.clear();
                 emptying.stage.release_unless(|_| false);
             }
@@ -216,7 +216,7 @@ impl Compactor {
 
     fn run_unit(
         &self,
-        emptying: &mut Emptying,
+        emptying: &mut RelocationState,
         budget: Budget,
         demand: Demand,
         rewriting: Rewriting,
@@ -232,30 +232,31 @@ impl Compactor {
         // A budget below the table size would produce many small tables.
         let budget = Budget { bytes: budget.bytes.max(store.options.table_bytes).min(room) };
         let (work, outcome) = match &unit {
-            Unit::Merge(inputs) => {
-                (Work::Compaction, self.merge_shared(&emptying.leaving, &version, inputs, budget))
-            }
+            Unit::Merge(inputs) => (
+                Work::Compaction,
+                self.merge_shared(&emptying.files_to_empty, &version, inputs, budget),
+            ),
             Unit::Sample(file_id) => {
                 self.sample(emptying, &version, *file_id);
                 return Ok(Some(Work::Relocation));
             }
             Unit::Relocate(table) | Unit::Rewrite(table) => {
-                let Emptying { leaving, rewrite, stage, .. } = &mut *emptying;
-                let leaving =
-                    if matches!(unit, Unit::Rewrite(_)) { &rewrite.pass } else { &*leaving };
+                let RelocationState { files_to_empty, rewrite, stage, .. } = &mut *emptying;
+                let files_to_empty =
+                    if matches!(unit, Unit::Rewrite(_)) { &rewrite.pass } else { &*files_to_empty };
                 // Staging leaves room for the output.
-                let output: u64 = leaving
+                let output: u64 = files_to_empty
                     .iter()
                     .filter_map(|id| version.values().get(id))
                     .map(|live| live.live_bytes)
                     .sum();
                 let room = (3 * situation.rewrite_room()).saturating_sub(output);
                 // While space is short, each choice releases the stage, so it would never finish.
-                if !situation.is_short() && stage.step(store, &version, leaving, room) {
+                if !situation.is_short() && stage.step(store, &version, files_to_empty, room) {
                     return Ok(Some(Work::Relocation));
                 }
                 let values = StagedReading { stage, reading: store.reading(&version) };
-                let mut job = self.job(&values.reading, leaving, budget);
+                let mut job = self.job(&values.reading, files_to_empty, budget);
                 job.context.values = &values;
                 (Work::Relocation, relocate(&job, &version, *table))
             }
@@ -268,7 +269,7 @@ impl Compactor {
         if work == Work::Relocation && seeded_bug(Mutant::EmptiedFileUnlinkedEarly) {
             let kinds = [FileKind::Segment, FileKind::Values];
             let names = emptying
-                .leaving
+                .files_to_empty
                 .union(&emptying.rewrite.pass)
                 .flat_map(|id| kinds.map(|kind| kind.name(*id)));
             names.for_each(|name| _ = unlink(&*store.disk, &name));
@@ -301,7 +302,7 @@ impl Compactor {
     }
 
     /// Estimates how much of a value file is about to expire.
-    fn sample(&self, emptying: &mut Emptying, version: &Version, file_id: u64) {
+    fn sample(&self, emptying: &mut RelocationState, version: &Version, file_id: u64) {
         let test = self.expires_soon.lock().clone();
         let separation = self.store.options.value_separation_bytes;
         let lasting = test
@@ -313,7 +314,7 @@ impl Compactor {
     /// Merges `inputs`, offering one extra piece for each `maintain` call that found a unit running since the last merge began.
     fn merge_shared(
         &self,
-        leaving: &BTreeSet<u64>,
+        files_to_empty: &BTreeSet<u64>,
         version: &Arc<Version>,
         inputs: &Inputs,
         budget: Budget,
@@ -321,7 +322,7 @@ impl Compactor {
         let helpers = self.helpers_seen.swap(0, Ordering::Relaxed);
         let pieces_max = (1 + helpers).min(self.store.options.subcompactions_max);
         let pieces = split(version, inputs, pieces_max, budget.bytes);
-        let unit = Arc::new(SharedUnit::new(version, inputs, pieces, leaving, budget));
+        let unit = Arc::new(SharedUnit::new(version, inputs, pieces, files_to_empty, budget));
         if unit.is_divided() {
             *self.offered.lock() = Some(Arc::clone(&unit));
         }
@@ -359,21 +360,21 @@ impl Compactor {
             return false;
         };
         let reading = self.store.reading(&unit.version);
-        piece.run(&self.job(&reading, &unit.leaving, unit.budget));
+        piece.run(&self.job(&reading, &unit.files_to_empty, unit.budget));
         true
     }
 
     fn job<'a>(
         &'a self,
-        reading: &'a Reading<'a>,
-        leaving: &'a BTreeSet<u64>,
+        reading: &'a ValueReader<'a>,
+        files_to_empty: &'a BTreeSet<u64>,
         budget: Budget,
     ) -> Job<'a> {
         Job {
             context: self.store.output_context(reading),
             merge: &*self.store.merge,
             budget_bytes: budget.bytes,
-            leaving,
+            files_to_empty,
             dropped: reading.version.dropped(),
         }
     }

@@ -38,13 +38,13 @@ impl Compactor {
         store.health.check_writable()?;
         let _running = self.running.lock();
         let version = store.tree.version();
-        let mut leaving = BTreeSet::new();
+        let mut files_to_empty = BTreeSet::new();
         let table = match FileKind::parse(file) {
             Some((FileKind::Table, file_id)) => {
                 version.find_table(|live| live.file_id() == file_id).map(TableAt::of)
             }
             Some((FileKind::Segment | FileKind::Values, file_id)) => {
-                leaving.insert(file_id);
+                files_to_empty.insert(file_id);
                 find_referrer(&version, file_id)
             }
             _ => None,
@@ -54,17 +54,22 @@ impl Compactor {
         };
         let outcome = {
             let reading = store.reading(&version);
-            salvage(&self.job(&reading, &leaving, Budget::default()), &version, table, repaired)
+            salvage(
+                &self.job(&reading, &files_to_empty, Budget::default()),
+                &version,
+                table,
+                repaired,
+            )
         };
         drop(version);
         let outcome = store.health.settle(outcome)?;
         let is_emptied = outcome.damaged.is_empty();
         store.counters.salvages.add(1);
         store.counters.count_outputs(&outcome.counts);
-        store.install(Change { gives_up: true, ..outcome.into() }, None)?;
+        store.install(Change { discards_entries: true, ..outcome.into() }, None)?;
         store.sweep();
         let version = store.tree.version();
-        Ok(match leaving.first().and_then(|file_id| find_referrer(&version, *file_id)) {
+        Ok(match files_to_empty.first().and_then(|file_id| find_referrer(&version, *file_id)) {
             None => Salvaged::Done,
             Some(_) if is_emptied => Salvaged::More,
             Some(_) => Salvaged::Again,

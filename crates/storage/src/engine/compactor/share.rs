@@ -24,7 +24,7 @@ use crate::version::Version;
 pub(super) struct SharedUnit {
     pub(super) version: Arc<Version>,
     inputs: Inputs,
-    pub(super) leaving: BTreeSet<u64>,
+    pub(super) files_to_empty: BTreeSet<u64>,
     pub(super) budget: Budget,
     pieces: Vec<Piece>,
     stages: Mutex<Vec<Stage>>,
@@ -45,14 +45,14 @@ impl SharedUnit {
         version: &Arc<Version>,
         inputs: &Inputs,
         pieces: Vec<Piece>,
-        leaving: &BTreeSet<u64>,
+        files_to_empty: &BTreeSet<u64>,
         budget: Budget,
     ) -> SharedUnit {
         assert!(!pieces.is_empty());
         SharedUnit {
             version: Arc::clone(version),
             inputs: inputs.clone(),
-            leaving: leaving.clone(),
+            files_to_empty: files_to_empty.clone(),
             budget,
             stages: Mutex::new(pieces.iter().map(|_| Stage::Waiting).collect()),
             pieces,

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::rewrite::PASS_FILES_MAX;
 use crate::compaction::Values;
 use crate::engine::store::Store;
-use crate::engine::view::Reading;
+use crate::engine::view::ValueReader;
 use crate::entry::{Fetch, Pointer};
 use crate::error::Error;
 use crate::value_log::{SegmentReader, Staging, ValueKind};
@@ -37,15 +37,16 @@ pub(super) struct Stage {
 }
 
 impl Stage {
-    /// Does one step of preparing the segments in `leaving`, using at most `room` bytes. Returns whether there was one to do.
+    /// Does one step of preparing `files_to_empty`, using at most `room` bytes. Returns whether there was one to do.
     pub(super) fn step(
         &mut self,
         store: &Store,
         version: &Version,
-        leaving: &BTreeSet<u64>,
+        files_to_empty: &BTreeSet<u64>,
         room: u64,
     ) -> bool {
-        let next = self.reader.take().or_else(|| self.next_segment(store, version, leaving, room));
+        let next =
+            self.reader.take().or_else(|| self.next_segment(store, version, files_to_empty, room));
         let Some(mut reader) = next else { return false };
         let is_staged = self.tried.contains(&reader.file_id());
         if is_staged {
@@ -69,11 +70,11 @@ impl Stage {
         &mut self,
         store: &Store,
         version: &Version,
-        leaving: &BTreeSet<u64>,
+        files_to_empty: &BTreeSet<u64>,
         room: u64,
     ) -> Option<SegmentReader> {
         let is_evicted = self.reloads > self.loaded.len();
-        let uses_cache = leaving.len() <= CACHED_FILES_MAX && !is_evicted;
+        let uses_cache = files_to_empty.len() <= CACHED_FILES_MAX && !is_evicted;
         let is_due = |LiveValues { file, live_bytes, .. }: &&LiveValues| {
             file.kind() == ValueKind::Segment
                 && self.tried.len() < PASS_FILES_MAX
@@ -82,7 +83,8 @@ impl Stage {
                 && (uses_cache || file.bytes() <= room)
                 && (is_evicted || !file.is_cached(store.file_ids.next()))
         };
-        let file = &leaving.iter().filter_map(|id| version.values().get(id)).find(is_due)?.file;
+        let file =
+            &files_to_empty.iter().filter_map(|id| version.values().get(id)).find(is_due)?.file;
         if uses_cache {
             self.reloads += usize::from(!self.loaded.insert(file.file_id()));
         } else {
@@ -102,7 +104,7 @@ impl Stage {
 /// Reads staged values from their runs, and others from their files.
 pub(super) struct StagedReading<'a> {
     pub(super) stage: &'a Stage,
-    pub(super) reading: Reading<'a>,
+    pub(super) reading: ValueReader<'a>,
 }
 
 impl Fetch for StagedReading<'_> {

@@ -152,7 +152,7 @@ impl Engine {
     /// Runs `work`, and once more if it failed for lack of space and the reserve could be released.
     pub(super) fn with_reserve<T>(&self, work: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
         match work() {
-            Err(error) if self.store.reserve.give_up(&*self.store.disk, &error) => work(),
+            Err(error) if self.store.reserve.release_if_full(&*self.store.disk, &error) => work(),
             result => result,
         }
     }

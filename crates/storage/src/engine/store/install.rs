@@ -39,7 +39,7 @@ pub(crate) struct Change {
     /// Ranges that are dropped.
     pub(crate) drops: Vec<DroppedRange>,
     /// Whether unreadable entries were discarded, which invalidates cached joins and rows.
-    pub(crate) gives_up: bool,
+    pub(crate) discards_entries: bool,
 }
 
 impl From<Outcome> for Change {
@@ -73,13 +73,13 @@ impl Store {
             file_id_next: self.file_ids.next(),
         };
         let before = self.tree.version();
-        let mut changes_rows = change.gives_up || !edit.drops.is_empty();
+        let mut changes_rows = change.discards_entries || !edit.drops.is_empty();
         let mut version = before.apply(&edit, &change.opened);
         edit.retires = version.finished_drops(edit.sequence_flushed);
         if !edit.retires.is_empty() {
             version = before.apply(&edit, &change.opened);
         }
-        if change.gives_up {
+        if change.discards_entries {
             version.count_loss();
         }
         if let Err(error) = self.health.settle(manifest.commit(&edit)) {

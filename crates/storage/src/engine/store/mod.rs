@@ -34,7 +34,7 @@ use super::reserve::Reserve;
 use super::sample::Deletions;
 use super::statistics::Counters;
 use super::tree::{CurrentTree, Tree};
-use super::view::{Reading, View};
+use super::view::{ValueReader, View};
 
 pub(super) use install::{Change, Flushed};
 pub(super) use removals::{Removal, Removals, unlink};
@@ -101,12 +101,12 @@ impl Store {
     }
 
     /// A value reader for background work on `version`. It does not fill the cache.
-    pub(super) fn reading<'a>(&'a self, version: &'a Version) -> Reading<'a> {
-        Reading { version, cache: &self.cache, usage: CacheUse::Bypass }
+    pub(super) fn reading<'a>(&'a self, version: &'a Version) -> ValueReader<'a> {
+        ValueReader { version, cache: &self.cache, usage: CacheUse::Bypass }
     }
 
     /// The dependencies for creating output files.
-    pub(super) fn output_context<'a>(&'a self, reading: &'a Reading<'a>) -> OutputContext<'a> {
+    pub(super) fn output_context<'a>(&'a self, reading: &'a ValueReader<'a>) -> OutputContext<'a> {
         OutputContext {
             tables: TableContext {
                 disk: &*self.disk,

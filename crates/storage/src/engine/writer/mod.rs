@@ -121,7 +121,7 @@ impl Writer {
     fn enqueue(&self, batch: Batch) -> Result<(), Error> {
         let _entered = self.queue.enter()?;
         if self.store.options.durability == Durability::Periodic {
-            return self.commit_alone(self.log.lock_soon(), batch);
+            return self.commit_alone(self.log.lock_spinning(), batch);
         }
         match self.queue.join(batch) {
             Turn::Done(outcome) => outcome,
@@ -259,7 +259,7 @@ impl Writer {
     /// # Errors
     /// [`Error::Poisoned`] if an insert has panicked.
     fn lock_inserting(&self) -> Result<MutexGuard<'_, ()>, Error> {
-        let inserting = self.inserting.lock_soon();
+        let inserting = self.inserting.lock_spinning();
         self.store.health.check_readable()?;
         Ok(inserting)
     }

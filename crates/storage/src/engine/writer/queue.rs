@@ -38,7 +38,7 @@ pub(super) struct CommitQueue {
 
 struct State {
     /// Groups that are not closed, in the order in which they will be committed.
-    forming: VecDeque<Arc<Forming>>,
+    forming: VecDeque<Arc<PendingGroup>>,
     leadership: Leadership,
 }
 
@@ -49,15 +49,15 @@ enum Leadership {
 }
 
 /// A group that writers may join until its leader closes it.
-struct Forming {
-    parts: Mutex<FormingBatches>,
+struct PendingGroup {
+    parts: Mutex<PendingBatches>,
     /// Set when the group's first writer becomes the leader.
     turn: OnceLock<()>,
     outcome: OnceLock<Result<(), Error>>,
 }
 
 #[derive(Default)]
-struct FormingBatches {
+struct PendingBatches {
     parts: Vec<EncodedBatch>,
     bytes: usize,
 }
@@ -86,8 +86,8 @@ impl CommitQueue {
     }
 
     /// Counts a writer against the queue limit until the returned guard is dropped.
-    pub(super) fn enter(&self) -> Result<Entered<'_>, Error> {
-        let entered = Entered { queue: self };
+    pub(super) fn enter(&self) -> Result<QueueSlot<'_>, Error> {
+        let entered = QueueSlot { queue: self };
         if self.waiting.fetch_add(1, Ordering::Relaxed) >= self.waiting_max {
             let limit = self.waiting_max as u64;
             return Err(Error::Overloaded { what: Limit::WritersQueued, limit });
@@ -124,7 +124,7 @@ impl CommitQueue {
 
 impl State {
     /// Adds a batch to the last group if it fits, or else starts a new group.
-    fn add(&mut self, part: EncodedBatch) -> (Arc<Forming>, Role) {
+    fn add(&mut self, part: EncodedBatch) -> (Arc<PendingGroup>, Role) {
         let bytes = part.operations().len();
         if let Some(last) = self.forming.back() {
             let mut parts = last.parts.lock();
@@ -135,20 +135,20 @@ impl State {
                 return (Arc::clone(last), Role::Follower);
             }
         }
-        let parts = Mutex::new(FormingBatches { parts: vec![part], bytes });
+        let parts = Mutex::new(PendingBatches { parts: vec![part], bytes });
         let (turn, outcome) = (OnceLock::new(), OnceLock::new());
-        let group = Arc::new(Forming { parts, turn, outcome });
+        let group = Arc::new(PendingGroup { parts, turn, outcome });
         self.forming.push_back(Arc::clone(&group));
         (group, Role::First)
     }
 }
 
 /// A guard that holds a writer's slot in the queue.
-pub(super) struct Entered<'a> {
+pub(super) struct QueueSlot<'a> {
     queue: &'a CommitQueue,
 }
 
-impl Drop for Entered<'_> {
+impl Drop for QueueSlot<'_> {
     fn drop(&mut self) {
         self.queue.waiting.fetch_sub(1, Ordering::Relaxed);
     }
@@ -157,7 +157,7 @@ impl Drop for Entered<'_> {
 /// The leader's handle to its group.
 pub(super) struct Group<'a> {
     queue: &'a CommitQueue,
-    group: Arc<Forming>,
+    group: Arc<PendingGroup>,
     outcome: Option<Result<(), Error>>,
     leadership: Leadership,
 }

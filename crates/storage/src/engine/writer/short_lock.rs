@@ -15,7 +15,7 @@ const PAUSES_PER_TRY: u32 = 8;
 /// causes a context switch per batch when there are many writers.
 pub(super) struct ShortLock<T> {
     mutex: Mutex<T>,
-    /// Threads that wait in [`lock_soon`](Self::lock_soon).
+    /// Threads that wait in [`lock_spinning`](Self::lock_spinning).
     waiting: AtomicU32,
 }
 
@@ -35,17 +35,17 @@ impl<T> ShortLock<T> {
     }
 
     /// Acquires a lock that should be released shortly. Spins first if no other thread is waiting.
-    pub(super) fn lock_soon(&self) -> MutexGuard<'_, T> {
+    pub(super) fn lock_spinning(&self) -> MutexGuard<'_, T> {
         if let Some(guard) = self.try_lock() {
             return guard;
         }
         let is_alone = self.waiting.fetch_add(1, Ordering::Relaxed) == 0;
         let mut tries = 0..if is_alone { TRIES } else { 0 };
-        let awake = tries.find_map(|_| {
+        let acquired = tries.find_map(|_| {
             (0..PAUSES_PER_TRY).for_each(|_| hint::spin_loop());
             self.try_lock()
         });
-        let guard = awake.unwrap_or_else(|| self.lock());
+        let guard = acquired.unwrap_or_else(|| self.lock());
         self.waiting.fetch_sub(1, Ordering::Relaxed);
         guard
     }

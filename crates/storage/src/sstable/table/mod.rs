@@ -134,7 +134,7 @@ impl Table {
     }
 
     /// The blocks between the data blocks and the footer, in the order of the file; reads nothing.
-    fn blocks_behind_data(&self) -> impl Iterator<Item = TableBlock> {
+    fn metadata_blocks(&self) -> impl Iterator<Item = TableBlock> {
         let footer = self.footer;
         let parts = [footer.filter(), footer.prefixes(), footer.references(), footer.top()];
         let partitions = (0..self.top.len()).filter_map(|at| self.top.handle(at));

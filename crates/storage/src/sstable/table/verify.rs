@@ -40,7 +40,7 @@ impl Table {
         }
         tally.verify_sums()?;
         let mut end = self.footer.index_offset;
-        for block in self.blocks_behind_data() {
+        for block in self.metadata_blocks() {
             self.read_frame(block)?;
             assert!(block.offset == end, "parts tile the file");
             end += u64::from(block.bytes);
