@@ -1,19 +1,19 @@
-//! Listening: from a first datagram to an admitted connection, with a bound on every step.
+//! Accepts incoming connections, with a limit on every step from the first datagram to admission.
 //!
-//! The order of work on a datagram, each step cheaper than the next:
+//! The steps, cheapest first:
 //!
-//! 1. Count the handshakes under way ([`choose_admission`]): few → go on; many → ask the sender to prove its address
-//!    (Retry: no state, no signature); too many → drop it silently.
+//! 1. Count the handshakes in progress ([`choose_admission`]). Above the soft limit, ask the sender to validate its address (a
+//!    Retry needs no state and no signature). At the hard limit, drop the packet silently.
 //! 2. TLS, at most [`HANDSHAKE_DEADLINE`]: the client's certificate must chain to our roots.
-//! 3. The identity in it, its cluster and its role for the negotiated protocol (`alpn.rs`). A refusal is a close with
-//!    a code and a sentence, so that the operator at the other end can read it.
-//! 4. A place among the connections of clients (`clients.rs`), if a client dials; a refusal is a close as above.
-//! 5. Open our first lane: the sign for the dialer that it is admitted.
+//! 3. Check the certificate's identity, cluster and role against the negotiated protocol (`alpn.rs`). A refusal closes the
+//!    connection with a code and a message for the remote operator.
+//! 4. For a client, reserve a connection slot (`clients.rs`). A refusal is reported in the same way.
+//! 5. Open our first lane, which signals to the dialer that it is admitted.
 //! 6. Queue the connection for `Endpoint::accept`.
 //!
 //! Invariants
-//! - At most [`HANDSHAKES_MAX`] handshakes are under way, and at most [`READY_MAX`] of their results wait.
-//! - Nothing of a peer is read before it is admitted.
+//! - At most [`HANDSHAKES_MAX`] handshakes are in progress, and at most [`READY_MAX`] results are queued.
+//! - No application data is read from a peer before it is admitted.
 //!
 //! Whether an admitted node is a member of the topology is decided above this crate.
 //!
@@ -44,59 +44,59 @@ use crate::validity::Open;
 /// machine.
 pub const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Handshakes under way from which on a sender must prove its address. 64 × 0.5 ms of signatures and key exchange =
-/// 32 ms of one core.
+/// Number of concurrent handshakes at which senders must validate their address. 64 × 0.5 ms of signatures and key exchange = 32
+/// ms of CPU time.
 pub(crate) const HANDSHAKES_SOFT: usize = 64;
 
-/// Most handshakes under way: 256 × about 100 KiB of buffers = 25 MiB.
+/// Maximum number of concurrent handshakes: 256 × about 100 KiB of buffers = 25 MiB.
 pub(crate) const HANDSHAKES_MAX: usize = 256;
 
-/// Most finished handshakes that wait for `Endpoint::accept`.
+/// Maximum number of finished handshakes queued for `Endpoint::accept`.
 pub(crate) const READY_MAX: usize = 64;
 
-/// Why an incoming connection was not admitted. For logs and counters: the peer has been told.
+/// Why an incoming connection was not admitted. Only for logs and counters: the peer has already been notified.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AcceptError {
-    /// TLS or QUIC failed: no certificate, another CA, expired, another protocol, vanished.
+    /// The TLS handshake failed: a missing, untrusted or expired certificate, or an unsupported protocol.
     #[error("handshake with {remote} failed: {reason}")]
     Handshake {
-        /// Where it came from.
+        /// The peer's address.
         remote: SocketAddr,
-        /// Which side refused what.
+        /// Which side rejected the handshake, and why.
         reason: String,
     },
-    /// The peer ended it before it was established: a client that was closed again, a node that gave up.
+    /// The peer closed the connection or stopped responding before it was established.
     #[error("{remote} went away: {reason}")]
     Abandoned {
-        /// Where it came from.
+        /// The peer's address.
         remote: SocketAddr,
-        /// How it ended.
+        /// How the connection ended.
         reason: String,
     },
-    /// It took longer than [`HANDSHAKE_DEADLINE`].
+    /// The handshake took longer than [`HANDSHAKE_DEADLINE`].
     #[error("handshake with {remote} took longer than {HANDSHAKE_DEADLINE:?}")]
     Deadline {
-        /// Where it came from.
+        /// The peer's address.
         remote: SocketAddr,
     },
-    /// The certificate is valid and has no identity.
+    /// The certificate is valid, but has no usable identity.
     #[error("{remote} is refused: {source}")]
     Identity {
-        /// Where it came from.
+        /// The peer's address.
         remote: SocketAddr,
         /// What is wrong with the certificate.
         source: CertifiedError,
     },
-    /// The identity of the certificate may not speak this protocol here.
+    /// The peer has the wrong cluster or role for this protocol, or a connection limit is reached.
     #[error("{identity} at {remote} is refused: {reason}")]
     Refused {
-        /// Where it came from.
+        /// The peer's address.
         remote: SocketAddr,
         /// The identity in its certificate.
         identity: Box<Identity>,
-        /// The code that the peer was told.
+        /// The close code sent to the peer.
         code: CloseCode,
-        /// The text that the peer was told.
+        /// The message sent to the peer.
         reason: String,
     },
 }
@@ -104,7 +104,7 @@ pub enum AcceptError {
 /// The queue of finished handshakes.
 type Ready = mpsc::Sender<Result<Connection, AcceptError>>;
 
-/// What every handshake of a listener needs to know.
+/// State shared by all handshakes of a listener.
 pub(crate) struct Listener {
     pub(crate) identity: Identity,
     pub(crate) options: LaneOptions,
@@ -115,7 +115,7 @@ pub(crate) struct Listener {
     pub(crate) open: Arc<Open>,
 }
 
-/// What to do with a first packet.
+/// How to handle a connection attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
     Accept,
@@ -123,14 +123,14 @@ pub(crate) enum Admission {
     Ignore,
 }
 
-/// Whether the sender of a first packet has shown that it receives at its address.
+/// Whether the sender has proved that it can receive packets at its source address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Address {
     Validated,
     Claimed,
 }
 
-/// Decides about a first packet while `under_way` handshakes run.
+/// Decides how to handle a connection attempt, given the number of handshakes in progress.
 pub(crate) fn choose_admission(under_way: usize, address: Address) -> Admission {
     match address {
         _ if under_way >= HANDSHAKES_MAX => Admission::Ignore,
@@ -139,7 +139,7 @@ pub(crate) fn choose_admission(under_way: usize, address: Address) -> Admission 
     }
 }
 
-/// Starts a task for the first packets of each of `sockets`; results go to `ready`. The bound of handshakes is for all together.
+/// Starts an acceptor task per socket, which sends its results to `ready`. All sockets share the handshake limit.
 pub(crate) fn listen(sockets: &[quinn::Endpoint], listener: Listener, ready: &Ready) {
     let (listener, slots) = (Arc::new(listener), Arc::new(Semaphore::new(HANDSHAKES_MAX)));
     for socket in sockets {
@@ -149,7 +149,7 @@ pub(crate) fn listen(sockets: &[quinn::Endpoint], listener: Listener, ready: &Re
     }
 }
 
-/// Handles first packets until the endpoint is closed.
+/// Handles connection attempts until the endpoint is closed.
 async fn accept_incoming(
     endpoint: quinn::Endpoint,
     listener: Arc<Listener>,
@@ -169,7 +169,7 @@ async fn accept_incoming(
                 let spawner = Arc::clone(&listener.spawner);
                 let handshake = async move {
                     let outcome = handshake(incoming, &listener).await;
-                    // Without a taker the endpoint is gone, and with it the connection.
+                    // The send fails only if the endpoint was dropped, which also closes the connection.
                     let _ = ready.send(outcome).await;
                     drop(slot);
                 };

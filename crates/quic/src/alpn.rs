@@ -1,7 +1,7 @@
 //! The three protocols of one port, and which roles may speak them.
 //!
-//! TLS negotiates the protocol (ALPN); afterwards the listener asks [`admit`] with the certified identity. Nothing
-//! that a peer says in a message has a part in it (promise P10).
+//! TLS negotiates the protocol (ALPN), then the listener calls [`admit`] with the identity from the certificate. Message contents
+//! never affect the decision (promise P10).
 //!
 //! ```text
 //! protocol        node  client  admin     carries
@@ -11,8 +11,8 @@
 //! ```
 //!
 //! Invariants
-//! - A client or admin certificate never speaks a protocol of nodes.
-//! - A certificate of another cluster speaks nothing, even if its CA is trusted.
+//! - A client or admin certificate cannot use a node-to-node protocol.
+//! - A certificate of another cluster is refused for every protocol, even if its CA is trusted.
 
 use std::fmt;
 
@@ -35,9 +35,9 @@ pub enum Alpn {
 /// Why an identity may not speak a protocol: a close code and its text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
-    /// The code that the peer is told.
+    /// The close code sent to the peer.
     pub(crate) code: CloseCode,
-    /// The text that the peer is told.
+    /// The message sent to the peer.
     pub(crate) reason: String,
 }
 

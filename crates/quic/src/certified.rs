@@ -7,8 +7,8 @@
 //! 2. The key usage fits the role: a node is a TLS server and a TLS client, all others only clients.
 //!
 //! Invariants
-//! - Two identities in one certificate are refused, not chosen from.
-//! - A certificate that may act as a TLS server is a node's (promise P10).
+//! - A certificate with more than one identity is refused.
+//! - Only a node's certificate may be usable as a TLS server (promise P10).
 //!
 //! Source: RFC 5280 §4.2.1.6 (subject alternative name) and §4.2.1.12 (extended key usage).
 
@@ -26,7 +26,7 @@ pub enum CertifiedError {
     /// The bytes are not an X.509 certificate that can be read.
     #[error("the certificate cannot be read: {problem}")]
     Unreadable {
-        /// What the parser met.
+        /// The parser's error message.
         problem: String,
     },
     /// No URI of scheme `atoll` among the subject alternative names.
@@ -34,10 +34,10 @@ pub enum CertifiedError {
         "the certificate names no Atoll identity (no atoll:// URI); issue it with `atoll cert`"
     )]
     Missing,
-    /// More than one.
+    /// The certificate has more than one `atoll` URI.
     #[error("the certificate names {count} Atoll identities; exactly one is allowed")]
     Several {
-        /// How many.
+        /// The number of identities.
         count: usize,
     },
     /// The URI does not parse.
@@ -46,14 +46,14 @@ pub enum CertifiedError {
     /// The extended key usage does not fit the role.
     #[error("the certificate of {identity} must be usable {needed}; issue it with `atoll cert`")]
     KeyUsage {
-        /// What it names.
+        /// The identity in the certificate.
         identity: Box<Identity>,
-        /// What the role needs.
+        /// The key usage that the role requires.
         needed: &'static str,
     },
 }
 
-/// The identity that a certificate in DER names. Verifies no signature and no date.
+/// Returns the identity in a DER certificate, without verifying its signature or validity period.
 ///
 /// # Errors
 /// [`CertifiedError`] when it has no identity, or more than one, or its key usage does not fit the role.
@@ -61,21 +61,20 @@ pub fn identity_of(certificate: &[u8]) -> Result<Identity, CertifiedError> {
     identity_in(&parse(certificate)?)
 }
 
-/// What a peer's certificate says.
+/// The identity and expiry time from a peer's certificate.
 pub(crate) struct Certified {
     pub(crate) identity: Identity,
-    /// When it ends.
     pub(crate) not_after: WallTime,
 }
 
-/// The certificates that TLS has verified, the peer's own first.
+/// The peer's verified certificate chain, leaf first.
 pub(crate) fn chain(quinn: &quinn::Connection) -> Vec<CertificateDer<'static>> {
     let chain = quinn.peer_identity();
     let chain = chain.and_then(|any| any.downcast::<Vec<CertificateDer<'static>>>().ok());
     chain.map(|chain| *chain).unwrap_or_default()
 }
 
-/// The same as [`identity_of`], and when the certificate ends.
+/// Like [`identity_of`], but also returns the expiry time.
 pub(crate) fn read(certificate: &[u8]) -> Result<Certified, CertifiedError> {
     let parsed = parse(certificate)?;
     let not_after = wall(parsed.validity().not_after);

@@ -1,7 +1,7 @@
-//! How many connections of clients a listener has: in all, and of one client at one address.
+//! Limits a listener's client connections, in total and per identity and IP address.
 //!
-//! `accept.rs` asks for a slot once it knows the client, and before the client counts as admitted. A refused client has sent
-//! no request, and reads the reason in the close. Operators have slots of their own, so that they can connect when applications
+//! `accept.rs` requests a slot after authenticating a client and before admitting it. A refused client has therefore sent no
+//! request, and receives the reason in the close frame. Admins have separate slots, so that they can connect when applications
 //! have used up theirs.
 //!
 //! At the limit, a new connection replaces the oldest one of the client that has the most, if that client has clearly more.
@@ -24,14 +24,14 @@ use crate::close::CloseCode;
 /// A client loses connections only to one with at least this many fewer, so clients of similar size do not evict each other in turn.
 pub(crate) const EVICTION_MARGIN: usize = 4;
 
-/// Most connections that a listener has with clients. An idle one takes some 50 KiB: 8 192 of them are 400 MiB.
+/// Limits on a listener's client connections. An idle connection uses about 50 KiB, so 8 192 use 400 MiB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClientLimits {
-    /// Connections of applications.
+    /// Maximum connections from all applications.
     pub applications: usize,
-    /// Connections of one application, by certificate, from one address. A process needs one to each node.
+    /// Maximum connections per application identity and IP address. A process needs one to each node.
     pub from_one: usize,
-    /// Connections of operators, beside those of applications.
+    /// Maximum admin connections, counted separately from those of applications.
     pub admins: usize,
 }
 
@@ -54,7 +54,7 @@ struct Open {
     applications: usize,
     admins: usize,
     by_source: BTreeMap<Source, usize>,
-    /// The connections of each client by number, which is oldest first.
+    /// Each client's connections by sequence number, oldest first.
     by_client: BTreeMap<Identity, BTreeMap<u64, Held>>,
     last_number: u64,
 }
@@ -68,7 +68,7 @@ struct Held {
 /// The identity of a dialler, and its address.
 type Source = (Identity, IpAddr);
 
-/// A slot among the connections of clients; free again when it is dropped.
+/// A client connection slot, released on drop.
 #[derive(Debug)]
 pub(crate) struct ClientSlot {
     open: Arc<Mutex<Open>>,
@@ -77,12 +77,11 @@ pub(crate) struct ClientSlot {
 }
 
 impl Clients {
-    /// No client is connected.
     pub(crate) fn new(limits: ClientLimits) -> Self {
         Self { limits, open: Arc::default() }
     }
 
-    /// A slot for one more connection of `identity` from `address`.
+    /// Reserves a slot for a new connection of `identity` from `address`.
     ///
     /// # Errors
     /// [`CloseCode::Overloaded`] with the limit that is reached, and what to do.
@@ -140,7 +139,7 @@ impl ClientSlot {
 }
 
 impl Open {
-    /// Frees a slot of the largest application, if `newcomer` has clearly fewer.
+    /// Evicts the oldest connection of the application with the most connections, if `newcomer` has clearly fewer.
     fn evict_for(&mut self, newcomer: &Identity) -> bool {
         let own: usize = self.by_client.get(newcomer).map_or(0, BTreeMap::len);
         let larger = self

@@ -1,8 +1,7 @@
 //! How a connection ends: codes, reasons, and which side ended it.
 //!
-//! Sits below everything in this crate. A close travels as QUIC's `CONNECTION_CLOSE` with an application code and a
-//! text, so the peer can show its operator why; an end without such a frame (time-out, TLS failure, stateless
-//! reset) has no code.
+//! A close is sent as QUIC's `CONNECTION_CLOSE` with an application code and a message, so the peer can show its operator why. A
+//! connection that ends without that frame (timeout, TLS failure, stateless reset) has no code.
 //!
 //! ```text
 //! code name           sent when
@@ -11,9 +10,9 @@
 //!    2 WrongRole      the certificate's role may not speak the negotiated protocol
 //!    3 WrongCluster   the certificate belongs to another cluster
 //!    4 Identity       the certificate has no identity, or another one than expected
-//!    5 Overloaded     this side has a bound on connections and it is reached
+//!    5 Overloaded     this side has reached a connection limit
 //!    6 ShuttingDown   the process stops; connect elsewhere or later
-//!    7 Credentials    the certificate expired, was revoked, or the connection is older than it may become
+//!    7 Credentials    the certificate expired, was revoked, or the connection has reached its maximum age
 //!    8 Internal       this side failed; its log says why
 //!    n Other          a code that this version does not know
 //! ```
@@ -37,7 +36,7 @@ pub(crate) const REASON_BYTES_MAX: usize = 512;
 pub enum CloseCode {
     /// The work is finished.
     Done,
-    /// Bytes that are not a frame.
+    /// The peer sent a malformed frame.
     Frame,
     /// The role in the certificate may not speak this protocol.
     WrongRole,
@@ -47,22 +46,22 @@ pub enum CloseCode {
     Identity,
     /// Too many connections.
     Overloaded,
-    /// The process stops.
+    /// The process is shutting down.
     ShuttingDown,
-    /// Expired, revoked or too old.
+    /// The certificate has expired or was revoked, or the connection has reached its maximum age.
     Credentials,
-    /// This side failed.
+    /// An internal error on the closing side.
     Internal,
-    /// A code of a version that this one does not know.
+    /// A code that this version does not know.
     Other(u64),
 }
 
 /// Which side ended a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClosedBy {
-    /// The other side said so.
+    /// The peer closed the connection.
     Peer,
-    /// This side did, on purpose or because the peer broke the protocol.
+    /// This side closed it, deliberately or because of a protocol violation by the peer.
     Local,
     /// Nothing was heard from the peer for the idle time-out.
     Timeout,
@@ -96,7 +95,7 @@ impl CloseCode {
         }
     }
 
-    /// The code of a number on the wire.
+    /// Decodes a wire number.
     pub const fn from_number(number: u64) -> Self {
         match number {
             0 => Self::Done,
@@ -124,7 +123,7 @@ impl CloseReason {
         Self { code: Some(code), reason: clip(reason).to_owned(), by: ClosedBy::Local }
     }
 
-    /// Reads quinn's verdict; `local` is what this side had said before, if it had.
+    /// Converts quinn's error. `local` is the reason that this side gave, if it closed the connection.
     pub(crate) fn of(error: &ConnectionError, local: Option<&Self>) -> Self {
         let ended = |by, reason: String| Self { code: None, reason, by };
         match error {

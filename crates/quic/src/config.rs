@@ -1,10 +1,9 @@
-//! What an endpoint is made of, and what quinn is given for it.
+//! Endpoint configuration, and its translation into sockets and quinn's server and client settings.
 //!
-//! `endpoint.rs` binds with what is here: the configuration that node and SDK fill in, and its translation into a socket
-//! and into quinn's server and client configurations. Everything that can be wrong at start is a [`BindError`].
+//! The node and the SDK fill in the configuration, and `endpoint.rs` binds with it. Every startup failure is a [`BindError`].
 //!
 //! Invariants
-//! - What arrives before a handshake is accepted is bounded in number and in bytes.
+//! - Pending connection attempts are limited in number and in buffered bytes.
 //! - Listener and dialer use the same transport settings and equally strict TLS.
 
 use std::collections::BTreeMap;
@@ -27,32 +26,32 @@ use crate::tls::{self, TlsError};
 use crate::transport::{Offload, TransportOptions, transport_config};
 use crate::udp;
 
-/// Lanes that a node opens on a connection: three for bursts of small frames, of which a lost packet holds up one, and one for
-/// large frames. 2 to 8 cost the same as one.
+/// Lanes that a node opens per connection: three for bursts of small frames, so that a lost packet stalls only one of them, and
+/// one for large frames. Using 2 to 8 lanes costs no more than using one.
 pub const LANES_NODE: u8 = 4;
 
-/// Lanes that an application opens on a connection, and at most those that a node opens to it, one for small frames and one for
-/// large: it has a connection to every node already, and a node has thousands of them.
+/// Lanes in each direction of a client connection: one for small frames and one for large. The number is low because a client
+/// already has a connection to every node, and a node has thousands of clients.
 pub const LANES_CLIENT: u8 = 2;
 
-/// Frames that an outbox holds, that of small frames and that of large ones: 4 096 × 1 KiB = 4 MiB, some 10 ms of one core's sending.
+/// Capacity of each outbox in frames: 4 096 × 1 KiB = 4 MiB, which one core sends in about 10 ms.
 pub const OUTBOX_FRAMES: usize = 4_096;
 
-/// Incoming attempts that quinn keeps before `accept.rs` sees them, and bytes that it keeps for each and for all.
+/// Maximum connection attempts that quinn queues for `accept.rs`.
 const INCOMING_MAX: usize = 1_024;
 /// Bytes that quinn keeps for one such attempt: a first flight with a long certificate chain is below 16 KiB.
 const INCOMING_BYTES: u64 = 64 * 1_024;
 const INCOMING_BYTES_TOTAL: u64 = 8 * 1_024 * 1_024;
 
-/// What an endpoint is made of.
+/// The configuration of an endpoint.
 #[derive(Clone)]
 pub struct EndpointConfig {
     /// Where to listen; `None` for an endpoint that only dials, from any port. With an `environment` the socket is bound
     /// already, and this only says whether to listen.
     pub listen: Option<SocketAddr>,
-    /// Sockets that share the port of a listener, each with a task that receives. There is one where the system cannot steer packets.
+    /// Number of sockets that share a listener's port, each with its own receive task. Systems without packet steering use one.
     pub sockets: u8,
-    /// The own certificate and key, and the CA that is trusted.
+    /// This endpoint's certificate and key, and the trusted CA.
     pub credentials: Credentials,
     /// Protocols that a listener speaks.
     pub alpns: Vec<Alpn>,
@@ -65,16 +64,16 @@ pub struct EndpointConfig {
     pub lanes: u8,
     /// Frames that each outbox holds.
     pub outbox_frames: usize,
-    /// Connections that a listener accepts from clients.
+    /// Limits on client connections to a listener.
     pub clients: ClientLimits,
-    /// What the keys of stateless resets and connection ids follow from. With the same secret as before a restart, peers learn at
-    /// their next packet that their connections are gone; without one they wait for [`crate::IDLE_TIMEOUT`].
+    /// The secret from which the keys for stateless resets and connection ids are derived. If it is kept across a restart, peers
+    /// learn with their next packet that their connections are gone. Otherwise they wait for [`crate::IDLE_TIMEOUT`].
     pub reset_secret: Option<[u8; 32]>,
     /// Emulated links, for development and tests.
     pub emulator: Option<Arc<LinkEmulator>>,
     /// Starts the endpoint's tasks.
     pub spawner: Spawner,
-    /// Where the endpoint runs, if not on this machine's clock and network: in a simulator.
+    /// A simulated clock and network; `None` uses the machine's.
     pub environment: Option<Environment>,
 }
 
@@ -88,29 +87,29 @@ pub enum BindError {
         addr.port()
     )]
     AddressInUse {
-        /// The address that was asked for.
+        /// The listen address.
         addr: SocketAddr,
     },
     /// The machine has no such address.
     #[error("cannot listen on {addr}: this machine has no such address; `ip addr` lists its own")]
     AddressNotAvailable {
-        /// The address that was asked for.
+        /// The listen address.
         addr: SocketAddr,
     },
-    /// Another failure of the system.
+    /// Any other socket error.
     #[error("cannot open a UDP socket{}: {source}", .addr.map(|a| format!(" on {a}")).unwrap_or_default())]
     Socket {
-        /// The address that was asked for.
+        /// The listen address.
         addr: Option<SocketAddr>,
-        /// What the system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// The credentials do not make a TLS configuration.
+    /// No TLS configuration can be built from the credentials.
     #[error(transparent)]
     Tls(#[from] TlsError),
 }
 
-/// How to dial with each protocol.
+/// quinn's client configuration for each protocol.
 pub(crate) type Dialers = BTreeMap<Alpn, quinn::ClientConfig>;
 
 impl EndpointConfig {
@@ -155,7 +154,7 @@ impl EndpointConfig {
     }
 }
 
-/// The sockets of an endpoint, at least one, in the order of `steering.rs`.
+/// Opens the endpoint's sockets (at least one), in the order in which `steering.rs` numbers them.
 pub(crate) fn open_sockets(
     config: &EndpointConfig,
     runtime: &Arc<SpawnerRuntime>,
@@ -169,7 +168,7 @@ pub(crate) fn open_sockets(
     bound.into_iter().map(open).collect()
 }
 
-/// `plain` behind the emulator, if there is one.
+/// Wraps `plain` in the link emulator, if one is configured.
 fn emulated(
     plain: Arc<dyn AsyncUdpSocket>,
     config: &EndpointConfig,

@@ -1,15 +1,15 @@
-//! Dialing: from an address and an expectation to a connection, or to a sentence that says why not.
+//! Opens outgoing connections and verifies the peer's identity.
 //!
-//! 1. TLS: the server's chain, expiry and use are verified by `tls.rs`; ours are verified by the server.
+//! 1. TLS: `tls.rs` verifies the server's chain, expiry and key usage, and the server verifies ours.
 //! 2. Compare the certified identity with the expectation of the caller (topology or address book).
-//! 3. Wait for the server's first lane. In TLS 1.3 a client is done before the server has looked at the client's
-//!    certificate; the lane is the server's word that it has admitted us. It costs one more half round trip, once.
+//! 3. Wait for the server's first lane, which confirms that it has admitted us. In TLS 1.3 the client's handshake completes
+//!    before the server has checked the client's certificate. The wait adds half a round trip per connection.
 //!
 //! Invariants
 //! - A returned connection is to exactly the expected peer, and the peer has admitted us.
-//! - It takes at most [`CONNECT_DEADLINE`].
-//! - The error tells apart: wait and retry (`Unreachable`, `Closed`), fix certificates (`Auth`), fix the address or
-//!   the topology (`IdentityMismatch`).
+//! - Connecting takes at most [`CONNECT_DEADLINE`].
+//! - The error indicates the remedy: wait and retry (`Unreachable`, `Closed`), fix the certificates (`Auth`), or fix the address
+//!   or the topology (`IdentityMismatch`).
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -56,23 +56,23 @@ pub enum ExpectedPeer {
     },
 }
 
-/// Why there is no connection.
+/// Why a connection attempt failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConnectError {
-    /// Certificates or roles do not fit; repeating it does not help.
+    /// A certificate or role was rejected. Retrying does not help.
     #[error("{addr}: {reason}")]
     Auth {
         /// The address that was dialed.
         addr: SocketAddr,
-        /// Which side refused what.
+        /// Which side rejected the handshake, and why.
         reason: String,
     },
-    /// No answer: no process, a firewall, a partition.
+    /// No response: the node is down, or a firewall or network partition blocks it.
     #[error("{addr} does not answer (waited {waited:?}); is the node running and UDP open?")]
     Unreachable {
         /// The address that was dialed.
         addr: SocketAddr,
-        /// The longest time that was waited.
+        /// An upper bound on the time waited.
         waited: Duration,
     },
     /// Another node or client answered, with a valid certificate.
@@ -92,15 +92,15 @@ pub enum ConnectError {
     Closed {
         /// The address that was dialed.
         addr: SocketAddr,
-        /// How it ended.
+        /// How the connection ended.
         reason: CloseReason,
     },
-    /// This endpoint cannot dial: it is closed, or the address is not one to dial.
+    /// This endpoint is closed, or the address is invalid.
     #[error("cannot dial {addr}: {reason}")]
     Local {
         /// The address that was dialed.
         addr: SocketAddr,
-        /// What is wrong.
+        /// The error message.
         reason: String,
     },
 }
@@ -128,12 +128,12 @@ impl ExpectedPeer {
     }
 }
 
-/// How to dial.
+/// The local endpoint and settings for one connection attempt.
 pub(crate) struct Dialer<'a> {
     pub(crate) endpoint: &'a quinn::Endpoint,
     pub(crate) config: quinn::ClientConfig,
     pub(crate) runtime: &'a SpawnerRuntime,
-    /// The credentials in `config`.
+    /// The generation of the credentials in `config`.
     pub(crate) shown: Generation,
 }
 
@@ -181,7 +181,7 @@ async fn establish(
     Ok(Established { quinn, alpn, certified, shown, sending, receiving, slot: None })
 }
 
-/// Compares the certified identity with the expectation; a mismatch is told to the peer as well.
+/// Checks the peer's identity against `expected`. On a mismatch, closes the connection with the reason.
 fn verify(
     quinn: &quinn::Connection,
     addr: SocketAddr,

@@ -1,17 +1,17 @@
-//! A connection: frames out, frames in, and a certified peer.
+//! A connection that exchanges frames with an authenticated peer.
 //!
 //! Both sides are equal once `connect.rs` or `accept.rs` has established it; the node and the SDK use the same type.
 //!
-//! 1. [`Connection::send`] puts a frame into an outbox and never waits; a full outbox is an answer.
-//! 2. [`Connection::recv_many`] reads the lanes of the peer. What is not read stays bounded: the peer waits.
-//! 3. [`Connection::send_datagram`] sends a few bytes that may be lost, overtake frames and each other, and never wait
-//!    for anything; [`Connection::recv_datagram`] takes the peer's.
+//! 1. [`Connection::send`] queues a frame in an outbox. It never blocks, and returns an error if the outbox is full.
+//! 2. [`Connection::recv_many`] reads the peer's lanes. Flow control limits the amount of unread data.
+//! 3. [`Connection::send_datagram`] sends a short message without blocking. Datagrams may be lost, and may overtake frames and
+//!    each other. [`Connection::recv_datagram`] receives them.
 //! 4. Either side closes with a code and a reason that the other one sees in [`Connection::closed`].
 //!
 //! Invariants
 //! - The identity comes from the verified certificate and never changes.
-//! - Frames keep no order except within a channel ([`Connection::send_on`]), and none is lost while the connection lasts.
-//! - Dropping the last handle closes the connection; what still waits in an outbox is then lost.
+//! - Frames are unordered except within a channel ([`Connection::send_on`]), and none is lost while the connection is open.
+//! - Dropping the last handle closes the connection and discards the frames still queued in its outboxes.
 //!
 //! QUIC's encryption is the only integrity check: a frame that arrives is the frame that was sent.
 
@@ -53,7 +53,7 @@ pub struct Connection {
     pub(crate) handle: Arc<Handle>,
 }
 
-/// Why a frame was not taken for sending. It will not be sent.
+/// Why a frame was not queued. It will not be sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
     /// The outbox holds `limit` frames: the peer or the path is slower than the sender. Try later.
@@ -68,7 +68,7 @@ pub enum SendError {
         /// The bound, in bytes.
         limit: usize,
     },
-    /// A part of the frame is longer than any peer accepts. Trying again is of no use.
+    /// A part of the frame exceeds the protocol's size limit. Retrying does not help.
     #[error("a frame may have {limit} bytes of {part}, this one has {got}")]
     TooLarge {
         /// `meta` or `payload`.
@@ -95,17 +95,17 @@ pub(crate) struct Established {
     pub(crate) quinn: quinn::Connection,
     pub(crate) alpn: Alpn,
     pub(crate) certified: Certified,
-    /// The own credentials that the peer has seen.
+    /// The generation of the credentials that we presented to the peer.
     pub(crate) shown: Generation,
     /// Our first lane, if it is open.
     pub(crate) sending: Option<SendStream>,
     /// The peer's first lane, if its version byte has been read.
     pub(crate) receiving: Option<RecvStream>,
-    /// Its place among the connections of clients, if a client made it.
+    /// The connection's slot, if it was accepted from a client.
     pub(crate) slot: Option<ClientSlot>,
 }
 
-/// What all handles of a connection share.
+/// State shared by all handles of a connection.
 pub(crate) struct Handle {
     pub(crate) link: Arc<Link>,
     alpn: Alpn,
@@ -126,7 +126,7 @@ pub(crate) struct Handle {
     _slot: Option<ClientSlot>,
 }
 
-/// Where frames wait for a writer of lanes.
+/// The queue of frames for one writer task.
 type Outbox = mpsc::Sender<Box<Frame>>;
 
 impl Connection {
@@ -165,9 +165,9 @@ impl Connection {
         Self { handle: Arc::new(handle) }
     }
 
-    /// Puts `frame` into an outbox. Frames keep no order.
+    /// Queues `frame` in an outbox. Frames may arrive in any order.
     ///
-    /// Cost: one compare-and-swap for the room and one slot of a channel; no system call.
+    /// Cost: one compare-and-swap to reserve the bytes and one channel slot; no system call.
     ///
     /// # Errors
     /// [`SendError`]; whatever it is, the frame has not been and will not be sent.
@@ -195,17 +195,17 @@ impl Connection {
         )
     }
 
-    /// Slots of the outbox: how many are free, and how many there are. A frame of at most
-    /// [`SMALL_FRAME_BYTES`](crate::SMALL_FRAME_BYTES) needs nothing else to be taken. Cost: an atomic read.
+    /// Returns the free and the total slots of the outbox for small frames. One free slot is enough to queue a frame of at most
+    /// [`SMALL_FRAME_BYTES`](crate::SMALL_FRAME_BYTES). Cost: an atomic read.
     pub fn slots(&self) -> (usize, usize) {
         (self.handle.small.capacity(), self.handle.outbox_frames)
     }
 
-    /// Waits until there are slots for so many frames, or the connection has ended. For one caller at a time: only the last
-    /// is woken.
+    /// Waits until `frames` outbox slots are free, or the connection has ended. Supports one waiter at a time: only the latest is
+    /// woken.
     ///
     /// # Cancellation
-    /// Loses nothing.
+    /// Cancel safe.
     pub async fn wait_for_slots(&self, frames: usize) {
         let (link, frames) = (&self.handle.link, frames.min(self.handle.outbox_frames));
         poll_fn(|context| {
@@ -219,10 +219,10 @@ impl Connection {
     /// Like [`Self::send`], but waits for room.
     ///
     /// # Errors
-    /// [`SendError::TooLarge`] and [`SendError::Closed`], never the full ones.
+    /// Only [`SendError::TooLarge`] and [`SendError::Closed`].
     ///
     /// # Cancellation
-    /// Dropping the future before it resolves leaves the frame unsent and its room free.
+    /// If the future is dropped early, the frame is not sent and its reserved space is released.
     pub async fn send_wait(&self, frame: Frame) -> Result<(), SendError> {
         let (outbox, room) = self.prepare(&frame)?;
         let permits = self.handle.link.outbox_room.acquire_many(room).await;
@@ -236,33 +236,34 @@ impl Connection {
     /// The next frame of any of the peer's lanes; `None` once the connection has ended and all have been taken.
     ///
     /// # Cancellation
-    /// Loses nothing. Several callers share the frames among them.
+    /// Cancel safe. With concurrent callers, each frame goes to one of them.
     pub async fn recv(&self) -> Option<Frame> {
         let mut frames = Vec::with_capacity(1);
         self.recv_many(&mut frames, 1).await;
         frames.pop()
     }
 
-    /// Appends what has arrived, at most `limit` frames, to `frames` and returns how many; waits for the first. 0 means
-    /// that the connection has ended.
+    /// Waits for at least one frame, appends up to `limit` to `frames`, and returns their number. Returns 0 once the connection
+    /// has ended.
     ///
     /// The caller's task reads the lanes itself: it is woken once per burst, and nothing is queued in between.
     ///
     /// # Cancellation
-    /// Loses nothing.
+    /// Cancel safe.
     pub async fn recv_many(&self, frames: &mut Vec<Frame>, limit: usize) -> usize {
         let mut inbound = self.handle.inbound.lock().await;
         poll_fn(|context| inbound.poll_frames(context, &self.handle.link, (&mut *frames, limit)))
             .await
     }
 
-    /// Sends `datagram` at most once: it may be lost without a notice. What waits longer than the buffer lasts is lost.
+    /// Sends `datagram` at most once; it may be lost silently. When the send buffer is full, the oldest datagrams are dropped.
     ///
     /// # Errors
     /// [`SendError::TooLarge`] beyond [`DATAGRAM_BYTES_MAX`], [`SendError::Closed`].
     pub fn send_datagram(&self, datagram: Bytes) -> Result<(), SendError> {
         check_part("datagram", datagram.len(), DATAGRAM_BYTES_MAX)?;
-        // What else can be wrong: the peer takes none, or the path is narrower than QUIC's least. It is lost either way.
+        // On an open connection, this fails only if the peer accepts no datagrams or the MTU is below QUIC's minimum. Both count
+        // as loss.
         match self.handle.link.quinn.send_datagram(datagram) {
             Ok(()) => Ok(()),
             Err(_) if self.handle.link.quinn.close_reason().is_some() => Err(SendError::Closed),
@@ -276,12 +277,12 @@ impl Connection {
     /// The next datagram; `None` once the connection has ended.
     ///
     /// # Cancellation
-    /// Loses nothing.
+    /// Cancel safe.
     pub async fn recv_datagram(&self) -> Option<Bytes> {
         self.handle.link.quinn.read_datagram().await.ok()
     }
 
-    /// What went over the path so far.
+    /// Packet and byte counts since the connection was opened.
     pub fn path(&self) -> PathStatistics {
         let stats = self.handle.link.quinn.stats();
         PathStatistics {
@@ -307,17 +308,17 @@ impl Connection {
         crate::certified::chain(&self.handle.link.quinn)
     }
 
-    /// When the peer's certificate ends.
+    /// When the peer's certificate expires.
     pub fn not_after(&self) -> WallTime {
         self.handle.certified.not_after
     }
 
-    /// When the first of both sides' certificates ends, and a peer may close the connection.
+    /// The earlier expiry time of the two sides' certificates. After it, either side may close the connection.
     pub fn ends_at(&self) -> WallTime {
         self.not_after().min(self.handle.shown.not_after())
     }
 
-    /// Whether this side has loaded another certificate since the connection was made: a new connection would show those.
+    /// Whether this side has loaded a new certificate since the handshake. Only a new connection would present it.
     pub fn is_outdated(&self) -> bool {
         self.handle.shown.is_outdated()
     }
@@ -332,10 +333,10 @@ impl Connection {
         self.handle.alpn
     }
 
-    /// QUIC's estimate of the round trip, as of the last frames that came.
+    /// QUIC's RTT estimate, cached while receiving frames.
     ///
-    /// Cost: an atomic read. The estimate itself is behind the lock under which packets are made and read, and routing
-    /// asks for it several times per request.
+    /// Cost: an atomic read. Routing needs the RTT several times per request, and reading it from quinn takes the lock that
+    /// packet processing uses.
     pub fn rtt(&self) -> Duration {
         self.handle.link.rtt()
     }
@@ -350,14 +351,14 @@ impl Connection {
     /// Waits until the connection has ended and says how.
     ///
     /// # Cancellation
-    /// Loses nothing.
+    /// Cancel safe.
     pub async fn closed(&self) -> CloseReason {
         let error = self.handle.link.quinn.closed().await;
         CloseReason::of(&error, self.handle.link.local.get())
     }
 
-    /// Closes the connection at once and tells the peer why; what waits in the outboxes is lost. Only the first call
-    /// has an effect.
+    /// Closes the connection immediately, sends the reason to the peer, and discards queued frames. Only the first call has an
+    /// effect.
     pub fn close(&self, code: CloseCode, reason: &str) {
         self.handle.link.close(code, reason);
     }
@@ -390,7 +391,7 @@ impl Connection {
 }
 
 impl Handle {
-    /// The outbox of large frames: they share one lane, so that they do not share the path.
+    /// The outbox for large frames. They use a single lane, so they are sent one after another and do not compete for bandwidth.
     fn large(&self) -> &Outbox {
         self.large.get_or_init(|| self.start_lane(None))
     }
@@ -401,7 +402,7 @@ impl Handle {
     }
 }
 
-/// Lanes that this side opens: to an application no more than it opens itself, however many this side opens to its peers.
+/// The number of lanes that this side opens. Client connections are capped at `LANES_CLIENT`, whatever is configured for peers.
 fn lanes_of(alpn: Alpn, options: LaneOptions) -> u8 {
     let lanes = match alpn {
         Alpn::Client => options.lanes.min(LANES_CLIENT),

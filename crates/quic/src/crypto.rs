@@ -1,4 +1,4 @@
-//! The one place that names the cryptography: aws-lc-rs, TLS 1.3 suites, AES-128-GCM first.
+//! Selects all cryptography: aws-lc-rs and the TLS 1.3 cipher suites, with AES-128-GCM preferred.
 //!
 //! The provider is passed explicitly everywhere, so no process-wide default has to be installed and a second
 //! provider in the dependency tree can never be picked by accident.
@@ -25,7 +25,7 @@ pub fn provider() -> Arc<CryptoProvider> {
     })
 }
 
-/// SHA-256 of a certificate in DER: what operators compare over the telephone.
+/// The SHA-256 fingerprint of a DER certificate, which operators compare out of band.
 pub fn fingerprint(certificate: &[u8]) -> [u8; 32] {
     digest(certificate)
 }
@@ -33,7 +33,7 @@ pub fn fingerprint(certificate: &[u8]) -> [u8; 32] {
 /// SHA-256.
 ///
 /// # Panics
-/// Never: the suite whose hash it borrows is one of TLS 1.3.
+/// Never: the cipher suite that supplies the hash function is a TLS 1.3 suite.
 pub(crate) fn digest(bytes: &[u8]) -> [u8; 32] {
     let suite = aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256.tls13();
     let digest = suite.map(|suite| suite.common.hash_provider.hash(bytes));
@@ -41,12 +41,12 @@ pub(crate) fn digest(bytes: &[u8]) -> [u8; 32] {
     bytes.expect("SHA-256 of a TLS 1.3 suite has 32 bytes")
 }
 
-/// The key behind the tokens of stateless resets.
+/// The key for stateless reset tokens.
 pub(crate) fn reset_key(secret: &[u8; 32]) -> Arc<dyn HmacKey> {
     Arc::new(hmac::Key::new(hmac::HMAC_SHA256, secret))
 }
 
-/// The key behind the tokens of Retry packets.
+/// The key for Retry tokens.
 pub(crate) fn token_key(secret: &[u8; 32]) -> Arc<dyn HandshakeTokenKey> {
     Arc::new(hkdf::Salt::new(hkdf::HKDF_SHA256, &[]).extract(secret))
 }

@@ -1,14 +1,14 @@
 //! An endpoint: one UDP port that listens, dials, or both.
 //!
-//! The only way into this crate: a node binds one with an address, the SDK one without.
+//! This is the crate's entry point. A node binds an endpoint with a listen address, the SDK one without.
 //!
 //! 1. Bind the sockets (`steering.rs`), wrap each in an emulator if there is one, hand it to quinn.
-//! 2. If it listens, one task for each socket works on first packets (`accept.rs`); [`Endpoint::accept`] takes what it admits.
+//! 2. A listener runs an acceptor task per socket (`accept.rs`). [`Endpoint::accept`] returns the admitted connections.
 //! 3. [`Endpoint::connect`] dials and verifies (`connect.rs`).
-//! 4. [`Endpoint::set_credentials`] swaps certificates for handshakes to come. Live connections keep theirs; the caller
+//! 4. [`Endpoint::set_credentials`] replaces the certificates for future handshakes. Open connections keep theirs; the caller
 //!    replaces those that [are outdated](Connection::is_outdated).
-//! 5. [`Endpoint::revoke`] has certificates refused from now on.
-//! 6. [`Endpoint::close_invalid`] ends connections whose peers would not be let in again (`validity.rs`).
+//! 5. [`Endpoint::revoke`] adds revocation lists for future handshakes.
+//! 6. [`Endpoint::close_invalid`] closes connections whose peer certificate is no longer valid (`validity.rs`).
 //!
 //! Invariants
 //! - An endpoint never changes its identity: reloaded credentials name the same one.
@@ -51,8 +51,8 @@ use crate::tls::{self, TlsError};
 use crate::transport::{LANES_MAX, PACKET_BYTES_MAX, TransportOptions};
 use crate::validity::{Ended, Look, Open, PeerVerifier};
 
-/// How long an address is waited for before the next one of the same peer is dialled, too. Longer than most round trips, so that a peer
-/// that answers does not get two connections.
+/// Delay before a peer's next address is dialed in parallel. It exceeds most RTTs, so a responsive peer does not get two
+/// connections.
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(300);
 
 /// A UDP port with its connections. Cheap to clone; dropping the last handle closes it.
@@ -64,7 +64,7 @@ pub struct Endpoint {
 /// Why credentials were not replaced; the old ones stay in use.
 #[derive(Debug, thiserror::Error)]
 pub enum ReloadError {
-    /// They have another identity.
+    /// The new certificate has a different identity.
     #[error("the new certificate is for {offered}, this endpoint is {ours}")]
     Identity {
         /// The identity of the endpoint.
@@ -72,10 +72,10 @@ pub enum ReloadError {
         /// The identity in the new certificate.
         offered: Box<Identity>,
     },
-    /// They do not make a TLS configuration.
+    /// No TLS configuration can be built from the new credentials.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// Their lists of revoked certificates are too long, together with those that there are.
+    /// The new and the existing revocation lists together exceed the size limit.
     #[error(transparent)]
     Revocation(#[from] RevocationError),
 }
@@ -179,10 +179,10 @@ impl Endpoint {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// Dials `addr` and establishes a connection to `expected`; at most `CONNECT_DEADLINE`.
+    /// Connects to `addr` and verifies that the peer is `expected`. Takes at most `CONNECT_DEADLINE`.
     ///
     /// # Errors
-    /// [`ConnectError`] tells apart what to fix and whether to try again.
+    /// [`ConnectError`] indicates what to fix and whether to retry.
     pub async fn connect(
         &self,
         addr: SocketAddr,
@@ -209,11 +209,11 @@ impl Endpoint {
         Ok(connection)
     }
 
-    /// Dials the addresses of one peer and returns the first connection. A peer that has several is often reachable at one only: the
-    /// next address has its turn when the last one failed, or did not answer within `NEXT_ADDRESS_AFTER`.
+    /// Dials the addresses of one peer and returns the first connection established. Often only one of them is reachable, so the
+    /// next address is tried when an attempt fails or gets no response within `NEXT_ADDRESS_AFTER`.
     ///
     /// # Errors
-    /// Why none can be reached: one error for each address.
+    /// One error per address, if all attempts fail.
     pub async fn connect_any(
         &self,
         addrs: &[SocketAddr],
@@ -247,7 +247,7 @@ impl Endpoint {
     /// endpoint that only dials.
     ///
     /// # Cancellation
-    /// Loses nothing.
+    /// Cancel safe.
     pub async fn accept(&self) -> Option<Result<Connection, AcceptError>> {
         self.inner.ready.lock().await.recv().await
     }
@@ -281,7 +281,8 @@ impl Endpoint {
         Ok(())
     }
 
-    /// Refuses what is on those of `lists` that the issuer of the certificate has signed. Live connections are not touched.
+    /// Adds revocation lists for future handshakes. A list applies to a certificate only if the certificate's issuer signed it.
+    /// Open connections are unaffected.
     ///
     /// # Errors
     /// [`RevocationError`]; nothing has changed.
@@ -290,12 +291,12 @@ impl Endpoint {
         self.inner.revocations.add(trusted.revoked())
     }
 
-    /// The lists that handshakes go by.
+    /// The revocation lists currently in effect.
     pub fn revoked(&self) -> Revoked {
         self.inner.revocations.current()
     }
 
-    /// Clients that are connected with certificates that end before `end`, and when these end.
+    /// The connected clients whose certificates expire before `end`, each with its earliest expiry time.
     pub fn clients_until(&self, end: WallTime) -> BTreeMap<Identity, WallTime> {
         self.inner.open.clients_until(end)
     }
@@ -310,10 +311,10 @@ impl Endpoint {
         self.inner.open.verifier()
     }
 
-    /// The address of the sockets; the way to learn a port of the system's choice.
+    /// The bound address, including the port that the operating system assigned.
     ///
     /// # Errors
-    /// What the system says.
+    /// The operating system's error.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.inner.socket(0).local_addr()
     }
@@ -323,7 +324,7 @@ impl Endpoint {
         self.inner.close(code, reason);
     }
 
-    /// Waits until all connections have said goodbye; at most three time-outs of the slowest.
+    /// Waits until all connections have finished closing, which takes at most three probe timeouts of the slowest one.
     pub async fn wait_idle(&self) {
         for socket in &self.inner.sockets {
             socket.wait_idle().await;

@@ -1,7 +1,7 @@
-//! A given environment: an endpoint on another clock, socket, executor and source of random numbers.
+//! Runs an endpoint on an injected clock, socket, executor and random number source.
 //!
-//! The simulator runs the shipped endpoint on virtual time. Everything that an ordinary endpoint takes from the machine
-//! then comes from an [`Environment`]; `config.rs` and `tls.rs` ask [`Sources`], which knows both cases.
+//! The simulator runs the production endpoint on virtual time. Everything that an endpoint normally gets from the machine then
+//! comes from an [`Environment`]. `config.rs` and `tls.rs` use [`Sources`], which covers both cases.
 //!
 //! ```text
 //! what                                     machine               environment
@@ -16,7 +16,7 @@
 //!
 //! Invariants
 //! - With an environment no tokio runtime is needed, and none is used if there happens to be one.
-//! - What TLS draws changes no length and no decision, as long as certificates are of one size and signed with Ed25519.
+//! - TLS randomness affects no message length and no decision, provided that certificates have equal sizes and use Ed25519.
 //! - Equal seeds give equal keys: for tests only. An attacker who guesses the seed can reset connections.
 
 use std::fmt;
@@ -33,28 +33,28 @@ use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
 
 use crate::crypto;
 
-/// Bytes of a connection id that are drawn.
+/// Number of random bytes in a connection id.
 const NONCE_BYTES: usize = 3;
 
-/// Bytes of a connection id: 3 drawn, 5 that show that we made it. The shape of quinn's own ids.
+/// Length of a connection id: 3 random bytes and a 5-byte signature, as in quinn's own ids.
 const CONNECTION_ID_BYTES: usize = 8;
 
-/// Bytes of the id that a dialer gives the listener for its first packets: the longest there is, as quinn does.
+/// Length of the initial destination connection id that a dialer picks: the maximum, as in quinn.
 const FIRST_ID_BYTES: usize = 20;
 
 /// A wall clock.
 pub type WallClock = Arc<dyn Fn() -> WallTime + Send + Sync>;
 
-/// Where an endpoint runs, if not on the machine itself.
+/// Simulated replacements for the machine's clocks, socket and randomness.
 #[derive(Clone)]
 pub struct Environment {
-    /// Timers and monotonic time. Tasks come from the endpoint's spawner all the same.
+    /// Timers and monotonic time. Tasks are still started by the endpoint's spawner.
     pub runtime: Arc<dyn quinn::Runtime>,
     /// The bound socket.
     pub socket: Arc<dyn AsyncUdpSocket>,
-    /// What everything that quinn draws follows from. Two endpoints, and two lives of one, need two seeds.
+    /// The seed for all of quinn's randomness. Use a different one for each endpoint and each restart.
     pub seed: [u8; 32],
-    /// The clock that judges certificates.
+    /// The clock for checking certificate validity.
     pub wall: WallClock,
 }
 
@@ -65,13 +65,13 @@ pub(crate) enum Sources {
     Given(Arc<Given>),
 }
 
-/// Random numbers and wall time that the owner of the endpoint gave.
+/// The randomness and wall clock of a simulated environment.
 pub(crate) struct Given {
     seed: [u8; 32],
     wall: WallClock,
-    /// Draws connection ids.
+    /// Generates connection ids.
     ids: SplitMix64,
-    /// Marks our own connection ids.
+    /// Signs our connection ids.
     id_key: u64,
 }
 
@@ -87,7 +87,7 @@ impl Sources {
         Self::Given(Arc::new(Given { seed, wall, ids: SplitMix64::new(ids), id_key }))
     }
 
-    /// quinn's settings of the endpoint itself. On a machine its keys follow from `secret`.
+    /// quinn's endpoint settings. Outside a simulation, the keys are derived from `secret`.
     pub(crate) fn endpoint_config(
         &self,
         secret: &[u8; 32],
@@ -124,7 +124,7 @@ impl Sources {
         config
     }
 
-    /// The clock by which TLS judges certificates.
+    /// The clock for checking certificate validity.
     pub(crate) fn time_provider(&self) -> Arc<dyn TimeProvider> {
         match self {
             Self::Machine => Arc::new(DefaultTimeProvider),
@@ -138,7 +138,7 @@ impl Given {
         derive(&self.seed, label)
     }
 
-    /// An id that stands for a listener until it has named its own.
+    /// Generates the destination connection id that is used until the listener has chosen its own.
     pub(crate) fn first_id(&self) -> ConnectionId {
         let mut bytes = [0; FIRST_ID_BYTES];
         for part in bytes.chunks_mut(size_of::<u64>()) {
@@ -149,7 +149,7 @@ impl Given {
         ConnectionId::new(&bytes)
     }
 
-    /// An id of ours: what was drawn, and a mark that only the key can make.
+    /// Builds a local connection id: `nonce`, followed by its keyed hash.
     pub(crate) fn own_id(&self, nonce: [u8; NONCE_BYTES]) -> [u8; CONNECTION_ID_BYTES] {
         let [a, b, c] = nonce;
         let drawn = u64::from_le_bytes([a, b, c, 0, 0, 0, 0, 0]);
@@ -158,7 +158,8 @@ impl Given {
     }
 }
 
-/// Settings of an endpoint whose successor knows its connection ids, and can reset its connections.
+/// Endpoint settings with keys that survive a restart, so the new process recognizes old connection ids and can send stateless
+/// resets.
 ///
 /// Each socket has its own keys. Otherwise a packet replayed to another socket would be answered with the token that ends its
 /// connection (RFC 9000, section 21.11). The first socket has the keys of earlier releases.
@@ -180,13 +181,13 @@ fn socket_secret(secret: &[u8; 32], socket: usize) -> [u8; 32] {
     if socket == 0 { *secret } else { derive(secret, &format!("socket {socket}")) }
 }
 
-/// A key of its own for every purpose.
+/// Derives a separate key for each `label`.
 fn derive(seed: &[u8; 32], label: &str) -> [u8; 32] {
     crypto::digest(&[seed, label.as_bytes()].concat())
 }
 
-/// Connection ids from the seed. An id of another life is told apart by its mark and ignored, as quinn's own generator
-/// does: a process that was killed does not answer for its successor.
+/// Generates connection ids from the seed. As with quinn's generator, an id from before a restart fails the signature check and
+/// is ignored, so a process does not answer packets for its killed predecessor.
 struct ConnectionIds {
     given: Arc<Given>,
 }
@@ -213,7 +214,7 @@ impl ConnectionIdGenerator for ConnectionIds {
     }
 }
 
-/// The given wall clock, for quinn and for rustls.
+/// Adapts the simulated wall clock to quinn and rustls.
 struct GivenTime {
     wall: WallClock,
 }

@@ -1,4 +1,4 @@
-//! Which of the own credentials a connection was made with: the latest, or earlier ones.
+//! Tracks whether a connection was opened with this endpoint's current certificate or an earlier one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use atoll_protocol::time::WallTime;
 use parking_lot::RwLock;
 
-/// The own credentials by number, which grows when others are loaded. Cheap to clone.
+/// A counter that is incremented whenever the endpoint loads a new certificate. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Generations {
     latest: Arc<Latest>,
@@ -18,7 +18,7 @@ struct Latest {
     not_after: RwLock<WallTime>,
 }
 
-/// The own credentials of one connection.
+/// Identifies the local certificate that one connection uses.
 #[derive(Clone, Debug)]
 pub(crate) struct Generation {
     number: u64,
@@ -27,20 +27,20 @@ pub(crate) struct Generation {
 }
 
 impl Generations {
-    /// The first, which end at `not_after`.
+    /// Starts at generation 0, with a certificate that expires at `not_after`.
     pub(crate) fn first(not_after: WallTime) -> Self {
         let latest = Latest { number: AtomicU64::new(0), not_after: RwLock::new(not_after) };
         Self { latest: Arc::new(latest) }
     }
 
-    /// That of a connection that is about to be made.
+    /// The generation for a new connection.
     pub(crate) fn latest(&self) -> Generation {
-        // The number first: if others come meanwhile, the connection counts as outdated.
+        // Read the number first, so that a concurrent reload leaves the connection marked as outdated.
         let number = self.latest.number.load(Ordering::Acquire);
         Generation { number, not_after: *self.latest.not_after.read(), all: self.clone() }
     }
 
-    /// Others are shown from now on, which end at `not_after`.
+    /// Starts the next generation, with a certificate that expires at `not_after`.
     pub(crate) fn begin_next(&self, not_after: WallTime) {
         *self.latest.not_after.write() = not_after;
         self.latest.number.fetch_add(1, Ordering::Release);
@@ -48,12 +48,12 @@ impl Generations {
 }
 
 impl Generation {
-    /// Whether this side shows others by now. Cost: an atomic read.
+    /// Whether a newer certificate has been loaded. Cost: an atomic read.
     pub(crate) fn is_outdated(&self) -> bool {
         self.number < self.all.latest.number.load(Ordering::Acquire)
     }
 
-    /// When they end.
+    /// When this generation's certificate expires.
     pub(crate) fn not_after(&self) -> WallTime {
         self.not_after
     }

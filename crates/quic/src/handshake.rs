@@ -1,7 +1,7 @@
-//! What dialers and listeners have in common: the identity of the peer, and why a handshake failed, in words.
+//! Handshake code shared by dialers and listeners: reads the peer's identity, and explains failures.
 //!
-//! QUIC reports a failed handshake as a number and a text of the TLS library. Operators get a sentence that says which
-//! side refused what, with the library's text behind it:
+//! QUIC reports a failed handshake as an error code and a message from the TLS library. For operators, this module prefixes that
+//! message with which side refused and why:
 //!
 //! | seen here | means |
 //! |---|---|
@@ -19,15 +19,15 @@ use crate::alpn::Alpn;
 use crate::certified::{self, Certified, CertifiedError};
 use crate::close::{CloseCode, CloseReason, ClosedBy};
 
-/// First QUIC error code that carries a TLS alert, and the number of alerts.
+/// The QUIC error codes that carry a TLS alert.
 const CRYPTO_ERRORS: std::ops::Range<u64> = 0x100..0x200;
 
-/// A failed handshake, by what the caller can do about it.
+/// A handshake failure, classified by what the caller can do about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
-    /// Certificates or roles do not fit: repeating it does not help.
+    /// A certificate or role was rejected. Retrying does not help.
     Auth(String),
-    /// No answer came.
+    /// The peer did not respond.
     Silence,
     /// The peer or QUIC ended it for another reason.
     Closed(CloseReason),
@@ -39,12 +39,12 @@ pub(crate) fn negotiated(quinn: &quinn::Connection) -> Option<Alpn> {
     Alpn::from_bytes(&data.protocol?)
 }
 
-/// What the peer's own certificate says.
+/// Reads the identity and expiry time from the peer's leaf certificate.
 pub(crate) fn certified(quinn: &quinn::Connection) -> Result<Certified, CertifiedError> {
     certified::read(certified::chain(quinn).first().ok_or(CertifiedError::Missing)?)
 }
 
-/// Puts a failed handshake into words.
+/// Classifies a handshake error and adds a readable message.
 pub(crate) fn explain(error: &ConnectionError) -> Failure {
     let reason = CloseReason::of(error, None);
     match error {
@@ -73,7 +73,7 @@ pub(crate) fn explain(error: &ConnectionError) -> Failure {
     }
 }
 
-/// Tells a refusal of an identity from other closes.
+/// Distinguishes an authentication failure from other close reasons.
 pub(crate) fn refused(reason: CloseReason) -> Failure {
     match (reason.by, reason.code) {
         (
@@ -96,7 +96,7 @@ fn alert(code: TransportErrorCode) -> Option<u64> {
     CRYPTO_ERRORS.contains(&code).then(|| code - CRYPTO_ERRORS.start)
 }
 
-/// What a TLS alert says about a certificate or a protocol.
+/// A readable description of a TLS alert.
 fn meaning(alert: u64) -> &'static str {
     match alert {
         42 => "the certificate is not acceptable",
@@ -105,7 +105,7 @@ fn meaning(alert: u64) -> &'static str {
         45 => "the certificate has expired",
         46 => "the certificate is not valid here",
         48 => "the certificate is signed by a CA that is not trusted",
-        // Two CAs of the same name, one of which is trusted: a cluster whose CA was created anew.
+        // The issuer has the name of a trusted CA but a different key, as happens after a cluster's CA is recreated.
         51 => "the certificate is not signed by the CA of that name that is trusted",
         116 => "no certificate was presented",
         120 => "the protocol is not spoken on this port",

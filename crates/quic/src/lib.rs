@@ -7,12 +7,12 @@
 //!   Endpoint::bind ──┬── connect ── TLS, expected identity, admitted ──┐
 //!                    └── accept ─── caps, TLS, cluster, role ──────────┤
 //!                                                                      ▼
-//!          send ─► outbox per lane ─► writer ═══ QUIC ═══ reader ─► inbox ─► recv
+//!                            send ─► outbox ─► writer ═══ QUIC ═══ reader ─► recv
 //! ```
 //!
 //! Invariants
 //! - There is no plaintext, no optional client certificate, no 0-RTT, no resumption (promise P10).
-//! - Every queue has a bound in frames and in bytes, and reaching it has a name (promise P9).
+//! - Every queue is limited in frames and in bytes, and reaching a limit is reported by name (promise P9).
 //! - Nothing that a peer sends can panic, or allocate beyond a length that was checked first.
 //! - All tasks come from the owner's [`Spawner`] and end by themselves.
 //! - With an [`Environment`] an endpoint needs no tokio runtime and reads no clock of the machine.

@@ -1,16 +1,16 @@
-//! Certificates that are refused before their end: what their CA has put on a signed list.
+//! Certificate revocation lists (CRLs).
 //!
-//! Handshakes go by [`Revoked`], and so does [`Endpoint::close_invalid`](crate::Endpoint::close_invalid). Handing out,
-//! keeping and spreading lists is up to the node.
+//! Handshakes and [`Endpoint::close_invalid`](crate::Endpoint::close_invalid) check certificates against [`Revoked`]. The node is
+//! responsible for serving, storing and distributing the lists.
 //!
-//! 1. A list is read from PEM: who issued it, its number, and the serial numbers on it.
+//! 1. A list is parsed from PEM: its issuer, its CRL number and the revoked serial numbers.
 //! 2. A list that names a trusted root must have its signature. Other lists may be of an intermediate CA, which only a peer's chain
 //!    contains: they are kept, and verified against that chain when they name one of its certificates.
-//! 3. Two sets of lists are joined: a list stays unless one that is as new has everything that is on it.
+//! 3. When two sets are merged, a list is dropped if one that is at least as new contains all its entries.
 //!
 //! Invariants
-//! - What was revoked stays revoked, whatever lists its CA issues later and in whatever order they come.
-//! - A set has at most [`LISTS_MAX`] lists of a CA, the newest.
+//! - A revoked certificate stays revoked, regardless of later lists from its CA and of the order in which lists arrive.
+//! - A set keeps only the newest [`LISTS_MAX`] lists per CA.
 //!
 //! Source: RFC 5280 §5 (certificate revocation lists).
 
@@ -29,10 +29,10 @@ use x509_parser::revocation_list::CertificateRevocationList;
 use crate::certified::{self, wall};
 use crate::crypto;
 
-/// Lists of one CA. There is one, unless several were signed without knowledge of each other.
+/// Maximum lists per CA. Normally there is one; there are more only if they were issued independently of each other.
 const LISTS_MAX: usize = 8;
 
-/// Longest set of lists in PEM, in bytes: 20 000 certificates.
+/// Maximum size of a set of lists in PEM: enough for 20 000 certificates.
 pub const REVOKED_BYTES_MAX: usize = 1_024 * 1_024;
 
 /// Signed lists of revoked certificates. Cheap to clone.
@@ -46,11 +46,11 @@ pub struct Revoked {
 pub struct RevocationList {
     /// The name of the CA, in DER.
     issuer: Vec<u8>,
-    /// Tells apart the keys of CAs with the same name: the authority key identifier.
+    /// The authority key identifier, which distinguishes CAs with the same name.
     issuer_key: Vec<u8>,
-    /// Grows with each list of the CA.
+    /// The CRL number, which increases with each list that the CA issues.
     number: u128,
-    /// Serial numbers, and since when they are revoked.
+    /// The revocation time of each serial number.
     serials: BTreeMap<Vec<u8>, WallTime>,
     der: Vec<u8>,
 }
@@ -58,24 +58,24 @@ pub struct RevocationList {
 /// Why lists cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RevocationError {
-    /// It is no list.
+    /// The input is not a valid CRL.
     #[error("it is not a list of revoked certificates: {problem}")]
     Unreadable {
-        /// What the parser met.
+        /// The parser's error message.
         problem: String,
     },
-    /// The signature is not that of the CA that it names.
+    /// The list is not signed by the CA that it names as its issuer.
     #[error("the list of {issuer} is not signed by it")]
     Signature {
         /// The CA's name.
         issuer: String,
     },
-    /// There is too much of it.
+    /// The lists exceed the size limit.
     #[error("the lists have more than {REVOKED_BYTES_MAX} bytes")]
     TooLong,
 }
 
-/// The lists that an endpoint goes by. Cheap to clone: all clones are one.
+/// The revocation lists in effect on an endpoint. Clones are cheap and share the lists.
 #[derive(Clone, Debug)]
 pub(crate) struct Revocations {
     current: Arc<RwLock<Revoked>>,
@@ -87,7 +87,7 @@ impl Revoked {
     /// Reads the lists in a PEM text. Verifies no signature.
     ///
     /// # Errors
-    /// [`RevocationError::Unreadable`]; a text without any list is none, too.
+    /// [`RevocationError::Unreadable`] if the text is malformed or contains no list; `TooLong` if it exceeds the size limit.
     pub fn from_pem(pem: &[u8]) -> Result<Self, RevocationError> {
         let unreadable = |problem: &dyn fmt::Display| RevocationError::Unreadable {
             problem: problem.to_string(),
@@ -112,7 +112,7 @@ impl Revoked {
         self.lists.iter().map(section).collect()
     }
 
-    /// What is on these lists or on those of `other`.
+    /// Merges these lists with those of `other`.
     ///
     /// # Errors
     /// [`RevocationError::TooLong`].
@@ -134,13 +134,13 @@ impl Revoked {
         &self.lists
     }
 
-    /// SHA-256 of all lists: equal ones are equal lists.
+    /// The SHA-256 of all lists, for comparing sets.
     pub fn digest(&self) -> [u8; 32] {
         let ders: Vec<u8> = self.lists.iter().flat_map(|list| list.der.iter().copied()).collect();
         crypto::digest(&ders)
     }
 
-    /// Since when a certificate in DER is revoked; `None` if it is not, or cannot be read.
+    /// When a DER certificate was revoked; `None` if it is not revoked or cannot be parsed.
     pub fn since(&self, certificate: &[u8]) -> Option<WallTime> {
         if self.is_empty() {
             return None;
@@ -179,7 +179,7 @@ impl Revoked {
     /// Verifies the lists that name one of `roots`.
     ///
     /// # Errors
-    /// [`RevocationError::Signature`] if one has not signed its list.
+    /// [`RevocationError::Signature`] if a list is not signed by the root that it names.
     pub(crate) fn verify(&self, roots: &[CertificateDer<'_>]) -> Result<(), RevocationError> {
         for list in &*self.lists {
             let parsed = roots.iter().filter_map(|root| certified::parse(root).ok());
@@ -195,7 +195,7 @@ impl Revoked {
         Ok(())
     }
 
-    /// The lists that add something, in an order that does not depend on how they came.
+    /// Drops redundant lists, and sorts the rest into a canonical order.
     fn of(mut lists: Vec<RevocationList>) -> Self {
         let order = |list: &RevocationList| (list.issuer.clone(), list.number, list.serials.len());
         lists.sort_by(|a, b| (order(b), &b.der).cmp(&(order(a), &a.der)));
@@ -230,17 +230,17 @@ impl RevocationList {
         Ok(Self { issuer, issuer_key, number, serials, der: der.to_vec() })
     }
 
-    /// Grows with each list of the CA.
+    /// The CRL number, which increases with each list that the CA issues.
     pub fn number(&self) -> u128 {
         self.number
     }
 
-    /// Serial numbers of the certificates on it, big-endian, and since when they are revoked.
+    /// The revoked serial numbers (big-endian), with their revocation times.
     pub fn serials(&self) -> &BTreeMap<Vec<u8>, WallTime> {
         &self.serials
     }
 
-    /// Whether the CA with this certificate in DER has issued it.
+    /// Whether the list names the DER certificate `ca` as its issuer. Does not verify the signature.
     pub fn is_of(&self, ca: &[u8]) -> bool {
         certified::parse(ca).is_ok_and(|ca| ca.subject().as_raw() == self.issuer)
     }
@@ -265,7 +265,7 @@ impl Revocations {
         Self { current: Arc::clone(&self.current), roots }
     }
 
-    /// Goes by `revoked`, too.
+    /// Merges `revoked` into the current lists.
     pub(crate) fn add(&self, revoked: &Revoked) -> Result<(), RevocationError> {
         let mut current = self.current.write();
         *current = current.join(revoked)?;

@@ -1,15 +1,14 @@
-//! Where tasks and timers come from: the spawner that the owner of an endpoint passes in, and a runtime.
+//! Tasks and timers: combines a runtime with the spawner that the endpoint's owner supplies.
 //!
-//! The node spawns through `tasks.rs` (named, joined, a panic stops the process); the SDK passes a plain function.
-//! quinn's own drivers go through the same door, because a panic in one of them would leave a process that is alive
-//! but deaf.
+//! The node spawns through `tasks.rs` (tasks are named and joined, and a panic stops the process); the SDK passes a plain
+//! function. quinn's drivers use the same spawner, because an unnoticed panic in one would leave the process running but
+//! unreachable.
 //!
 //! Invariants
 //! - This crate never spawns in any other way, and neither does quinn on its behalf.
-//! - Every timer and every `now` of this crate and of quinn is the endpoint's runtime's: tokio's, or that of its
-//!   `Environment`.
-//! - Every task ends by itself after its endpoint was closed or dropped; none needs to be cancelled. A spawner that
-//!   cancels tasks before `Endpoint::wait_idle` cuts off the goodbyes to the peers.
+//! - This crate and quinn get all timers and monotonic time from the endpoint's runtime: tokio, or that of its `Environment`.
+//! - Every task exits after its endpoint is closed or dropped, so none needs to be cancelled. Cancelling tasks before
+//!   `Endpoint::wait_idle` returns can prevent close frames from reaching the peers.
 //!
 //! Task names: `quic.driver` (one per socket and per connection), `quic.acceptor`, `quic.handshake`,
 //! `quic.writer` (one per connection, and another for large frames), `quic.emulator`.
@@ -30,7 +29,7 @@ pub type BoxFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 /// Starts a task under a name. Without an `Environment` it is called inside of a tokio runtime with timers and I/O enabled.
 pub type Spawner = Arc<dyn Fn(&'static str, BoxFuture) + Send + Sync>;
 
-/// A runtime for quinn, except that tasks come from a [`Spawner`].
+/// A quinn runtime that starts its tasks through a [`Spawner`].
 pub(crate) struct SpawnerRuntime {
     spawner: Spawner,
     base: Arc<dyn Runtime>,
@@ -73,10 +72,10 @@ pub(crate) async fn sleep_until(runtime: &dyn Runtime, at: Instant) {
     std::future::poll_fn(|cx| timer.as_mut().poll(cx)).await;
 }
 
-/// Waits for `work`, at most `span`; `None` if that passes first.
+/// Runs `work` with a timeout. Returns `None` if it times out.
 ///
 /// # Cancellation
-/// As that of `work`.
+/// Cancel safe if `work` is.
 pub(crate) async fn timeout<T>(
     runtime: &dyn Runtime,
     span: Duration,

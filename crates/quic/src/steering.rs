@@ -3,15 +3,16 @@
 //! The sockets are a group of `SO_REUSEPORT`. A classic BPF program tells the kernel which of them gets a packet, by the address of
 //! its sender. [`socket_of`] computes the same number, so that a dial leaves from the socket that will get the answer.
 //!
-//! Connection ids could name the socket, too. But a stateless reset has none, and receive offload joins packets of one sender whatever
-//! their ids are. When a peer's address changes, `forwarding.rs` passes its packets to the socket that owns the connection.
+//! Steering by connection id would not work: a stateless reset has no id, and receive offload coalesces a sender's packets
+//! regardless of their ids. When a peer's address changes, `forwarding.rs` passes its packets to the socket that owns the
+//! connection.
 //!
 //! Invariant: the port is taken exclusively first. A second node on the same port fails, and never joins the group.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
-/// Which of `sockets` sockets gets the packets of `remote`. The port does not count with IPv6: extension headers may stand before it.
+/// The index of the socket that receives packets from `remote`. IPv6 ignores the port, whose offset depends on extension headers.
 pub(crate) fn socket_of(remote: SocketAddr, sockets: usize) -> usize {
     let ([.., high, low], port) = match remote.ip().to_canonical() {
         IpAddr::V4(address) => (address.to_ipv6_mapped().octets(), remote.port()),
@@ -20,7 +21,7 @@ pub(crate) fn socket_of(remote: SocketAddr, sockets: usize) -> usize {
     (usize::from(u16::from_be_bytes([high, low])) + usize::from(port)) % sockets
 }
 
-/// Makes the kernel deal packets to the `sockets` sockets of the group of `first`, in the order in which they were bound.
+/// Attaches the steering program to the `SO_REUSEPORT` group of `first`. The sockets are numbered in the order they were bound.
 #[cfg(target_os = "linux")]
 pub(crate) fn steer(first: &UdpSocket, sockets: u8) -> io::Result<()> {
     use nix::libc::{
@@ -36,7 +37,7 @@ pub(crate) fn steer(first: &UdpSocket, sockets: u8) -> io::Result<()> {
         sock_filter { code, jt: 0, jf: 0, k }
     };
     let mut program = [
-        // The first byte begins with the version.
+        // The high four bits of the first byte are the IP version.
         instruction(BPF_LD | BPF_B | BPF_ABS, in_ip_header(0)),
         sock_filter { jt: 6, ..instruction(BPF_JMP | BPF_JGE, 0x60) },
         // IPv4: the source port behind the header, plus the last two bytes of the source address.

@@ -1,14 +1,14 @@
-//! TLS configurations, built by hand: mutual, TLS 1.3 only, nothing resumed.
+//! TLS configurations: mutual authentication, TLS 1.3 only, no session resumption.
 //!
 //! Sits between the credentials and quinn. quinn's convenience constructors are not used: they ask for no client
 //! certificate and turn 0-RTT on.
 //!
 //! 1. Listener: a client certificate that chains to our roots is required; tickets and session storage are off,
 //!    because a resumed session skips the verification of the certificate. Some roots may only certify nodes.
-//! 2. Dialer: the server certificate must chain to any of our roots, be valid now, be usable as TLS server, and carry the
-//!    DNS name [`SERVER_NAME`]. Every node certificate carries that same name, so the ordinary web verifier does the
-//!    work; *which* node it is says the URI, and `connect.rs` compares it with the expectation.
-//! 3. Both refuse what is revoked (`verifier.rs`).
+//! 2. Dialer: the server certificate must chain to one of our roots, be valid now, be usable as TLS server, and carry the DNS
+//!    name [`SERVER_NAME`]. All node certificates have that name, so the standard WebPKI verifier works. The URI identifies the
+//!    individual node, and `connect.rs` checks it.
+//! 3. Both reject revoked certificates (`verifier.rs`).
 //!
 //! Invariants
 //! - The dialer verifies as strictly as the listener.
@@ -36,13 +36,13 @@ use crate::verifier::{ClientVerifier, NodeVerifier};
 /// The DNS name in every node certificate, and the server name of every handshake.
 pub const SERVER_NAME: &str = "atoll-node";
 
-/// Why credentials do not make a TLS configuration.
+/// Why no TLS configuration can be built from the credentials.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// The roots do not make a verifier.
+    /// No certificate verifier can be built from the roots.
     #[error("the CA roots cannot verify certificates: {0}")]
     Verifier(#[from] VerifierBuilderError),
-    /// rustls refused the combination.
+    /// rustls rejected the settings.
     #[error("TLS cannot be configured: {0}")]
     Config(#[from] rustls::Error),
     /// QUIC needs AES-128-GCM for its first packets.
@@ -68,7 +68,7 @@ pub(crate) fn server_config(
     Ok(QuicServerConfig::try_from(config)?)
 }
 
-/// Verifies the peers that connect, and those that are connected.
+/// Builds the verifier for incoming handshakes and for rechecking open connections.
 pub(crate) fn verifier(
     credentials: &Credentials,
     revocations: &Revocations,
@@ -97,7 +97,7 @@ pub(crate) fn client_config(
         NodeVerifier { verifier, revocations: revocations.trusting(credentials.authorities()) };
     let mut config = rustls::ClientConfig::builder_with_details(provider, sources.time_provider())
         .with_protocol_versions(&[&TLS13])?
-        .dangerous() // So rustls calls every verifier that is not its own. This one refuses more than its own.
+        .dangerous() // Required for any custom verifier. Ours is stricter than the default.
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(credentials.certified())));
     config.alpn_protocols = vec![alpn.as_str().into()];

@@ -1,13 +1,13 @@
-//! QUIC's knobs, each with its reason.
+//! QUIC transport parameters, and the reasons for their values.
 //!
 //! One set for every connection of an endpoint, on both sides of it. The profiles differ in the congestion controller
 //! (`congestion`) and in the ACK delay that it needs.
 //!
 //! Invariants
-//! - What one connection may pin is bounded: [`RECEIVE_WINDOW_BYTES`] unread plus [`SEND_WINDOW_BYTES`] unsent.
+//! - A connection buffers at most [`RECEIVE_WINDOW_BYTES`] of unread and [`SEND_WINDOW_BYTES`] of unacknowledged data.
 //! - Segmentation offload is on by default: without it a packet costs 2.2 times as much.
-//! - Datagrams that no task takes push out older ones: they never pin more than [`DATAGRAM_BUFFER_BYTES`].
-//! - No bidirectional streams: nothing that is not used is accepted.
+//! - Unread datagrams use at most [`DATAGRAM_BUFFER_BYTES`]; new ones evict the oldest.
+//! - Bidirectional streams are unused, and therefore refused.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,11 +16,11 @@ use quinn::{AckFrequencyConfig, IdleTimeout, MtuDiscoveryConfig, TransportConfig
 
 use crate::congestion::{Factory, Profile};
 
-/// Silence after which a connection counts as dead. Longer than three keep-alives (3 × 1 s), so that two lost pings
-/// do not cut it; short enough that a partition is noticed before most request deadlines run into it.
+/// Idle time after which a connection is considered dead. It exceeds three keep-alive intervals (3 × 1 s) to tolerate two lost
+/// pings, but is short enough to detect a partition before most requests time out.
 pub const IDLE_TIMEOUT: Duration = Duration::from_millis(IDLE_TIMEOUT_MILLIS as u64);
 
-/// [`IDLE_TIMEOUT`] as QUIC carries it.
+/// [`IDLE_TIMEOUT`] in milliseconds, the unit of the transport parameter.
 const IDLE_TIMEOUT_MILLIS: u32 = 4_000;
 
 /// Interval of pings on a silent connection: a quarter of [`IDLE_TIMEOUT`].
@@ -29,13 +29,13 @@ pub const KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// Bytes that a peer may have sent before we read them, per connection: 2 × 1 Gbit/s × 60 ms = 15 MB.
 pub(crate) const RECEIVE_WINDOW_BYTES: u32 = 16 * 1_024 * 1_024;
 
-/// The same for one stream: half, so that one lane cannot take the whole window of the connection.
+/// The receive window per stream: half of the connection's, so that one lane cannot use all of it.
 pub(crate) const STREAM_RECEIVE_WINDOW_BYTES: u32 = RECEIVE_WINDOW_BYTES / 2;
 
 /// Bytes that QUIC holds for us until the peer acknowledges them, per connection: like the receive window.
 pub(crate) const SEND_WINDOW_BYTES: u64 = 16 * 1_024 * 1_024;
 
-/// Most lanes that a side may open.
+/// Maximum number of lanes that each side may open.
 pub const LANES_MAX: u8 = 8;
 
 /// Ordered channels of a connection; see [`Connection::send_on`](crate::Connection::send_on).
@@ -46,8 +46,8 @@ const _: () = assert!(LANES_MAX as usize + CHANNELS <= UNI_STREAMS_MAX as usize)
 /// Streams that a peer may have open at once: its lanes, its channels and some spare.
 const UNI_STREAMS_MAX: u32 = 2 * LANES_MAX as u32;
 
-/// Packets that the peer may leave unacknowledged: every tenth instead of every second saves 25 % of the CPU of small
-/// exchanges, whose packets are half acknowledgements.
+/// Packets that the peer may leave unacknowledged. Acknowledging every tenth instead of every second packet saves 25% of the CPU
+/// time of small exchanges, where half of the packets would be ACKs.
 const ACK_THRESHOLD: u32 = 10;
 
 /// How long the peer may delay an ACK on endpoints that can have WAN connections. Windows below [`ACK_THRESHOLD`] packets depend on
@@ -57,18 +57,19 @@ const WAN_ACK_DELAY: Duration = Duration::from_millis(10);
 /// Time between searches for a larger MTU, each of which wastes a dozen large probes. A smaller MTU is detected by loss at any time.
 const MTU_PROBE_INTERVAL: Duration = Duration::from_secs(3_600);
 
-/// Longest UDP payload that a path is probed for, and that this side takes. Most of what QUIC costs, it costs per packet; loopback and
-/// networks with jumbo frames carry these. Other paths lose a dozen probes, which count as no congestion.
+/// The largest UDP payload that MTU discovery probes for and this side accepts. QUIC's cost is mostly per packet, and loopback
+/// and jumbo frames support this size. Other paths lose a dozen probes, which does not count as congestion.
 pub(crate) const PACKET_BYTES_MAX: u16 = 6_400;
 
-// quinn hands ten packets to the kernel at once. If they exceed a UDP datagram, all are lost, and the connection lives on timeouts.
+// quinn passes ten packets to the kernel at once. If they exceed the maximum UDP datagram, all are lost, and the connection
+// progresses only through retransmission timeouts.
 const _: () = assert!(10 * PACKET_BYTES_MAX as usize <= 65_507);
 
-/// Longest datagram: QUIC's least packet of 1 200 bytes, less headers, keys of connections and room for other frames, so
-/// that it fits every path.
+/// Maximum datagram size, which fits every path: QUIC's minimum MTU of 1 200 bytes, less headers, connection ids and space for
+/// other frames.
 pub const DATAGRAM_BYTES_MAX: usize = 1_100;
 
-/// Bytes of datagrams that wait on a connection, each way: some sixty of the longest. Older ones make room.
+/// Size of a connection's datagram buffer in each direction: about 60 full datagrams. When it is full, the oldest are dropped.
 pub const DATAGRAM_BUFFER_BYTES: usize = 64 * 1_024;
 
 /// Whether one system call may send several datagrams (UDP generic segmentation offload).
@@ -88,16 +89,16 @@ pub(crate) struct TransportOptions {
     pub(crate) offload: Offload,
 }
 
-/// What went over a path, and what it did to the packets of this side.
+/// Traffic and packet loss counters of a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PathStatistics {
     /// Packets sent.
     pub sent_packets: u64,
     /// Packets that count as lost.
     pub lost_packets: u64,
-    /// Bytes of UDP sent, headers of UDP and IP excluded: all there is of the connection, acknowledgements among it.
+    /// UDP payload bytes sent, including ACKs and other QUIC overhead, but not UDP and IP headers.
     pub sent_bytes: u64,
-    /// The same of what was received.
+    /// UDP payload bytes received.
     pub received_bytes: u64,
 }
 

@@ -1,7 +1,7 @@
 //! The UDP sockets of an endpoint.
 //!
-//! A busy or forbidden address is reported here, when the endpoint is bound, and by `endpoint.rs` with the fix. Large
-//! kernel buffers are asked for and not insisted on. quinn turns segmentation offload on where the kernel has it.
+//! An address that is in use or not permitted fails here, and `endpoint.rs` reports it with a suggested fix. Large kernel buffers
+//! are requested but not required. quinn enables segmentation offload where the kernel supports it.
 //!
 //! Invariants
 //! - A wildcard IPv6 socket serves IPv4 too; a peer may then appear as `::ffff:a.b.c.d`, which the rest of the crate
@@ -14,8 +14,8 @@ use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
 use crate::steering::steer;
 
-/// Kernel buffers asked for, in bytes: a burst of 2 800 full packets. The kernel grants what `net.core.rmem_max`
-/// allows; less costs retransmissions under bursts, nothing else.
+/// Requested socket buffer size: a burst of 2 800 full packets. The kernel caps it at `net.core.rmem_max`. A smaller buffer only
+/// causes retransmissions during bursts.
 const BUFFER_BYTES: usize = 4 * 1_024 * 1_024;
 
 /// Binds `count` UDP sockets of a listener to one port, or one if the system cannot steer packets. Warns if their buffers are small.
@@ -39,7 +39,7 @@ pub(crate) fn bind_listener(local: SocketAddr, count: u8) -> io::Result<Vec<UdpS
     Ok([first].into_iter().chain(others).collect())
 }
 
-/// The sockets that share the port of `first`, so that there are `count` with it.
+/// Binds `count - 1` more sockets to the port of `first`.
 fn bind_others(first: &UdpSocket, count: u8) -> io::Result<Vec<UdpSocket>> {
     if count <= 1 || cfg!(not(target_os = "linux")) {
         return Ok(Vec::new());

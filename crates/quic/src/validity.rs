@@ -1,9 +1,9 @@
-//! How long connections may stay: as long as their peer's certificate would pass another handshake.
+//! Closes connections whose peer certificate would no longer pass a handshake.
 //!
-//! QUIC verifies a certificate once, when the connection is made. The owner of an endpoint calls
-//! [`Endpoint::close_invalid`](crate::Endpoint::close_invalid) now and then, which goes through the open connections here.
+//! QUIC verifies a certificate only when the connection is opened. The endpoint's owner therefore periodically calls
+//! [`Endpoint::close_invalid`](crate::Endpoint::close_invalid), which rechecks the connections registered here.
 //!
-//! Invariant: a connection costs a weak pointer here, and none once it has ended and others have come.
+//! Invariant: the registry holds one weak pointer per connection. Dead pointers are pruned as new connections are added.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -19,7 +19,7 @@ use crate::alpn::Alpn;
 use crate::close::CloseCode;
 use crate::connection::{Connection, Handle};
 
-/// Connections for which there is room before ended ones are looked for.
+/// Minimum registry size at which dropped connections are pruned.
 const ROOM_FIRST: usize = 64;
 
 /// Verifies the certificates of connecting peers against the trusted roots and the revocation lists.
@@ -28,23 +28,23 @@ pub type PeerVerifier = Arc<dyn ClientCertVerifier>;
 /// A connection that was closed because of its peer's certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ended {
-    /// Whose certificate it was.
+    /// The peer's identity.
     pub identity: Identity,
-    /// What is wrong with it, as the peer was told.
+    /// The close reason sent to the peer.
     pub reason: String,
 }
 
-/// What to look at.
+/// How thoroughly to recheck certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Look {
-    /// The end of each certificate. Cheap.
+    /// Check only the expiry time. Cheap.
     Ends,
-    /// Everything that a handshake looks at, for when roots or revocations have changed. Costs a signature or two for each
+    /// Repeat the full verification, after roots or revocation lists have changed. Costs one or two signature checks per
     /// connection.
     All,
 }
 
-/// The connections of an endpoint, and who verifies their peers.
+/// The registry of an endpoint's connections, with the verifier for their peers.
 pub(crate) struct Open {
     verifier: RwLock<Arc<dyn ClientCertVerifier>>,
     connections: Mutex<Connections>,
@@ -52,18 +52,17 @@ pub(crate) struct Open {
 
 struct Connections {
     all: Vec<Weak<Handle>>,
-    /// How many there may be before ended ones are looked for.
+    /// The length of `all` at which dropped connections are next pruned.
     room: usize,
 }
 
 impl Open {
-    /// None yet.
     pub(crate) fn new(verifier: Arc<dyn ClientCertVerifier>) -> Self {
         let connections = Mutex::new(Connections { all: Vec::new(), room: ROOM_FIRST });
         Self { verifier: RwLock::new(verifier), connections }
     }
 
-    /// Goes by `verifier` from now on.
+    /// Replaces the verifier.
     pub(crate) fn verify_with(&self, verifier: Arc<dyn ClientCertVerifier>) {
         *self.verifier.write() = verifier;
     }
@@ -72,7 +71,7 @@ impl Open {
         self.verifier.read().clone()
     }
 
-    /// Takes note of a connection.
+    /// Registers a connection.
     pub(crate) fn watch(&self, connection: &Connection) {
         let mut connections = self.connections.lock();
         if connections.all.len() >= connections.room {
@@ -82,7 +81,7 @@ impl Open {
         connections.all.push(Arc::downgrade(&connection.handle));
     }
 
-    /// Clients that are connected with certificates that end before `end`, and when the first of these ends.
+    /// The connected clients whose certificates expire before `end`, each with its earliest expiry time.
     pub(crate) fn clients_until(&self, end: WallTime) -> BTreeMap<Identity, WallTime> {
         let known: Vec<Weak<Handle>> = self.connections.lock().all.clone();
         let open = known.iter().filter_map(Weak::upgrade).map(|handle| Connection { handle });
@@ -122,7 +121,7 @@ impl Open {
     }
 }
 
-/// What a handshake would say against the peer's certificates.
+/// Verifies the peer's chain as a handshake would, and returns the error message if it fails.
 fn refusal(
     connection: &Connection,
     verifier: &dyn ClientCertVerifier,

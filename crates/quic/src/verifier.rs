@@ -1,5 +1,5 @@
-//! What handshakes verify beside what rustls does: that no certificate is revoked, and that a root which is trusted for nodes only
-//! has certified a node.
+//! Adds two checks to rustls' certificate verification: no certificate in the chain is revoked, and node-only roots are accepted
+//! only for node certificates.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ fn check(
     }
 }
 
-/// Verifies who dials: it trusts more roots for nodes than for others, and refuses what is revoked.
+/// Verifies a dialer's certificate, including revocation. Additional roots are trusted for nodes.
 #[derive(Debug)]
 pub(crate) struct ClientVerifier {
     pub(crate) nodes: Arc<dyn ClientCertVerifier>,
@@ -30,7 +30,7 @@ pub(crate) struct ClientVerifier {
     pub(crate) revocations: Revocations,
 }
 
-/// Verifies who listens: it refuses what is revoked, and leaves the rest to another verifier.
+/// Verifies a listener's certificate: adds a revocation check to the wrapped verifier.
 #[derive(Debug)]
 pub(crate) struct NodeVerifier {
     pub(crate) verifier: Arc<dyn ServerCertVerifier>,
@@ -48,7 +48,7 @@ impl ClientCertVerifier for ClientVerifier {
         others: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        // What it says of itself decides only who verifies it.
+        // The identity is still unverified here, and is used only to select the verifier.
         let is_node = identity_of(leaf).is_ok_and(|identity| identity.is_node());
         let verifier = if is_node { &self.nodes } else { &self.others };
         let verified = verifier.verify_client_cert(leaf, others, now)?;

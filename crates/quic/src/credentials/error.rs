@@ -1,4 +1,4 @@
-//! What can be wrong with the files of an identity, each with its fix.
+//! Errors from loading credential files. The messages suggest a fix.
 
 use std::path::PathBuf;
 use std::{fmt, io};
@@ -12,9 +12,9 @@ use crate::certified::CertifiedError;
 pub enum CredentialFile {
     /// The trusted roots.
     Ca,
-    /// The own certificate.
+    /// This process's certificate.
     Certificate,
-    /// The own key.
+    /// This process's private key.
     Key,
     /// The lists of revoked certificates.
     Revoked,
@@ -28,30 +28,30 @@ pub enum CredentialsError {
     /// The file cannot be opened or read.
     #[error("cannot read the {file} file {}: {source}", path.display())]
     Read {
-        /// Which of the three.
+        /// The kind of file.
         file: CredentialFile,
-        /// Where it is.
+        /// The file's path.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         source: io::Error,
     },
     /// The file has no usable PEM section.
     #[error("the {file} file {} is not usable: {problem}", path.display())]
     Content {
-        /// Which of the three.
+        /// The kind of file.
         file: CredentialFile,
-        /// Where it is.
+        /// The file's path.
         path: PathBuf,
-        /// What is wrong.
+        /// A description of the problem.
         problem: String,
     },
-    /// Others may read the key.
+    /// Other users have access to the key file.
     #[error(
         "the key file {} has mode {mode:04o}, so others can open it; run `chmod 600 {}`",
         path.display(), path.display()
     )]
     KeyMode {
-        /// Where it is.
+        /// The file's path.
         path: PathBuf,
         /// Its permission bits.
         mode: u32,
@@ -59,35 +59,35 @@ pub enum CredentialsError {
     /// The certificate has no identity.
     #[error("the certificate file {}: {source}", path.display())]
     Identity {
-        /// Where it is.
+        /// The file's path.
         path: PathBuf,
         /// What is wrong with the leaf.
         source: CertifiedError,
     },
-    /// The own certificate is past its end.
+    /// The certificate has expired.
     #[error(
         "the certificate {} of {identity} expired on {not_after}; issue a new one with `atoll cert`",
         path.display()
     )]
     Expired {
-        /// Where it is.
+        /// The file's path.
         path: PathBuf,
-        /// What it names.
+        /// The identity in the certificate.
         identity: Box<Identity>,
-        /// Its end, readable.
+        /// The expiry time, formatted for display.
         not_after: String,
     },
-    /// The own certificate is before its beginning.
+    /// The certificate is not valid yet.
     #[error(
         "the certificate {} of {identity} is valid from {not_before} on; check this machine's clock",
         path.display()
     )]
     NotYetValid {
-        /// Where it is.
+        /// The file's path.
         path: PathBuf,
-        /// What it names.
+        /// The identity in the certificate.
         identity: Box<Identity>,
-        /// Its beginning, readable.
+        /// The start of the validity period, formatted for display.
         not_before: String,
     },
 }

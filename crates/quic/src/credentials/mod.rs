@@ -1,17 +1,17 @@
-//! What this process shows and what it trusts: CA roots, own certificate chain, own key.
+//! The TLS credentials of this process: trusted CA roots, certificate chain and private key.
 //!
-//! Loaded once at start and again on reload; everything that can be wrong with the files is found here, with the
-//! path and the fix in the text, and not later as a TLS alert at some peer.
+//! They are loaded at startup and on reload. Problems with the files are reported here, with the path and a fix, instead of
+//! surfacing later as a TLS alert on a peer.
 //!
 //! 1. Read the CA file: one or more roots (two during a rotation).
 //! 2. Read the certificate file: leaf first, then intermediates; take the identity from the leaf.
 //! 3. Refuse a certificate that is expired or not yet valid at `now`.
 //! 4. Read the list of revoked certificates beside the CA file, if there is one ([`REVOKED_FILE`]), and the roots that may
 //!    certify nodes only ([`NODE_CA_FILE`]).
-//! 5. Read the key file, refusing it when others may open it ([`is_private`]); check that it fits the leaf.
+//! 5. Read the key file, refusing it if other users have access ([`is_private`]), and check that the key matches the leaf.
 //!
 //! Invariants
-//! - The mode is read from the open key file, not from its path: what was checked is what is read.
+//! - Permissions are checked on the open key file, not by path, so the file cannot be swapped between the check and the read.
 //! - Key bytes are neither logged nor printed; `Debug` shows the identity and the expiry only.
 //! - No file is read beyond [`PEM_BYTES_MAX`].
 //!
@@ -47,18 +47,18 @@ pub use stamp::Stamp;
 /// Longest PEM file that is read, in bytes: 100 roots of 2 KiB with comments stay far below.
 pub(crate) const PEM_BYTES_MAX: u64 = 1_024 * 1_024;
 
-/// Permission bits that a key file must not have: anything for group and others. In a file of root the group may read: that
-/// is how a service without privileges, or a pod with an `fsGroup`, is given a secret.
+/// Permission bits that a key file must not have: any for group and others. A file owned by root may be group-readable, because
+/// that is how an unprivileged service, or a pod with an `fsGroup`, is given a secret.
 const FORBIDDEN: u32 = 0o077;
 const FORBIDDEN_OF_ROOT: u32 = 0o037;
 
-/// Name of the file with signed lists of revoked certificates, PEM. It lies beside the CA file.
+/// Name of the PEM file with certificate revocation lists (CRLs), in the CA file's directory.
 pub const REVOKED_FILE: &str = "revoked.crl";
 
-/// Name of the file with more roots, PEM: they are trusted for nodes only. It lies beside the CA file.
+/// Name of the PEM file with additional roots that are trusted only for node certificates, in the CA file's directory.
 pub const NODE_CA_FILE: &str = "node-ca.crt";
 
-/// What errors name instead of a file when there is none.
+/// The path shown in errors for credentials that do not come from files.
 const IN_MEMORY: &str = "(in memory)";
 
 /// The three files of an identity.
@@ -66,32 +66,32 @@ const IN_MEMORY: &str = "(in memory)";
 pub struct CredentialPaths {
     /// PEM file with the trusted roots.
     pub ca: PathBuf,
-    /// PEM file with the own certificate, leaf first.
+    /// PEM file with the certificate chain, leaf first.
     pub certificate: PathBuf,
-    /// PEM file with the own private key, mode 0600; 0640 if it belongs to root.
+    /// PEM file with the private key, with mode 0600, or 0640 if root owns it.
     pub key: PathBuf,
 }
 
 impl CredentialPaths {
-    /// Where the lists of revoked certificates are, if there are any.
+    /// The path of the optional CRL file.
     pub fn revoked(&self) -> PathBuf {
         self.ca.with_file_name(REVOKED_FILE)
     }
 
-    /// Where the roots are that are trusted for nodes only, if there are any.
+    /// The path of the optional file with roots that are trusted only for nodes.
     pub fn node_ca(&self) -> PathBuf {
         self.ca.with_file_name(NODE_CA_FILE)
     }
 }
 
-/// The three parts of an identity that is not in files.
+/// Credentials supplied in memory instead of in files.
 #[derive(Clone, PartialEq, Eq)]
 pub struct CredentialParts {
     /// The trusted roots, X.509 in DER.
     pub roots: Vec<Vec<u8>>,
-    /// The own certificate, X.509 in DER, leaf first.
+    /// The certificate chain, X.509 in DER, leaf first.
     pub chain: Vec<Vec<u8>>,
-    /// The own private key, PKCS #8 in DER.
+    /// The private key, PKCS #8 in DER.
     pub key: Vec<u8>,
 }
 
@@ -102,17 +102,17 @@ pub struct Credentials {
     not_after: WallTime,
     issuer_not_after: Option<WallTime>,
     roots: Arc<RootCertStore>,
-    /// Those, and the ones that are trusted for nodes only.
+    /// `roots`, plus the roots that are trusted only for nodes.
     node_roots: Arc<RootCertStore>,
     /// All roots as certificates.
     authorities: Arc<Vec<CertificateDer<'static>>>,
-    /// What the roots have revoked, as far as these credentials know.
+    /// The revocation lists loaded with, or added to, these credentials.
     revoked: Revoked,
     certified: Arc<CertifiedKey>,
 }
 
 impl Credentials {
-    /// Reads and checks the three files; `now` decides about expiry.
+    /// Reads and validates the credential files. The certificate must be valid at `now`.
     ///
     /// # Errors
     /// [`CredentialsError`] names the file, what is wrong with it and the fix.
@@ -129,7 +129,7 @@ impl Credentials {
         credentials.with_revoked(&revoked).map_err(problem)
     }
 
-    /// Checks credentials that are not in files; `now` decides about expiry.
+    /// Validates in-memory credentials. The certificate must be valid at `now`.
     ///
     /// # Errors
     /// [`CredentialsError`], as if they were files called `(in memory)`.
@@ -177,7 +177,7 @@ impl Credentials {
         Ok(())
     }
 
-    /// The same, with `lists` added.
+    /// Returns these credentials with the revocation `lists` added.
     ///
     /// # Errors
     /// [`RevocationError`] if a list has a wrong signature, or there are too many.
@@ -187,27 +187,27 @@ impl Credentials {
         Ok(self)
     }
 
-    /// What the roots have revoked, as far as these credentials know.
+    /// The revocation lists loaded with, or added to, these credentials.
     pub fn revoked(&self) -> &Revoked {
         &self.revoked
     }
 
-    /// The identity in the own certificate.
+    /// The identity in our certificate.
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
 
-    /// When the own certificate ends.
+    /// When our certificate expires.
     pub fn not_after(&self) -> WallTime {
         self.not_after
     }
 
-    /// When the root ends that has issued the own certificate; `None` if it is not among those that are trusted.
+    /// When the root CA of our certificate expires; `None` if that root is not trusted.
     pub fn issuer_not_after(&self) -> Option<WallTime> {
         self.issuer_not_after
     }
 
-    /// Whether the own certificate, or an intermediate CA of it, is on `lists`.
+    /// Whether `lists` revoke our certificate or one of its intermediate CAs.
     pub fn is_revoked_by(&self, lists: &Revoked) -> bool {
         let chain = self.certified.cert.split_first();
         chain.is_some_and(|(leaf, others)| lists.revokes_chain(leaf, others, &self.authorities))
@@ -234,7 +234,7 @@ fn certificates(ders: Vec<Vec<u8>>) -> Vec<CertificateDer<'static>> {
     ders.into_iter().map(CertificateDer::from).collect()
 }
 
-/// When the root ends that the chain leads to.
+/// The expiry time of the root that issued `chain`.
 fn issuer_not_after(
     chain: &[CertificateDer<'static>],
     roots: &[CertificateDer<'static>],
@@ -282,7 +282,7 @@ fn check_leaf(
     Ok((identity, not_after))
 }
 
-/// Whether no one but its owner, and for a file of root its group, can open a file with a key.
+/// Whether only its owner can access a key file. A file owned by root may also be group-readable.
 pub fn is_private(key: &Metadata) -> bool {
     let forbidden = if key.uid() == 0 { FORBIDDEN_OF_ROOT } else { FORBIDDEN };
     key.mode() & forbidden == 0
@@ -324,7 +324,7 @@ fn load_certificates(
     Ok(certificates)
 }
 
-/// The lists in a file; none if there is no such file.
+/// Loads the revocation lists at `path`. A missing file yields an empty set.
 fn load_revoked(path: &Path) -> Result<Revoked, CredentialsError> {
     let Some(file) = if_found(open(CredentialFile::Revoked, path))? else {
         return Ok(Revoked::default());
@@ -333,7 +333,7 @@ fn load_revoked(path: &Path) -> Result<Revoked, CredentialsError> {
     Revoked::from_pem(&pem).map_err(|problem| content(CredentialFile::Revoked, path, &problem))
 }
 
-/// What was read; `None` if there is no such file.
+/// Maps a "file not found" error to `None`.
 fn if_found<T>(read: Result<T, CredentialsError>) -> Result<Option<T>, CredentialsError> {
     match read {
         Err(CredentialsError::Read { source, .. }) if source.kind() == io::ErrorKind::NotFound => {

@@ -1,6 +1,6 @@
-//! Whether files have changed: by what the file system says of them, without reading them.
+//! Detects file changes from metadata, without reading the files.
 //!
-//! Links are followed. So a file that a link leads to in another folder, as Kubernetes updates secrets, has changed, too.
+//! Symbolic links are followed, so retargeting a link counts as a change. That is how Kubernetes updates secrets.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -8,15 +8,15 @@ use std::path::{Path, PathBuf};
 
 use super::CredentialPaths;
 
-/// What the file system says of some files.
+/// A snapshot of the metadata of several files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stamp(Vec<Option<FileStamp>>);
 
-/// Device, inode, length, and the time of the last change of anything, in seconds and nanoseconds.
+/// Device, inode, length, and ctime in seconds and nanoseconds.
 type FileStamp = (u64, u64, u64, i64, i64);
 
 impl Stamp {
-    /// The files of an identity as they are now. Blocks on disk.
+    /// Reads the current metadata of the credential files. Does blocking I/O.
     pub fn of(paths: &CredentialPaths) -> Self {
         let CredentialPaths { ca, certificate, key } = paths;
         let all = [ca, certificate, key, &paths.revoked(), &paths.node_ca()];
@@ -25,7 +25,7 @@ impl Stamp {
 }
 
 impl<'a> FromIterator<&'a Path> for Stamp {
-    /// The files as they are now. Blocks on disk.
+    /// Reads the current metadata of `paths`. Does blocking I/O.
     fn from_iter<I: IntoIterator<Item = &'a Path>>(paths: I) -> Self {
         let stamp = |path| {
             let file = fs::metadata(path).ok()?;

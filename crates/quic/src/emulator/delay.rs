@@ -1,18 +1,18 @@
 //! The delay line: datagrams that wait until they are due, in order per link.
 //!
-//! A pure structure; `socket.rs` owns it behind a lock, feeds it and empties it in time.
+//! A pure data structure. `socket.rs` keeps it behind a lock, pushes batches, and sends them when they are due.
 //!
-//! 1. Each link has a first-in-first-out queue. A batch is due after the link's delay, but never before the batch
-//!    ahead of it, so that a rule that gets shorter does not reorder.
-//! 2. A full queue drops the newcomer, like a router with a drop-tail queue.
+//! 1. Each link has a FIFO queue. A batch is due after the link's delay, but never before the previous batch, so reducing the
+//!    delay does not reorder datagrams.
+//! 2. A full queue drops the new batch, like a router with a drop-tail queue.
 //! 3. The next batch is the earliest head of all links.
 //!
 //! Invariants
 //! - Order per link is the order of pushes.
 //! - A link never holds more than [`LINK_BYTES_MAX`] bytes or [`LINK_BATCHES_MAX`] batches.
 //!
-//! A batch is what one `sendmsg` carries: one datagram, or several of equal size (segmentation offload), of which
-//! losses have already been cut out. Keeping batches whole saves one system call per datagram.
+//! A batch is the payload of one `sendmsg`: one datagram, or several of equal size (segmentation offload), with the lost ones
+//! already removed. Keeping batches whole saves one system call per datagram.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -20,10 +20,10 @@ use std::time::Instant;
 
 use quinn::udp::{EcnCodepoint, Transmit};
 
-/// Most bytes that wait on one link: 1 Gbit/s × 100 ms = 12.5 MB.
+/// Maximum bytes queued per link: 1 Gbit/s × 100 ms = 12.5 MB.
 pub(crate) const LINK_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 
-/// Most batches that wait on one link: 16 MiB of packets of 1 KiB.
+/// Maximum batches queued per link: 16 MiB in 1 KiB packets.
 pub(crate) const LINK_BATCHES_MAX: usize = 16 * 1_024;
 
 /// Datagrams to one destination that are sent in one call.
@@ -37,25 +37,25 @@ pub(crate) struct Batch {
     pub(crate) datagrams: u64,
 }
 
-/// What became of a pushed batch.
+/// The outcome of pushing a batch.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Pushed {
-    /// It waits; its link was empty before, so a timer may have to be set earlier.
+    /// Queued on an empty link, so the timer may have to fire earlier.
     First,
-    /// It waits behind others of its link.
+    /// Queued behind other batches.
     Behind,
     /// Its link is full; it was dropped.
     Overflow,
 }
 
-/// What to do next.
+/// The sender task's next action.
 #[derive(Debug)]
 pub(crate) enum Next {
     /// Send this now.
     Send(Batch),
-    /// Wait until then.
+    /// Sleep until the next batch is due.
     WaitUntil(Instant),
-    /// Nothing waits.
+    /// All queues are empty.
     Empty,
 }
 
@@ -85,7 +85,7 @@ impl Batch {
 }
 
 impl DelayLine {
-    /// Puts `batch` behind the others of its link, to be sent at `due` or when the one ahead of it was, if later.
+    /// Queues `batch` on its link. It is sent at `due`, but not before the previous batch.
     pub(crate) fn push(&mut self, due: Instant, batch: Batch) -> Pushed {
         let link = self.links.entry(batch.destination).or_default();
         let bytes = link.bytes + batch.contents.len();
@@ -111,7 +111,7 @@ impl DelayLine {
         }
     }
 
-    /// True when batches to `remote` wait.
+    /// Whether batches are queued for `remote`.
     pub(crate) fn holds(&self, remote: SocketAddr) -> bool {
         self.links.contains_key(&remote)
     }

@@ -1,15 +1,15 @@
 //! Emulated links: delay, loss, rate limits and partitions per remote address.
 //!
-//! Used by `atoll dev` (datacenters on one machine), `atoll demo` and the fault tests of real processes. An endpoint
-//! that is given a [`LinkEmulator`] passes every datagram by it (`socket.rs`); an endpoint without one has the plain
-//! socket and pays nothing. This module decides, `socket.rs` acts.
+//! Used by `atoll dev` (datacenters on one machine), `atoll demo` and fault tests with real processes. An endpoint with a
+//! [`LinkEmulator`] sends every datagram through it; other endpoints use the plain socket and have no overhead. This module holds
+//! the rules, and `socket.rs` applies them.
 //!
 //! 1. The table maps a remote address to a [`LinkRule`]; an address without a rule is not touched.
 //! 2. On send the socket asks [`LinkEmulator::rule`], and for each datagram of a lossy link [`LinkEmulator::loses`].
 //! 3. On receive it asks the same table, so that a block cuts both directions from one side.
 //!
 //! Invariants
-//! - Losses follow from the seed: the same seed and the same order of questions give the same losses.
+//! - Loss is deterministic: the same seed and the same sequence of calls lose the same datagrams.
 //! - A rule may change at any time; the next datagram sees it. A blocked link also drops what is still delayed.
 //! - Delay is one way and applies to what this endpoint sends: both sides need a rule for a full round trip.
 //!
@@ -33,14 +33,14 @@ pub(crate) mod socket;
 #[cfg(test)]
 mod tests;
 
-/// What happens to datagrams of one link.
+/// The delay, loss and blocking applied to one link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LinkRule {
     /// One-way delay of what we send.
     pub delay: Duration,
     /// Share of sent datagrams that are lost, in thousandths; 1 000 and more lose all.
     pub loss_per_mille: u16,
-    /// Whether nothing passes in either direction.
+    /// Whether all traffic is dropped, in both directions.
     pub blocked: Blocked,
 }
 
@@ -50,11 +50,11 @@ pub enum Blocked {
     /// Datagrams pass, as delay and loss allow.
     #[default]
     No,
-    /// Nothing passes.
+    /// All datagrams are dropped.
     Yes,
 }
 
-/// What an emulator did so far, in datagrams.
+/// Cumulative datagram counts of an emulator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LinkCounts {
     /// Sent after a delay.
@@ -92,7 +92,7 @@ impl LinkRule {
 }
 
 impl LinkEmulator {
-    /// An emulator without rules whose losses follow from `seed`.
+    /// Creates an emulator without rules. `seed` determines which datagrams are lost.
     pub fn new(seed: u64) -> Self {
         Self {
             rules: RwLock::default(),
@@ -139,7 +139,7 @@ impl LinkEmulator {
         self.rules.read().iter().map(|(remote, rule)| (*remote, *rule)).collect()
     }
 
-    /// What happened so far.
+    /// The datagram counts so far.
     pub fn counts(&self) -> LinkCounts {
         LinkCounts {
             delayed: self.delayed.load(Ordering::Relaxed),
@@ -165,7 +165,7 @@ impl LinkEmulator {
         self.rule(remote).is_some_and(|rule| rule.blocked == Blocked::Yes)
     }
 
-    /// Draws whether the next datagram of a link with `rule` is lost, and counts it.
+    /// Decides at random whether the next datagram under `rule` is lost, and counts the loss.
     pub(crate) fn loses(&self, rule: &LinkRule) -> bool {
         if rule.loss_per_mille == 0 {
             return false;
@@ -190,7 +190,7 @@ impl LinkEmulator {
     }
 }
 
-/// One spelling per address: an IPv4 address that a dual-stack socket shows as IPv6 is that IPv4 address.
+/// Converts an IPv4-mapped IPv6 address, as reported by a dual-stack socket, to plain IPv4.
 pub(crate) fn canonical(remote: SocketAddr) -> SocketAddr {
     SocketAddr::new(remote.ip().to_canonical(), remote.port())
 }

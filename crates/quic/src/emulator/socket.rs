@@ -1,16 +1,16 @@
-//! The UDP socket behind which links are emulated.
+//! A UDP socket wrapper that applies the link emulator's rules.
 //!
 //! Sits between quinn and quinn's own socket type. Endpoints without an emulator do not have it at all.
 //!
 //! 1. Send: no rule → straight through; blocked → dropped and reported as sent; otherwise losses are cut out of the
 //!    batch and the rest goes through the delay line. A rate limit splits the batch and adds queueing delay.
-//! 2. One task sends what is due, and sleeps until the next is (tokio's timer: about 1 ms late).
+//! 2. One task sends the batches that are due, and sleeps until the next one (tokio's timer fires about 1 ms late).
 //! 3. Receive: datagrams of blocked senders become empty, which quinn skips.
 //!
 //! Invariants
 //! - The order of datagrams per link is kept, also when its rule changes (only the batch that the task is handing to
 //!   the kernel at that moment may be overtaken).
-//! - Sending into an emulated link never blocks and never fails: what does not fit is lost, as on a real path.
+//! - Sending on an emulated link never blocks or fails. A full queue drops datagrams, as on a real network.
 //! - The task ends when the socket is gone and the delay line is empty.
 
 use std::io::{self, IoSliceMut};
@@ -31,7 +31,7 @@ use crate::emulator::delay::{Batch, DelayLine, Next, Pushed};
 use crate::emulator::{Blocked, LinkEmulator, LinkRule};
 use crate::runtime::{SpawnerRuntime, sleep_until};
 
-/// A socket whose datagrams pass by a [`LinkEmulator`].
+/// A socket whose datagrams pass through a [`LinkEmulator`].
 #[derive(Debug)]
 pub(crate) struct EmulatedSocket {
     shared: Arc<Shared>,
@@ -43,14 +43,14 @@ struct Shared {
     runtime: Arc<SpawnerRuntime>,
     emulator: Arc<LinkEmulator>,
     line: Mutex<DelayLine>,
-    /// Set while the delay line may hold something; spares the lock on undisturbed links.
+    /// Set while the delay line may be non-empty. Lets links without a rule skip the lock.
     waiting: AtomicBool,
     closed: AtomicBool,
     wake: Notify,
 }
 
 impl EmulatedSocket {
-    /// Wraps `inner`, on the clock of `runtime`; the returned future is the task that sends what is due.
+    /// Wraps `inner`, using the clock of `runtime`. The caller must spawn the returned future, which sends the delayed datagrams.
     pub(crate) fn new(
         inner: Arc<dyn AsyncUdpSocket>,
         runtime: Arc<SpawnerRuntime>,
@@ -150,7 +150,7 @@ impl Shared {
         }
     }
 
-    /// Draws the losses of `transmit` and queues what is left of it.
+    /// Applies random loss to `transmit` and queues the remaining datagrams.
     fn delay(&self, departure: Instant, rule: &LinkRule, transmit: &Transmit<'_>) {
         let Some(batch) = self.survivors(rule, transmit) else {
             return;
@@ -171,8 +171,8 @@ impl Shared {
         }
     }
 
-    /// The datagrams that are not lost. They still make one batch: all but the last have the same size, and cutting
-    /// some out changes nothing about that.
+    /// Returns the datagrams that survive random loss. They remain a valid batch, because all but the last still have the same
+    /// size.
     fn survivors(&self, rule: &LinkRule, transmit: &Transmit<'_>) -> Option<Batch> {
         let segment = transmit.segment_size.unwrap_or(transmit.contents.len()).max(1);
         let mut contents = Vec::with_capacity(transmit.contents.len());
@@ -203,7 +203,7 @@ impl Shared {
     }
 }
 
-/// Sends batches at their time until the socket is dropped and nothing waits any more.
+/// Sends batches as they become due, until the socket is dropped and the delay line is empty.
 async fn send_when_due(shared: Arc<Shared>) {
     let mut poller = Arc::clone(&shared.inner).create_io_poller();
     loop {

@@ -42,7 +42,7 @@ fn batches_leave_when_due_in_order_per_link() {
     assert!(matches!(line.next(start), Next::Empty));
     assert_eq!(line.push(at(20), batch(1, 1, 1)), Pushed::First);
     assert_eq!(line.push(at(10), batch(2, 2, 1)), Pushed::First);
-    // A shorter delay does not overtake on its own link.
+    // A shorter delay does not reorder batches within a link.
     assert_eq!(line.push(at(5), batch(1, 3, 1)), Pushed::Behind);
     assert!(line.holds(addr(1)) && line.holds(addr(2)));
     assert!(matches!(line.next(at(9)), Next::WaitUntil(due) if due == at(10)));

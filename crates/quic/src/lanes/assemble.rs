@@ -1,25 +1,25 @@
-//! Cuts a stream of bytes into frames.
+//! Splits a byte stream into frames.
 //!
 //! Pure: it is fed the chunks of one lane as they come, in any sizes, and owns no stream. `reader.rs` drives it:
 //!
 //! 1. Collect the 32 bytes of a header and decode it, which checks version, flags and lengths.
-//! 2. Stop at [`Assembled::Announced`]: the caller obtains room for the body before anything is allocated.
+//! 2. Return [`Assembled::Announced`], so that the caller can reserve memory for the body before it is allocated.
 //! 3. If the chunk has the whole body, copy only the payload. Otherwise collect the body in one allocation of exactly its size.
 //!
 //! Invariants
-//! - No allocation before its length was checked against the caps of `limits` and the caller made room.
+//! - A body is allocated only after its length was checked against `limits` and the caller has reserved the memory.
 //! - A payload never keeps a packet alive, because applications store values. The meta part may: it is dropped once it is decoded.
 //! - Never panics, whatever the bytes are.
 
 use atoll_protocol::frame::{Frame, FrameError, FrameHeader, HEADER_BYTES};
 use bytes::{Buf, Bytes};
 
-/// What the bytes so far amount to.
+/// The result of feeding a chunk to the assembler.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Assembled {
-    /// The chunk is used up.
+    /// The chunk is consumed, and more bytes are needed.
     Incomplete,
-    /// A header came with this many bytes to follow; call again once there is room for them.
+    /// A header announced a body of this length. Call again after reserving the memory.
     Announced(usize),
     /// A whole frame.
     Complete(Frame),
@@ -35,14 +35,14 @@ pub(crate) struct Assembler {
 enum State {
     /// Fewer than [`HEADER_BYTES`] bytes of a header.
     Header(Vec<u8>),
-    /// A header whose body has no room yet.
+    /// A decoded header whose body is not allocated yet.
     Announced(FrameHeader),
     /// A header and the beginning of its body.
     Body(FrameHeader, Vec<u8>),
 }
 
 impl Assembler {
-    /// Consumes bytes from the front of `chunk` until it is empty or something is to be reported.
+    /// Consumes bytes from the front of `chunk` until it is empty, or a header or frame is complete.
     ///
     /// # Errors
     /// [`FrameError`] when a header is not acceptable; the lane cannot be read any further.

@@ -1,7 +1,7 @@
 //! Lanes: long-lived one-way streams that carry frames back to back.
 //!
-//! Each side opens its own lanes and reads the peer's; a lost packet holds up one lane, not all. A stream per frame
-//! would cost 3.3 µs of CPU a side more than a frame on a lane.
+//! Each side opens its own lanes and reads the peer's. A lost packet stalls only one lane. Opening a stream per frame instead
+//! would cost each side an extra 3.3 µs of CPU time per frame.
 //!
 //! ```text
 //! offset size field
@@ -9,14 +9,14 @@
 //!      1    … frames, back to back (frame.rs)
 //! ```
 //!
-//! `writer.rs` has the tasks that empty our outboxes into our lanes, `reader.rs` reads the peer's lanes for the task that
-//! receives, and `assemble.rs` cuts bytes into frames. `gate.rs` meters channels between datacenters. Here is what they share.
+//! `writer.rs` drains the outboxes into our lanes, `reader.rs` reads the peer's lanes in the receiving task, and `assemble.rs`
+//! splits bytes into frames. `gate.rs` meters channels between datacenters. This module holds their shared state.
 //!
 //! Invariants
-//! - Frames that are being collected take at most [`COLLECTED_BYTES_MAX`], outboxes at most [`OUTBOX_BYTES_MAX`] and what
-//!   their small frames take ([`SMALL_FRAME_BYTES`]); what is not collected stays in QUIC's window.
+//! - Partly received frames use at most [`COLLECTED_BYTES_MAX`]; further data stays in QUIC's receive window. Outboxes hold at
+//!   most [`OUTBOX_BYTES_MAX`], not counting small frames ([`SMALL_FRAME_BYTES`]).
 //! - Any malformed byte closes the connection with [`CloseCode::Frame`] and the reason, and no other connection.
-//! - Frames keep no order: bursts take turns on the lanes. A channel has a single lane, so its frames stay in order.
+//! - Frames are unordered, because bursts use the lanes round-robin. A channel has a single lane, so its frames stay in order.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -41,33 +41,32 @@ mod tests;
 /// First byte of every lane.
 pub(crate) const LANE_VERSION: u8 = 1;
 
-/// Most bytes of frames that are being collected on one connection: one frame of the largest size, and 15 MiB beside it.
+/// Memory limit for partly received frames, per connection: one frame of the maximum size, plus 15 MiB.
 pub(crate) const COLLECTED_BYTES_MAX: usize = 32 * 1_024 * 1_024;
 
-/// Most bytes that wait to be sent on one connection, over all lanes, in frames that are not small.
+/// Maximum bytes queued in all outboxes of a connection, not counting small frames.
 pub const OUTBOX_BYTES_MAX: usize = 32 * 1_024 * 1_024;
 
-/// Frames up to so many bytes need a slot of the outbox and no room in bytes, so that a sender that sees a free slot can rely on
-/// it. Twice 4 096 of them, in the outbox and with its writer, are 16 MiB.
+/// Frames up to this size need only an outbox slot and are exempt from the byte limit, so a free slot guarantees that one can be
+/// queued. 4 096 of them in the outbox and 4 096 held by its writer total 16 MiB.
 pub const SMALL_FRAME_BYTES: usize = 2 * 1_024;
 
-/// Payloads from this length on have lanes of their own: 45 packets, behind which nothing small should wait.
+/// Payloads of at least this size (45 packets) use a separate lane, so that they do not delay small frames.
 pub(crate) const LARGE_PAYLOAD_BYTES: usize = 64 * 1_024;
 
 const _: () = assert!(HEADER_BYTES + META_BYTES_MAX + PAYLOAD_BYTES_MAX <= COLLECTED_BYTES_MAX);
 
-/// What the handle and the tasks of one connection share.
+/// State shared by a connection's handles and tasks.
 #[derive(Debug)]
 pub(crate) struct Link {
-    /// quinn's side of it.
     pub(crate) quinn: quinn::Connection,
-    /// Why this side closed it, if it did.
+    /// The close reason, if this side closed the connection.
     pub(crate) local: OnceLock<CloseReason>,
     /// Bytes that still fit in the outboxes.
     pub(crate) outbox_room: Semaphore,
-    /// Told when the writer has taken frames from the outbox of small frames, and when the connection ends.
+    /// Woken when a writer has taken frames from its outbox, and when the connection ends.
     pub(crate) drained: AtomicWaker,
-    /// What QUIC last said of the round trip.
+    /// A cached copy of QUIC's RTT estimate.
     rtt_nanos: AtomicU64,
 }
 
@@ -83,12 +82,12 @@ impl Link {
         }
     }
 
-    /// Asks QUIC for the round trip.
+    /// Refreshes the cached RTT estimate.
     fn look_at_rtt(&self) {
         self.rtt_nanos.store(nanos(self.quinn.rtt()), Ordering::Relaxed);
     }
 
-    /// What it was at the last look.
+    /// The cached RTT estimate.
     pub(crate) fn rtt(&self) -> Duration {
         Duration::from_nanos(self.rtt_nanos.load(Ordering::Relaxed))
     }
@@ -101,14 +100,14 @@ impl Link {
         self.end_sending();
     }
 
-    /// Nothing will be sent any more; no sender waits for room.
+    /// Rejects further sends, and wakes the senders that are waiting for outbox space.
     fn end_sending(&self) {
         self.outbox_room.close();
         self.drained.wake();
     }
 }
 
-/// Room in bytes that a frame of this length takes in an outbox.
+/// The bytes that a frame of this length counts against the outbox limit.
 pub(crate) fn room_of(encoded_len: usize) -> usize {
     if encoded_len <= SMALL_FRAME_BYTES { 0 } else { encoded_len }
 }
@@ -117,7 +116,7 @@ fn nanos(span: Duration) -> u64 {
     u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Opens a lane and says its version.
+/// Opens a lane and writes its version byte.
 pub(crate) async fn open_lane(quinn: &quinn::Connection) -> Result<SendStream, WriteError> {
     let mut stream = quinn.open_uni().await?;
     stream.write_all(&[LANE_VERSION]).await?;

@@ -1,15 +1,15 @@
 //! The reading half: the caller of `recv` reads the peer's lanes itself, with no task and no queue in between.
 //!
 //! 1. Accept lanes as the peer opens them, and read the version byte of each.
-//! 2. Read the lanes that have something ([`Bell`] knows which), and cut frames out of their chunks (`assemble.rs`).
-//! 3. Between a header and its body, obtain room: only then is the body allocated.
-//! 4. Hand the frames over. While no caller receives, QUIC's window closes and the peer's writers wait.
+//! 2. Read the lanes that are ready (tracked by [`Bell`]), and split their chunks into frames (`assemble.rs`).
+//! 3. After each header, reserve memory for the body before allocating it.
+//! 4. Return the frames. While no caller receives, QUIC's flow control blocks the peer's writers.
 //!
 //! Invariants
-//! - Frames that are being collected take at most [`COLLECTED_BYTES_MAX`]. A lane waits for the whole room of a frame before
-//!   it takes any of it, so every frame that was begun can be finished.
+//! - Partly received frames use at most [`COLLECTED_BYTES_MAX`]. A lane reserves the memory for a whole frame at once, so every
+//!   started frame can be completed.
 //! - A lane ends at a frame boundary or the connection is closed with [`CloseCode::Frame`].
-//! - What a lane has given and no caller has taken yet stays with the lane: giving up waiting loses nothing.
+//! - Data that was read but not yet returned stays buffered in its lane, so receiving is cancel safe.
 
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -27,16 +27,16 @@ use crate::lanes::assemble::{Assembled, Assembler};
 use crate::lanes::{COLLECTED_BYTES_MAX, LANE_VERSION, Link};
 use crate::transport::LANES_MAX;
 
-/// Chunks that one read takes at most, one per packet: an idle lane keeps their places.
+/// Maximum chunks per read, one per packet. Kept small because idle lanes also hold an array of this size.
 const READ_CHUNKS: usize = 8;
 
-/// Reads between two looks at the round trip, which take the lock of the connection once more.
+/// Reads between refreshes of the cached RTT, each of which takes the connection's lock.
 const READS_PER_LOOK: u32 = 8;
 
-/// Lanes that are read at once: QUIC lets a peer have no more open, its own and those that replace them.
+/// Maximum open incoming lanes. Equals the QUIC stream limit, so a peer cannot open more.
 const LANES_READ_MAX: usize = 2 * LANES_MAX as usize;
 
-/// The bit of [`Bell::rung`] that says that the peer has opened a lane; those below are lanes.
+/// The bit of [`Bell::rung`] that signals a newly opened lane. Each lower bit stands for one lane.
 const OPENED: u32 = 1 << 31;
 
 const _: () = assert!(LANES_READ_MAX < 31);
@@ -65,14 +65,14 @@ enum ReadEnd {
     Gone,
 }
 
-/// The peer's lanes, and what has been read of them.
+/// The peer's lanes and their read state.
 pub(crate) struct Inbound {
     bell: Arc<Bell>,
-    /// What is to be looked at: bits of the bell that have not been seen to yet.
+    /// Bit mask of the wake-ups that have not been handled yet.
     due: u32,
-    /// Lanes that have no room for their next frame.
+    /// Bit mask of the lanes that are waiting for memory for their next frame.
     without_room: u32,
-    /// Where to look first, so that no lane waits for ever for others.
+    /// The next lane in round-robin order, which prevents starvation.
     turn: u32,
     /// The next lane that the peer opens; `None` once the connection has ended.
     opening: Option<Opening>,
@@ -81,20 +81,20 @@ pub(crate) struct Inbound {
     reads: u32,
 }
 
-/// A lane that the peer will open, some time.
+/// A pending accept of the peer's next lane.
 struct Opening {
     lane: Pin<Box<dyn Future<Output = Result<RecvStream, ConnectionError>> + Send>>,
     waker: Waker,
 }
 
-/// Which lanes have something, and the task to wake: a wake-up names its lane, so that the others are not asked.
+/// The set of ready lanes, and the task to wake. Each wake-up sets its lane's bit, so idle lanes are not polled.
 #[derive(Default)]
 struct Bell {
     rung: AtomicU32,
     receiver: AtomicWaker,
 }
 
-/// Rings the bell for one lane.
+/// A waker that marks one lane as ready.
 struct Cord {
     bell: Arc<Bell>,
     bit: u32,
@@ -106,29 +106,29 @@ struct Lane {
     waker: Waker,
     preamble: Preamble,
     assembler: Assembler,
-    /// What was read; of these, `at..filled` are not used up.
+    /// The chunks of the last read. Those in `at..filled` are not fully consumed.
     chunks: [Bytes; READ_CHUNKS],
     at: usize,
     filled: usize,
-    /// Room that the announced frame needs and has not got.
+    /// Bytes that must still be reserved for the frame whose header was just read.
     wanted: Option<usize>,
-    /// Room that the frame in collection has.
+    /// Bytes reserved for the frame being assembled.
     taken: usize,
 }
 
-/// Why a lane stopped cutting frames.
+/// Why a lane stopped decoding frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cut {
-    /// All that was read is used up.
+    /// All buffered chunks are consumed.
     Incomplete,
-    /// There are as many frames as were asked for.
+    /// The requested number of frames is reached.
     Enough,
-    /// The next frame does not fit.
+    /// The next frame would exceed the memory limit.
     NoRoom,
 }
 
 impl Inbound {
-    /// Reads what the peer sends on `quinn`; its first lane, if that is open, whose version byte has been read.
+    /// Creates the reader for `quinn`. `first` is an already accepted lane whose version byte has been read.
     pub(crate) fn new(quinn: &quinn::Connection, first: Option<RecvStream>) -> Self {
         let bell = Arc::new(Bell::default());
         let waker = cord(&bell, OPENED);
@@ -149,8 +149,8 @@ impl Inbound {
         inbound
     }
 
-    /// Appends the frames that have come to `frames`, at most `limit` and at least one; how many. 0 once the connection has
-    /// ended and all were taken.
+    /// Appends 1 to `limit` received frames to `frames` and returns their number. Returns 0 once the connection has ended and no
+    /// frames remain.
     pub(crate) fn poll_frames(
         &mut self,
         context: &mut Context<'_>,
@@ -176,7 +176,7 @@ impl Inbound {
         Poll::Ready(count)
     }
 
-    /// Reads whatever is due until nothing is, or there are `until` frames.
+    /// Reads ready lanes until none is left or `frames` has `until` entries.
     fn fill(&mut self, link: &Link, frames: &mut Vec<Frame>, until: usize) -> Result<(), ReadEnd> {
         if self.due & OPENED != 0 {
             self.due &= !OPENED;
@@ -190,7 +190,7 @@ impl Inbound {
         Ok(())
     }
 
-    /// Takes the lanes that the peer has opened.
+    /// Accepts the lanes that the peer has opened.
     fn accept(&mut self, link: &Link) -> Result<(), ReadEnd> {
         while let Some(Opening { lane, waker }) = &mut self.opening {
             match lane.as_mut().poll(&mut Context::from_waker(waker)) {
@@ -220,7 +220,7 @@ impl Inbound {
         Ok(())
     }
 
-    /// Cuts frames out of what lane `at` holds, then reads it once.
+    /// Decodes frames from the buffered chunks of lane `at`, then reads its stream once.
     fn read(
         &mut self,
         at: u32,
@@ -231,7 +231,7 @@ impl Inbound {
         let bit = 1 << at;
         let slot = self.lanes.get_mut(at as usize);
         let Some(slot @ Some(_)) = slot else {
-            // Its last wake-up came after its end.
+            // A stale wake-up for a lane that has ended.
             self.due &= !bit;
             return Ok(());
         };
@@ -239,7 +239,7 @@ impl Inbound {
         let before = frames.len();
         let cut = lane.cut(&mut self.room, frames, until)?;
         if frames.len() > before {
-            // Each of them has given its room back.
+            // Completed frames have released memory, so retry the lanes that were waiting for it.
             self.due |= std::mem::take(&mut self.without_room);
         }
         match cut {
@@ -287,7 +287,7 @@ impl Lane {
         }
     }
 
-    /// Fills the chunks, all of which are used up; false at the end of the lane.
+    /// Refills the chunks, which must all be consumed. Returns false at the end of the stream.
     fn read(&mut self) -> Poll<Result<bool, ReadEnd>> {
         debug_assert!(self.at == self.filled, "what was read is used up");
         let read = pin!(self.stream.read_chunks(&mut self.chunks));
@@ -296,7 +296,7 @@ impl Lane {
         Poll::Ready(Ok(filled.is_some()))
     }
 
-    /// Cuts frames out of the chunks.
+    /// Decodes frames from the buffered chunks.
     fn cut(
         &mut self,
         room: &mut usize,
@@ -352,7 +352,7 @@ impl Wake for Cord {
     }
 }
 
-/// A waker that rings `bell` for `bit`.
+/// Creates a waker that sets `bit` in `bell` and wakes the receiver.
 fn cord(bell: &Arc<Bell>, bit: u32) -> Waker {
     Waker::from(Arc::new(Cord { bell: Arc::clone(bell), bit }))
 }

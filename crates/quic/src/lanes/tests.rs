@@ -1,4 +1,4 @@
-//! Cutting and joining frames, without a network.
+//! Frame encoding and reassembly, without a network.
 
 use atoll_protocol::frame::{Frame, FrameError};
 use atoll_protocol::ids::Epoch;

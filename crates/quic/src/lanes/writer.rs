@@ -1,20 +1,20 @@
 //! The writing half: one task for small frames, and one each for large ones and for every channel, once they are used.
 //!
-//! 1. Once a frame waits in the outbox, let whatever else is ready run once, unless half a burst waits. Take everything that
-//!    waits then.
-//! 2. Encode it into as few chunks as possible: small payloads are copied together, large ones go as they are.
-//! 3. Write the chunks to one lane in one call, give their room back, and look again: the next burst takes the next lane.
+//! 1. Wait for a frame. Unless half a burst is already queued, yield once so that other tasks can add theirs. Then drain the
+//!    outbox.
+//! 2. Encode the frames into as few chunks as possible. Small payloads are coalesced, and large ones are not copied.
+//! 3. Write the chunks to one lane in one call, and release their outbox space. The next burst uses the next lane.
 //!
-//! A burst that shares a lane costs the peer one wake-up, and a lost packet holds up the bursts of one lane. Large frames
-//! have lanes of their own, so that no small one waits until a large one has been read.
+//! A burst on a single lane wakes the peer only once, and a lost packet stalls only that lane. Large frames use a separate lane
+//! to avoid head-of-line blocking of small ones.
 //!
-//! While a write waits for the peer's window the outbox fills, and `Connection::send` says so. Batches form by
-//! themselves: the busier the connection, the more frames share a write, and the fewer packets and wake-ups they cost.
+//! While flow control blocks a write, the outbox fills up until `Connection::send` fails. Batching adapts to the load: the busier
+//! the connection, the more frames share a write, and the fewer packets and wake-ups they cost.
 //!
 //! Invariants
-//! - Room is given back only for frames that QUIC has taken; once the connection has ended no sender waits for room.
+//! - Outbox space is released only after QUIC has accepted the frames. No sender keeps waiting after the connection has ended.
 //! - A lane is opened with its first frame.
-//! - At most one outbox of frames is taken at once: what waits stays bounded while others go on sending.
+//! - The writer takes at most the outbox's capacity at once, so memory stays bounded while senders refill the outbox.
 
 use std::sync::Arc;
 
@@ -28,11 +28,11 @@ use crate::close::CloseCode;
 use crate::lanes::gate::Gate;
 use crate::lanes::{Link, open_lane, room_of};
 
-/// Payloads up to this many bytes are copied together with their neighbours: below, a copy (about 0.1 µs per KiB) is
-/// cheaper than a chunk of its own in quinn's send buffer.
+/// Payloads up to this size are coalesced. Copying them (about 0.1 µs per KiB) is cheaper than a separate chunk in quinn's send
+/// buffer.
 const COALESCE_BYTES_MAX: usize = 4 * 1_024;
 
-/// The writer of some lanes: sends what waits in `outbox`, burst by burst, until the connection ends.
+/// The writer task: sends the frames from `outbox` in bursts over `lanes`, until the connection ends.
 pub(crate) async fn write_lanes(
     link: Arc<Link>,
     mut lanes: Vec<Option<SendStream>>,
@@ -50,8 +50,8 @@ pub(crate) async fn write_lanes(
             taken = outbox.recv_many(&mut frames, usize::MAX) => if taken == 0 { return },
             _ = &mut closed => break,
         }
-        // Other tasks that are ready may have a frame, too: one packet and one system call for all of them. Half a burst
-        // leaves at once, so that the peer works on it while this side makes more.
+        // Yield so that frames from other runnable tasks share the packet and the system call. Half a burst or more is sent
+        // immediately, so that the peer can process it while this side produces more.
         if frames.len() < BURST_REQUESTS_MAX / 2 {
             tokio::task::yield_now().await;
         }

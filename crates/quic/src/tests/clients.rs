@@ -1,4 +1,4 @@
-//! Bounds that clients meet: connections, and slots for what is sent to them.
+//! Limits on client connections and outbox slots.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -63,7 +63,7 @@ async fn who_sees_a_free_slot_can_send_a_small_frame() {
     let config = EndpointConfig { outbox_frames: 5, ..client_config(&authority) };
     let dialer = bind(config);
     let (ours, theirs) = pair(&dialer, &listener).await;
-    // Large frames take all room in bytes, and the node does not read.
+    // Exhaust the outbox's byte limit with large frames, which the node does not read.
     let large = vec![0; 1_024 * 1_024];
     while ours.send(frame(0, large.clone())).is_ok() {}
     let small = vec![0; SMALL_FRAME_BYTES / 2];

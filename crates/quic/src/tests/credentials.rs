@@ -1,4 +1,4 @@
-//! Every way in which the three files can be wrong, and what is said about it.
+//! Invalid credential files and their error messages.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

@@ -1,4 +1,4 @@
-//! Datagrams: whole, at most once, beside the frames, and bounded where no task takes them.
+//! Datagrams arrive intact, at most once and independently of frames. The buffer of unread datagrams is bounded.
 
 use bytes::Bytes;
 
@@ -55,7 +55,7 @@ async fn datagrams_that_are_not_taken_are_lost_and_harm_nothing() {
     while within(theirs.recv_datagram()).await.unwrap() != b"last"[..] {
         taken += 1;
     }
-    // Some wait at either end.
+    // Both the sender and the receiver buffer datagrams.
     assert!(taken <= 2 * DATAGRAM_BUFFER_BYTES / DATAGRAM_BYTES_MAX, "{taken} had waited");
 }
 

@@ -1,4 +1,4 @@
-//! What follows from a seed. How an endpoint fares in a given environment is tested in the simulator.
+//! Values derived from an environment's seed. The simulator tests how an endpoint behaves in a simulated environment.
 
 use std::io;
 use std::net::UdpSocket;
@@ -17,7 +17,7 @@ use crate::tests::pki::{Authority, now};
 use crate::tests::{CLIENT, NODE, any_node};
 use crate::{Alpn, ConnectError, Endpoint, EndpointConfig, Environment};
 
-/// A place where nothing moves: no time, no packets.
+/// A stub environment in which time never advances and no packets arrive.
 #[derive(Debug)]
 struct Still;
 

@@ -1,4 +1,4 @@
-//! Frames over lanes: all of them, intact, once, bounded.
+//! Frames arrive intact and exactly once, and their buffers are bounded.
 
 use std::collections::BTreeSet;
 
@@ -108,7 +108,7 @@ async fn giving_up_waiting_loses_no_frame() {
     }
     let mut received = BTreeSet::new();
     while received.len() < 50 {
-        // Given up before anything came, most of the time.
+        // Usually cancels the receive before a frame has arrived.
         let next = setup.theirs.recv().now_or_never().flatten();
         match next {
             Some(next) => assert!(next.payload == payload && received.insert(next.request)),
@@ -120,7 +120,7 @@ async fn giving_up_waiting_loses_no_frame() {
 #[tokio::test]
 async fn small_frames_pass_a_large_one_that_has_no_room_yet() {
     let setup = setup().await;
-    // Larger than the window of a stream: its lane stands still until it is read.
+    // The frame exceeds the stream's receive window, so its lane stalls until it is read.
     let large = Bytes::from(vec![1; PAYLOAD_BYTES_MAX]);
     setup.ours.send(frame(0, large)).unwrap();
     let mut small = 0;
@@ -212,7 +212,7 @@ async fn both_sides_learn_code_and_reason_of_a_close() {
     assert_eq!(setup.ours.send(frame(1, "x")), Err(SendError::Closed));
 }
 
-/// What ends a connection whose lane carries `bytes`; another connection must not notice.
+/// Sends `bytes` on a lane and returns the resulting close reason. Checks that another connection is unaffected.
 async fn malformed(bytes: &[u8]) -> String {
     let authority = Authority::new();
     let (dialer, listener) = (bind(client_config(&authority)), bind(node_config(&authority)));
@@ -271,8 +271,8 @@ async fn lane_that_ends_within_a_frame_closes_the_connection() {
     assert_eq!(malformed(&bytes).await, "a lane ended within a frame");
 }
 
-/// A connection with two lanes that have begun frames of the largest size, for which there is no room at once, and a third with a
-/// small frame, which has been received; and the rest of the large ones.
+/// Starts maximum-size frames on two lanes, which together exceed the receiver's memory limit, and receives a small frame on a
+/// third. Also returns the unsent remainder of the large frames.
 async fn crowded() -> (Endpoint, quinn::Connection, Connection, Vec<quinn::SendStream>, Bytes) {
     let authority = Authority::new();
     let listener = bind(node_config(&authority));

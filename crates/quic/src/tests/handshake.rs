@@ -1,4 +1,4 @@
-//! Which peers are let in, and what either side is told.
+//! Which peers are admitted, and the errors that each side sees.
 
 use std::fs;
 
@@ -175,7 +175,7 @@ async fn another_node_than_expected_is_a_mismatch_with_both_names() {
         assert!(matches!(error, ConnectError::IdentityMismatch { .. }), "{text}");
         assert!(text.contains(NODE) && text.contains(&expected.to_string()), "{text}");
         let accepted = within(listener.accept()).await.unwrap();
-        // The dialer refused after TLS was done: the listener may have admitted it before it heard.
+        // The dialer refuses after the TLS handshake, so the listener may admit it before the close arrives.
         if let Ok(theirs) = accepted {
             let ended = within(theirs.closed()).await;
             assert_eq!((ended.code, ended.by), (Some(CloseCode::Identity), ClosedBy::Peer));
@@ -259,13 +259,13 @@ async fn a_crowd_beyond_the_soft_cap_is_asked_to_retry_and_let_in() {
     let listener = bind(node_config(&authority));
     let dialer = bind(client_config(&authority));
     let addr = addr_of(&listener);
-    // One thread: all first packets are sent before the first handshake is done, three times the soft cap.
+    // Dial three times the soft limit. On a single thread, all attempts start before the first handshake completes.
     let crowd = 3 * crate::accept::HANDSHAKES_SOFT;
     let mut dials = tokio::task::JoinSet::new();
     for _ in 0..crowd {
         let dialer = dialer.clone();
         dials.spawn(async move {
-            // On a busy machine, the whole crowd can take longer than one handshake may.
+            // On a busy machine, this many concurrent handshakes can exceed the deadline.
             loop {
                 match dialer.connect(addr, Alpn::Client, any_node()).await {
                     Err(ConnectError::Unreachable { .. }) => {}

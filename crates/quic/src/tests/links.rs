@@ -132,7 +132,7 @@ async fn a_restarted_listener_is_noticed_by_its_next_packet() {
     let (dialer, listener) = (bind(client_config(&authority)), bind(config));
     let address = addr_of(&listener);
     let (ours, theirs) = pair(&dialer, &listener).await;
-    // A process that is killed says no goodbye.
+    // Simulate a killed process, which sends no close frame.
     emulator.set_rule(theirs.remote_addr(), LinkRule::blocked());
     drop((theirs, listener));
     let again = || {

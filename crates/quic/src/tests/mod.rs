@@ -1,7 +1,7 @@
-//! Tests over real sockets on 127.0.0.1, with certificates made on the spot.
+//! Tests over real sockets on 127.0.0.1, with generated certificates.
 //!
-//! No test sleeps and hopes: each waits for an event, and [`within`] only turns a hang into a failure. Ports come from
-//! the system.
+//! Tests wait for events instead of sleeping, and [`within`] only turns a hang into a failure. The operating system assigns the
+//! ports.
 
 mod channels;
 mod clients;
@@ -48,7 +48,7 @@ const CLIENT: &str = "atoll://reef/client/app";
 /// An operator.
 const ADMIN: &str = "atoll://reef/admin/ops";
 
-/// A failure guard, never an expectation.
+/// The timeout that detects a hung test. A passing test never reaches it.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 async fn within<T>(work: impl Future<Output = T>) -> T {

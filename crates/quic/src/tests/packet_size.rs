@@ -1,4 +1,4 @@
-//! Packets grow to what a path carries, and shrink when it changes.
+//! The packet size grows to the path MTU, and shrinks when the MTU drops.
 
 use std::cell::Cell;
 use std::net::SocketAddr;
@@ -31,7 +31,7 @@ async fn relay(socket: &UdpSocket, server: SocketAddr, limit: &Cell<usize>) {
     }
 }
 
-/// Has long frames echoed until their packets have a mean length in `bytes`.
+/// Exchanges large frames until the mean packet size is within `bytes`.
 async fn send_until(connection: &Connection, bytes: &RangeInclusive<u64>) {
     let payload = Bytes::from(vec![7; 64 * 1_024]);
     loop {
@@ -46,7 +46,7 @@ async fn send_until(connection: &Connection, bytes: &RangeInclusive<u64>) {
     }
 }
 
-/// One connection over a path that has one limit after the other; beside each stands the length that packets must reach.
+/// Applies each MTU in `limits` in turn to one connection, and waits for the packet size to reach the paired range.
 async fn follow(limits: &[(usize, RangeInclusive<u64>)]) {
     let authority = Authority::new();
     let (dialer, listener) = (bind(client_config(&authority)), bind(node_config(&authority)));

@@ -19,7 +19,7 @@ use x509_parser::prelude::FromDer;
 
 use crate::{CredentialPaths, Credentials, Revoked, SERVER_NAME};
 
-/// A CA with a directory for what it issues.
+/// A CA with a temporary directory for the issued files.
 pub(super) struct Authority {
     pub(super) dir: TempDir,
     pub(super) pem: String,
@@ -28,7 +28,7 @@ pub(super) struct Authority {
     issuer: Issuer<'static, KeyPair>,
 }
 
-/// What a leaf says; `issue` writes it.
+/// The contents of a leaf certificate, for `issue`.
 pub(super) struct Leaf {
     pub(super) uris: Vec<String>,
     pub(super) usages: Vec<ExtendedKeyUsagePurpose>,
@@ -87,7 +87,7 @@ impl Authority {
         Credentials::load(&paths, now()).unwrap()
     }
 
-    /// A signed list of the certificates in these files.
+    /// Signs a CRL that revokes the certificates in these files.
     pub(super) fn revoke(&self, number: u64, certificates: &[&Path]) -> Revoked {
         let entry = |path: &&Path| {
             let der = CertificateDer::from_pem_file(path).unwrap();

@@ -1,4 +1,4 @@
-//! A dialer without manners: bare quinn, to send what this crate never would.
+//! A dialer that uses quinn directly, to send invalid data that this crate never would.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub(super) async fn dial(addr: SocketAddr, credentials: &Credentials) -> quinn::
     connection
 }
 
-/// Dials without a certificate and waits until the server says what it thinks of that.
+/// Dials without a certificate and returns the server's rejection.
 pub(super) async fn dial_bare(addr: SocketAddr, credentials: &Credentials) -> ConnectionError {
     let provider = crypto::provider();
     let verifier =

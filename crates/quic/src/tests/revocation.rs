@@ -1,4 +1,4 @@
-//! What is revoked stays revoked, and is refused by both sides.
+//! Revoked certificates stay revoked, and both sides reject them.
 
 use std::fs;
 
@@ -81,7 +81,7 @@ async fn revoked_certificates_are_refused_by_both_sides() {
     assert!(refused.to_string().contains("the certificate is revoked"), "{refused}");
     pair(&other, &node).await;
 
-    // A client that knows of it refuses a node.
+    // A client that has the CRL rejects a revoked node.
     let node_paths = authority.issue("n1", &Leaf::new(NODE));
     let credentials = Credentials::load(&node_paths, now()).unwrap();
     let impostor = bind(EndpointConfig { credentials, ..node_config(&authority) });

@@ -8,10 +8,10 @@ use super::{
 };
 use crate::{Alpn, Credentials, CredentialsError, EndpointConfig, NODE_CA_FILE};
 
-/// A server that came with the traffic, as the signer of its region names it.
+/// The identity of an autoscaled node, as issued by its region's signer.
 const ELASTIC: &str = "atoll://reef/node/eu/a/eu-i-0abc";
 
-/// What `authority` has issued for `uri`, which trusts `signer` for nodes.
+/// Credentials for `uri` that are issued by `authority` and also trust `signer` for nodes.
 fn credentials(authority: &Authority, uri: &str, signer: &Authority) -> Credentials {
     let paths = authority.issue("leaf", &Leaf::new(uri));
     fs::write(paths.node_ca(), &signer.pem).unwrap();
@@ -23,7 +23,7 @@ async fn a_signer_certifies_nodes_and_no_clients() {
     let (authority, signer) = (Authority::new(), Authority::named("signer"));
     let fixed =
         bind(EndpointConfig::node(any_port(), credentials(&authority, NODE, &signer), spawner()));
-    // What the signer issues: its owner trusts both as well.
+    // Credentials issued by the signer, which also trust both CAs.
     let issued = |uri| {
         let paths = signer.issue("leaf", &Leaf::new(uri));
         fs::write(&paths.ca, &authority.pem).unwrap();

@@ -1,4 +1,4 @@
-//! The pure decisions, as tables.
+//! Table-driven tests of the pure functions.
 
 use crate::accept::{Address, Admission, HANDSHAKES_MAX, HANDSHAKES_SOFT, choose_admission};
 use crate::alpn::admit;

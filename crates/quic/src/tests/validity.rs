@@ -1,4 +1,4 @@
-//! Connections end with the certificates of their peers, and show when a new one would be different.
+//! Connections close when the peer's certificate becomes invalid, and are marked as outdated after a reload.
 
 use std::fs;
 
