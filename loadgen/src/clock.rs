@@ -1,27 +1,27 @@
-//! The clocks and the threads of the load generator, each in one function.
+//! The load generator's access to the monotonic and wall clocks.
 //!
-//! A load generator measures the real world, so it has no simulated clock; everything that decides takes the time as an
-//! argument, and only the shell calls these.
+//! The generator measures real time, so it has no simulated clock. Pure code takes the time as an argument, and only the I/O
+//! layer calls these functions.
 //!
 //! Invariants
-//! - Spans are measured on the monotonic clock only; the wall clock names moments, and lets several processes begin at
-//!   the same one.
+//! - Durations are measured only on the monotonic clock. The wall clock provides timestamps and a common start time for all
+//!   processes.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// The present, for spans.
+/// The current monotonic time, for measuring durations.
 #[expect(clippy::disallowed_methods, reason = "the load generator measures real time")]
 pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
-/// The present, for people and other processes, since the Unix epoch.
+/// The current Unix time, for reports and for synchronizing processes.
 #[expect(clippy::disallowed_methods, reason = "reports say when they were made")]
 pub(crate) fn wall() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// The moment on the monotonic clock at which the wall clock shows `at`, as both stand now.
+/// Converts the Unix time `at` to an `Instant`, using the current offset between the two clocks.
 pub(crate) fn instant_of(at: Duration) -> Instant {
     let (now, wall) = (now(), wall());
     match at.checked_sub(wall) {

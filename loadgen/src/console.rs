@@ -1,4 +1,4 @@
-//! What a command prints: data on stdout, talk on stderr, tables without borders or colour.
+//! Command output: results on stdout, messages on stderr, and tables without borders or colour.
 
 use std::io::{self, Write};
 
@@ -7,26 +7,26 @@ use serde::Serialize;
 
 use crate::error::Error;
 
-/// Data for people: a text with a newline behind it.
+/// Prints `text` and a newline to stdout.
 pub(crate) fn data(text: &str) -> Result<(), Error> {
     let mut out = io::stdout().lock();
     writeln!(out, "{text}").and_then(|()| out.flush()).map_err(Error::Output)
 }
 
-/// Data for programs: one JSON document.
+/// Prints one JSON document to stdout.
 pub(crate) fn json(document: &impl Serialize) -> Result<(), Error> {
     let text =
         serde_json::to_string_pretty(document).map_err(|error| Error::Output(error.into()))?;
     data(&text)
 }
 
-/// A line for the user.
+/// Prints a message to stderr.
 pub(crate) fn talk(text: &str) {
     // If standard error is closed, this cannot be reported.
     let _ = writeln!(io::stderr().lock(), "{text}");
 }
 
-/// A table: a header and rows; columns are aligned right, but for the first `words`.
+/// Formats a table. The first `words` columns are left-aligned, and the rest right-aligned.
 pub(crate) fn table(words: usize, header: &[&str], rows: &[Vec<String>]) -> String {
     let align = |index| if index < words { Align::Left } else { Align::Right };
     let columns: Vec<_> =

@@ -1,17 +1,17 @@
-//! How a command ends: one error type, its exit code, its text.
+//! The error type of all commands, with its messages and exit codes.
 //!
 //! | code | meaning |
 //! |---|---|
 //! | 0 | done |
-//! | 1 | an internal error, or the system refused |
-//! | 2 | what was typed, or a file that was named, is wrong |
+//! | 1 | an internal or I/O error |
+//! | 2 | an invalid argument or input file |
 //! | 4 | the cluster cannot be reached |
-//! | 7 | the cluster and this client do not accept each other |
+//! | 7 | authentication failed, or permission was denied |
 //! | 8 | the run is invalid, too many requests failed, an objective was missed, or a comparison is worse |
 //! | 130 | Ctrl-C ended the run early; its report was written |
 //!
 //! Invariants
-//! - A broken pipe is no error: the reader has seen enough.
+//! - A broken pipe is not an error: the reader wants no more output.
 
 use std::io;
 use std::path::PathBuf;
@@ -22,57 +22,57 @@ use serde::{Deserialize, Serialize};
 /// Exit code of a process that SIGINT has ended.
 pub(crate) const INTERRUPTED: u8 = 130;
 
-/// Why a command did not do what was asked.
+/// Why a command failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    /// What was typed is wrong; each problem with its fix.
+    /// Invalid arguments. Each message suggests a fix.
     #[error("{}", lines("the command line is wrong", .problems))]
     Usage { problems: Vec<String> },
     /// There is no usable profile.
     #[error("{0}")]
     Profile(#[from] ProfileError),
-    /// The cluster cannot be used.
+    /// A client could not connect.
     #[error("no client in dc \"{dc}\": {error}")]
     Client { dc: String, error: Box<ClientError> },
-    /// A file is not what it should be.
+    /// An input file is unreadable or invalid.
     #[error("{}: {problem}", .path.display())]
     File { path: PathBuf, problem: String },
     /// A process of the run failed.
     #[error("process {agent} of the run failed: {}", .failure.words)]
     Agent { agent: u64, failure: AgentFailure },
-    /// The run was made, and says nothing.
+    /// The run completed, but its measurements are invalid.
     #[error("{}", lines("the run is INVALID", .reasons))]
     InvalidRun { reasons: Vec<String> },
-    /// What was asked for was not reached.
+    /// An SLO or a check failed, or a comparison found a regression.
     #[error("{}", lines("not met", .reasons))]
     Missed { reasons: Vec<String> },
-    /// The run was ended early, and reported.
+    /// The run was interrupted, and a partial report was written.
     #[error("the run was interrupted; its report has what was measured until then")]
     Interrupted,
-    /// The system refused.
+    /// An I/O operation failed.
     #[error("cannot {action}: {source}")]
     Io { action: String, source: io::Error },
-    /// Stdout refused.
+    /// Writing to stdout failed.
     #[error("cannot write to stdout: {0}")]
     Output(io::Error),
 }
 
-/// What a process says of its failure to the one that started it.
+/// An agent's error, as sent to the controller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AgentFailure {
     /// Its exit code.
     pub(crate) code: u8,
-    /// Its words.
+    /// The error message.
     pub(crate) words: String,
 }
 
 impl Error {
-    /// One thing that the user can fix.
+    /// A usage error with a single problem.
     pub(crate) fn usage(problem: impl Into<String>) -> Self {
         Self::Usage { problems: vec![problem.into()] }
     }
 
-    /// Makes [`Self::Io`] of what the system said.
+    /// Returns a function that wraps an I/O error in [`Self::Io`].
     pub(crate) fn io(action: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         let action = action.into();
         move |source| Self::Io { action, source }
@@ -98,7 +98,7 @@ impl Error {
                 ErrorKind::Invalid => 2,
                 ErrorKind::Auth | ErrorKind::Denied => 7,
                 ErrorKind::Internal => 1,
-                // It was not reached, or does not serve.
+                // The cluster is unreachable or unavailable.
                 _ => 4,
             },
             Self::Agent { failure, .. } => failure.code,
@@ -108,13 +108,13 @@ impl Error {
         }
     }
 
-    /// For the process that started this one.
+    /// Converts the error for sending to the controller.
     pub(crate) fn to_failure(&self) -> AgentFailure {
         AgentFailure { code: self.code(), words: self.to_string() }
     }
 }
 
-/// `what`, with one reason behind it, or several below it.
+/// Formats `what` with a single reason on the same line, or several on indented lines.
 fn lines(what: &str, reasons: &[String]) -> String {
     match reasons {
         [reason] => format!("{what}: {reason}"),

@@ -1,6 +1,6 @@
 //! Ctrl-C: a run that is interrupted ends early, and keeps its report.
 //!
-//! Signals come to a process, not to a part of it, so there is one flag for all.
+//! Signals apply to the whole process, so the flag is global.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -12,18 +12,18 @@ use crate::error::INTERRUPTED;
 static ASKED: AtomicBool = AtomicBool::new(false);
 static CHANGED: Notify = Notify::const_new();
 
-/// True once the run is to end.
+/// Whether an interrupt was requested.
 pub(crate) fn is_asked() -> bool {
     ASKED.load(Ordering::Relaxed)
 }
 
-/// Ends the run of this process: no more requests are due.
+/// Requests an interrupt, after which this process schedules no more requests.
 pub(crate) fn ask() {
     ASKED.store(true, Ordering::Relaxed);
     CHANGED.notify_one();
 }
 
-/// Waits until the run is to end. For one task.
+/// Waits for an interrupt. Supports only one waiting task.
 pub(crate) async fn asked() {
     while !is_asked() {
         CHANGED.notified().await;

@@ -7,11 +7,11 @@
 //! ```
 //!
 //! 1. `cli` turns arguments into a checked `plan`; `controller` runs it in one process or several (`agent`).
-//! 2. Every second each process passes on what it measured; sums are exact, percentiles come last.
+//! 2. Each process reports its measurements every second. They are summed exactly, and percentiles are computed at the end.
 //! 3. `report` keeps everything in one document, and makes the other formats from it.
 //!
 //! Invariants
-//! - When a request is due never depends on an answer, except in a closed loop, and then the report says so.
+//! - The request schedule never depends on replies, except in a closed loop, which the report flags.
 //! - Everything below `agent` in this list is pure, except `system`, `interrupt`, `console` and `clock`.
 //!
 //! Modules are in layer order: a module uses only modules listed below itself.
@@ -41,7 +41,7 @@ use std::process::ExitCode;
 
 use mimalloc::MiMalloc;
 
-/// A request makes and drops some dozens of small values on several threads, in the SDK most of all.
+/// Each request makes dozens of small allocations across several threads, mostly in the SDK.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 

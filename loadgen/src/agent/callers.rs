@@ -1,7 +1,7 @@
-//! The closed loop: callers that each send a request when the answer to the last one is there.
+//! The closed loop: each caller sends its next request when the previous one completes.
 //!
-//! Its latencies are service times: when the cluster stands still, so do the callers, and the requests that would have
-//! come meanwhile are missing from the histogram. Reports say so.
+//! Its latencies are service times and suffer from coordinated omission: when the cluster stalls, so do the callers, and the
+//! requests that would have arrived meanwhile are missing from the histogram. Reports warn about this.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,7 +18,7 @@ use crate::plan::Plan;
 pub(crate) async fn run(executor: &Arc<Executor>, plan: &Plan, agent: u64, callers: u64) {
     let tasks = TaskTracker::new();
     let left = Arc::new(AtomicU64::new(plan.ops_of(agent).unwrap_or(u64::MAX)));
-    // One stream of draws is dealt to all callers, so that insertions and loads have no gaps.
+    // All callers share one request generator, so that inserted and loaded keys have no gaps.
     let draws = Arc::new(parking_lot::Mutex::new(Draws::new(plan, agent)));
     for _ in 0..callers {
         let (executor, draws, left) = (Arc::clone(executor), Arc::clone(&draws), Arc::clone(&left));
@@ -38,7 +38,7 @@ pub(crate) async fn run(executor: &Arc<Executor>, plan: &Plan, agent: u64, calle
     tasks.wait().await;
 }
 
-/// True if another request belongs to the run; takes it from those that are left.
+/// Whether to send another request. After the warm-up, also decrements the remaining request count.
 fn may_send(executor: &Executor, left: &AtomicU64, now: u64) -> bool {
     if interrupt::is_asked() || executor.timeline.end().is_some_and(|end| now >= end) {
         return false;

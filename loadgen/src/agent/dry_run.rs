@@ -1,10 +1,10 @@
-//! Requests that no node answers, so that the generator itself is measured (`--no-cluster`).
+//! Executes requests without a cluster, to measure the generator itself (`--no-cluster`).
 //!
-//! A dry run does all that a request does here: text of the key, value, memory of contexts, numbers. Instead of the SDK
-//! it gives way to the runtime once, so that its task is woken again as if by an answer.
+//! A dry run does all the local work of a request: it formats the key, builds the value, caches contexts and records statistics.
+//! Instead of calling the SDK it yields once, so that its task is woken as if by a reply.
 //!
 //! Invariants
-//! - It counts what the request would have counted, except for what only a cluster knows: values read and siblings.
+//! - It updates the same counters as a real request, except those that need a cluster: values read and siblings.
 
 use std::hint::black_box;
 use std::sync::LazyLock;
@@ -17,14 +17,14 @@ use super::memory::Known;
 use crate::plan::Writes;
 use crate::workload::mix::Op;
 
-/// The context of every answer: that of a key which one node has written once.
+/// The context in every simulated reply, taken from a key that one node has written once.
 static CONTEXT: LazyLock<Context> = LazyLock::new(|| {
     let context = Context::from_base64url("AQ48XItpsyT-VNL8oVxhBgABAPYVDMd-ct2y8QIAAAAAAACcvvv7");
     context.expect("it is a constant, and sound")
 });
 
 impl Executor {
-    /// Goes through the request of `state`, and is answered at once.
+    /// Simulates the request in `state` with an immediate reply.
     pub(super) async fn dry_run(&self, state: &mut RequestState) {
         match state.request.op {
             Op::Get | Op::Scan => self.dry_run_get(state).await,
@@ -65,7 +65,7 @@ impl Executor {
     }
 }
 
-/// An answer, after the task was polled once more.
+/// Yields once, then returns the simulated reply.
 async fn answer() -> Context {
     tokio::task::yield_now().await;
     CONTEXT.clone()

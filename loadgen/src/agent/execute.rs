@@ -1,12 +1,13 @@
-//! Sends one request, and notes everything about its answer.
+//! Sends one request and records its outcome.
 //!
-//! 1. Note how late it begins.
-//! 2. A put whose context is not known reads the key first. That read is load, and counted, but its time is not the put's.
-//! 3. Send it, check what comes back, remember context and sequence.
-//! 4. Latency = (first poll − due) + (answer − begin of the operation itself); service time is the second part alone.
+//! 1. Record how late the request starts.
+//! 2. A put without a cached context reads the key first. That read adds load and is counted, but is excluded from the put's
+//!    latency.
+//! 3. Send the request, validate the reply, and cache the context and sequence number.
+//! 4. Latency = (first poll − scheduled time) + (reply − start of the operation itself). The second term is the service time.
 //!
 //! Invariants
-//! - A sequence number is given after the context is known: a write that supersedes another one has a higher one.
+//! - A write gets its sequence number after its context is known, so the number is higher than that of any write it supersedes.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -27,8 +28,8 @@ use crate::workload::mix::Op;
 use crate::workload::staleness::{Sight, judge};
 use crate::workload::value::{self, Origin, Values, Writer};
 
-/// How much later than due a request may begin before it is late: a tenth of what a person notices, and ten times what
-/// a busy scheduler takes.
+/// The start delay beyond which a request counts as late: a tenth of what a person notices, and ten times the delay of a busy
+/// scheduler.
 pub(crate) const TOLERANCE_NS: u64 = 10_000_000;
 
 /// Sends the requests of one process.
@@ -41,13 +42,13 @@ pub(crate) struct Executor {
     pub(crate) shards: Shards,
     pub(crate) insertions: Insertions,
     pub(crate) timeline: Timeline,
-    /// How the kernel ranks the thread that begins requests, if there is one.
+    /// The scheduling priority of the pacer thread; unset in a closed loop.
     pub(crate) pacer: OnceLock<Precedence>,
     pub(super) sequence: AtomicU64,
     writer: Writer,
     check: Check,
     pub(super) writes: Writes,
-    /// Whether a missing value proves anything.
+    /// Whether stale reads can be detected, which requires validated values and no deletes.
     staleness: Staleness,
 }
 
@@ -57,7 +58,7 @@ enum Staleness {
     Unknowable,
 }
 
-/// What is known of a request while it is under way.
+/// The state of a request in flight.
 pub(super) struct RequestState {
     pub(super) request: Request,
     pub(super) key: String,
@@ -67,8 +68,7 @@ pub(super) struct RequestState {
 }
 
 impl Executor {
-    /// Sends the requests that process `agent` of `plan` makes, through `spaces`, one of each client; none where no node
-    /// answers.
+    /// Creates the executor for process `agent`. `spaces` has one keyspace handle per client, and is empty in a dry run.
     pub(crate) fn new(plan: &Plan, agent: u64, spaces: Vec<Keyspace>, timeline: Timeline) -> Self {
         let watched = plan.workload.check == Check::Values && !plan.deletes();
         let process = u16::try_from(agent).unwrap_or(u16::MAX);
@@ -269,7 +269,7 @@ impl Executor {
         }
     }
 
-    /// Contexts are kept only where they are used.
+    /// Updates the context cache, unless the run's writes use no contexts.
     pub(super) fn remember(&self, note: impl FnOnce(&Memory)) {
         if self.writes == Writes::Informed {
             note(&self.memory);
@@ -277,8 +277,8 @@ impl Executor {
     }
 }
 
-/// How long after its last request a process waits for answers, given the time that a request may take: a put with its
-/// read takes two of them, and a busy machine some more.
+/// How long a process waits for outstanding replies after its last request. A put with its preceding read can take twice
+/// `deadline`; the rest is a margin for a busy machine.
 pub(crate) fn patience(deadline: Duration) -> Duration {
     deadline.saturating_mul(3).saturating_add(Duration::from_secs(5))
 }

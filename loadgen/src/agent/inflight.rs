@@ -1,32 +1,32 @@
-//! Requests under way, counted, with a bound; a task that waits for room is woken when there is some.
+//! Limits the number of requests in flight, and wakes the pacer when a slot becomes free.
 
 use std::sync::Arc;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{self, Thread};
 
-/// The count and its bound.
+/// The number of requests in flight, and its limit.
 #[derive(Debug)]
 pub(crate) struct Inflight {
     count: AtomicU64,
     bound: u64,
-    /// The thread that hands out requests, and whether it waits for room.
+    /// The pacer thread, which is unparked for a free slot while `is_awaited` is set.
     pacer: OnceLock<Thread>,
     is_awaited: AtomicBool,
 }
 
-/// One request under way; it makes room when it is dropped.
+/// The slot of one request in flight, released on drop.
 #[derive(Debug)]
 pub(crate) struct Slot(Arc<Inflight>);
 
 impl Inflight {
-    /// At most `bound` at once.
+    /// Allows at most `bound` requests in flight.
     pub(crate) fn new(bound: u64) -> Self {
         let (count, is_awaited) = (AtomicU64::new(0), AtomicBool::new(false));
         Self { count, bound, pacer: OnceLock::new(), is_awaited }
     }
 
-    /// Takes a place for one more; `None` if there is no room. Only one thread takes places.
+    /// Takes a slot, or returns `None` at the limit. Only one thread may call this.
     pub(crate) fn take(self: &Arc<Self>) -> Option<Slot> {
         if self.count.load(Ordering::Acquire) >= self.bound {
             return None;
@@ -35,18 +35,18 @@ impl Inflight {
         Some(Slot(Arc::clone(self)))
     }
 
-    /// How many are under way.
+    /// The number of requests in flight.
     pub(crate) fn count(&self) -> u64 {
         self.count.load(Ordering::Acquire)
     }
 
-    /// From now on this thread is woken when there is room, as long as it waits for some.
+    /// Registers the current thread to be unparked whenever a slot is released.
     pub(crate) fn await_room(&self) {
         let _ = self.pacer.set(thread::current());
         self.is_awaited.store(true, Ordering::Release);
     }
 
-    /// This thread does not wait for room any more.
+    /// Stops the wake-ups for released slots.
     pub(crate) fn forget_room(&self) {
         self.is_awaited.store(false, Ordering::Release);
     }
@@ -55,7 +55,7 @@ impl Inflight {
 impl Drop for Slot {
     fn drop(&mut self) {
         self.0.count.fetch_sub(1, Ordering::AcqRel);
-        // The pacer looks again every now and then, so that a missed wake-up costs a moment and no more.
+        // The pacer also polls, so a missed wake-up causes only a short delay.
         if self.0.is_awaited.load(Ordering::Acquire)
             && let Some(pacer) = self.0.pacer.get()
         {

@@ -1,6 +1,6 @@
-//! Insertions that have ended in a row, so that `latest` draws no key whose insertion is still under way.
+//! Tracks the contiguous prefix of completed inserts, so that `latest` never picks a key whose insert is still in flight.
 //!
-//! One that failed has ended, too: a get may then find nothing, which is counted as missing.
+//! A failed insert also counts as completed. A get of its key may then find nothing, which is counted as missing.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,17 +11,17 @@ use parking_lot::Mutex;
 #[derive(Debug, Default)]
 pub(crate) struct Insertions {
     in_a_row: AtomicU64,
-    /// Those that have ended beyond the row; as many as are under way, at most.
+    /// Inserts that completed out of order, beyond the contiguous prefix.
     beyond: Mutex<BTreeSet<u64>>,
 }
 
 impl Insertions {
-    /// How many have ended, counted from the first without a gap.
+    /// The length of the contiguous prefix of completed inserts.
     pub(crate) fn ended(&self) -> u64 {
         self.in_a_row.load(Ordering::Relaxed)
     }
 
-    /// Notes the end of insertion `number`.
+    /// Marks insert `number` as completed.
     pub(crate) fn note_end(&self, number: u64) {
         let mut beyond = self.beyond.lock();
         beyond.insert(number);

@@ -1,4 +1,4 @@
-//! One process of a run: connects, sends its share of the requests, passes on what it measures every second.
+//! An agent is one process of a run. It connects, sends its share of the requests, and reports its measurements every second.
 //!
 //! ```text
 //! pacer (thread): execute, first poll ─▶ SDK ─▶ cluster
@@ -7,8 +7,8 @@
 //!                           shards ◀──every second── collect (thread) ──▶ intervals
 //! ```
 //!
-//! `timeline.rs` has the times, `inflight.rs` the bound on requests under way, `memory.rs` what is known of keys,
-//! `callers.rs` the closed loop, `dry_run.rs` requests that no node answers, `precedence.rs` the priority of threads.
+//! `timeline` tracks the phases, `inflight` limits requests in flight, `memory` caches contexts, `callers` runs the closed loop,
+//! `dry_run` simulates replies, and `precedence` sets thread priorities.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -48,7 +48,7 @@ mod timeline;
 
 pub(crate) use precedence::raise_worker;
 
-/// Time that a request may take where neither plan nor profile say: the SDK's default.
+/// The request timeout if neither the plan nor the profile sets one. Matches the SDK's default.
 const DEADLINE: Duration = Duration::from_secs(1);
 
 /// One process of a run, connected.
@@ -79,7 +79,7 @@ impl Agent {
         Ok(Self { plan, number, clients, patience: patience(deadline) })
     }
 
-    /// Runs from the moment on at which the wall clock shows `start`, since the Unix epoch.
+    /// Runs the plan, starting at the Unix time `start`.
     pub(crate) async fn run(
         self,
         start: Duration,
@@ -155,7 +155,7 @@ impl Agent {
     }
 }
 
-/// A client of `file`; of the nearest datacenter with `None`.
+/// Connects a client with the profile `file`. `dc` defaults to the profile's datacenter, or else the nearest.
 pub(crate) async fn connect(
     file: &ProfileFile,
     dc: Option<&str>,

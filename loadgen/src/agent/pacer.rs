@@ -1,19 +1,19 @@
-//! The open loop: a thread that sleeps until the next request is due, and begins all that are.
+//! The open loop: a thread that starts each request at its scheduled time.
 //!
-//! Timers of the runtime are a millisecond coarse, so this thread has its own: `park_timeout` wakes within some 60 µs,
-//! less with the timer slack set to a nanosecond. It never spins, and sleeps for a tenth of a millisecond at least.
+//! The runtime's timers have millisecond resolution, so this thread uses `park_timeout`, which wakes within about 60 µs, or less
+//! with the timer slack set to 1 ns. It never spins, and sleeps for at least 100 µs.
 //!
-//! A request begins on this thread: it is polled here for the first time, which leaves it with the SDK, and goes to the
-//! runtime only to wait for its answer. A runtime that is busy with answers thus delays no request.
+//! This thread polls each request once, which submits it to the SDK. The request then moves to the runtime only to await its
+//! reply, so a runtime that is busy with replies does not delay new requests.
 //!
-//! 1. Begin every request that is due, oldest first; those that waited for room come before them.
-//! 2. Hand them to the runtime: one by itself, several as one task that starts one for each; one wake-up in any case.
-//! 3. Where too many are under way, requests wait; where as many wait again, they are dropped. Both are counted.
-//! 4. Sleep until the next one is due, or there is room.
+//! 1. Start the queued requests, then those that have become due, oldest first.
+//! 2. Pass them to the runtime with a single wake-up: a batch becomes one task that spawns a task per request.
+//! 3. At the in-flight limit, queue new requests. If the queue reaches the same limit, drop them. Both cases are counted.
+//! 4. Sleep until the next request is due or a slot becomes free.
 //!
 //! Invariants
-//! - A request is due when its time has come, whatever became of earlier ones.
-//! - Every request that was due is begun or counted as dropped.
+//! - The schedule does not depend on the outcome of earlier requests.
+//! - Every scheduled request is either started or counted as dropped.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -33,18 +33,18 @@ use crate::draws::{Draws, Request};
 use crate::interrupt;
 use crate::measure::Wait;
 
-/// Requests begun before they are handed over: the first one's answer is not looked at before, and so many take about
-/// half a millisecond.
+/// Maximum requests started before the batch is passed to the runtime. Their replies are not handled until then, and starting
+/// this many takes about 0.5 ms.
 const BATCH_MAX: usize = 64;
 
-/// Shortest sleep. A wake-up costs some 30 µs of processor time here and in the runtime, whatever it is for: above 10 000
-/// requests a second, those that fall into one pause share it.
+/// Minimum sleep. Each wake-up costs about 30 µs of CPU time here and in the runtime, so above 10 000 requests per second several
+/// requests share one.
 const PAUSE_LEAST: Duration = Duration::from_micros(100);
 
-/// Longest sleep while requests wait for room: a wake-up that was missed costs no more.
+/// Maximum sleep while requests are queued, which bounds the delay from a missed wake-up.
 const ROOM_POLL: Duration = Duration::from_millis(5);
 
-/// What the thread works with.
+/// The state of the pacer thread.
 pub(crate) struct Pacer {
     pub(crate) arrivals: Arrivals,
     pub(crate) draws: Draws,
@@ -52,27 +52,27 @@ pub(crate) struct Pacer {
     pub(crate) inflight: Arc<Inflight>,
     pub(crate) runtime: Handle,
     pub(crate) tasks: TaskTracker,
-    /// Requests of the measured phase, if their number ends the run.
+    /// The number of requests to measure, if the run is limited by count.
     pub(crate) ops: Option<u64>,
-    /// Requests that may wait for room.
+    /// Maximum requests queued for an in-flight slot.
     pub(crate) waiting_max: usize,
-    /// How long those are waited for when no more are due, in nanoseconds.
+    /// How long queued requests may still wait after the schedule has ended, in nanoseconds.
     pub(crate) patience: u64,
 }
 
 /// A request and when it is due.
 type Due = (Request, u64);
 
-/// A request that has begun, and is not over.
+/// A request that was polled once and is still pending.
 type Begun = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 impl Pacer {
     /// Runs until no more requests are due. Blocks its thread.
     pub(crate) fn run(mut self) {
-        // No other place reports it.
+        // Cannot fail: this is the only place that sets it.
         let _ = self.executor.pacer.set(raise_pacer());
         let runtime = self.runtime.clone();
-        // Timers and tasks of the SDK belong to the runtime, wherever a request is polled.
+        // The SDK needs the runtime's context for its timers and tasks when a request is polled on this thread.
         let _guard = runtime.enter();
         let mut waiting: VecDeque<Due> = VecDeque::new();
         let mut next = self.arrivals.next();
@@ -101,14 +101,14 @@ impl Pacer {
         self.give_up(&waiting);
     }
 
-    /// True if a request at `due` is part of the run, after `measured` others of the measured phase.
+    /// Whether a request scheduled at `due` is still part of the run, given `measured` earlier requests in the measured phase.
     fn is_due(&self, due: u64, measured: u64) -> bool {
         let in_time =
             self.executor.timeline.end().is_none_or(|end| due < end) && !interrupt::is_asked();
         in_time && self.ops.is_none_or(|ops| measured < ops)
     }
 
-    /// Begins those that waited for room and have it; says how many.
+    /// Starts queued requests while slots are free, and returns their number.
     fn refill(&self, waiting: &mut VecDeque<Due>, batch: &mut Vec<Begun>) -> usize {
         let mut taken = 0;
         while taken < BATCH_MAX && !waiting.is_empty() {
@@ -133,14 +133,14 @@ impl Pacer {
         }
     }
 
-    /// Begins a request; `None` if that is all there was to it.
+    /// Polls a new request once. Returns `None` if it completes immediately.
     fn begin(&self, request: Request, due: (u64, Wait), slot: Slot) -> Option<Begun> {
         let executor = Arc::clone(&self.executor);
         let mut begun: Begun = Box::pin(async move {
             executor.run(request, due, executor.timeline.now()).await;
             drop(slot);
         });
-        // The runtime polls it again at once, and then it has a task to wake.
+        // A no-op waker is enough: the runtime polls the future again when it is spawned, which registers the real waker.
         let mut unwoken = Context::from_waker(Waker::noop());
         begun.as_mut().poll(&mut unwoken).is_pending().then_some(begun)
     }
@@ -174,7 +174,7 @@ impl Pacer {
         }
     }
 
-    /// Counts what still waits as dropped.
+    /// Counts the requests that are still queued as dropped.
     fn give_up(&self, waiting: &VecDeque<Due>) {
         self.inflight.forget_room();
         for (request, due) in waiting {

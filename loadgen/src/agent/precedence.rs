@@ -1,9 +1,9 @@
-//! Asks the kernel to wake threads on time, and ahead of others where it may; a refusal costs precision alone, which the
-//! scheduling error shows.
+//! Reduces timer slack and raises thread priorities where permitted. A refusal only costs precision, which shows in the reported
+//! scheduling error.
 //!
-//! A share of the processors is not enough for the pacer: a running thread keeps its processor until the scheduler's next
-//! tick, which is 4 ms on many kernels, however large the share of the one that wakes. A real-time thread is run at once. It
-//! takes the lowest real-time priority, and sleeps most of the time: it needs some 10 µs for a request.
+//! A lower nice value is not enough for the pacer: a running thread keeps its CPU until the next scheduler tick (4 ms on many
+//! kernels), whatever the weight of the waking thread. A real-time thread preempts it immediately. The pacer uses the lowest
+//! real-time priority and mostly sleeps: it needs about 10 µs per request.
 
 use thread_priority::{
     RealtimeThreadSchedulePolicy, ThreadPriority, ThreadSchedulePolicy,
@@ -12,15 +12,15 @@ use thread_priority::{
 
 use crate::measure::Precedence;
 
-/// Niceness of threads that may be raised: they get some nine times the share of others.
+/// The nice value of raised threads, which gives them about nine times the default CPU share.
 const NICENESS: i32 = -10;
 
-/// Ranks this thread of the runtime: it takes answers.
+/// Raises the priority of the current runtime thread, which handles replies.
 pub(crate) fn raise_worker() {
     let _ = raise();
 }
 
-/// Ranks this thread as that which begins requests.
+/// Requests real-time priority for the current thread, and returns the priority obtained.
 pub(super) fn raise_pacer() -> Precedence {
     let policy = ThreadSchedulePolicy::Realtime(RealtimeThreadSchedulePolicy::Fifo);
     let raised = raise();

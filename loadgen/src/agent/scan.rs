@@ -1,6 +1,7 @@
-//! Scans of keys in a row.
+//! Range scans over consecutive keys.
 //!
-//! Keys that share their first 13 bytes are a thousand in a row. In a keyspace that groups them, a scan asks one group, or two.
+//! Each block of 1 000 consecutive keys shares a 13-byte prefix. In a keyspace grouped by that prefix, a scan reads one or two
+//! groups.
 
 use atoll_client::admin::Grouping;
 use atoll_client::{Client, Error as ClientError, Item, Keyspace};
@@ -18,7 +19,7 @@ const GROUP_KEYS: u64 = 1_000;
 
 /// Refuses a keyspace in which each scan would look at all keys.
 pub(super) async fn check_grouping(client: &Client, name: &str) -> Result<(), Error> {
-    // Requests report a cluster that cannot be asked, and a keyspace that is missing.
+    // An unreachable cluster or a missing keyspace is ignored here, because the requests will report it.
     let keyspaces = client.keyspaces().await.unwrap_or_default();
     let keyspace = keyspaces.iter().find(|keyspace| keyspace.name.as_str() == name);
     match keyspace.map(|keyspace| keyspace.id.grouping()) {
@@ -30,7 +31,7 @@ pub(super) async fn check_grouping(client: &Client, name: &str) -> Result<(), Er
     }
 }
 
-/// Reads the keys that the request of `state` names.
+/// Scans the key range of the request in `state`.
 pub(super) async fn scan(
     space: &Keyspace,
     check: Check,

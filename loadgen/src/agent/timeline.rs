@@ -1,4 +1,4 @@
-//! The times of a run, in nanoseconds since its warm-up began.
+//! The clock of a run, in nanoseconds since its warm-up began.
 
 use std::time::Instant;
 
@@ -7,7 +7,7 @@ use crate::measure::Phase;
 use crate::plan::{Extent, Plan};
 use crate::units::{self, NANOS};
 
-/// The times of one run; every process has the same.
+/// The phase boundaries of a run, which are the same in every process.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timeline {
     begin: Instant,
@@ -16,7 +16,7 @@ pub(crate) struct Timeline {
 }
 
 impl Timeline {
-    /// The times of `plan`, whose warm-up begins at `begin`.
+    /// Creates the timeline of `plan`, with the warm-up starting at `begin`.
     pub(crate) fn new(plan: &Plan, begin: Instant) -> Self {
         let warmup = units::floor(plan.warmup_seconds * NANOS);
         let end = match plan.extent {
@@ -26,12 +26,12 @@ impl Timeline {
         Self { begin, warmup, end }
     }
 
-    /// Now; 0 before the beginning.
+    /// Nanoseconds since the warm-up began, or 0 before that.
     pub(crate) fn now(&self) -> u64 {
         units::nanos(clock::now().saturating_duration_since(self.begin))
     }
 
-    /// The moment of `nanos`.
+    /// Converts a timeline offset to an `Instant`.
     pub(crate) fn instant(&self, nanos: u64) -> Instant {
         self.begin + std::time::Duration::from_nanos(nanos)
     }
@@ -41,12 +41,12 @@ impl Timeline {
         self.warmup
     }
 
-    /// When no more requests are due, if a clock says so.
+    /// When the schedule ends, if the run is limited by duration.
     pub(crate) fn end(&self) -> Option<u64> {
         self.end
     }
 
-    /// The phase of what is due at `due`.
+    /// The phase of a request scheduled at `due`.
     pub(crate) fn phase(&self, due: u64) -> Phase {
         if due < self.warmup { Phase::Warmup } else { Phase::Measured }
     }

@@ -1,11 +1,13 @@
-//! When requests are due. That is decided before the first answer, so it cannot depend on how fast answers are.
+//! The request schedule. It is fixed in advance, so it cannot depend on response times.
 //!
-//! 1. `constant`: request `i` is due at `i / rate`; process `a` of `n` has every `n`th, so that together they are even.
+//! 1. `constant`: request `i` is due at `i / rate`. Each of `n` processes sends every `n`th request, so the total is evenly
+//!    spaced.
 //! 2. `poisson`: exponential gaps with mean `1 / rate`; the sum of the processes' streams is again a Poisson process.
 //!
 //! Invariants
-//! - Due times never decrease, and do not depend on any answer: that is what makes the load open.
-//! - After `i` constant arrivals the error is below a nanosecond, however many there were: time is computed, not summed.
+//! - Scheduled times never decrease and do not depend on any reply, which makes the load an open loop.
+//! - Constant arrivals do not drift: each time is computed from its index, not accumulated, so the error stays below a
+//!   nanosecond.
 
 use std::fmt;
 use std::str::FromStr;
@@ -22,10 +24,10 @@ mod tests;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Spacing {
-    /// Evenly.
+    /// At fixed intervals.
     #[default]
     Constant,
-    /// At random, as many independent callers do.
+    /// At random intervals, as from many independent clients.
     Poisson,
 }
 
@@ -38,13 +40,13 @@ pub(crate) struct Arrivals {
     /// Due time of the first constant arrival, in gaps.
     phase: f64,
     count: u64,
-    /// Nanoseconds since the start of the last Poisson arrival.
+    /// The time of the last Poisson arrival, in nanoseconds since the start.
     last: f64,
     prng: Prng,
 }
 
 impl Arrivals {
-    /// The arrivals of process `agent` of `agents`, `rate` per second among all of them.
+    /// Creates the schedule for process `agent` of `agents`. `rate` is the total requests per second of all processes.
     pub(crate) fn new(
         spacing: Spacing,
         rate: f64,
@@ -62,7 +64,7 @@ impl Arrivals {
         let due = match self.spacing {
             Spacing::Constant => (self.count as f64 + self.phase) * self.gap,
             Spacing::Poisson => {
-                // `1 - unit` is never zero, so the logarithm is finite.
+                // `1 - fraction` is never zero, so the logarithm is finite.
                 self.last -= (1.0 - self.prng.fraction()).ln() * self.gap;
                 self.last
             }

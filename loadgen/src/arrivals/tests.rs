@@ -1,4 +1,4 @@
-//! Constant arrivals are even over all processes; Poisson arrivals have the mean and the variance of their law.
+//! Constant arrivals are evenly spaced across processes. Poisson arrivals have the expected mean and variance.
 
 use atoll_prng::Prng;
 use proptest::prelude::{any, prop_assert, proptest};

@@ -1,4 +1,4 @@
-//! `hdr`: the percentiles of an interval log or of a percentile distribution, also of another program.
+//! `hdr`: prints the percentiles of an interval log or a percentile distribution, which may come from another program.
 
 use std::fs;
 
@@ -21,7 +21,7 @@ pub(super) fn hdr(args: &HdrArgs) -> Result<(), Error> {
     if is_distribution { distribution(args, &bytes) } else { log(args, &bytes) }
 }
 
-/// An interval log; its unit is taken for nanoseconds.
+/// Prints an interval log, assuming that its values are nanoseconds.
 fn log(args: &HdrArgs, bytes: &[u8]) -> Result<(), Error> {
     let sums = parse_hlog(bytes).map_err(|problem| Error::file(&args.file, problem))?;
     if args.output == Format::Json {
@@ -48,11 +48,11 @@ fn log(args: &HdrArgs, bytes: &[u8]) -> Result<(), Error> {
     data(&table(1, &header, &rows))
 }
 
-/// A percentile distribution, in the file's own unit.
+/// Prints a percentile distribution in the file's own unit.
 fn distribution(args: &HdrArgs, bytes: &[u8]) -> Result<(), Error> {
     let text = String::from_utf8_lossy(bytes);
     let (rows, count) = parse_hgrm(&text).map_err(|problem| Error::file(&args.file, problem))?;
-    // A distribution has only some quantiles: the first that is not below stands for the one that was asked for.
+    // The file lists only some quantiles, so use the first one at or above the requested quantile.
     let at = |quantile: f64| {
         let found = rows.iter().find(|(_, at)| *at >= quantile).or(rows.last());
         found.map_or(0.0, |(value, _)| *value)

@@ -1,6 +1,6 @@
 //! The command line: parse, check, dispatch, exit.
 //!
-//! Data goes to stdout, everything else to stderr. `args.rs` has the options, one file each has a command.
+//! Data goes to stdout, everything else to stderr. `args.rs` defines the options, and the commands have their own modules.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -24,7 +24,7 @@ mod setup;
 mod show;
 mod sweep;
 
-/// Runs the command that `arguments` name, the program's name first.
+/// Parses and runs a command line. The first argument is the program name.
 pub(crate) fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let cli = match Cli::try_parse_from(arguments) {
         Ok(cli) => cli,

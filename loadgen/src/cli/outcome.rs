@@ -1,4 +1,4 @@
-//! Whether a run did what it should: valid, its objectives met, no promise broken. Pure.
+//! Decides whether a run passed: it is valid, met its SLOs, and saw no stale or corrupt reads.
 
 use crate::error::Error;
 use crate::interrupt;
@@ -7,15 +7,14 @@ use crate::report::Report;
 use crate::slo::Objective;
 use crate::units::{grouped, share};
 
-/// Share of requests that may fail in a run whose objectives say nothing of errors. Of a load, none may: its keys would be
-/// missing.
+/// The tolerated error rate of a run without an `errors` SLO. `load` tolerates no errors, because keys would be missing.
 const FAILURES_SHARE: f64 = 0.01;
 
-/// Judges a run that was made.
+/// Evaluates a finished run.
 ///
 /// # Errors
-/// [`Error::InvalidRun`] if its numbers say nothing; [`Error::Missed`] if an objective was missed, or a read was stale or
-/// corrupt.
+/// [`Error::InvalidRun`] if the measurements are invalid; [`Error::Missed`] if an SLO was missed, too many requests failed, or a
+/// read was stale or corrupt.
 pub(super) fn judge(report: &Report, objectives: &[Objective]) -> Result<(), Error> {
     if interrupt::is_asked() {
         return Err(Error::Interrupted);

@@ -1,4 +1,4 @@
-//! `load` and `run`: one run, its report, its verdict.
+//! `load` and `run`: execute one run, write its report, and evaluate the result.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::plan::{Extent, Kind, Pace, Shortness};
 use crate::report::{self, Report};
 
-/// Loads a key space.
+/// Populates a keyspace.
 ///
 /// # Errors
 /// See [`run`].
@@ -40,7 +40,7 @@ pub(super) async fn load(args: LoadArgs) -> Result<(), Error> {
     outcome::judge(&report, &[])
 }
 
-/// Sends requests, and measures.
+/// Runs a benchmark.
 ///
 /// # Errors
 /// [`Error::InvalidRun`] and [`Error::Missed`], after the report was written; anything else before.

@@ -1,4 +1,5 @@
-//! From options to a plan: reads the profile, connects, names the datacenters, and checks everything at once.
+//! Builds a plan from the options: reads the profile, reports all invalid options together, connects, and resolves the
+//! datacenters.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,13 +19,13 @@ use crate::workload::keys::Distribution;
 use crate::workload::levels::Levels;
 use crate::workload::mix::{Mix, Op, ycsb};
 
-/// 2020-01-01T00:00:00Z, since the Unix epoch: runs are numbered by seconds since.
+/// 2020-01-01T00:00:00Z as Unix time. A run's number is its start time in seconds since then.
 const EPOCH_SECONDS: u64 = 1_577_836_800;
 
-/// Where requests go that no node answers.
+/// The placeholder datacenter name for `--no-cluster`.
 const NO_DC: &str = "nowhere";
 
-/// Requests of a run, as far as options say.
+/// The command-line settings from which a plan is built.
 pub(super) struct Wanted<'a> {
     pub(super) kind: Kind,
     pub(super) pace: Pace,
@@ -38,7 +39,7 @@ pub(super) struct Wanted<'a> {
 }
 
 impl<'a> Wanted<'a> {
-    /// What `args` ask for, at `pace`.
+    /// The settings for a measured run at `pace`.
     ///
     /// # Errors
     /// Those of [`Choice::new`].
@@ -57,7 +58,7 @@ impl<'a> Wanted<'a> {
     }
 }
 
-/// Operations, keys and contexts.
+/// The operation mix, key distribution and write mode.
 pub(super) struct Choice {
     mix: Mix,
     distribution: Distribution,
@@ -65,13 +66,13 @@ pub(super) struct Choice {
 }
 
 impl Choice {
-    /// That of a load: every key once, and nothing is known of any.
+    /// The workload of `load`: insert every key once.
     pub(super) fn load() -> Self {
         let (mix, distribution) = (Mix::only(Op::Insert), Distribution::Uniform);
         Self { mix, distribution, writes: Writes::Informed }
     }
 
-    /// That of the options.
+    /// The workload that the options select.
     fn new(args: &ChoiceArgs) -> Result<Self, Error> {
         let (mix, law) = match (&args.workload, &args.mix) {
             (Some(name), _) => {
@@ -88,12 +89,12 @@ impl Choice {
     }
 }
 
-/// The extent that the options name.
+/// The run length from `--ops` or `--duration`.
 fn extent(args: &ExtentArgs) -> Extent {
     args.ops.map_or(Extent::Seconds(args.duration.as_secs_f64()), Extent::Ops)
 }
 
-/// Makes the plan, and a client that asks the cluster about itself, if there is one.
+/// Builds the plan and, except with `--no-cluster`, connects a client for status queries.
 ///
 /// Whatever can be checked without a cluster is checked first.
 pub(super) async fn prepare(wanted: Wanted<'_>) -> Result<(Arc<Plan>, Option<Client>), Error> {
@@ -173,7 +174,7 @@ pub(super) fn nodes(args: &WatchArgs) -> Result<Vec<NodeSource>, Error> {
     Ok(sources)
 }
 
-/// The folder for results: the one that was asked for, or one that is named by the time.
+/// The output directory: the given one, or `out/TIMESTAMP`.
 pub(super) fn folder(asked: Option<PathBuf>) -> PathBuf {
     asked.unwrap_or_else(|| {
         let now = std::time::UNIX_EPOCH + clock::wall();

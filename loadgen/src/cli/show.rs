@@ -18,7 +18,7 @@ pub(super) const QUANTILES: [(&str, f64); 6] =
 /// Prints a report.
 ///
 /// # Errors
-/// [`Error::File`] if there is none.
+/// [`Error::File`] if the report cannot be read.
 pub(super) fn show(args: &ShowArgs) -> Result<(), Error> {
     let report = report::load(&args.report)?;
     match args.output {
@@ -27,7 +27,7 @@ pub(super) fn show(args: &ShowArgs) -> Result<(), Error> {
     }
 }
 
-/// A report for people.
+/// Formats a report as human-readable text.
 pub(super) fn text(report: &Report) -> String {
     let mut lines = vec![headline(report)];
     lines.extend(report.verdict.invalid.iter().map(|reason| format!("INVALID: {reason}")));
@@ -46,7 +46,7 @@ pub(super) fn text(report: &Report) -> String {
     lines.join("\n")
 }
 
-/// What `-o json` prints: numbers without histograms; spans in milliseconds.
+/// The summary for `-o json`: no histograms, and latencies in milliseconds.
 pub(super) fn summary(report: &Report) -> Value {
     let series: Vec<Value> =
         report.total.series.iter().map(|(name, tally)| of_series(name, tally, report)).collect();

@@ -1,6 +1,6 @@
-//! `sweep`: short runs at rates of a range, until the highest that meets the objectives is known.
+//! `sweep`: finds the highest rate that meets the SLOs through a series of short runs.
 //!
-//! The search is `search.rs`; here its steps are run, told, and kept.
+//! The `search` module picks the rates. This module runs each step, and prints and saves its result.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::units::{grouped, percentage, share};
 /// Finds the highest rate.
 ///
 /// # Errors
-/// [`Error::Missed`] if not even the lowest rate meets the objectives; those of a run.
+/// [`Error::Missed`] if even the lowest rate misses the SLOs, or any error from a run.
 pub(super) async fn sweep(args: SweepArgs) -> Result<(), Error> {
     let first = args.rates.rates().first().copied().unwrap_or(1);
     let spacing = args.measured.pace.arrivals;
@@ -80,7 +80,7 @@ fn judgements(steps: &[SweepStep], retries: u8) -> Vec<(u64, Judgement)> {
     decided(&runs, retries)
 }
 
-/// An invalid step misses, too: what the cluster would have done is unknown.
+/// Evaluates one step. An invalid run counts as a miss, because it does not show how the cluster handles that rate.
 fn judge(report: &Report, rate: u64, objectives: &[Objective], folder: String) -> SweepStep {
     let total = &report.total;
     let mut missed: Vec<String> = report.verdict.invalid.clone();

@@ -1,7 +1,7 @@
-//! What the nodes say of themselves, before and after a run.
+//! Reads the nodes' status before and after a run.
 //!
-//! Hedges happen in the coordinating nodes, so that only they can count them; they count the gets of all clients. A report
-//! says what they counted while the run went on. A cluster that cannot be asked is no reason to end a run.
+//! Only coordinators can count hedged reads, and their counters cover all clients. The report shows how much the counters grew
+//! during the run. A failed status query does not abort the run.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,16 +10,16 @@ use atoll_client::{Client, NodeReport, NodeState, NodeStatus};
 
 use crate::report::{Cluster, LinkTime};
 
-/// Time that the nodes get to answer.
+/// The timeout of a status query.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Asks the cluster, if there is one.
+/// Fetches the status of all nodes; `None` without a cluster or on failure.
 pub(super) async fn look(client: Option<&Client>) -> Option<Vec<NodeReport>> {
     let client = client?;
     tokio::time::timeout(PATIENCE, client.status()).await.ok()?.ok()
 }
 
-/// What changed between two looks.
+/// Computes the counter differences between two status snapshots.
 pub(super) fn compare(
     before: Option<Vec<NodeReport>>,
     after: Option<Vec<NodeReport>>,
@@ -34,7 +34,7 @@ pub(super) fn compare(
         }
         let then = before.iter().find(|other| other.node == report.node);
         let then = then.and_then(|report| match &report.state {
-            // A node that was started again counts from zero.
+            // A restart resets the node's counters.
             NodeState::Up(then) if then.incarnation == now.incarnation => Some(then),
             NodeState::Up(_) | NodeState::Down { .. } => None,
         });

@@ -1,4 +1,4 @@
-//! A whole run: starts its processes, gives them one start, adds up what they send, and makes the report.
+//! Controls a run: launches its processes, gives them a common start time, sums their measurements, and builds the report.
 //!
 //! ```text
 //!             ┌─ process 0 ─┐  every second
@@ -7,7 +7,7 @@
 //! events (sh -c) ── nodes (/proc) ── cluster (status) ─▶ Report
 //! ```
 //!
-//! One process runs inside this one; several are copies of this program (`loadgen agent`).
+//! A single agent runs in this process. Multiple agents run as child processes (`loadgen agent`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,17 +36,17 @@ pub(crate) use events::EventOrder;
 pub(crate) use nodes::{NodeSource, check as check_nodes};
 pub(crate) use workers::serve_as_agent;
 
-/// Time between the order to start and the start: all processes have read the order by then.
+/// The delay between sending the start message and starting, so that all processes receive it in time.
 const AHEAD: Duration = Duration::from_millis(200);
 
-/// What a run needs besides its plan.
+/// The inputs of a run.
 pub(crate) struct Orders {
     pub(crate) plan: Arc<Plan>,
-    /// Asks the cluster how it is, before and after, if there is one.
+    /// The client for the status queries before and after the run; `None` without a cluster.
     pub(crate) control: Option<Client>,
     pub(crate) events: Vec<EventOrder>,
     pub(crate) nodes: Vec<NodeSource>,
-    /// What the progress line begins with.
+    /// The prefix of the progress line.
     pub(crate) title: String,
 }
 

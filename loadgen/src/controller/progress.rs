@@ -1,4 +1,4 @@
-//! What is seen while a run goes on, on stderr: a line that changes on a terminal, a line every ten seconds elsewhere.
+//! Progress output on stderr: a line updated in place on a terminal, otherwise a new line every ten seconds.
 
 use std::io::{IsTerminal, stderr};
 
@@ -9,7 +9,7 @@ use crate::measure::{Interval, Phase, Sample};
 use crate::plan::Plan;
 use crate::units;
 
-/// Seconds between two lines where there is no terminal.
+/// Seconds between progress lines when stderr is not a terminal.
 const LINE_SECONDS: u64 = 10;
 
 /// The progress of one run.
@@ -18,17 +18,16 @@ pub(super) struct RunProgress {
     /// Length of the measured phase, in seconds, as far as it is known.
     seconds: Option<f64>,
     bar: Option<ProgressBar>,
-    /// What was seen since the last line.
+    /// The measurements since the last printed line.
     since: Sample,
     span: f64,
 }
 
 impl RunProgress {
-    /// Nothing is shown yet.
     pub(super) fn new(plan: &Plan, title: String) -> Self {
         let bar = stderr().is_terminal().then(|| {
             let bar = ProgressBar::new_spinner();
-            // The template is a constant; without it the default one is shown.
+            // The template is a valid constant. If it failed to parse, the default style would apply.
             if let Ok(style) = ProgressStyle::with_template("{spinner} {msg}") {
                 bar.set_style(style);
             }
@@ -38,7 +37,7 @@ impl RunProgress {
         Self { title, seconds, bar, since, span: 0.0 }
     }
 
-    /// Another second is complete.
+    /// Updates the display with a completed interval.
     pub(super) fn show(&mut self, interval: &Interval) {
         if let Some(bar) = &self.bar {
             bar.set_message(self.line(interval, &interval.sample, interval.seconds));
@@ -54,7 +53,7 @@ impl RunProgress {
         }
     }
 
-    /// The run is over.
+    /// Clears the progress line.
     pub(super) fn finish(&self) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();

@@ -1,4 +1,4 @@
-//! The processes of a run, and what they say to each other.
+//! The agent processes of a run, and their protocol with the controller.
 //!
 //! ```text
 //! this process                                  loadgen agent
@@ -10,11 +10,11 @@
 //!                                 ◀──stdout──   "done"            or {"failed": …} at any time
 //! ```
 //!
-//! A line is one JSON document. A run of one process has no other one: it takes the same steps on a channel.
+//! Each line is one JSON document. A single-process run spawns no child, and follows the same steps over channels.
 //!
 //! Invariants
-//! - A process ends with the process that started it: its stdin closes.
-//! - Every process says that it is done, or why not; one that does neither has failed.
+//! - An agent exits when its controller does, because its stdin closes.
+//! - Every agent reports completion or an error. One that exits without either has failed.
 
 use std::io::Write as _;
 use std::process::Stdio;
@@ -33,24 +33,24 @@ use crate::interrupt;
 use crate::measure::Interval;
 use crate::plan::Plan;
 
-/// Lines that wait to be added up: as many as 64 processes send in four seconds.
+/// Capacity of the message queue: four seconds of intervals from 64 processes.
 const NEWS_MAX: usize = 256;
 
-/// What a process is told first.
+/// The first message to an agent: the plan and the agent's index.
 #[derive(Debug, Serialize, Deserialize)]
 struct Order {
     plan: Plan,
     number: u64,
 }
 
-/// What a process is told when all are ready.
+/// The start message, sent once all agents are ready.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Go {
-    /// Since the Unix epoch.
+    /// The start of the warm-up, as Unix time.
     start: Duration,
 }
 
-/// What a process says.
+/// A message from an agent to the controller.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Line {
@@ -60,12 +60,12 @@ enum Line {
     Failed(AgentFailure),
 }
 
-/// What happened.
+/// An agent event that the controller must handle.
 #[derive(Debug)]
 pub(super) enum News {
-    /// A process has measured for another second.
+    /// One agent's measurements for one second.
     Interval(Box<Interval>),
-    /// A process cannot go on.
+    /// An agent has failed.
     Failed { agent: u64, failure: AgentFailure },
 }
 
@@ -74,11 +74,11 @@ pub(super) struct Workers {
     lines: mpsc::Receiver<(u64, Line)>,
     starts: Vec<Start>,
     children: Vec<Child>,
-    /// Processes that have not said that they are done.
+    /// The number of agents that have not finished.
     left: u64,
 }
 
-/// How a process is told to start.
+/// The control channel to an agent in this process or in a child.
 enum Start {
     Inside(oneshot::Sender<Go>),
     Outside(ChildStdin),
@@ -92,7 +92,7 @@ impl Workers {
             Self { lines, starts: Vec::new(), children: Vec::new(), left: plan.processes };
         if plan.processes == 1 {
             let (start, starts) = oneshot::channel();
-            // An agent that cannot connect says so itself, with the SDK's own error.
+            // Connect before spawning the task, so that a failure is returned with the SDK's original error.
             let agent = Agent::connect(Arc::clone(plan), 0).await?;
             tasks.spawn(run_inside(agent, starts, says));
             workers.starts.push(Start::Inside(start));
@@ -120,14 +120,14 @@ impl Workers {
         Ok(workers)
     }
 
-    /// Tells all to start at `start`, since the Unix epoch.
+    /// Tells all agents to start at the Unix time `start`.
     pub(super) async fn begin(&mut self, start: Duration) -> Result<(), Error> {
         let go = Go { start };
         let mut kept = Vec::new();
         for (number, order) in self.starts.drain(..).enumerate() {
             match order {
                 Start::Inside(told) => {
-                    // It only fails if the task has ended, and then it has said why.
+                    // The send fails only if the task has ended, and then it has already reported why.
                     let _ = told.send(go);
                 }
                 Start::Outside(mut stdin) => {
@@ -138,12 +138,12 @@ impl Workers {
                 }
             }
         }
-        // An agent whose stdin closes ends: they stay open until the workers go.
+        // Keep the pipes open, because an agent exits when its stdin closes.
         self.starts = kept;
         Ok(())
     }
 
-    /// What happened next; `None` when all are done.
+    /// The next event from any agent; `None` once all have finished.
     pub(super) async fn next(&mut self) -> Option<News> {
         while self.left > 0 {
             match self.lines.recv().await {
@@ -159,11 +159,11 @@ impl Workers {
         None
     }
 
-    /// Has all processes end the run early.
+    /// Asks all child processes to end the run early.
     pub(super) async fn stop(&mut self) {
         for start in &mut self.starts {
             if let Start::Outside(stdin) = start {
-                // A process that does not hear it has ended.
+                // A write error means that the process has already exited.
                 let _ = tell(stdin, &"stop").await;
             }
         }
@@ -179,7 +179,7 @@ impl Workers {
     }
 }
 
-/// A process of the run inside this one.
+/// Runs an agent within this process.
 async fn run_inside(agent: Agent, starts: oneshot::Receiver<Go>, says: mpsc::Sender<(u64, Line)>) {
     let Ok(go) = starts.await else { return };
     let (sink, mut intervals) = mpsc::channel(NEWS_MAX);
@@ -193,11 +193,11 @@ async fn run_inside(agent: Agent, starts: oneshot::Receiver<Go>, says: mpsc::Sen
     };
     let (ended, ()) = tokio::join!(agent.run(go.start, sink), forward);
     let line = ended.map_or_else(|error| Line::Failed(error.to_failure()), |()| Line::Done);
-    // The receiver is gone when the run was given up.
+    // The receiver is dropped if the run was aborted.
     let _ = says.send((0, line)).await;
 }
 
-/// Starts a copy of this program and gives it its order.
+/// Spawns `loadgen agent` and sends it the plan.
 async fn spawn(plan: &Plan, number: u64) -> Result<(Child, ChildStdin, ChildStdout), Error> {
     let failed = || Error::io(format!("start process {number} of the run"));
     let program = std::env::current_exe().map_err(failed())?;
@@ -219,7 +219,7 @@ async fn tell(stdin: &mut ChildStdin, document: &impl Serialize) -> std::io::Res
     stdin.flush().await
 }
 
-/// Passes on what process `number` says, until it is done or silent.
+/// Forwards the messages of agent `number` until it finishes, fails or closes its stdout.
 async fn read(number: u64, stdout: ChildStdout, says: mpsc::Sender<(u64, Line)>) {
     let mut lines = BufReader::new(stdout).lines();
     loop {
@@ -238,10 +238,10 @@ fn silent() -> AgentFailure {
     AgentFailure { code: 1, words: "it ended without a word; stderr may have more".to_owned() }
 }
 
-/// The hidden command `agent`: this program as one process of a run.
+/// The hidden `agent` command: runs this process as one agent of a run.
 ///
 /// # Errors
-/// Those of a run; they are told on stdout, too.
+/// Any error from the run. It is also sent to the controller on stdout.
 pub(crate) async fn serve_as_agent() -> Result<(), Error> {
     let ended = serve().await;
     let line = match &ended {
@@ -276,7 +276,7 @@ async fn serve() -> Result<(), Error> {
     }
 }
 
-/// Ends the run early when it is told to; returns when its controller has ended.
+/// Interrupts the run on any line from the controller. Returns when stdin closes.
 async fn obey(lines: &mut Lines<BufReader<Stdin>>) {
     while let Ok(Some(_)) = lines.next_line().await {
         interrupt::ask();

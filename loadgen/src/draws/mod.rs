@@ -1,6 +1,6 @@
-//! The requests of one process, in order: everything about them that can be known before they are sent. Pure.
+//! Generates the request sequence of one process, with all parameters that are known before sending. Pure.
 //!
-//! Draws do not depend on answers, except that `latest` follows the insertions that have ended.
+//! The sequence does not depend on replies, except that `latest` depends on which inserts have completed.
 
 use atoll_client::Level;
 use atoll_prng::Prng;
@@ -14,35 +14,35 @@ use crate::workload::value::Values;
 #[cfg(test)]
 mod tests;
 
-/// Most keys of a scan, as in YCSB's workload e.
+/// Maximum keys per scan, as in YCSB workload e.
 const SCAN_KEYS_MAX: u64 = 100;
 
-/// Streams of random numbers, told apart by these numbers.
+/// IDs of the independent random number streams.
 mod purpose {
     pub(super) const REQUESTS: u64 = 1;
     pub(super) const FILLER: u64 = 2;
     pub(super) const ARRIVALS: u64 = 3;
 }
 
-/// One request, drawn.
+/// One generated request.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Request {
     pub(crate) op: Op,
     pub(crate) level: Level,
-    /// Index of the client, which is its datacenter's.
+    /// The index of the client, which is also that of its datacenter.
     pub(crate) client: u16,
     /// Index of its series.
     pub(crate) series: usize,
     pub(crate) key: u64,
-    /// Of an insertion: its number in this process.
+    /// For an insert, its index within this process.
     pub(crate) insertion: Option<u64>,
-    /// Bytes of the value that it writes, if it writes one; of a scan, its keys.
+    /// The value size in bytes for a write, or the number of keys for a scan.
     pub(crate) length: u32,
-    /// Chooses its filler.
+    /// Selects the contents of the value.
     pub(crate) salt: u64,
 }
 
-/// Draws the requests of one process.
+/// The request generator of one process.
 #[derive(Clone, Debug)]
 pub(crate) struct Draws {
     kind: Kind,
@@ -59,7 +59,7 @@ pub(crate) struct Draws {
 }
 
 impl Draws {
-    /// The requests of process `agent`.
+    /// Creates the generator for process `agent`.
     pub(crate) fn new(plan: &Plan, agent: u64) -> Self {
         let place = (agent, plan.processes);
         let clients = u16::try_from(plan.target.dcs.len()).unwrap_or(u16::MAX);
@@ -81,7 +81,7 @@ impl Draws {
         }
     }
 
-    /// The next request; `ended` is how many insertions of this process have ended in a row.
+    /// Generates the next request. `ended` is the length of this process's contiguous prefix of completed inserts.
     pub(crate) fn next(&mut self, ended: u64) -> Request {
         let prng = &mut self.prng;
         let op = self.mix.draw(prng);
@@ -111,7 +111,7 @@ impl Draws {
     }
 }
 
-/// The values of process `agent`.
+/// The value generator for process `agent`.
 pub(crate) fn values(plan: &Plan, agent: u64) -> Values {
     Values::new(plan.workload.lengths, Prng::process_stream(plan.seed, agent, purpose::FILLER))
 }

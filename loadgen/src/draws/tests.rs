@@ -1,4 +1,4 @@
-//! Draws repeat with their seed, follow the plan, and a load covers its keys.
+//! Generated requests are reproducible from the seed and follow the plan. A load covers all keys.
 
 use std::collections::BTreeSet;
 

@@ -1,10 +1,10 @@
-//! What a run measures, in forms that can be added exactly. Pure, except for the locks in `shards.rs`.
+//! The measurements of a run, in forms that can be summed exactly. Pure, except for the locks in `shards`.
 //!
 //! ```text
 //! requests ─▶ Shards ─ every second ─▶ Sample ─▶ other processes' Samples added ─▶ Interval ─▶ report
 //! ```
 //!
-//! `histo.rs` is a latency histogram and its text form, `tally.rs` the counts of one series, a [`Sample`] those of all.
+//! `histo` has the latency histogram and its encoding, and `tally` the counters of one series. A [`Sample`] covers all series.
 //!
 //! Invariants
 //! - Adding is exact: percentiles are computed once, from the sum; they are never averaged.

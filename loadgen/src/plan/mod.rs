@@ -1,8 +1,8 @@
-//! The plan: a run's whole configuration, checked, as every process of it gets it and as the report keeps it.
+//! The plan is the validated configuration of a run. It is sent to every process and stored in the report.
 //!
 //! Invariants
-//! - A plan that exists can be run: [`Plan::check`] has seen it, and says all that is wrong with one at once.
-//! - The processes of a run differ in their number alone.
+//! - A plan is run only after passing [`Plan::check`], which reports all problems at once.
+//! - The processes of a run differ only in their index.
 
 use std::path::PathBuf;
 
@@ -18,35 +18,34 @@ use crate::workload::value::{HEADER_BYTES, Lengths};
 #[cfg(test)]
 pub(crate) mod tests;
 
-/// Shortest measured phase that is taken seriously, in seconds: a garbage collection of page caches, a flush and a few
-/// gossip rounds should have been part of it.
+/// Minimum length of the measured phase in seconds: long enough to include page cache reclaim, a flush and a few gossip rounds.
 const SECONDS_MIN: f64 = 10.0;
 
-/// Most processes: each has a runtime of its own, and no machine has more cores to spare.
+/// Maximum number of processes. Each has its own runtime, and no machine has spare cores for more.
 const PROCESSES_MAX: u64 = 64;
 
-/// What kind of run.
+/// The kind of run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Kind {
     /// Writes every key of the key space once.
     Load,
-    /// Draws requests.
+    /// Sends random requests from the workload.
     Run,
 }
 
-/// What decides when a request is sent.
+/// How requests are paced.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Pace {
-    /// A clock: requests come whether or not earlier ones were answered.
+    /// Open loop: requests follow a schedule, whether or not earlier ones have completed.
     Open {
         /// Arrivals per second, of all processes together.
         rate: f64,
-        /// How they are spaced.
+        /// The arrival process.
         spacing: Spacing,
     },
-    /// The answers: so many callers, each of which waits for its answer.
+    /// Closed loop: a fixed number of callers, each of which waits for its reply.
     Closed {
         /// Callers of all processes together.
         callers: u64,
@@ -57,9 +56,9 @@ pub(crate) enum Pace {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Extent {
-    /// After so many seconds of the measured phase.
+    /// After the measured phase has lasted this many seconds.
     Seconds(f64),
-    /// After so many requests of the measured phase, of all processes together.
+    /// After this many measured requests, summed over all processes.
     Ops(u64),
 }
 
@@ -67,25 +66,25 @@ pub(crate) enum Extent {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Check {
-    /// They are random bytes.
+    /// Values are not validated.
     #[default]
     Nothing,
-    /// They prove their origin, and gets check it.
+    /// Values carry their origin and a checksum, which gets verify.
     Values,
 }
 
-/// Whether puts supersede what is known.
+/// Whether puts carry a context.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Writes {
-    /// They carry the last known context of their key.
+    /// Puts carry the last known context of their key.
     #[default]
     Informed,
-    /// They carry none: in a `siblings` keyspace they pile up.
+    /// Puts carry no context, so values accumulate in a `siblings` keyspace.
     Blind,
 }
 
-/// What answers the requests.
+/// The source of replies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Answers {
@@ -97,20 +96,20 @@ pub(crate) enum Answers {
     Generator,
 }
 
-/// How short a run may be.
+/// Whether the minimum run length is enforced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shortness {
-    /// At least [`SECONDS_MIN`].
+    /// The measured phase must last at least [`SECONDS_MIN`].
     Refused,
-    /// Anything.
+    /// Any length is allowed (`--force`).
     Forced,
 }
 
-/// What is asked for.
+/// The requests to generate.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Workload {
     pub(crate) mix: Mix,
-    /// Keys that are, or become, loaded.
+    /// The number of keys that `load` writes and a run expects to exist.
     pub(crate) keys: u64,
     pub(crate) distribution: Distribution,
     pub(crate) lengths: Lengths,
@@ -119,16 +118,16 @@ pub(crate) struct Workload {
     pub(crate) writes: Writes,
 }
 
-/// What the requests go to.
+/// The cluster and keyspace under test.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Target {
     pub(crate) profile: PathBuf,
     pub(crate) keyspace: String,
     /// The datacenters that have a client in every process, by name.
     pub(crate) dcs: Vec<String>,
-    /// Time that a request may take, in seconds; else the profile's.
+    /// The request timeout in seconds. Defaults to the profile's.
     pub(crate) deadline_seconds: Option<f64>,
-    /// What answers; reports of earlier versions do not say, and theirs was a cluster.
+    /// The source of replies. Absent in reports from earlier versions, which always used a cluster.
     #[serde(default)]
     pub(crate) answers: Answers,
 }
@@ -140,19 +139,19 @@ pub(crate) struct Plan {
     pub(crate) pace: Pace,
     pub(crate) extent: Extent,
     pub(crate) warmup_seconds: f64,
-    /// Requests under way at once, of all processes together; as many again may wait.
+    /// Maximum requests in flight across all processes. The same number may be queued.
     pub(crate) inflight_max: u64,
     pub(crate) processes: u64,
     pub(crate) workload: Workload,
     pub(crate) target: Target,
-    /// Where all draws begin.
+    /// The seed of all random choices.
     pub(crate) seed: u64,
-    /// Tells the values of this run from those of others: seconds since 2020.
+    /// The start time in seconds since 2020, which distinguishes this run's values from those of other runs.
     pub(crate) run: u32,
 }
 
 impl Plan {
-    /// All that is wrong, each with its fix.
+    /// Returns all problems with the plan, each with a suggested fix.
     pub(crate) fn check(&self, shortness: Shortness) -> Vec<String> {
         let mut problems = Vec::new();
         let seconds = self.expected_seconds();
@@ -208,7 +207,7 @@ impl Plan {
         }
     }
 
-    /// Requests of process `agent`, if their number ends the run.
+    /// The number of requests for process `agent`, if the run is limited by count.
     pub(crate) fn ops_of(&self, agent: u64) -> Option<u64> {
         match self.extent {
             Extent::Seconds(_) => None,
@@ -221,7 +220,7 @@ impl Plan {
         crate::workload::keys::share(total, (agent, self.processes)).max(1)
     }
 
-    /// Everything that is told apart: operation, level and client.
+    /// All combinations of operation, level and client datacenter in this run.
     pub(crate) fn series(&self) -> Vec<Series> {
         let mut series = Vec::new();
         for op in Op::ALL.into_iter().filter(|op| self.workload.mix.has(*op)) {
@@ -234,7 +233,7 @@ impl Plan {
         series
     }
 
-    /// True if keys may lose their values on purpose.
+    /// Whether the mix includes deletes.
     pub(crate) fn deletes(&self) -> bool {
         self.workload.mix.has(Op::Delete)
     }

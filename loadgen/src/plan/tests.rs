@@ -1,4 +1,4 @@
-//! Plans are checked with all problems at once, and travel as JSON.
+//! Validation reports all problems at once, and plans survive a JSON round trip.
 
 use atoll_client::Level;
 

@@ -10,10 +10,10 @@ use super::schema::{Report, SCHEMA, Sweep};
 use super::{hgrm, hlog, page};
 use crate::error::Error;
 
-/// Writes all files of `report` into `folder`, which is made; returns their names.
+/// Creates `folder`, writes all files of `report` into it, and returns their names.
 ///
 /// # Errors
-/// [`Error::Io`] with the file.
+/// [`Error::Io`] names the file that could not be written.
 pub(crate) fn write(report: &Report, folder: &Path) -> Result<Vec<String>, Error> {
     make(folder)?;
     let mut files = vec![("report.json".to_owned(), to_json(report)?)];
@@ -33,7 +33,7 @@ pub(crate) fn write(report: &Report, folder: &Path) -> Result<Vec<String>, Error
 /// Writes `sweep.json` and `sweep.html` into `folder`.
 ///
 /// # Errors
-/// [`Error::Io`] with the file.
+/// [`Error::Io`] names the file that could not be written.
 pub(crate) fn write_sweep(sweep: &Sweep, folder: &Path) -> Result<(), Error> {
     make(folder)?;
     write_file(&folder.join("sweep.json"), &to_json(sweep)?)?;
@@ -43,7 +43,7 @@ pub(crate) fn write_sweep(sweep: &Sweep, folder: &Path) -> Result<(), Error> {
 /// Reads the report at `path`: a folder of a run, or its `report.json`.
 ///
 /// # Errors
-/// [`Error::File`] if there is none, or it is not one of this schema.
+/// [`Error::File`] if the report is missing, malformed or has a different schema.
 pub(crate) fn load(path: &Path) -> Result<Report, Error> {
     let path = if path.is_dir() { path.join("report.json") } else { path.to_path_buf() };
     let bytes = fs::read(&path).map_err(|error| {

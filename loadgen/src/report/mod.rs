@@ -1,4 +1,4 @@
-//! What a run leaves behind: one JSON document with everything, and from it the formats that others read.
+//! The output files of a run: one complete JSON document, and other formats derived from it.
 //!
 //! | file | for |
 //! |---|---|

@@ -1,12 +1,11 @@
 //! The search for the highest rate that meets the objectives: first in steps, then by bisection. Pure.
 //!
-//! 1. Rates of the range, from the lowest on, until one misses.
-//! 2. Between the highest that met and the lowest that missed, the geometric middle, until the two are within the
-//!    resolution of each other.
+//! 1. Try the rates of the range in ascending order until one fails.
+//! 2. Try the geometric mean of the highest passing and the lowest failing rate, until the two are within the resolution.
 //!
 //! Invariants
-//! - It ends: every step raises the lower end, lowers the upper one, or was the last rate of the range.
-//! - What it reports was measured: the knee is a rate that met every objective.
+//! - The search terminates: every step raises the lower bound, lowers the upper bound, or is the last rate of the range.
+//! - The result, called the knee, is a rate that was measured and met every objective.
 
 use std::str::FromStr;
 
@@ -17,10 +16,10 @@ use crate::units;
 #[cfg(test)]
 mod tests;
 
-/// Steps of a range; more would take hours at the least length of a step.
+/// Maximum steps in a range. More would take hours even with short steps.
 const STEPS_MAX: usize = 200;
 
-/// `1k..200k:x1.25` or `10k..50k:+5k`.
+/// A range of rates, such as `1k..200k:x1.25` or `10k..50k:+5k`.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Range {
     first: u64,
@@ -44,9 +43,9 @@ pub(crate) enum Judgement {
 }
 
 impl Range {
-    /// The rate to measure next, after those that were; `None` at the end.
+    /// The next rate to try, given the results so far; `None` when the search is finished.
     ///
-    /// `resolution` is the ratio of a missed to a met rate, less 1, that is close enough.
+    /// Bisection stops once the failing rate is at most `1 + resolution` times the passing rate.
     pub(crate) fn next(&self, measured: &[(u64, Judgement)], resolution: f64) -> Option<u64> {
         let met = knee(measured);
         let missed = measured.iter().filter(|(_, judgement)| *judgement == Judgement::Missed);
@@ -65,7 +64,7 @@ impl Range {
         (middle > met && middle < missed).then_some(middle)
     }
 
-    /// Rates of the steps, at most.
+    /// The rates of the range, without bisection steps. Stops once there are more than `STEPS_MAX`.
     pub(crate) fn rates(&self) -> Vec<u64> {
         let mut rates = vec![self.first];
         while let Some(last) = rates.last().copied().filter(|last| *last < self.last) {
@@ -97,7 +96,7 @@ pub(crate) fn decided(runs: &[(u64, Judgement)], retries: u8) -> Vec<(u64, Judge
         .collect()
 }
 
-/// The highest rate that met, below every one that missed.
+/// The highest passing rate that is below every failing rate.
 pub(crate) fn knee(measured: &[(u64, Judgement)]) -> Option<u64> {
     let of = |wanted| {
         measured.iter().filter(move |(_, judgement)| *judgement == wanted).map(|(rate, _)| *rate)

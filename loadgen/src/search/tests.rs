@@ -1,10 +1,10 @@
-//! The search finds a hidden knee within its resolution, and ends.
+//! The search terminates, and finds the highest passing rate within its resolution.
 
 use proptest::prelude::{prop_assert, proptest};
 
 use super::{Judgement, Range, decided, knee};
 
-/// Runs a search where rates up to `limit` meet.
+/// Runs a search in which rates up to `limit` pass.
 fn search(range: &Range, limit: u64) -> Vec<(u64, Judgement)> {
     let mut measured = Vec::new();
     while let Some(rate) = range.next(&measured, 0.05) {

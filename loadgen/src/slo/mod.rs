@@ -1,15 +1,15 @@
 //! Service level objectives: `p99<10ms`, `get.p99.9<=20ms`, `errors<0.1%`, `late<1%`, `stale<=0`.
 //!
-//! | name | unit | of |
+//! | name | unit | meaning |
 //! |---|---|---|
-//! | `p50` `p90` `p99` `p99.9` `p99.99` (any `pN`), `max`, `mean` | span | latency since due, all series; `get.` and so on: of one operation |
-//! | `scheduling.p99.9` (any `pN`, `max`) | span | scheduling error: how late the generator began requests |
-//! | `errors` | percent | failures per ended request; takes an operation, too |
-//! | `late` | percent | requests begun late or never, per request that was due |
-//! | `stale`, `corrupt`, `siblings` | count | answers |
+//! | `pN` (such as `p99.9`), `max`, `mean` | duration | latency from the scheduled time; prefix `get.` etc. for one operation |
+//! | `scheduling.pN`, `scheduling.max` | duration | scheduling error: how late the generator started requests |
+//! | `errors` | percent | failures among completed requests; also accepts an operation prefix |
+//! | `late` | percent | late or dropped requests among those scheduled |
+//! | `stale`, `corrupt`, `siblings` | count | replies of that kind |
 //!
 //! Invariants
-//! - An objective on an operation that did not occur is missed, not met: nothing was shown.
+//! - An objective for an operation that never ran counts as missed, because there is no evidence that it holds.
 
 use std::fmt;
 use std::str::FromStr;
@@ -54,12 +54,12 @@ enum Comparison {
 }
 
 impl Objective {
-    /// True if it says how many requests may fail.
+    /// Whether this objective limits the error rate.
     pub(crate) fn is_of_errors(&self) -> bool {
         self.metric == Metric::Errors
     }
 
-    /// Judges the measured phase: `None` if it is met, else what was seen instead.
+    /// Returns `None` if the measured phase meets the objective, or else a message with the observed value.
     pub(crate) fn missed(&self, total: &Sample) -> Option<String> {
         let tally = total.sum(self.op);
         if tally.total() == 0 {

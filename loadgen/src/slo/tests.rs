@@ -1,4 +1,4 @@
-//! Objectives are read, judged, and refused with a form that works.
+//! Parsing and evaluation of SLOs. Parse errors include a valid example.
 
 use super::Objective;
 use crate::measure::{Facts, Histo, Sample, Tally};

@@ -1,12 +1,12 @@
-//! Comparing two runs: how much a percentile differs, and how sure that is.
+//! Estimates the difference between two runs, with a confidence interval.
 //!
-//! A run is a list of intervals of one second, each with a histogram. Seconds that follow each other are alike (a
-//! compaction lasts several of them), so drawing single seconds would make the interval of confidence too narrow:
+//! A run is a list of one-second intervals, each with a histogram. Consecutive seconds are correlated (a compaction lasts
+//! several), so resampling single seconds would make the confidence interval too narrow:
 //!
 //! 1. *Moving block bootstrap*: draw blocks of consecutive intervals with replacement until there are as many intervals
 //!    as in the run; the length of a block is the cube root of their number, rounded up.
-//! 2. Add the histograms of what was drawn, exactly, and take the percentile of the sum.
-//! 3. Do that [`RESAMPLES`] times for each run, and sort the ratios of the pairs: 95 % of them are the interval.
+//! 2. Sum the histograms of the drawn intervals, and take the percentile of the sum.
+//! 3. Repeat [`RESAMPLES`] times for each run, and sort the pairwise ratios. The central 95% form the confidence interval.
 //!
 //! Invariants
 //! - The same two reports give the same numbers: the seed is fixed.
@@ -21,23 +21,23 @@ use crate::units;
 #[cfg(test)]
 mod tests;
 
-/// Resamples of each run: the ends of a 95 % interval then have 25 beyond them on each side.
+/// Resamples per run, which leaves 25 in each tail of a 95% confidence interval.
 const RESAMPLES: usize = 1_000;
 
-/// Share of the ratios that lie below the interval, and above it.
+/// The fraction of the ratios in each tail.
 const TAIL: f64 = 0.025;
 
-/// Intervals that a run needs for an interval of confidence: with fewer, resampling repeats them all.
+/// Minimum one-second intervals per run for a confidence interval. With fewer, the resamples barely differ from the run.
 pub(crate) const INTERVALS_MIN: usize = 8;
 
-/// One second: values with their counts, in order of the values, and its length in seconds.
+/// One interval: its (latency, count) pairs in ascending order, and its length in seconds.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Second {
     pub(crate) counts: Vec<(u64, u64)>,
     pub(crate) seconds: f64,
 }
 
-/// What is compared.
+/// The metric to compare.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Measure {
     /// A quantile of latency: more is worse.
@@ -46,7 +46,7 @@ pub(crate) enum Measure {
     Throughput,
 }
 
-/// A difference with its interval of confidence.
+/// A difference with its confidence interval.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) struct Difference {
     /// In the first run: nanoseconds, or requests per second.
@@ -55,21 +55,21 @@ pub(crate) struct Difference {
     pub(crate) after: f64,
     /// `after / before - 1`.
     pub(crate) change: f64,
-    /// The interval of the change that has 95 % of the resamples; `None` if there are too few intervals.
+    /// The 95% confidence interval of `change`; `None` if a run is too short.
     pub(crate) interval: Option<(f64, f64)>,
 }
 
-/// A run, indexed for drawing.
+/// A run, indexed for resampling.
 #[derive(Debug)]
 struct Indexed {
     values: Vec<u64>,
-    /// Per second: places in `values` with counts.
+    /// For each second, pairs of an index into `values` and a count.
     seconds: Vec<Vec<(usize, u64)>>,
     spans: Vec<f64>,
 }
 
 impl Difference {
-    /// True if the second run is worse by more than `tolerance`, and the interval of confidence says that it is worse.
+    /// Whether the second run is worse by more than `tolerance`, with a confidence interval that excludes zero.
     pub(crate) fn is_worse(&self, measure: Measure, tolerance: f64) -> bool {
         match (measure, self.interval) {
             (_, None) => false,
@@ -79,7 +79,7 @@ impl Difference {
     }
 }
 
-/// Compares two runs; `None` if one has nothing to compare.
+/// Compares two runs; `None` if either has no samples.
 pub(crate) fn compare(before: &[Second], after: &[Second], measure: Measure) -> Option<Difference> {
     let (before, after) = (Indexed::new(before), Indexed::new(after));
     let (first, second) = (before.whole(measure)?, after.whole(measure)?);

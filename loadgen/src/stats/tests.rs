@@ -1,4 +1,4 @@
-//! Quantiles of sums are exact; intervals hold what they should, and are silent where nothing can be said.
+//! Quantiles of sums are exact. Confidence intervals have the expected coverage, and are omitted for short runs.
 
 use atoll_prng::Prng;
 use proptest::collection::vec;
@@ -63,7 +63,7 @@ fn too_little_is_said_to_be_too_little() {
     assert_eq!(compare(&[], &short, P50), None);
 }
 
-/// How often the interval of two runs of one law contains zero: about 95 of 100.
+/// For two runs from the same distribution, the confidence interval contains zero about 95% of the time.
 #[test]
 fn intervals_have_their_coverage() {
     let holds = |seed: u64| {

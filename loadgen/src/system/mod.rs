@@ -1,7 +1,7 @@
-//! What the system says of processes and of itself: `/proc`, or `ps` where there is none.
+//! Reads process usage and machine information from `/proc`, or with `ps` on systems without it.
 //!
 //! Invariants
-//! - A process that has ended is `None`, never zero.
+//! - The usage of an exited process is `None`, never zero.
 
 use atoll_platform::{USES_LINUX, read_kernel_file};
 use serde::{Deserialize, Serialize};
@@ -23,7 +23,7 @@ pub(crate) struct Machine {
     pub(crate) memory_bytes: u64,
 }
 
-/// What process `pid` has spent since it began; this one with `None`.
+/// The total CPU time and resident memory of process `pid`, or of this process if `None`.
 pub(crate) fn usage(pid: Option<u32>) -> Option<Usage> {
     if !USES_LINUX {
         return usage_from_ps(pid);
@@ -58,19 +58,19 @@ fn parse_ps(line: &str) -> Option<Usage> {
     })
 }
 
-/// Reads `stat` and `statm`; `units` are ticks per second and bytes per page.
+/// Parses `stat` and `statm`, given the clock ticks per second and the page size in bytes.
 fn parse_usage(stat: &str, statm: &str, (ticks, page): (u64, u64)) -> Option<Usage> {
     // The name is in parentheses and may hold anything, parentheses too.
     let (_, rest) = stat.rsplit_once(')')?;
     let fields: Vec<&str> = rest.split_whitespace().collect();
     let field = |place: usize| fields.get(place)?.parse::<u64>().ok();
-    // Fields 14 and 15 of proc(5), where the state behind the name is field 3.
+    // `utime` and `stime` are fields 14 and 15 in proc(5), and `fields` starts at field 3.
     let spent = field(11)? + field(12)?;
     let resident: u64 = statm.split_whitespace().nth(1)?.parse().ok()?;
     Some(Usage { cpu_seconds: spent as f64 / ticks as f64, memory_bytes: resident * page })
 }
 
-/// This machine.
+/// Describes this machine for the report.
 pub(crate) fn machine() -> Machine {
     let names = rustix::system::uname();
     let text = |name: &std::ffi::CStr| name.to_string_lossy().into_owned();

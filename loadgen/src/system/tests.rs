@@ -1,4 +1,4 @@
-//! The formats of `/proc`, and this process.
+//! Parsing of `/proc` files, and reading this process's usage.
 
 use super::{machine, parse_usage, usage, value_of};
 

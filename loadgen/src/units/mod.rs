@@ -1,4 +1,4 @@
-//! Numbers as people write and read them: counts, bytes, percentages, spans.
+//! Parses and formats counts, sizes, percentages and durations.
 //!
 //! | what | forms | means |
 //! |---|---|---|
@@ -7,7 +7,7 @@
 //! | percent | `95` `0.1%` | of a hundred |
 //!
 //! Invariants
-//! - Every error names the text and a form that works.
+//! - Every error quotes the input and gives a valid example.
 
 use std::time::Duration;
 
@@ -53,12 +53,12 @@ pub(crate) fn percent(text: &str) -> Result<f64, String> {
     }
 }
 
-/// Reads a span, such as `500ms`, `30s`, `0s`.
+/// Parses a duration, such as `500ms`, `30s` or `0s`.
 pub(crate) fn span(text: &str) -> Result<Duration, String> {
     parse_span(text).map_err(|error| error.to_string())
 }
 
-/// Reads a span above zero.
+/// Parses a duration greater than zero.
 pub(crate) fn positive_span(text: &str) -> Result<Duration, String> {
     parse_positive_span(text).map_err(|error| error.to_string())
 }
@@ -76,7 +76,7 @@ pub(crate) fn grouped(value: u64) -> String {
     out
 }
 
-/// Nanoseconds as milliseconds with three significant digits.
+/// Formats nanoseconds as milliseconds, with up to three decimal places.
 pub(crate) fn millis(nanos: u64) -> String {
     let value = nanos as f64 / 1e6;
     match value {
@@ -92,12 +92,12 @@ pub(crate) fn percentage(fraction: f64) -> String {
     format!("{:.2}%", fraction * 100.0)
 }
 
-/// A span as nanoseconds; 584 years are the most.
+/// Converts a duration to nanoseconds, saturating at 584 years.
 pub(crate) fn nanos(span: Duration) -> u64 {
     u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// A share of a whole; 0 of nothing.
+/// `part / whole`, or 0 if `whole` is 0.
 pub(crate) fn share(part: u64, whole: u64) -> f64 {
     if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
 }
@@ -109,7 +109,7 @@ pub(crate) fn whole(value: f64) -> Option<u64> {
     is_whole.then_some(value as u64)
 }
 
-/// `value` without its fraction, clamped to what fits.
+/// Truncates `value` to an integer, saturating at the bounds of `u64`.
 #[expect(
     clippy::cast_possible_truncation,
     reason = "casts from float saturate, which is what clamping means"
@@ -118,7 +118,7 @@ pub(crate) fn floor(value: f64) -> u64 {
     value as u64
 }
 
-/// A number before a suffix that `scale` knows.
+/// Parses a number with a suffix, which `scale` maps to a multiplier.
 fn scaled(text: &str, scale: impl Fn(&str) -> Option<f64>) -> Option<f64> {
     let text = text.trim().replace('_', "");
     let end = text.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(text.len());

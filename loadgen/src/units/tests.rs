@@ -1,4 +1,4 @@
-//! Texts and the numbers that they are.
+//! Parsing and formatting of numbers with units.
 
 use std::time::Duration;
 

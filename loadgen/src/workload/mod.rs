@@ -1,7 +1,7 @@
-//! What is asked for: operations, keys, values and levels, drawn from one seeded stream. Pure.
+//! The workload: operations, keys, values and consistency levels, drawn from one seeded random stream. Pure.
 //!
-//! `mix.rs` chooses the operation, `keys.rs` the key (`zipf.rs`, `scramble.rs`), `levels.rs` the consistency level,
-//! `value.rs` makes and checks values, `staleness.rs` knows what a get must not miss.
+//! `mix` chooses the operation, `keys` the key (with `zipf` and `scramble`), and `levels` the consistency level. `value`
+//! generates and validates values, and `staleness` detects stale reads.
 
 pub(crate) mod keys;
 pub(crate) mod levels;

@@ -1,11 +1,12 @@
-//! A permutation of `0..n`, so that the popular ranks of a law lie anywhere among the keys, each of them once.
+//! A permutation of `0..n` that maps popularity ranks to keys one-to-one, scattering the hot keys.
 //!
-//! YCSB hashes the rank and takes the remainder, which makes some keys out of several ranks and others out of none; then
-//! the frequencies are not Zipf's any more. Here:
+//! YCSB hashes the rank modulo `n`, so some keys get several ranks and others none, which distorts the Zipf distribution.
+//! Instead:
 //!
-//! 1. Rounds of invertible steps (add, multiply by an odd number, xor with the own high bits) permute the smallest power
-//!    of two that holds `n`.
-//! 2. A result at or above `n` goes through again until it is below: *cycle walking*, less than two rounds on average.
+//! 1. Rounds of invertible steps (add, multiply by an odd number, xorshift) permute the smallest power-of-two range that covers
+//!    `n`.
+//! 2. A result of `n` or more is permuted again until it is in range. This *cycle walking* takes fewer than two passes on
+//!    average.
 //!
 //! Source: Black and Rogaway, "Ciphers with arbitrary finite domains", 2002, for the cycle walking.
 
@@ -27,7 +28,7 @@ impl Scramble {
         Self { end, bits: bits.max(1) }
     }
 
-    /// Where `index` goes.
+    /// Maps `index` to its permuted position.
     pub(super) fn apply(&self, index: u64) -> u64 {
         assert!(index < self.end, "{index} is not below {}", self.end);
         let mut at = self.round(index);

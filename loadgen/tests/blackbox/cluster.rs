@@ -1,7 +1,7 @@
-//! One `atoll dev` of a single node, and runs of `loadgen` beside it.
+//! Starts a single-node `atoll dev` cluster, and runs `loadgen` against it.
 //!
-//! The `atoll` binary belongs to another package, so that Cargo does not name it here. `cargo test --workspace` has built it
-//! beside `loadgen`; where it is missing, this builds it.
+//! The `atoll` binary belongs to another package, so Cargo does not provide its path. `cargo test --workspace` builds it next to
+//! `loadgen`; if it is missing, this module builds it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ dc = "eu"
 rack = "a"
 "#;
 
-/// A cluster; it ends when this is dropped.
+/// A test cluster, stopped on drop.
 pub(crate) struct Cluster {
     _cluster: DevCluster,
     folder: TempDir,
@@ -40,7 +40,7 @@ pub(crate) struct Outcome {
 }
 
 impl Cluster {
-    /// Starts one, and waits until it is ready.
+    /// Starts a cluster and waits until it is ready.
     pub(crate) fn start() -> Self {
         let folder = TempDir::new().unwrap();
         let (topology, dir) = (folder.path().join("one.toml"), folder.path().join("dev"));
@@ -50,7 +50,7 @@ impl Cluster {
         Self { _cluster: started.unwrap(), folder }
     }
 
-    /// Runs `atoll` with its profile, which must succeed.
+    /// Runs `atoll` with the cluster's profile, and asserts that it succeeds.
     pub(crate) fn atoll(&self, arguments: &[&str]) {
         let profile = self.folder.path().join("dev/client.toml");
         let output =
@@ -58,7 +58,7 @@ impl Cluster {
         assert!(output.status.success(), "{output:?}");
     }
 
-    /// Runs `loadgen` beside it, with its profile, and time enough for every request.
+    /// Runs `loadgen` with the cluster's profile and a generous request timeout.
     pub(crate) fn loadgen(&self, arguments: &[&str]) -> Outcome {
         let is_run = matches!(arguments.first(), Some(&("load" | "run" | "sweep")));
         let connect = ["--profile", "dev/client.toml", "--deadline", "30s"];
@@ -73,18 +73,18 @@ impl Cluster {
 }
 
 impl Outcome {
-    /// The same, if this was its exit code.
+    /// Asserts the exit code.
     pub(crate) fn expect(self, code: i32) -> Self {
         assert_eq!(self.code, Some(code), "{self:?}");
         self
     }
 
-    /// What it printed on stdout.
+    /// Stdout as text.
     pub(crate) fn text(&self) -> String {
         String::from_utf8(self.stdout.clone()).unwrap()
     }
 
-    /// The same as JSON.
+    /// Stdout parsed as JSON.
     pub(crate) fn json(&self) -> Value {
         serde_json::from_slice(&self.stdout).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
@@ -104,7 +104,7 @@ pub(crate) fn loadgen(folder: &Path, arguments: &[&str]) -> Outcome {
     }
 }
 
-/// The `atoll` beside `loadgen`.
+/// The path of the `atoll` binary, which is built if necessary.
 fn atoll() -> &'static Path {
     static PATH: OnceLock<PathBuf> = OnceLock::new();
     PATH.get_or_init(|| {

@@ -1,7 +1,7 @@
-//! The binary against a cluster of real processes: what it measures adds up, in every file that it writes.
+//! Runs the binary against a real cluster, and checks that the counts in all its output files are consistent.
 //!
-//! Nothing here depends on how fast a machine is: latencies are not looked at, and an open loop may be found invalid where
-//! its generator had to wait for a processor.
+//! The tests do not depend on machine speed: they ignore latencies, and accept an open-loop run that is invalid because the
+//! generator was short of CPU time.
 
 #![expect(
     clippy::unwrap_used,
@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use cluster::Cluster;
 
-/// The sum of what succeeded and what failed in a summary.
+/// The total numbers of successful and failed requests in a summary.
 fn ended(summary: &Value) -> (u64, u64) {
     let series = summary["series"].as_array().unwrap();
     let ok = series.iter().map(|one| one["ok"].as_u64().unwrap()).sum();
@@ -24,7 +24,7 @@ fn ended(summary: &Value) -> (u64, u64) {
     (ok, errors.map(|count| count.as_u64().unwrap()).sum())
 }
 
-/// The sum of one fact over all series.
+/// Sums one of the `facts` counters over all series.
 fn fact(summary: &Value, name: &str) -> u64 {
     let series = summary["series"].as_array().unwrap();
     series.iter().map(|one| one["facts"][name].as_u64().unwrap()).sum()
@@ -138,7 +138,7 @@ fn closed_loop_of_two_processes(cluster: &Cluster) -> Value {
     let summary = run.expect(0).json();
     let (ok, failed) = ended(&summary);
     assert_eq!(ok + failed, 601, "{summary}");
-    // Two processes may overtake each other at a popular key until an update gives up; nothing else may fail.
+    // Two processes can conflict on a hot key until an update runs out of retries. No other failure is allowed.
     for series in summary["series"].as_array().unwrap() {
         let kinds: Vec<&String> = series["errors"].as_object().unwrap().keys().collect();
         let may_fail = series["series"].as_str().unwrap().starts_with("update/");
@@ -154,7 +154,7 @@ fn closed_loop_of_two_processes(cluster: &Cluster) -> Value {
     summary
 }
 
-/// Every file of a run says the same.
+/// Checks that all output files of a run agree.
 fn files_agree(cluster: &Cluster, summary: &Value) {
     let report: Value = serde_json::from_slice(&cluster.read("mixed/report.json")).unwrap();
     assert_eq!(report["schema"], "atoll-loadgen/1");
@@ -209,7 +209,7 @@ fn open_loop(cluster: &Cluster) {
         "-o",
         "json",
     ]);
-    // On a busy machine more than a hundredth may be late; then the run says so.
+    // On a busy machine over 1% of the requests may be late, which makes the run invalid (exit code 8).
     assert!(matches!(run.code, Some(0 | 8)), "{run:?}");
     let summary = run.json();
     assert_eq!(summary["arrivals"], 200, "a rate is a rate, whatever happens: {summary}");

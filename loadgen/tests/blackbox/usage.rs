@@ -1,4 +1,4 @@
-//! What is typed wrong ends with exit code 2, the cause and the fix; it needs no cluster.
+//! Tests that need no cluster. Invalid arguments produce exit code 2, the cause and a suggested fix.
 
 use crate::cluster::{Outcome, loadgen};
 use crate::ended;
@@ -47,7 +47,7 @@ fn the_generator_alone_needs_no_cluster() {
     let quick =
         ["--no-cluster", "--duration", "500ms", "--warmup", "100ms", "--force", "-o", "json"];
     let mixed = ["run", "--mix", "get=2,put=1,insert=1,update=1,delete=1", "--rate", "2k"];
-    // On a busy machine more than a hundredth may be late; then the run says so.
+    // On a busy machine over 1% of the requests may be late, which makes the run invalid (exit code 8).
     let open = loadgen(folder.path(), &[&mixed[..], &quick].concat());
     assert!(matches!(open.code, Some(0 | 8)), "{open:?}");
     let summary = open.json();

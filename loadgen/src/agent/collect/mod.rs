@@ -1,10 +1,10 @@
-//! Once a second: takes away what was measured, and passes it on as an interval.
+//! Drains the measurements once a second and sends them to the controller as an interval.
 //!
-//! A thread of its own, because a runtime that is overloaded must not lose its clock.
+//! It runs on a dedicated thread, so that an overloaded runtime cannot delay it.
 //!
 //! Invariants
-//! - Intervals have whole seconds since the warm-up began, on every process alike, so that they can be added; the last
-//!   one ends with the last answer, and its length is that of its arrivals.
+//! - Intervals are aligned to whole seconds since the warm-up began, so those of all processes can be summed. The last interval
+//!   includes all remaining replies, but its length covers only the time in which requests were scheduled.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,7 +28,7 @@ const INTERVAL_NS: u64 = 1_000_000_000;
 /// Shortest last interval, in nanoseconds; a shorter one becomes part of the one before it.
 const REST_NS: u64 = 500_000_000;
 
-/// What the thread works with.
+/// The state of the collector thread.
 pub(crate) struct Collector {
     pub(crate) executor: Arc<Executor>,
     pub(crate) clients: Vec<Client>,
@@ -36,17 +36,17 @@ pub(crate) struct Collector {
     pub(crate) is_over: Arc<AtomicBool>,
 }
 
-/// What counts up, as it stood when the last interval ended.
+/// Cumulative counters at the end of the previous interval.
 struct Before {
     end: u64,
     retries: u64,
     usage: Usage,
-    /// Of the measured phase, noted in the instant between its begin and the end of the interval before.
+    /// Measured-phase data that was drained with a warm-up interval, held over for the next interval.
     carried: Sample,
 }
 
 impl Collector {
-    /// Runs until the run is over and everything was passed on, or the receiver is gone. Blocks its thread.
+    /// Blocks until the run is over and all intervals are sent, or the receiver is dropped.
     pub(crate) fn run(self) {
         let usage = system::usage(None).unwrap_or_default();
         let mut before =
@@ -67,7 +67,8 @@ impl Collector {
         }
     }
 
-    /// Waits until `until`; false if the run ended before, or ends so soon after that this interval takes the rest.
+    /// Waits until `until` and returns true. If the run ends earlier or shortly after, waits for its end instead and returns
+    /// false.
     fn wait(&self, until: u64) -> bool {
         let timeline = &self.executor.timeline;
         let takes_rest = timeline.end().is_some_and(|end| until + REST_NS > end);
@@ -88,7 +89,7 @@ impl Collector {
     fn take(&self, (index, is_last): (u64, bool), before: &mut Before) -> Vec<Interval> {
         let timeline = &self.executor.timeline;
         let (warmup, mut measured) = self.executor.shards.take();
-        // This thread wakes some microseconds late; whole intervals end when they should have.
+        // This thread wakes a few microseconds late, so full intervals use their nominal end time.
         let end = match is_last {
             false => (index + 1) * INTERVAL_NS,
             true => timeline.now().min(timeline.end().unwrap_or(u64::MAX)).max(before.end),
@@ -107,7 +108,7 @@ impl Collector {
         let of_phase = |(phase, sample): (Phase, Sample)| {
             let (begin, seconds) = part(phase, span, timeline.warmup());
             let is_empty = sample.arrivals == 0 && sample.series.is_empty();
-            // The machine's effort is told once: with the phase that ends the span.
+            // If the second straddles both phases, attribute CPU and memory usage only to the later one.
             let is_later = (end > timeline.warmup()) == (phase == Phase::Measured);
             let usage = if is_later { spent } else { Usage::default() };
             (seconds > 0.0 || !is_empty).then_some(Interval {
@@ -128,7 +129,7 @@ impl Collector {
     }
 }
 
-/// Begin and length of the part of `span` that belongs to `phase`, in seconds since the measured phase began.
+/// The start and length, in seconds, of the part of `from..to` within `phase`. The start is relative to the measured phase.
 fn part(phase: Phase, (from, to): (u64, u64), warmup: u64) -> (f64, f64) {
     let (from, to) = match phase {
         Phase::Warmup => (from.min(warmup), to.min(warmup)),

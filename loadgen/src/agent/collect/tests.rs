@@ -1,4 +1,4 @@
-//! Seconds are cut at the end of the warm-up.
+//! An interval is split at the end of the warm-up.
 
 use super::part;
 use crate::measure::Phase;

@@ -1,13 +1,13 @@
-//! What this process knows of keys: the context to write with, and the puts that a get must not miss. Bounded.
+//! A bounded per-key cache of the context for the next write, and of the acknowledged puts that a get must see.
 //!
-//! 1. An answer leaves its context; the next put of the key carries it and supersedes what that answer showed. A get that
-//!    was overtaken by a put leaves nothing: its context is older.
-//! 2. A put that learned of siblings leaves a mark: the next one reads first, and then supersedes all of them.
-//! 3. With checked values, an acknowledged put leaves its level, client and sequence (`workload/staleness.rs`).
+//! 1. Each reply's context is cached. The key's next put carries it, and so supersedes the values in that reply. If a put
+//!    completes during a get, the get's older context is discarded.
+//! 2. If a put reports siblings, the key is flagged. The next put reads first, and then supersedes all of them.
+//! 3. With `--validate`, the level, client and sequence number of acknowledged puts are recorded (`workload/staleness`).
 //!
 //! Invariants
-//! - At most [`KEYS_MAX`] keys; beyond, another key of the same shard is forgotten. A forgotten key costs a read before its
-//!   next put, and its staleness goes unseen.
+//! - At most [`KEYS_MAX`] keys are cached; a new key then evicts another from its shard. An evicted key needs a read before its
+//!   next put, and stale reads of it go undetected.
 
 use std::collections::BTreeMap;
 
@@ -19,21 +19,21 @@ use crate::workload::staleness::{At, overlap};
 #[cfg(test)]
 mod tests;
 
-/// Keys that are known at most: at some 200 bytes each, 100 MB.
+/// Maximum cached keys: 100 MB at about 200 bytes each.
 const KEYS_MAX: usize = 500_000;
 
-/// Locks: requests under way on a busy machine seldom meet at one of so many.
+/// Number of lock shards: enough to make contention rare on a busy machine.
 const SHARDS: usize = 64;
 
-/// Pairs of level and client that are kept for one key; beyond, the oldest is forgotten.
+/// Maximum (level, client) pairs tracked per key. The oldest is evicted first.
 const ACKNOWLEDGED_MAX: usize = 8;
 
-/// What a put should carry.
+/// The result of looking up the context for a put.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Known {
-    /// Nothing is known: read first.
+    /// No context is cached: read first.
     Nothing,
-    /// This covers all that is there, as far as is known.
+    /// A context that covers all known versions.
     Context(Context),
     /// There are siblings that this process has not seen: read first.
     Siblings,
@@ -48,7 +48,7 @@ struct Acknowledged {
 
 #[derive(Debug, Default)]
 struct Entry {
-    /// Writes that were noted.
+    /// The number of recorded writes.
     writes: u64,
     context: Option<Context>,
     siblings: Siblings,
@@ -81,7 +81,7 @@ impl Memory {
         Self { shards, per_shard: keys.div_ceil(SHARDS) }
     }
 
-    /// What a put of `key` should carry.
+    /// Looks up the context for a put of `key`.
     pub(crate) fn known(&self, key: u64) -> Known {
         self.with(key, |shard| match shard.get(&key) {
             Some(Entry { siblings: Siblings::Seen, .. }) => Known::Siblings,
@@ -90,12 +90,12 @@ impl Memory {
         })
     }
 
-    /// Writes of `key` that were noted until now: a get takes this number before it begins.
+    /// The number of recorded writes of `key`. A get reads it before starting, to detect concurrent writes.
     pub(crate) fn writes(&self, key: u64) -> u64 {
         self.with(key, |shard| shard.get(&key).map_or(0, |entry| entry.writes))
     }
 
-    /// Notes the context of a get that began when `writes` were noted.
+    /// Caches the context from a get, unless the key's write count has changed from `writes` since the get started.
     pub(crate) fn note_seen(&self, key: u64, context: &Context, writes: u64) {
         self.change(key, |entry| {
             if entry.writes == writes {
@@ -105,7 +105,7 @@ impl Memory {
         });
     }
 
-    /// Notes the context of a write.
+    /// Caches the context returned by a write.
     pub(crate) fn note_written(&self, key: u64, context: &Context) {
         self.change(key, |entry| {
             entry.writes += 1;
@@ -113,12 +113,12 @@ impl Memory {
         });
     }
 
-    /// Notes that a write left siblings.
+    /// Flags `key` as having siblings.
     pub(crate) fn note_siblings(&self, key: u64) {
         self.change(key, |entry| entry.siblings = Siblings::Seen);
     }
 
-    /// Notes a put that was acknowledged.
+    /// Records an acknowledged put.
     pub(crate) fn note_acknowledged(&self, key: u64, at: At, sequence: u64) {
         self.change(key, |entry| {
             let known = entry.acknowledged.iter_mut().find(|known| known.at == at);
@@ -134,7 +134,8 @@ impl Memory {
         });
     }
 
-    /// The newest acknowledged puts of `key`, by their sequence: one that a get at `at` must see, and any.
+    /// Returns the highest sequence number among the acknowledged puts of `key` that a get at `at` must see, and the highest
+    /// overall.
     pub(crate) fn to_see(&self, key: u64, at: At) -> (Option<u64>, Option<u64>) {
         self.with(key, |shard| {
             let puts = shard.get(&key).map_or(&[][..], |entry| &entry.acknowledged);
@@ -146,7 +147,7 @@ impl Memory {
     fn change(&self, key: u64, change: impl FnOnce(&mut Entry)) {
         self.with(key, |shard| {
             if !shard.contains_key(&key) && shard.len() >= self.per_shard {
-                // The next key in the order of numbers, which has nothing to do with use.
+                // Evict the next key in numeric order, regardless of how recently it was used.
                 let next = shard.range(key..).next().or_else(|| shard.iter().next());
                 let victim = next.map(|(key, _)| *key);
                 victim.and_then(|victim| shard.remove(&victim));

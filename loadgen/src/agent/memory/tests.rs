@@ -1,4 +1,4 @@
-//! Contexts follow answers, siblings ask for a read, memory is bounded.
+//! Replies update the cached context, siblings force a read, and the cache is bounded.
 
 use atoll_client::{Context, Level};
 

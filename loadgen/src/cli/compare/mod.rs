@@ -1,4 +1,4 @@
-//! `compare`: what changed between two runs, how surely, and whether that is worse.
+//! `compare`: reports the differences between two runs with confidence intervals, and detects regressions.
 
 use serde::Serialize;
 
@@ -13,7 +13,7 @@ use crate::workload::mix::Op;
 #[cfg(test)]
 mod tests;
 
-/// What is compared for each operation.
+/// The metrics compared for each operation.
 const MEASURES: [(&str, Measure); 5] = [
     ("per second", Measure::Throughput),
     ("p50", Measure::Quantile(0.5)),
@@ -22,7 +22,7 @@ const MEASURES: [(&str, Measure); 5] = [
     ("p99.9", Measure::Quantile(0.999)),
 ];
 
-/// Growth of the share of failures that counts as worse: one request in a thousand.
+/// The largest increase in the error rate that is not a regression: one request in a thousand.
 const ERRORS_TOLERANCE: f64 = 0.001;
 
 /// One line of the comparison.
@@ -38,8 +38,7 @@ struct Row {
 /// Compares two runs.
 ///
 /// # Errors
-/// [`Error::Missed`] if the second is worse; [`Error::File`] if one is no report; [`Error::InvalidRun`] if one says
-/// nothing.
+/// [`Error::Missed`] on a regression, [`Error::File`] if a report cannot be read, [`Error::InvalidRun`] if either run is invalid.
 pub(super) fn compare(args: &CompareArgs) -> Result<(), Error> {
     let (before, after) = (report::load(&args.before)?, report::load(&args.after)?);
     for difference in differing(&before, &after) {
@@ -97,7 +96,7 @@ fn rows(before: &Report, after: &Report, tolerance: f64) -> Vec<Row> {
     rows
 }
 
-/// The seconds of `op`, all levels and datacenters together.
+/// The per-second histograms of `op`, summed over all levels and datacenters.
 fn seconds(report: &Report, op: Op) -> Vec<Second> {
     let second = |interval: &crate::measure::Interval| {
         let tally = interval.sample.sum(Some(op));
@@ -145,7 +144,7 @@ fn more_failures(before: &Report, after: &Report) -> Vec<String> {
     after.total.ops().into_iter().filter_map(line).collect()
 }
 
-/// What makes two runs hard to compare.
+/// Lists differences in settings or machine that may distort the comparison.
 fn differing(before: &Report, after: &Report) -> Vec<String> {
     let mut notes = Vec::new();
     let mut note = |what: &str, x: String, y: String| {

@@ -1,4 +1,4 @@
-//! A run is not worse than itself; slower ones are, and more failures.
+//! Higher latencies and error rates count as regressions, and an identical run does not.
 
 use super::{more_failures, rows};
 use crate::measure::{Interval, Phase, Sample, Tally, Usage};

@@ -1,8 +1,8 @@
-//! Commands at given times of the measured phase, through `sh -c`: faults, above all.
+//! Runs shell commands (`sh -c`) at given times in the measured phase, mainly to inject faults.
 //!
 //! Invariants
-//! - Every event is in the report: with its exit code, or why it has none. One that is still running when the run is over is
-//!   waited for a moment, and then killed.
+//! - The report lists every event with its exit code, or the reason why it has none. A command that outlasts the run is killed
+//!   after a grace period.
 
 use std::process::Stdio;
 use std::str::FromStr;
@@ -21,29 +21,29 @@ use crate::units;
 #[cfg(test)]
 mod tests;
 
-/// Beginning of an event's output that is kept, in bytes.
+/// An event's output is truncated to this many bytes.
 const OUTPUT_BYTES_MAX: usize = 2_000;
 
 /// How long events are waited for when the run is over.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// A command and its time.
+/// A scheduled command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct EventOrder {
-    /// Since the measured phase began.
+    /// The offset from the start of the measured phase.
     pub(crate) at: Duration,
-    /// For `sh -c`.
+    /// The command line, passed to `sh -c`.
     pub(crate) command: String,
 }
 
-/// Events under way.
+/// The tasks of the scheduled events, and their results.
 pub(super) struct Events {
     done: Arc<Mutex<Vec<Event>>>,
     tasks: TaskTracker,
     give_up: CancellationToken,
 }
 
-/// Starts a task for each order; times count from `zero`.
+/// Starts a task for each event. Offsets are relative to `zero`.
 pub(super) fn start(orders: Vec<EventOrder>, zero: Instant) -> Events {
     let (done, tasks) = (Arc::default(), TaskTracker::new());
     let give_up = CancellationToken::new();
@@ -60,7 +60,7 @@ pub(super) fn start(orders: Vec<EventOrder>, zero: Instant) -> Events {
 }
 
 impl Events {
-    /// All events, in the order of their times.
+    /// Waits for all events, and returns them sorted by scheduled time.
     pub(super) async fn finish(self) -> Vec<Event> {
         if tokio::time::timeout(GRACE, self.tasks.wait()).await.is_err() {
             self.give_up.cancel();

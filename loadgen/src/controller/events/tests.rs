@@ -1,4 +1,4 @@
-//! Events are read; they run, fail and are killed as the report says.
+//! Event parsing, and the reporting of commands that succeed, fail or are killed.
 
 use std::time::Duration;
 

@@ -7,14 +7,14 @@ use crate::measure::{Interval, Phase};
 #[cfg(test)]
 mod tests;
 
-/// Intervals under way.
+/// The sum of each interval so far, with the number of processes that have reported it.
 #[derive(Debug)]
 pub(super) struct Merge {
     processes: u64,
     intervals: BTreeMap<(u64, Part), (Interval, u64)>,
 }
 
-/// Phases in their order.
+/// The phase as a sort key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Part {
     Warmup,
@@ -22,12 +22,12 @@ enum Part {
 }
 
 impl Merge {
-    /// Of so many processes.
+    /// Expects each interval from `processes` processes.
     pub(super) fn new(processes: u64) -> Self {
         Self { processes, intervals: BTreeMap::new() }
     }
 
-    /// Adds one; returns the sum once all processes have contributed.
+    /// Adds one process's interval. Returns the sum once all processes have contributed.
     pub(super) fn add(&mut self, interval: Interval) -> Option<&Interval> {
         let part = match interval.phase {
             Phase::Warmup => Part::Warmup,
@@ -49,7 +49,7 @@ impl Merge {
         (*count == self.processes).then_some(&*sum)
     }
 
-    /// All of them, in order.
+    /// Returns all intervals in time order, including incomplete ones.
     pub(super) fn finish(self) -> Vec<Interval> {
         self.intervals.into_values().map(|(interval, _)| interval).collect()
     }

@@ -31,7 +31,7 @@ fn seconds_of_processes_add_up() {
     assert_eq!((sum.sample.arrivals, sum.usage.cpu_seconds, sum.usage.memory_bytes), (6, 1.0, 20));
     let latency = &sum.sample.series["get/ONE/eu"].latency;
     assert_eq!((latency.len(), latency.at(1.0) / 1_000_000), (2, 9));
-    // What only one process has is kept, too.
+    // An interval that only one process reported is also kept.
     merge.add(interval(2, Phase::Measured, 1));
     let all = merge.finish();
     assert_eq!(all.iter().map(|i| i.index).collect::<Vec<_>>(), [0, 1, 2]);

@@ -1,7 +1,7 @@
-//! Looks at the processes of nodes on this machine once a second.
+//! Samples the CPU and memory usage of local node processes once a second.
 //!
-//! They are named by process id, or by the `nodes.json` of an `atoll dev`, which is read again each time: a node that was
-//! started again has another process.
+//! Nodes are given by PID or by the `nodes.json` of an `atoll dev` cluster. That file is reread for each sample, because a
+//! restarted node has a new PID.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -22,13 +22,12 @@ use crate::system;
 #[cfg(test)]
 mod tests;
 
-/// Time between two looks.
+/// The sampling interval.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// Where processes are found.
+/// A source of PIDs to monitor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NodeSource {
-    /// A process.
     Pid(u32),
     /// The `nodes.json` of an `atoll dev`.
     Roster(PathBuf),
@@ -41,7 +40,7 @@ struct RosterEntry {
     pid: Option<u32>,
 }
 
-/// The task that looks.
+/// A handle to the sampling task.
 pub(super) struct Watch {
     traces: Arc<Mutex<BTreeMap<String, NodeTrace>>>,
     over: CancellationToken,
@@ -50,7 +49,7 @@ pub(super) struct Watch {
 /// Checks that every source can be read now.
 ///
 /// # Errors
-/// [`Error::File`] or [`Error::Usage`] with the first that cannot.
+/// [`Error::File`] or [`Error::Usage`] for the first unreadable source.
 pub(crate) fn check(sources: &[NodeSource]) -> Result<(), Error> {
     for source in sources {
         match source {
@@ -70,7 +69,7 @@ pub(crate) fn check(sources: &[NodeSource]) -> Result<(), Error> {
 }
 
 impl Watch {
-    /// Looks from `from` on; times count from `zero`.
+    /// Starts sampling at `from`. Sample times are relative to `zero`.
     pub(super) fn start(
         sources: Vec<NodeSource>,
         from: Instant,
@@ -96,7 +95,7 @@ impl Watch {
         watch
     }
 
-    /// Looks no more; returns what was seen.
+    /// Stops sampling and returns the samples.
     pub(super) fn stop(self) -> Vec<NodeTrace> {
         self.over.cancel();
         std::mem::take(&mut *self.traces.lock()).into_values().collect()
@@ -113,7 +112,7 @@ fn look(
         let Some(usage) = system::usage(Some(pid)) else { continue };
         let now = clock::now();
         let before = last.insert(pid, (now, usage.cpu_seconds));
-        // The first look at a process has nothing to compare with.
+        // The first sample of a process only sets the baseline.
         let Some((then, spent)) = before else { continue };
         let span = now.saturating_duration_since(then).as_secs_f64().max(1e-6);
         let ahead = now.saturating_duration_since(zero).as_secs_f64();
@@ -127,11 +126,11 @@ fn look(
     }
 }
 
-/// The processes of a source, by name.
+/// The name and PID of each process in `source`.
 fn processes(source: &NodeSource) -> Vec<(String, u32)> {
     match source {
         NodeSource::Pid(pid) => vec![(format!("pid {pid}"), *pid)],
-        // A file that is away for a moment is no reason to end a run.
+        // A temporarily missing file must not abort the run.
         NodeSource::Roster(path) => read(path).unwrap_or_default(),
     }
 }

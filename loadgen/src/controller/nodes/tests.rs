@@ -1,4 +1,4 @@
-//! Processes are found by number and by roster, and what cannot be found is said at once.
+//! Processes are found by PID and through `nodes.json`. Invalid sources are reported up front.
 
 use super::{NodeSource, check, processes};
 

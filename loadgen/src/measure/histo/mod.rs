@@ -1,10 +1,10 @@
 //! A histogram of nanoseconds, and its text form: base64 of HdrHistogram's V2 encoding, deflated.
 //!
-//! Values are kept with three significant digits, and below a microsecond not at all: a request over a network takes
-//! longer. The range grows with what is recorded.
+//! Values have three significant digits and a resolution of about a microsecond, which is less than any network request takes.
+//! The range grows automatically.
 //!
 //! Invariants
-//! - Text to histogram to text is the identity of counts; adding two is exact.
+//! - Encoding and decoding preserve all counts, and adding histograms is exact.
 
 use std::io::Cursor;
 
@@ -17,16 +17,16 @@ use serde::{Deserialize, Serialize};
 #[cfg(test)]
 mod tests;
 
-/// Shortest span that is told from its neighbours, in nanoseconds: a microsecond.
+/// The lowest discernible value: one microsecond.
 const LEAST_NS: u64 = 1_000;
 
 /// Range of a new histogram, in nanoseconds: 4 ms; it grows from there.
 const RANGE_NS: u64 = 4_000_000;
 
-/// Longest span that is recorded, in nanoseconds: an hour. Anything longer counts as that.
+/// The highest recordable value: one hour. Longer durations are clamped to it.
 const SPAN_MAX_NS: u64 = 3_600_000_000_000;
 
-/// Significant digits: 0.1 % is finer than any two runs agree.
+/// Significant digits. A precision of 0.1% is below the variation between runs.
 const DIGITS: u8 = 3;
 
 /// A histogram of nanoseconds.
@@ -44,29 +44,28 @@ impl Default for Histo {
 }
 
 impl Histo {
-    /// Notes one span.
+    /// Records one duration.
     pub(crate) fn record(&mut self, nanos: u64) {
-        // It grows up to the cap, so nothing is out of range.
+        // Cannot fail: the value is clamped, and the histogram resizes automatically.
         let _ = self.0.record(nanos.min(SPAN_MAX_NS));
     }
 
     /// Adds all of `other`.
     pub(crate) fn add(&mut self, other: &Self) {
-        // It grows as far as the other one has.
+        // Cannot fail: the histogram resizes automatically.
         let _ = self.0.add(&other.0);
     }
 
-    /// Spans that were noted.
+    /// The number of recorded values.
     pub(crate) fn len(&self) -> u64 {
         self.0.len()
     }
 
-    /// True if there are none.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The value that a share of `quantile` does not exceed, in nanoseconds; 1 is the maximum, 0 if there is none.
+    /// The value at `quantile` in nanoseconds; quantile 1 is the maximum. Returns 0 for an empty histogram.
     pub(crate) fn at(&self, quantile: f64) -> u64 {
         if self.is_empty() {
             return 0;
@@ -91,12 +90,12 @@ impl Histo {
         })
     }
 
-    /// The histogram itself, for writers of its formats.
+    /// The underlying histogram, for the HdrHistogram file writers.
     pub(crate) fn inner(&self) -> &Histogram<u64> {
         &self.0
     }
 
-    /// A histogram that another program has written.
+    /// Decodes a base64 histogram, which may come from another program.
     pub(crate) fn from_text(text: &str) -> Result<Self, String> {
         let bytes = STANDARD.decode(text).map_err(|error| format!("not base64: {error}"))?;
         let decoded = Deserializer::new().deserialize::<u64, _>(&mut Cursor::new(bytes));
@@ -107,7 +106,7 @@ impl Histo {
 
     fn to_text(&self) -> String {
         let mut bytes = Vec::new();
-        // Writing to memory fails only beyond 2^31 counters; three digits of an hour need 24 576.
+        // Writing to memory fails only beyond 2^31 counters; a range of one hour at three digits needs 24 576.
         let _ = V2DeflateSerializer::new().serialize(&self.0, &mut bytes);
         STANDARD.encode(bytes)
     }

@@ -1,11 +1,10 @@
-//! Where requests note what they measured: a few samples, each behind a lock of its own, taken away once a second.
+//! Sharded buffers in which requests record their measurements. Each shard has its own lock, and is drained once a second.
 //!
-//! 1. A request locks the shard of its thread for a fraction of a microsecond; a runtime with two workers does not meet
-//!    another one there.
-//! 2. Once a second the collector swaps every shard for an empty one, and adds what it took.
+//! 1. A request locks its thread's shard for a fraction of a microsecond. A runtime with two workers sees no contention.
+//! 2. Once a second the collector swaps each shard for an empty one, and sums their contents.
 //!
 //! Invariants
-//! - A request counts in exactly one interval and one phase: that in which it was due.
+//! - Each measurement counts in exactly one interval, and in the phase in which its request was scheduled.
 
 use std::mem;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,39 +16,39 @@ use super::tally::{Facts, Phase, Sample, Series, Tally};
 #[cfg(test)]
 mod tests;
 
-/// Shards: more than workers of any runtime that one pacing thread can feed.
+/// The number of shards: more than the runtime workers that one pacer thread can keep busy.
 const SHARDS: usize = 8;
 
-/// Longest text of an error that is kept, in bytes.
+/// Error messages are truncated to this many bytes.
 const ERROR_BYTES_MAX: usize = 300;
 
 /// Whether a request had to wait before it began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wait {
-    /// It began as soon as it was seen to be due.
+    /// It started without queueing.
     Unasked,
-    /// Too many others were under way.
+    /// It was queued because of the in-flight limit.
     ForRoom,
 }
 
-/// One request that ended.
+/// The result of one completed request.
 #[derive(Debug)]
 pub(crate) struct Done {
     /// Index of its series.
     pub(crate) series: usize,
-    /// Its phase.
+    /// The phase in which it was scheduled.
     pub(crate) phase: Phase,
-    /// From due to answer, in nanoseconds.
+    /// Nanoseconds from the scheduled time to the reply.
     pub(crate) latency: u64,
-    /// From begun to answer, in nanoseconds.
+    /// Nanoseconds from the actual start to the reply.
     pub(crate) service: u64,
-    /// Kind and words of its failure.
+    /// The error kind and message, if it failed.
     pub(crate) failure: Option<(String, String)>,
-    /// Everything else that it counts.
+    /// Its contribution to the other counters.
     pub(crate) facts: Facts,
 }
 
-/// Samples under way.
+/// The measurements of the current interval.
 #[derive(Debug)]
 pub(crate) struct Shards {
     series: Vec<Series>,
@@ -69,12 +68,12 @@ struct Bins {
 }
 
 impl Shards {
-    /// Empty samples of these series.
+    /// Creates empty shards for `series`.
     pub(crate) fn new(series: Vec<Series>) -> Self {
         Self { series, shards: (0..SHARDS).map(|_| Mutex::default()).collect() }
     }
 
-    /// Notes a request that was begun: how late, in nanoseconds, whether that is beyond the tolerance, and why.
+    /// Records the start of a request, `error` nanoseconds after its scheduled time. Above `tolerance` it counts as late.
     pub(crate) fn begun(&self, phase: Phase, (error, wait): (u64, Wait), tolerance: u64) {
         self.with(phase, |bins| {
             bins.rest.scheduling.record(error);
@@ -87,7 +86,7 @@ impl Shards {
         });
     }
 
-    /// Notes requests that were due and are never begun.
+    /// Records scheduled requests that were never started.
     pub(crate) fn dropped(&self, phase: Phase, count: u64) {
         self.with(phase, |bins| {
             bins.rest.arrivals += count;
@@ -95,12 +94,12 @@ impl Shards {
         });
     }
 
-    /// Notes requests that were begun, and whose end no task waits for any more.
+    /// Counts as dropped the requests that are still in flight when the process stops waiting for replies.
     pub(crate) fn abandoned(&self, phase: Phase, count: u64) {
         self.with(phase, |bins| bins.rest.dropped += count);
     }
 
-    /// Notes a request that ended.
+    /// Records a completed request.
     pub(crate) fn done(&self, done: Done) {
         self.with(done.phase, |bins| {
             if bins.tallies.len() <= done.series {
@@ -122,7 +121,7 @@ impl Shards {
         });
     }
 
-    /// Takes away all that was noted since the last time: of the warm-up, and of the measured phase.
+    /// Drains all shards, and returns the samples of the warm-up and of the measured phase.
     pub(crate) fn take(&self) -> (Sample, Sample) {
         let (mut warmup, mut measured) = (Sample::default(), Sample::default());
         for shard in &self.shards {

@@ -1,4 +1,4 @@
-//! Counts that add up: of one series, of one interval of all series, and of what the machine spent.
+//! Summable statistics: per series, per interval, and for CPU and memory usage.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,7 +13,7 @@ use crate::workload::mix::Op;
 #[cfg(test)]
 mod tests;
 
-/// What is told apart: operation, level and the datacenter of the client. Its text is `get/LOCAL_ONE/eu`.
+/// The key by which statistics are grouped: operation, level and client datacenter, written as `get/LOCAL_ONE/eu`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub(crate) struct Series {
@@ -22,23 +22,23 @@ pub(crate) struct Series {
     pub(crate) dc: String,
 }
 
-/// One series.
+/// The statistics of one series.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Tally {
-    /// From when a request was due to its answer: of those that succeeded.
+    /// Time from the scheduled start to the reply, for successful requests.
     pub(crate) latency: Histo,
-    /// From when it was begun to its answer.
+    /// Time from the actual start to the reply, for successful requests.
     pub(crate) service: Histo,
     /// Failures by kind.
     pub(crate) errors: BTreeMap<String, u64>,
-    /// The first failure's own words.
+    /// The message of the first error.
     pub(crate) first_error: Option<String>,
-    /// Everything else that is counted.
+    /// The remaining counters.
     #[serde(flatten)]
     pub(crate) facts: Facts,
 }
 
-/// What is counted besides time and errors; small, so that every request can carry one.
+/// Counters other than latencies and errors. Kept small, because every request carries a copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Facts {
     /// Key and value bytes written.
@@ -49,9 +49,9 @@ pub(crate) struct Facts {
     pub(crate) missing: u64,
     /// Answers that showed siblings.
     pub(crate) siblings: u64,
-    /// Gets that broke a promise: they missed a put that their quorum had to see.
+    /// Consistency violations: gets that missed an acknowledged put although their quorums overlap.
     pub(crate) stale: u64,
-    /// Gets that missed a put which no promise obliged them to see.
+    /// Gets that missed an acknowledged put at consistency levels that allow it.
     pub(crate) behind: u64,
     /// Gets with bytes that were not written for the key.
     pub(crate) corrupt: u64,
@@ -59,76 +59,76 @@ pub(crate) struct Facts {
     pub(crate) context_reads: u64,
 }
 
-/// All series over one span.
+/// The statistics of all series over a period.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Sample {
-    /// By the text of [`Series`].
+    /// Keyed by the text form of [`Series`].
     pub(crate) series: BTreeMap<String, Tally>,
-    /// First poll of a request minus when it was due: the generator's own error.
+    /// The scheduling error: the delay from a request's scheduled time to its first poll.
     pub(crate) scheduling: Histo,
-    /// The same of requests that did not wait for room; empty in reports of earlier versions.
+    /// The scheduling error of the requests that were not queued. Empty in reports from earlier versions.
     #[serde(default)]
     pub(crate) pacing: Histo,
-    /// Requests begun that had waited for room.
+    /// Requests that started after being queued at the in-flight limit.
     #[serde(default)]
     pub(crate) waited: u64,
-    /// Requests that were due.
+    /// Scheduled requests.
     pub(crate) arrivals: u64,
-    /// Requests begun more than the tolerance after they were due.
+    /// Requests whose start delay exceeded the tolerance.
     pub(crate) late: u64,
-    /// Requests never begun.
+    /// Requests that never started, or were abandoned at the end of the run.
     pub(crate) dropped: u64,
     /// Requests that the SDK sent again.
     pub(crate) retries: u64,
 }
 
-/// Which part of a run.
+/// A phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Phase {
-    /// Logged, not counted.
+    /// Logged, but excluded from the results.
     Warmup,
-    /// Counted.
+    /// Included in the results.
     Measured,
 }
 
 /// One second of a run, or what is left of one at its end.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Interval {
-    /// Its place, from 0 at the beginning of the warm-up.
+    /// The index of the second, counted from the start of the warm-up.
     pub(crate) index: u64,
-    /// Its phase, by when its requests were due.
+    /// The phase in which its requests were scheduled.
     pub(crate) phase: Phase,
     /// When it began, in seconds since the measured phase began; negative during the warm-up.
     pub(crate) begin: f64,
     /// How long it was, in seconds.
     pub(crate) seconds: f64,
-    /// What was counted.
+    /// The request statistics.
     pub(crate) sample: Sample,
-    /// What the client processes spent.
+    /// The CPU and memory usage of the generator's processes.
     pub(crate) usage: Usage,
-    /// How the kernel ranks the thread that begins requests; the lowest of all processes. `None` in a closed loop, and in
-    /// reports of earlier versions.
+    /// The lowest scheduling priority among the pacer threads of all processes. `None` in a closed loop, and in reports from
+    /// earlier versions.
     #[serde(default)]
     pub(crate) pacer: Option<Precedence>,
 }
 
-/// How the kernel ranks a thread, the lowest first.
+/// A thread's scheduling priority, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Precedence {
-    /// As any other.
+    /// The default priority.
     Plain,
-    /// With a larger share of the processors.
+    /// A negative nice value, which gives a larger CPU share.
     Raised,
-    /// Ahead of every thread that is not real-time.
+    /// Preempts every thread that is not real-time.
     Realtime,
 }
 
-/// What processes spent.
+/// The resource usage of one or more processes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Usage {
-    /// Processor time, in seconds.
+    /// CPU time, in seconds.
     pub(crate) cpu_seconds: f64,
     /// Resident memory, in bytes.
     pub(crate) memory_bytes: u64,
@@ -140,7 +140,7 @@ impl Tally {
         self.errors.values().sum()
     }
 
-    /// Requests that ended.
+    /// Completed requests, including failures.
     pub(crate) fn total(&self) -> u64 {
         self.latency.len() + self.failed()
     }
@@ -188,7 +188,7 @@ impl Sample {
         self.retries += other.retries;
     }
 
-    /// All series in one; with `op`, only those of that operation.
+    /// Sums all series, or only those of `op` if given.
     pub(crate) fn sum(&self, op: Option<Op>) -> Tally {
         let mut sum = Tally::default();
         for (text, tally) in &self.series {
@@ -212,7 +212,7 @@ impl Sample {
 }
 
 impl Usage {
-    /// Adds what other processes spent in the same span.
+    /// Adds the usage of other processes over the same period.
     pub(crate) fn add(&mut self, other: Self) {
         self.cpu_seconds += other.cpu_seconds;
         self.memory_bytes += other.memory_bytes;

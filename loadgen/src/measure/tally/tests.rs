@@ -1,4 +1,4 @@
-//! Samples add up, series by series, and travel as JSON.
+//! Samples are summed per series, and survive a JSON round trip.
 
 use atoll_client::Level;
 

@@ -17,13 +17,13 @@ use crate::measure::Histo;
 #[cfg(test)]
 mod tests;
 
-/// Nanoseconds in the unit of the file.
+/// Nanoseconds per millisecond, the file's unit.
 const UNIT: f64 = 1e6;
 
-/// Lines for each halving of the distance to 100 %: what the other tools take.
+/// Rows per halving of the distance to 100%, as in other HdrHistogram tools.
 const TICKS_PER_HALF: u32 = 5;
 
-/// The text of `histo`.
+/// Formats `histo` as a percentile distribution.
 pub(super) fn render(histo: &Histo) -> String {
     let histogram = histo.inner();
     let mut out = format!(
@@ -59,7 +59,7 @@ pub(super) fn render(histo: &Histo) -> String {
     out
 }
 
-/// Reads such a text: values in its unit with their quantiles, and the total count.
+/// Parses a distribution into (value, quantile) rows and the total count. Values keep the file's unit.
 pub(crate) fn parse(text: &str) -> Result<(Vec<(f64, f64)>, u64), String> {
     let mut rows = Vec::new();
     let mut total = None;

@@ -18,7 +18,7 @@ use crate::workload::mix::Op;
 #[cfg(test)]
 pub(super) mod tests;
 
-/// Nanoseconds in the unit of the column of maxima, which only people read.
+/// Converts the maximum column, which is only informational, from nanoseconds to milliseconds.
 const MAX_UNIT: f64 = 1e6;
 
 /// The log of all intervals of `op`.
@@ -52,7 +52,7 @@ pub(super) fn render(report: &Report, op: Op) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Reads such a log: the sum of the intervals of each tag.
+/// Parses an interval log, and sums the histograms by tag.
 pub(crate) fn parse(bytes: &[u8]) -> Result<BTreeMap<String, Histo>, String> {
     let mut sums: BTreeMap<String, Histo> = BTreeMap::new();
     for entry in IntervalLogIterator::new(bytes) {

@@ -3,8 +3,8 @@
 //! The numbers are computed here, the drawing is done by `assets/report.js` in the browser, as SVG.
 //!
 //! Invariants
-//! - Whatever a run can be named after (commands, datacenters, error texts) reaches the page as data of a script element, in
-//!   which nothing can end that element, and from there as text.
+//! - Arbitrary strings (commands, datacenter names, error messages) are embedded as JSON in a script element, escaped so that
+//!   they cannot close it, and are rendered only as text.
 
 use serde_json::{Value, json};
 
@@ -79,9 +79,9 @@ pub(super) fn render_sweep(sweep: &Sweep) -> Result<String, Error> {
 fn page(data: &Value) -> Result<String, Error> {
     let text =
         serde_json::to_string(data).map_err(|error| Error::io("encode the page")(error.into()))?;
-    // Inside a script element only `</` and `<!--` mean anything.
+    // Only `</` and `<!--` are special inside a script element, so escaping `<` is enough.
     let text = text.replace('<', "\\u003c");
-    // The data come last: a text in them that looks like a place of the template stays a text.
+    // Substitute the data last, so that placeholders within it are not expanded.
     Ok(TEMPLATE
         .replace("/*STYLE*/", STYLE)
         .replace("/*SCRIPT*/", SCRIPT)
@@ -154,14 +154,14 @@ fn counts(report: &Report) -> Value {
     Value::Array(counts)
 }
 
-/// A curve for each operation: of latency, and of service time.
+/// The percentile curves of latency and service time for each operation.
 fn percentiles(report: &Report) -> Vec<Value> {
     let points = |histo: &Histo| -> Vec<[f64; 2]> {
         let values = histo.inner().iter_quantiles(8);
         let point = |value: hdrhistogram::iterators::IterationValue<u64>| {
             [value.quantile_iterated_to(), value.value_iterated_to() as f64 / MILLI]
         };
-        // The last one stands at 100 %, which has no place on the axis.
+        // Omit the 100% point, which the logarithmic axis cannot show.
         values.map(point).filter(|point| point[0] < 1.0).collect()
     };
     let curve = |op: crate::workload::mix::Op| {

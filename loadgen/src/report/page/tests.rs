@@ -1,4 +1,4 @@
-//! The page holds its data, fetches nothing, and cannot be broken out of.
+//! The page embeds its data, loads no external resources, and prevents HTML injection.
 
 use super::render;
 use crate::report::hlog::tests::report;

@@ -18,10 +18,10 @@ use crate::units;
 #[cfg(test)]
 mod tests;
 
-/// What this version writes and reads.
+/// The schema identifier that this version writes and accepts.
 pub(crate) const SCHEMA: &str = "atoll-loadgen/1";
 
-/// Share of arrivals that may be late or dropped; above it, the load was not what was asked for.
+/// The maximum fraction of late or dropped requests. Above it the run is invalid, because it did not produce the requested load.
 const LATE_SHARE: f64 = 0.01;
 
 /// Everything about one run.
@@ -31,38 +31,38 @@ pub(crate) struct Report {
     pub(crate) schema: String,
     /// Version of the load generator.
     pub(crate) version: String,
-    /// The commit that it was built from, if its builder said (`ATOLL_COMMIT`).
+    /// The commit that it was built from, if `ATOLL_COMMIT` was set at build time.
     pub(crate) commit: Option<String>,
     /// When the measured phase began, as RFC 3339 in UTC.
     pub(crate) began: String,
-    /// The same, in seconds since the Unix epoch.
+    /// When the measured phase began, in seconds since the Unix epoch.
     pub(crate) began_unix: f64,
-    /// Where the load came from.
+    /// The machine that generated the load.
     pub(crate) machine: Machine,
-    /// What was asked for.
+    /// The run's configuration.
     pub(crate) plan: Plan,
     /// Length of the measured phase, in seconds.
     pub(crate) seconds: f64,
-    /// Whether the numbers mean something.
+    /// Whether the measurements are valid.
     pub(crate) verdict: Verdict,
-    /// The measured phase.
+    /// The totals of the measured phase.
     pub(crate) total: Sample,
-    /// Every second, those of the warm-up too.
+    /// Per-second statistics, including the warm-up.
     pub(crate) intervals: Vec<Interval>,
     /// Commands that were run.
     pub(crate) events: Vec<Event>,
-    /// Processes of nodes on this machine.
+    /// The resource usage of local node processes.
     pub(crate) nodes: Vec<NodeTrace>,
-    /// What the nodes say, if they could be asked.
+    /// The nodes' own statistics, if the status queries succeeded.
     pub(crate) cluster: Option<Cluster>,
 }
 
-/// Whether a run says something.
+/// The validity of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Verdict {
-    /// Why it does not; empty if it does.
+    /// The reasons why the run is invalid; empty if it is valid.
     pub(crate) invalid: Vec<String>,
-    /// What else a reader must know.
+    /// Caveats for interpreting the results.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -70,7 +70,7 @@ pub(crate) struct Verdict {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Event {
     pub(crate) command: String,
-    /// When it was to begin.
+    /// The scheduled start time.
     pub(crate) due: f64,
     pub(crate) began: f64,
     pub(crate) ended: f64,
@@ -80,7 +80,7 @@ pub(crate) struct Event {
     pub(crate) output: String,
 }
 
-/// A node's process.
+/// The resource usage of a node's process over time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct NodeTrace {
     /// Its name, or its process id.
@@ -88,16 +88,16 @@ pub(crate) struct NodeTrace {
     pub(crate) seconds: Vec<NodeSecond>,
 }
 
-/// What a node's process spent.
+/// One sample of a node's CPU and memory usage.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct NodeSecond {
     pub(crate) at: f64,
-    /// Processors in use on average since the look before.
+    /// The average number of cores used since the previous sample.
     pub(crate) cores: f64,
     pub(crate) memory_bytes: u64,
 }
 
-/// What the nodes say: counts are those of the run, warm-up included.
+/// Statistics reported by the nodes. The counters cover the whole run, including the warm-up.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Cluster {
     pub(crate) nodes: usize,
@@ -109,9 +109,9 @@ pub(crate) struct Cluster {
     pub(crate) puts: u64,
     /// Speculative reads, also called hedges.
     pub(crate) speculative: u64,
-    /// Those of them that answered first.
+    /// Speculative reads that answered first.
     pub(crate) speculative_won: u64,
-    /// Stale replicas that gets repaired.
+    /// Stale replicas updated by read repair.
     pub(crate) repaired: u64,
     /// Replicas that missed a put.
     pub(crate) missed: u64,
@@ -146,12 +146,12 @@ pub(crate) struct Sweep {
     pub(crate) knee: Option<u64>,
 }
 
-/// One rate.
+/// The result of one run of a sweep.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct SweepStep {
     pub(crate) rate: u64,
     pub(crate) judgement: Judgement,
-    /// What was not met.
+    /// The missed SLOs, and any reasons why the run was invalid.
     pub(crate) missed: Vec<String>,
     /// Requests per second that succeeded.
     pub(crate) throughput: f64,
@@ -160,14 +160,14 @@ pub(crate) struct SweepStep {
     pub(crate) errors: u64,
     /// Share of arrivals that were late or dropped.
     pub(crate) late: f64,
-    /// 99.9th percentile of the generator's own error, in milliseconds.
+    /// The 99.9th percentile of the scheduling error, in milliseconds.
     pub(crate) scheduling: f64,
     /// The folder of its report.
     pub(crate) folder: String,
 }
 
 impl Verdict {
-    /// Judges a measured phase.
+    /// Checks the totals of the measured phase for validity.
     pub(crate) fn of(plan: &Plan, total: &Sample) -> Self {
         let (mut invalid, mut warnings) = (Vec::new(), Vec::new());
         let late = units::share(total.late + total.dropped, total.arrivals);
@@ -216,7 +216,7 @@ impl Verdict {
 }
 
 impl Report {
-    /// Requests per second of the measured phase that succeeded.
+    /// Successful requests per second in the measured phase.
     pub(crate) fn throughput(&self) -> f64 {
         self.total.sum(None).latency.len() as f64 / self.seconds.max(1e-9)
     }

@@ -1,4 +1,4 @@
-//! Verdicts: what makes a run invalid, and what a reader must know.
+//! The conditions that invalidate a run or cause a warning.
 
 use super::Verdict;
 use crate::measure::{Facts, Sample, Tally};

@@ -1,9 +1,9 @@
-//! Which keys are asked for.
+//! Key distributions.
 //!
-//! Keys are numbers from 0; the first `count` are loaded before a run, and inserts of a run go on behind them, dealt to
-//! the processes round robin. A popular key is the same one for every process.
+//! Keys are numbered from 0. The first `count` are loaded before a run. Inserts use the numbers after them, assigned to the
+//! processes round-robin. All processes have the same hot keys.
 //!
-//! | law | key |
+//! | distribution | key |
 //! |---|---|
 //! | `uniform` | any loaded key |
 //! | `zipf:S` | rank `k` with probability ∝ `1/k^S`, ranks scattered over the keys (`scramble.rs`) |
@@ -11,7 +11,7 @@
 //! | `hotspot:K:O` | the share `K` of the keys gets the share `O` of the operations; scattered, too |
 //!
 //! Invariants
-//! - A drawn key was loaded or inserted by this process, and its insertion was acknowledged.
+//! - A drawn key was either loaded, or inserted by this process in a request that has completed.
 
 use std::fmt;
 use std::str::FromStr;
@@ -29,27 +29,27 @@ mod tests;
 /// The skew of `latest`.
 const LATEST_EXPONENT: f64 = 0.99;
 
-/// Largest exponent that is taken: at 10 one key has 99.9 % of all operations.
+/// The largest accepted exponent: at 10, one key gets 99.9% of all operations.
 const EXPONENT_MAX: f64 = 10.0;
 
-/// A law of popularity.
+/// A key popularity distribution.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub(crate) enum Distribution {
-    /// Every key alike.
+    /// All keys are equally likely.
     Uniform,
     /// Zipf's law.
     Zipf {
-        /// How skewed; above zero.
+        /// The skew; greater than zero.
         exponent: f64,
     },
-    /// New keys most.
+    /// Recently inserted keys are the most likely.
     Latest,
-    /// Some keys more than the others.
+    /// A set of hot keys receives a fixed fraction of the operations.
     Hotspot {
-        /// Share of the keys.
+        /// The fraction of keys that are hot.
         keys: f64,
-        /// Share of the operations.
+        /// The fraction of operations on hot keys.
         operations: f64,
     },
 }
@@ -66,7 +66,7 @@ pub(crate) struct Keys {
 }
 
 impl Keys {
-    /// Keys of process `agent` of `agents`, where `count` are loaded.
+    /// Creates the key generator for process `agent` of `agents`, with `count` preloaded keys.
     pub(crate) fn new(distribution: Distribution, count: u64, (agent, agents): (u64, u64)) -> Self {
         let exponent = match distribution {
             Distribution::Zipf { exponent } => exponent,
@@ -78,7 +78,7 @@ impl Keys {
         Self { distribution, count, agent, agents, scramble: Scramble::new(count), zipf }
     }
 
-    /// Draws a key; `inserted` is how many insertions of this process were acknowledged in a row.
+    /// Draws a key. `inserted` is the length of this process's contiguous prefix of completed inserts.
     pub(crate) fn draw(&self, inserted: u64, prng: &mut Prng) -> u64 {
         match self.distribution {
             Distribution::Uniform => prng.below(self.count),
@@ -108,12 +108,12 @@ impl Keys {
     }
 }
 
-/// The keys that process `agent` of `agents` loads: every `agents`th from `agent` on.
+/// How many of `count` items process `agent` of `agents` gets when they are assigned round-robin.
 pub(crate) fn share(count: u64, (agent, agents): (u64, u64)) -> u64 {
     (count + agents - 1 - agent) / agents
 }
 
-/// The text of a key: 16 bytes, as long as YCSB's shortest.
+/// Formats a key number as 16 bytes, the length of YCSB's shortest key.
 pub(crate) fn text(key: u64) -> String {
     // `format!` pads one character at a time, which takes 2% of the CPU time of a get.
     const ZERO: &str = "user000000000000";
@@ -122,7 +122,7 @@ pub(crate) fn text(key: u64) -> String {
     [prefix, &digits].concat()
 }
 
-/// The key whose [`text`] this is.
+/// Parses a key number: the inverse of [`text`].
 pub(crate) fn number(text: &[u8]) -> Option<u64> {
     std::str::from_utf8(text.strip_prefix(b"user")?).ok()?.parse().ok()
 }

@@ -1,4 +1,4 @@
-//! Keys stay in range, belong to their process, and are as popular as their law says.
+//! Keys stay in range, belong to their process, and follow their distribution.
 
 use std::collections::BTreeSet;
 

@@ -17,7 +17,7 @@ mod tests;
 /// One `--level` option.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct LevelOption {
-    /// The operation, or all.
+    /// The operation; `None` applies to all.
     op: Option<Op>,
     choices: Vec<(Level, f64)>,
 }
@@ -27,7 +27,7 @@ pub(crate) struct LevelOption {
 pub(crate) struct Levels(Vec<(Op, Vec<(Level, f64)>)>);
 
 impl Levels {
-    /// Puts the options together; `default` is for operations that none of them names.
+    /// Combines the options. `default` applies to operations that no option covers.
     pub(crate) fn new(options: &[LevelOption], default: Level) -> Result<Self, String> {
         let of = |op: Option<Op>| options.iter().filter(move |option| option.op == op);
         if of(None).count() > 1 {

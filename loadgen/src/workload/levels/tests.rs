@@ -1,4 +1,4 @@
-//! Levels are read, joined with their defaults, and drawn by their weights.
+//! Parsing, defaults and weighted selection of consistency levels.
 
 use atoll_client::Level;
 use atoll_prng::Prng;

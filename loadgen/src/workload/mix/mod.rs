@@ -29,7 +29,7 @@ mod tests;
 /// The skew of YCSB's zipfian keys.
 const YCSB_EXPONENT: f64 = 0.99;
 
-/// What can be asked of a cluster.
+/// An operation type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Op {
@@ -37,22 +37,22 @@ pub(crate) enum Op {
     Get,
     /// Overwrite one key.
     Put,
-    /// Write a key that was not there.
+    /// Write a new key.
     Insert,
     /// Read one key, change it, and write it with the context of the read.
     Update,
     /// Write a tombstone.
     Delete,
-    /// Read up to a hundred keys in a row.
+    /// Read up to 100 consecutive keys.
     Scan,
 }
 
 impl Op {
-    /// All of them, in the order of reports.
+    /// All operations, in report order.
     pub(crate) const ALL: [Self; 6] =
         [Self::Get, Self::Put, Self::Insert, Self::Update, Self::Delete, Self::Scan];
 
-    /// Its name.
+    /// The name used in options and reports.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Get => "get",
@@ -71,7 +71,7 @@ impl Op {
 pub(crate) struct Mix(Vec<(Op, f64)>);
 
 impl Mix {
-    /// One operation alone.
+    /// A mix with a single operation.
     pub(crate) fn only(op: Op) -> Self {
         Self(vec![(op, 1.0)])
     }
@@ -96,7 +96,7 @@ impl Mix {
             }
             point -= weight;
         }
-        // Rounding may step over the end; the last operation has the end.
+        // Rounding can leave `point` past the total weight; use the last operation then.
         self.0.last().map_or(Op::Get, |(op, _)| *op)
     }
 }

@@ -1,4 +1,4 @@
-//! Mixes are read, drawn by their weights, and refused with the fix.
+//! Parsing, error messages and weighted selection of operation mixes.
 
 use atoll_prng::Prng;
 

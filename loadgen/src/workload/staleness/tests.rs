@@ -1,12 +1,11 @@
-//! The overlap of levels against their arithmetic, and the judgement of answers.
+//! Checks quorum overlap against exhaustive enumeration, and tests stale read detection.
 
 use atoll_client::Level;
 
 use super::{Sight, judge, overlap};
 use crate::workload::value::{Origin, Writer};
 
-/// Replicas per datacenter that a level waits for at least, in the worst case for an overlap, with `rf` in each of `dcs`:
-/// every way to choose them as counts per datacenter.
+/// Enumerates the ways to satisfy `level`, as replica counts per datacenter, with `rf` replicas in each of `dcs` datacenters.
 fn ways(level: Level, own: usize, rf: usize, dcs: usize) -> Vec<Vec<usize>> {
     let majority = |n: usize| n / 2 + 1;
     let mut all = vec![vec![]];
@@ -42,7 +41,7 @@ fn always_meet(a: &[Vec<usize>], b: &[Vec<usize>], rf: usize) -> bool {
     a.iter().all(|x| b.iter().all(|y| meet(x, y)))
 }
 
-/// For every pair of levels, with `rf` replicas in each of `dcs` datacenters.
+/// Checks `overlap` for every pair of levels, with `rf` replicas in each of `dcs` datacenters.
 fn check_overlaps(rf: usize, dcs: usize) {
     let mut levels = Level::NAMED.to_vec();
     levels.extend([Level::LocalQuorumPlus(1), Level::LocalQuorumPlus(2)]);

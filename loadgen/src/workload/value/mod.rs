@@ -1,4 +1,4 @@
-//! Values: random bytes of a drawn length, and values that prove where they come from.
+//! Generates values. With `--validate`, each starts with a header that identifies its origin:
 //!
 //! ```text
 //! offset  bytes  little endian
@@ -12,8 +12,8 @@
 //! ```
 //!
 //! Invariants
-//! - Unless JSON is asked for, the filler does not compress: a store cannot look better than it is.
-//! - A value that [`check`]s was written by this program for exactly this key, and is whole.
+//! - Except with JSON values, the filler is incompressible, so compression cannot inflate the results.
+//! - A value that passes [`check`] is intact, and was written by this program for this key.
 
 use std::fmt;
 use std::str::FromStr;
@@ -29,7 +29,7 @@ use crate::units;
 #[cfg(test)]
 mod tests;
 
-/// How a value of this program begins.
+/// The first bytes of a self-verifying value.
 const MAGIC: &[u8; 4] = b"ALG1";
 
 /// Bytes before the filler: 4 + 4 + 8 + 8 + 8.
@@ -38,16 +38,16 @@ pub(crate) const HEADER_BYTES: usize = 32;
 /// Bits of a sequence number: 281 trillion writes of one process.
 const SEQUENCE_BITS: u32 = 48;
 
-/// Where the checksum stands.
+/// The offset of the checksum.
 const CHECKSUM_AT: usize = 24;
 
-/// Largest value: the highest cap that a cluster can be configured to take, less a key.
+/// Maximum value size: the highest limit that a cluster can be configured with, minus the key's 16 bytes.
 const VALUE_BYTES_MAX: u32 = 1_024 * 1_024 - 16;
 
-/// Distinct beginnings of fillers, beyond the longest value.
+/// Extra random bytes beyond the longest value, so that values can start at this many different offsets.
 const FILLER_SLACK_BYTES: usize = 64 * 1_024;
 
-/// How long values are.
+/// The size range and format of values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub(crate) struct Lengths {
@@ -59,14 +59,14 @@ pub(crate) struct Lengths {
     is_json: bool,
 }
 
-/// The client that wrote a value, and when in its own order.
+/// Identifies the write that produced a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Origin {
-    /// The client that wrote it.
+    /// The process that wrote the value.
     pub(crate) writer: Writer,
     /// The key.
     pub(crate) key: u64,
-    /// Its number among the writes of the writer; below 2^48.
+    /// The writer's sequence number, below 2^48.
     pub(crate) sequence: u64,
 }
 
@@ -75,11 +75,11 @@ pub(crate) struct Origin {
 pub(crate) struct Writer {
     /// The run; later runs have higher numbers.
     pub(crate) run: u32,
-    /// The process.
+    /// The process's index within the run.
     pub(crate) process: u16,
 }
 
-/// Makes values.
+/// The value generator.
 #[derive(Clone, Debug)]
 pub(crate) struct Values {
     lengths: Lengths,
@@ -89,7 +89,7 @@ pub(crate) struct Values {
 }
 
 impl Values {
-    /// Values of these lengths.
+    /// Creates a generator, and precomputes its random filler.
     pub(crate) fn new(lengths: Lengths, mut prng: Prng) -> Self {
         let size = lengths.most as usize + FILLER_SLACK_BYTES;
         let mut filler = BytesMut::with_capacity(size + 8);
@@ -100,13 +100,13 @@ impl Values {
         Self { lengths, filler: filler.freeze(), json }
     }
 
-    /// A length.
+    /// Draws a value length uniformly from the range.
     pub(crate) fn length(&self, prng: &mut Prng) -> u32 {
         let span = u64::from(self.lengths.most - self.lengths.least) + 1;
         self.lengths.least + u32::try_from(prng.below(span)).unwrap_or(0)
     }
 
-    /// A JSON document, or random bytes, which are not copied.
+    /// Returns a JSON document, or a zero-copy slice of the random filler.
     pub(crate) fn random(&self, length: u32, salt: u64) -> Bytes {
         if let Some((profiles, seed)) = &self.json {
             let mut value = Vec::new();
@@ -117,7 +117,7 @@ impl Values {
         self.filler.slice(from..from + length as usize)
     }
 
-    /// A value that proves its origin; of at least [`HEADER_BYTES`].
+    /// Builds a self-verifying value of at least [`HEADER_BYTES`].
     pub(crate) fn signed(&self, length: u32, origin: Origin) -> Bytes {
         let filler = self.random(length.saturating_sub(32), origin.sequence);
         let mut value = BytesMut::with_capacity(HEADER_BYTES + filler.len());
@@ -131,7 +131,7 @@ impl Values {
     }
 }
 
-/// Where `value` comes from; `None` if it is damaged or was not written for `key`.
+/// Returns the origin of `value`; `None` if it is corrupt or was not written for `key`.
 pub(crate) fn check(value: &[u8], key: u64) -> Option<Origin> {
     let (header, filler) = value.split_at_checked(HEADER_BYTES)?;
     let (signed, stored) = header.split_at_checked(CHECKSUM_AT)?;

@@ -1,4 +1,4 @@
-//! Values have their lengths, prove their origin, and nothing else does.
+//! Values have the requested lengths, and only intact self-verifying values pass validation.
 
 use atoll_prng::Prng;
 use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};

@@ -14,10 +14,10 @@ use crate::units;
 #[cfg(test)]
 mod tests;
 
-/// Below this, series are exact to the last bit where the closed forms cancel.
+/// Below this magnitude the closed forms suffer from cancellation, while the Taylor series are exact to the last bit.
 const SMALL: f64 = 1e-8;
 
-/// The law for one `n` and one exponent.
+/// A Zipf sampler for one `n` and one exponent.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Zipf {
     ranks: f64,
@@ -70,7 +70,7 @@ impl Zipf {
     }
 
     fn inverse(&self, y: f64) -> f64 {
-        // Rounding may lead below the pole of the logarithm.
+        // Clamp, because rounding can push `t` below -1, where `ln(1 + t)` is undefined.
         let t = (y * (1.0 - self.exponent)).max(-1.0);
         (log1p_over(t) * y).exp()
     }

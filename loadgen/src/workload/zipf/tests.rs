@@ -1,4 +1,4 @@
-//! Samples against the exact probabilities of the law.
+//! Compares samples with the exact Zipf probabilities.
 
 use atoll_prng::Prng;
 use proptest::prelude::{any, prop_assert, proptest};
@@ -7,7 +7,7 @@ use super::Zipf;
 
 const DRAWS: u32 = 60_000;
 
-/// Pearson's statistic of `DRAWS` samples against the exact law, and its degrees of freedom; rare ranks are pooled.
+/// Pearson's chi-squared statistic for `DRAWS` samples, and its degrees of freedom. Rare ranks are pooled.
 fn chi_square(ranks: u64, exponent: f64, seed: u64) -> (f64, f64) {
     let law = Zipf::new(ranks, exponent);
     let mut prng = Prng::process_stream(seed, 0, 0);
