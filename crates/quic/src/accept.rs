@@ -131,10 +131,10 @@ pub(crate) enum Address {
 }
 
 /// Decides how to handle a connection attempt, given the number of handshakes in progress.
-pub(crate) fn choose_admission(under_way: usize, address: Address) -> Admission {
+pub(crate) fn choose_admission(in_progress: usize, address: Address) -> Admission {
     match address {
-        _ if under_way >= HANDSHAKES_MAX => Admission::Ignore,
-        Address::Claimed if under_way >= HANDSHAKES_SOFT => Admission::Retry,
+        _ if in_progress >= HANDSHAKES_MAX => Admission::Ignore,
+        Address::Claimed if in_progress >= HANDSHAKES_SOFT => Admission::Retry,
         Address::Claimed | Address::Validated => Admission::Accept,
     }
 }
@@ -157,13 +157,13 @@ async fn accept_incoming(
     ready: Ready,
 ) {
     while let Some(incoming) = endpoint.accept().await {
-        let under_way = HANDSHAKES_MAX.saturating_sub(slots.available_permits());
+        let in_progress = HANDSHAKES_MAX.saturating_sub(slots.available_permits());
         let address = match incoming.remote_address_validated() {
             true => Address::Validated,
             false => Address::Claimed,
         };
         let slot = Arc::clone(&slots).try_acquire_owned();
-        match (choose_admission(under_way, address), slot) {
+        match (choose_admission(in_progress, address), slot) {
             (Admission::Accept, Ok(slot)) => {
                 let (listener, ready) = (Arc::clone(&listener), ready.clone());
                 let spawner = Arc::clone(&listener.spawner);
@@ -204,7 +204,7 @@ async fn establish(
     remote: SocketAddr,
     Listener { identity: own, clients, generations, .. }: &Listener,
 ) -> Result<Established, AcceptError> {
-    let shown = generations.latest();
+    let local_generation = generations.latest();
     let failed = |problem: quinn::ConnectionError| failed(remote, &problem);
     let quinn = incoming.accept().map_err(failed)?.await.map_err(failed)?;
     let refuse = |code: CloseCode, text: &str| quinn.close(code.to_varint(), text.as_bytes());
@@ -236,7 +236,7 @@ async fn establish(
     choose(&quinn, Profile::between(own, &certified.identity));
     let lane = open_lane(&quinn).await.map_err(|_| gone(remote, &quinn))?;
     let (sending, receiving) = (Some(lane), None);
-    Ok(Established { quinn, alpn, certified, shown, sending, receiving, slot })
+    Ok(Established { quinn, alpn, certified, local_generation, sending, receiving, slot })
 }
 
 fn failed(remote: SocketAddr, problem: &quinn::ConnectionError) -> AcceptError {

@@ -134,7 +134,7 @@ pub(crate) struct Dialer<'a> {
     pub(crate) config: quinn::ClientConfig,
     pub(crate) runtime: &'a SpawnerRuntime,
     /// The generation of the credentials in `config`.
-    pub(crate) shown: Generation,
+    pub(crate) local_generation: Generation,
 }
 
 /// Dials `addr` and establishes a connection to `expected`.
@@ -148,7 +148,7 @@ pub(crate) async fn dial(
         .endpoint
         .connect_with(dialer.config, addr, SERVER_NAME)
         .map_err(|problem| ConnectError::Local { addr, reason: problem.to_string() })?;
-    let establish = establish((connecting, dialer.shown), addr, alpn, expected);
+    let establish = establish((connecting, dialer.local_generation), addr, alpn, expected);
     match timeout(dialer.runtime, CONNECT_DEADLINE, establish).await {
         Some(established) => established,
         None => Err(ConnectError::Unreachable { addr, waited: CONNECT_DEADLINE }),
@@ -156,7 +156,7 @@ pub(crate) async fn dial(
 }
 
 async fn establish(
-    (connecting, shown): (quinn::Connecting, Generation),
+    (connecting, local_generation): (quinn::Connecting, Generation),
     addr: SocketAddr,
     alpn: Alpn,
     expected: &ExpectedPeer,
@@ -178,7 +178,7 @@ async fn establish(
         }
     }
     let (sending, receiving) = (None, Some(lane));
-    Ok(Established { quinn, alpn, certified, shown, sending, receiving, slot: None })
+    Ok(Established { quinn, alpn, certified, local_generation, sending, receiving, slot: None })
 }
 
 /// Checks the peer's identity against `expected`. On a mismatch, closes the connection with the reason.

@@ -96,7 +96,7 @@ pub(crate) struct Established {
     pub(crate) alpn: Alpn,
     pub(crate) certified: Certified,
     /// The generation of the credentials that we presented to the peer.
-    pub(crate) shown: Generation,
+    pub(crate) local_generation: Generation,
     /// Our first lane, if it is open.
     pub(crate) sending: Option<SendStream>,
     /// The peer's first lane, if its version byte has been read.
@@ -110,7 +110,7 @@ pub(crate) struct Handle {
     pub(crate) link: Arc<Link>,
     alpn: Alpn,
     certified: Certified,
-    shown: Generation,
+    local_generation: Generation,
     remote: SocketAddr,
     lanes: u8,
     outbox_frames: usize,
@@ -150,7 +150,7 @@ impl Connection {
             link,
             alpn: parts.alpn,
             certified: parts.certified,
-            shown: parts.shown,
+            local_generation: parts.local_generation,
             remote,
             lanes,
             outbox_frames: options.outbox_frames,
@@ -315,12 +315,12 @@ impl Connection {
 
     /// The earlier expiry time of the two sides' certificates. After it, either side may close the connection.
     pub fn ends_at(&self) -> WallTime {
-        self.not_after().min(self.handle.shown.not_after())
+        self.not_after().min(self.handle.local_generation.not_after())
     }
 
     /// Whether this side has loaded a new certificate since the handshake. Only a new connection would present it.
     pub fn is_outdated(&self) -> bool {
-        self.handle.shown.is_outdated()
+        self.handle.local_generation.is_outdated()
     }
 
     /// The peer's address at the handshake. It does not follow a migration.

@@ -190,14 +190,14 @@ impl Endpoint {
         expected: ExpectedPeer,
     ) -> Result<Connection, ConnectError> {
         let inner = &*self.inner;
-        let shown = inner.generations.latest();
+        let local_generation = inner.generations.latest();
         let config = inner.dialers.read().get(&alpn).cloned();
         let config = config.ok_or_else(|| ConnectError::Local {
             addr,
             reason: format!("{alpn} is not configured"),
         })?;
         let endpoint = inner.socket(socket_of(addr, inner.sockets.len()));
-        let dialer = Dialer { endpoint, config, runtime: &inner.runtime, shown };
+        let dialer = Dialer { endpoint, config, runtime: &inner.runtime, local_generation };
         let established = dial(dialer, addr, alpn, &expected).await?;
         choose(
             &established.quinn,

@@ -94,7 +94,7 @@ impl Sources {
         socket: usize,
     ) -> quinn::EndpointConfig {
         let Self::Given(given) = self else {
-            return lasting(secret, socket);
+            return persistent_config(secret, socket);
         };
         let mut config = quinn::EndpointConfig::new(crypto::reset_key(&given.derive("reset key")));
         let given = Arc::clone(given);
@@ -163,7 +163,7 @@ impl Given {
 ///
 /// Each socket has its own keys. Otherwise a packet replayed to another socket would be answered with the token that ends its
 /// connection (RFC 9000, section 21.11). The first socket has the keys of earlier releases.
-fn lasting(secret: &[u8; 32], socket: usize) -> quinn::EndpointConfig {
+fn persistent_config(secret: &[u8; 32], socket: usize) -> quinn::EndpointConfig {
     let reset_key = crypto::reset_key(&derive(&socket_secret(secret, socket), "reset key"));
     let mut config = quinn::EndpointConfig::new(reset_key);
     let key = connection_id_key(secret, socket);

@@ -20,7 +20,7 @@ use crate::close::CloseCode;
 use crate::connection::{Connection, Handle};
 
 /// Minimum registry size at which dropped connections are pruned.
-const ROOM_FIRST: usize = 64;
+const PRUNE_AT_MIN: usize = 64;
 
 /// Verifies the certificates of connecting peers against the trusted roots and the revocation lists.
 pub type PeerVerifier = Arc<dyn ClientCertVerifier>;
@@ -53,12 +53,12 @@ pub(crate) struct Open {
 struct Connections {
     all: Vec<Weak<Handle>>,
     /// The length of `all` at which dropped connections are next pruned.
-    room: usize,
+    prune_at: usize,
 }
 
 impl Open {
     pub(crate) fn new(verifier: Arc<dyn ClientCertVerifier>) -> Self {
-        let connections = Mutex::new(Connections { all: Vec::new(), room: ROOM_FIRST });
+        let connections = Mutex::new(Connections { all: Vec::new(), prune_at: PRUNE_AT_MIN });
         Self { verifier: RwLock::new(verifier), connections }
     }
 
@@ -74,9 +74,9 @@ impl Open {
     /// Registers a connection.
     pub(crate) fn watch(&self, connection: &Connection) {
         let mut connections = self.connections.lock();
-        if connections.all.len() >= connections.room {
+        if connections.all.len() >= connections.prune_at {
             connections.all.retain(|known| known.strong_count() > 0);
-            connections.room = (connections.all.len() * 2).max(ROOM_FIRST);
+            connections.prune_at = (connections.all.len() * 2).max(PRUNE_AT_MIN);
         }
         connections.all.push(Arc::downgrade(&connection.handle));
     }

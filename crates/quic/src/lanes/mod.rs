@@ -83,7 +83,7 @@ impl Link {
     }
 
     /// Refreshes the cached RTT estimate.
-    fn look_at_rtt(&self) {
+    fn refresh_rtt(&self) {
         self.rtt_nanos.store(nanos(self.quinn.rtt()), Ordering::Relaxed);
     }
 

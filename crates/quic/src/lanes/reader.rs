@@ -1,7 +1,7 @@
 //! The reading half: the caller of `recv` reads the peer's lanes itself, with no task and no queue in between.
 //!
 //! 1. Accept lanes as the peer opens them, and read the version byte of each.
-//! 2. Read the lanes that are ready (tracked by [`Bell`]), and split their chunks into frames (`assemble.rs`).
+//! 2. Read the lanes that are ready (tracked by [`ReadySet`]), and split their chunks into frames (`assemble.rs`).
 //! 3. After each header, reserve memory for the body before allocating it.
 //! 4. Return the frames. While no caller receives, QUIC's flow control blocks the peer's writers.
 //!
@@ -31,12 +31,12 @@ use crate::transport::LANES_MAX;
 const READ_CHUNKS: usize = 8;
 
 /// Reads between refreshes of the cached RTT, each of which takes the connection's lock.
-const READS_PER_LOOK: u32 = 8;
+const READS_PER_RTT_REFRESH: u32 = 8;
 
 /// Maximum open incoming lanes. Equals the QUIC stream limit, so a peer cannot open more.
 const LANES_READ_MAX: usize = 2 * LANES_MAX as usize;
 
-/// The bit of [`Bell::rung`] that signals a newly opened lane. Each lower bit stands for one lane.
+/// The bit of [`ReadySet::bits`] that signals a newly opened lane. Each lower bit stands for one lane.
 const OPENED: u32 = 1 << 31;
 
 const _: () = assert!(LANES_READ_MAX < 31);
@@ -67,7 +67,7 @@ enum ReadEnd {
 
 /// The peer's lanes and their read state.
 pub(crate) struct Inbound {
-    bell: Arc<Bell>,
+    ready_set: Arc<ReadySet>,
     /// Bit mask of the wake-ups that have not been handled yet.
     due: u32,
     /// Bit mask of the lanes that are waiting for memory for their next frame.
@@ -89,14 +89,14 @@ struct Opening {
 
 /// The set of ready lanes, and the task to wake. Each wake-up sets its lane's bit, so idle lanes are not polled.
 #[derive(Default)]
-struct Bell {
-    rung: AtomicU32,
+struct ReadySet {
+    bits: AtomicU32,
     receiver: AtomicWaker,
 }
 
 /// A waker that marks one lane as ready.
-struct Cord {
-    bell: Arc<Bell>,
+struct LaneWaker {
+    ready_set: Arc<ReadySet>,
     bit: u32,
 }
 
@@ -113,12 +113,12 @@ struct Lane {
     /// Bytes that must still be reserved for the frame whose header was just read.
     wanted: Option<usize>,
     /// Bytes reserved for the frame being assembled.
-    taken: usize,
+    reserved: usize,
 }
 
 /// Why a lane stopped decoding frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Cut {
+enum DecodeStop {
     /// All buffered chunks are consumed.
     Incomplete,
     /// The requested number of frames is reached.
@@ -130,11 +130,11 @@ enum Cut {
 impl Inbound {
     /// Creates the reader for `quinn`. `first` is an already accepted lane whose version byte has been read.
     pub(crate) fn new(quinn: &quinn::Connection, first: Option<RecvStream>) -> Self {
-        let bell = Arc::new(Bell::default());
-        let waker = cord(&bell, OPENED);
+        let ready_set = Arc::new(ReadySet::default());
+        let waker = lane_waker(&ready_set, OPENED);
         let mut inbound = Self {
             opening: Some(Opening { lane: opening(quinn.clone()), waker }),
-            bell,
+            ready_set,
             due: OPENED,
             without_room: 0,
             turn: 0,
@@ -158,8 +158,8 @@ impl Inbound {
         (frames, limit): (&mut Vec<Frame>, usize),
     ) -> Poll<usize> {
         let turn_taken = ready!(tokio::task::coop::poll_proceed(context));
-        self.bell.receiver.register(context.waker());
-        self.due |= self.bell.rung.swap(0, Ordering::Acquire);
+        self.ready_set.receiver.register(context.waker());
+        self.due |= self.ready_set.bits.swap(0, Ordering::Acquire);
         let before = frames.len();
         let until = before + limit.max(1);
         if let Err(broken) = self.fill(link, frames, until) {
@@ -211,7 +211,7 @@ impl Inbound {
             return Err(ReadEnd::TooMany);
         }
         let bit = 1 << free;
-        let lane = Some(Lane::new(stream, preamble, cord(&self.bell, bit)));
+        let lane = Some(Lane::new(stream, preamble, lane_waker(&self.ready_set, bit)));
         match self.lanes.get_mut(free) {
             Some(slot) => *slot = lane,
             None => self.lanes.push(lane),
@@ -243,25 +243,25 @@ impl Inbound {
             self.due |= std::mem::take(&mut self.without_room);
         }
         match cut {
-            Cut::Enough => return Ok(()),
-            Cut::NoRoom => {
+            DecodeStop::Enough => return Ok(()),
+            DecodeStop::NoRoom => {
                 self.due &= !bit;
                 self.without_room |= bit;
                 return Ok(());
             }
-            Cut::Incomplete => {}
+            DecodeStop::Incomplete => {}
         }
         match lane.read() {
             Poll::Pending => self.due &= !bit,
             Poll::Ready(Ok(true)) => {
-                if self.reads.is_multiple_of(READS_PER_LOOK) {
-                    link.look_at_rtt();
+                if self.reads.is_multiple_of(READS_PER_RTT_REFRESH) {
+                    link.refresh_rtt();
                 }
                 self.reads = self.reads.wrapping_add(1);
             }
             Poll::Ready(Ok(false)) if !lane.is_between_frames() => return Err(ReadEnd::Truncated),
             Poll::Ready(Ok(false) | Err(ReadEnd::Gone)) => {
-                self.room += lane.taken;
+                self.room += lane.reserved;
                 *slot = None;
                 self.due &= !bit;
                 self.due |= std::mem::take(&mut self.without_room);
@@ -283,7 +283,7 @@ impl Lane {
             at: 0,
             filled: 0,
             wanted: None,
-            taken: 0,
+            reserved: 0,
         }
     }
 
@@ -302,7 +302,7 @@ impl Lane {
         room: &mut usize,
         frames: &mut Vec<Frame>,
         until: usize,
-    ) -> Result<Cut, ReadEnd> {
+    ) -> Result<DecodeStop, ReadEnd> {
         let held = self.chunks.get_mut(..self.filled).unwrap_or_default();
         while let Some(chunk) = held.get_mut(self.at) {
             if self.preamble == Preamble::Expected && chunk.has_remaining() {
@@ -311,18 +311,20 @@ impl Lane {
             }
             loop {
                 if frames.len() >= until {
-                    return Ok(Cut::Enough);
+                    return Ok(DecodeStop::Enough);
                 }
                 if let Some(wanted) = self.wanted {
-                    let Some(left) = room.checked_sub(wanted) else { return Ok(Cut::NoRoom) };
+                    let Some(left) = room.checked_sub(wanted) else {
+                        return Ok(DecodeStop::NoRoom);
+                    };
                     *room = left;
-                    (self.wanted, self.taken) = (None, wanted);
+                    (self.wanted, self.reserved) = (None, wanted);
                 }
                 match self.assembler.advance(chunk)? {
                     Assembled::Incomplete => break,
                     Assembled::Announced(body) => self.wanted = Some(HEADER_BYTES + body),
                     Assembled::Complete(frame) => {
-                        *room += std::mem::take(&mut self.taken);
+                        *room += std::mem::take(&mut self.reserved);
                         frames.push(frame);
                     }
                 }
@@ -330,7 +332,7 @@ impl Lane {
             *chunk = Bytes::new();
             self.at += 1;
         }
-        Ok(Cut::Incomplete)
+        Ok(DecodeStop::Incomplete)
     }
 
     /// Whether the lane may end here.
@@ -341,20 +343,20 @@ impl Lane {
     }
 }
 
-impl Wake for Cord {
+impl Wake for LaneWaker {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        self.bell.rung.fetch_or(self.bit, Ordering::Release);
-        self.bell.receiver.wake();
+        self.ready_set.bits.fetch_or(self.bit, Ordering::Release);
+        self.ready_set.receiver.wake();
     }
 }
 
-/// Creates a waker that sets `bit` in `bell` and wakes the receiver.
-fn cord(bell: &Arc<Bell>, bit: u32) -> Waker {
-    Waker::from(Arc::new(Cord { bell: Arc::clone(bell), bit }))
+/// Creates a waker that sets `bit` in `ready_set` and wakes the receiver.
+fn lane_waker(ready_set: &Arc<ReadySet>, bit: u32) -> Waker {
+    Waker::from(Arc::new(LaneWaker { ready_set: Arc::clone(ready_set), bit }))
 }
 
 fn opening(
