@@ -21,7 +21,7 @@ pub(crate) fn json(document: &impl Serialize) -> Result<(), Error> {
 }
 
 /// Prints a message to stderr.
-pub(crate) fn talk(text: &str) {
+pub(crate) fn print_message(text: &str) {
     // If standard error is closed, this cannot be reported.
     let _ = writeln!(io::stderr().lock(), "{text}");
 }

@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::Notify;
 
-use crate::console::talk;
+use crate::console::print_message;
 use crate::error::INTERRUPTED;
 
 static ASKED: AtomicBool = AtomicBool::new(false);
 static CHANGED: Notify = Notify::const_new();
 
 /// Whether an interrupt was requested.
-pub(crate) fn is_asked() -> bool {
+pub(crate) fn is_requested() -> bool {
     ASKED.load(Ordering::Relaxed)
 }
 
@@ -25,7 +25,7 @@ pub(crate) fn ask() {
 
 /// Waits for an interrupt. Supports only one waiting task.
 pub(crate) async fn asked() {
-    while !is_asked() {
+    while !is_requested() {
         CHANGED.notified().await;
     }
 }
@@ -33,10 +33,10 @@ pub(crate) async fn asked() {
 /// Ends the run at the first SIGINT, and the process at the second one.
 pub(crate) async fn listen() {
     while tokio::signal::ctrl_c().await.is_ok() {
-        if is_asked() {
+        if is_requested() {
             std::process::exit(i32::from(INTERRUPTED));
         }
-        talk("ending the run; Ctrl-C again ends it without a report");
+        print_message("ending the run; Ctrl-C again ends it without a report");
         ask();
     }
 }

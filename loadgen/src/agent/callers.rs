@@ -29,7 +29,7 @@ pub(crate) async fn run(executor: &Arc<Executor>, plan: &Plan, agent: u64, calle
                     break;
                 }
                 let request = draws.lock().next(executor.insertions.ended());
-                executor.run(request, (now, Wait::Unasked), now).await;
+                executor.run(request, (now, Wait::NotQueued), now).await;
             }
         };
         tasks.spawn(call);
@@ -40,7 +40,7 @@ pub(crate) async fn run(executor: &Arc<Executor>, plan: &Plan, agent: u64, calle
 
 /// Whether to send another request. After the warm-up, also decrements the remaining request count.
 fn may_send(executor: &Executor, left: &AtomicU64, now: u64) -> bool {
-    if interrupt::is_asked() || executor.timeline.end().is_some_and(|end| now >= end) {
+    if interrupt::is_requested() || executor.timeline.end().is_some_and(|end| now >= end) {
         return false;
     }
     if now < executor.timeline.warmup() {

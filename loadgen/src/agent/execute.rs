@@ -25,7 +25,7 @@ use crate::measure::{Done, Facts, Precedence, Shards, Wait};
 use crate::plan::{Answers, Check, Plan, Writes};
 use crate::workload::keys;
 use crate::workload::mix::Op;
-use crate::workload::staleness::{Sight, judge};
+use crate::workload::staleness::{Freshness, judge};
 use crate::workload::value::{self, Origin, Values, Writer};
 
 /// The start delay beyond which a request counts as late: a tenth of what a person notices, and ten times the delay of a busy
@@ -149,7 +149,7 @@ impl Executor {
             return Ok(());
         };
         let is_missed = |sequence: Option<u64>| {
-            sequence.is_some_and(|s| judge(&origins, self.writer, s) == Sight::Stale)
+            sequence.is_some_and(|s| judge(&origins, self.writer, s) == Freshness::Stale)
         };
         if let Some((bound, any)) = to_see {
             state.facts.stale = u64::from(is_missed(bound));
@@ -279,6 +279,6 @@ impl Executor {
 
 /// How long a process waits for outstanding replies after its last request. A put with its preceding read can take twice
 /// `deadline`; the rest is a margin for a busy machine.
-pub(crate) fn patience(deadline: Duration) -> Duration {
+pub(crate) fn drain_timeout(deadline: Duration) -> Duration {
     deadline.saturating_mul(3).saturating_add(Duration::from_secs(5))
 }

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 /// Insertions of one process.
 #[derive(Debug, Default)]
 pub(crate) struct Insertions {
-    in_a_row: AtomicU64,
+    contiguous: AtomicU64,
     /// Inserts that completed out of order, beyond the contiguous prefix.
     beyond: Mutex<BTreeSet<u64>>,
 }
@@ -18,18 +18,18 @@ pub(crate) struct Insertions {
 impl Insertions {
     /// The length of the contiguous prefix of completed inserts.
     pub(crate) fn ended(&self) -> u64 {
-        self.in_a_row.load(Ordering::Relaxed)
+        self.contiguous.load(Ordering::Relaxed)
     }
 
     /// Marks insert `number` as completed.
     pub(crate) fn note_end(&self, number: u64) {
         let mut beyond = self.beyond.lock();
         beyond.insert(number);
-        let mut row = self.in_a_row.load(Ordering::Relaxed);
+        let mut row = self.contiguous.load(Ordering::Relaxed);
         while beyond.remove(&row) {
             row += 1;
         }
-        self.in_a_row.store(row, Ordering::Relaxed);
+        self.contiguous.store(row, Ordering::Relaxed);
     }
 }
 

@@ -29,7 +29,7 @@ use crate::plan::{Answers, Pace, Plan};
 use crate::units;
 use crate::workload::mix::Op;
 use collect::Collector;
-use execute::{Executor, patience};
+use execute::{Executor, drain_timeout};
 use inflight::Inflight;
 use pacer::Pacer;
 use timeline::Timeline;
@@ -56,7 +56,7 @@ pub(crate) struct Agent {
     plan: Arc<Plan>,
     number: u64,
     clients: Vec<Client>,
-    patience: Duration,
+    drain_timeout: Duration,
 }
 
 impl Agent {
@@ -64,8 +64,8 @@ impl Agent {
     pub(crate) async fn connect(plan: Arc<Plan>, number: u64) -> Result<Self, Error> {
         let asked = plan.target.deadline_seconds.map(Duration::from_secs_f64);
         if plan.target.answers == Answers::Generator {
-            let patience = patience(asked.unwrap_or(DEADLINE));
-            return Ok(Self { plan, number, clients: Vec::new(), patience });
+            let drain_timeout = drain_timeout(asked.unwrap_or(DEADLINE));
+            return Ok(Self { plan, number, clients: Vec::new(), drain_timeout });
         }
         let file = ProfileFile::load(&plan.target.profile)?;
         let deadline = asked.or(file.deadline).unwrap_or(DEADLINE);
@@ -76,7 +76,7 @@ impl Agent {
         if let Some(client) = clients.first().filter(|_| plan.workload.mix.has(Op::Scan)) {
             scan::check_grouping(client, &plan.target.keyspace).await?;
         }
-        Ok(Self { plan, number, clients, patience: patience(deadline) })
+        Ok(Self { plan, number, clients, drain_timeout: drain_timeout(deadline) })
     }
 
     /// Runs the plan, starting at the Unix time `start`.
@@ -137,18 +137,18 @@ impl Agent {
             tasks: tasks.clone(),
             ops: plan.ops_of(self.number),
             waiting_max: usize::try_from(bound).unwrap_or(usize::MAX),
-            patience: units::nanos(self.patience),
+            drain_timeout: units::nanos(self.drain_timeout),
         };
-        let (told, ended) = oneshot::channel();
+        let (done_sender, ended) = oneshot::channel();
         let run = move || {
             pacer.run();
             // The receiver is gone only when the process ends.
-            let _ = told.send(());
+            let _ = done_sender.send(());
         };
         start_thread("pacer", run)?;
         ended.await.map_err(|_| Error::io("pace")(std::io::Error::other("its thread panicked")))?;
         tasks.close();
-        if tokio::time::timeout(self.patience, tasks.wait()).await.is_err() {
+        if tokio::time::timeout(self.drain_timeout, tasks.wait()).await.is_err() {
             executor.shards.abandoned(Phase::Measured, inflight.count());
         }
         Ok(())

@@ -57,7 +57,7 @@ pub(crate) struct Pacer {
     /// Maximum requests queued for an in-flight slot.
     pub(crate) waiting_max: usize,
     /// How long queued requests may still wait after the schedule has ended, in nanoseconds.
-    pub(crate) patience: u64,
+    pub(crate) drain_timeout: u64,
 }
 
 /// A request and when it is due.
@@ -90,7 +90,7 @@ impl Pacer {
             let is_full = taken >= BATCH_MAX;
             self.hand_over(batch);
             let is_over = !self.is_due(next, measured);
-            if is_over && (waiting.is_empty() || now > next.saturating_add(self.patience)) {
+            if is_over && (waiting.is_empty() || now > next.saturating_add(self.drain_timeout)) {
                 break;
             }
             if !is_full {
@@ -104,7 +104,7 @@ impl Pacer {
     /// Whether a request scheduled at `due` is still part of the run, given `measured` earlier requests in the measured phase.
     fn is_due(&self, due: u64, measured: u64) -> bool {
         let in_time =
-            self.executor.timeline.end().is_none_or(|end| due < end) && !interrupt::is_asked();
+            self.executor.timeline.end().is_none_or(|end| due < end) && !interrupt::is_requested();
         in_time && self.ops.is_none_or(|ops| measured < ops)
     }
 
@@ -114,7 +114,7 @@ impl Pacer {
         while taken < BATCH_MAX && !waiting.is_empty() {
             let Some(slot) = self.inflight.take() else { break };
             if let Some((request, due)) = waiting.pop_front() {
-                batch.extend(self.begin(request, (due, Wait::ForRoom), slot));
+                batch.extend(self.begin(request, (due, Wait::Queued), slot));
                 taken += 1;
             }
         }
@@ -125,7 +125,7 @@ impl Pacer {
         let request = self.draws.next(self.executor.insertions.ended());
         let room = if waiting.is_empty() { self.inflight.take() } else { None };
         if let Some(slot) = room {
-            batch.extend(self.begin(request, (due, Wait::Unasked), slot));
+            batch.extend(self.begin(request, (due, Wait::NotQueued), slot));
         } else if waiting.len() < self.waiting_max {
             waiting.push_back((request, due));
         } else {

@@ -7,8 +7,8 @@ use clap::builder::{BoolishValueParser, TypedValueParser};
 use clap::{ArgAction, Args, Parser, Subcommand, ValueEnum};
 
 use crate::arrivals::Spacing;
-use crate::controller::EventOrder;
-use crate::plan::{Answers, Check, Shortness, Writes};
+use crate::controller::ScheduledEvent;
+use crate::plan::{Answers, Check, ShortRuns, Writes};
 use crate::search::Range;
 use crate::slo::Objective;
 use crate::units;
@@ -151,9 +151,9 @@ pub(super) struct ExtentArgs {
     #[arg(
         long,
         action = ArgAction::SetTrue,
-        value_parser = flag(Shortness::Refused, Shortness::Forced)
+        value_parser = flag(ShortRuns::Refused, ShortRuns::Forced)
     )]
-    pub(super) force: Shortness,
+    pub(super) force: ShortRuns,
 }
 
 /// What happens and is watched meanwhile.
@@ -162,7 +162,7 @@ pub(super) struct ExtentArgs {
 pub(super) struct WatchArgs {
     /// Run a command at an offset into the measurement phase, such as 30s:'atoll fault partition us eu'; repeatable
     #[arg(long = "event", value_name = "TIME:COMMAND")]
-    pub(super) events: Vec<EventOrder>,
+    pub(super) events: Vec<ScheduledEvent>,
     /// Record CPU time and memory of this local node process; repeatable
     #[arg(long = "node-pid", value_name = "PID")]
     pub(super) node_pids: Vec<u32>,

@@ -9,7 +9,7 @@ use clap::Parser;
 use clap::error::ErrorKind;
 use tokio::runtime::Builder;
 
-use crate::console::talk;
+use crate::console::print_message;
 use crate::controller::serve_as_agent;
 use crate::error::Error;
 use crate::interrupt;
@@ -41,7 +41,7 @@ pub(crate) fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.is_broken_pipe() => ExitCode::SUCCESS,
         Err(error) => {
-            talk(&format!("error: {error}"));
+            print_message(&format!("error: {error}"));
             ExitCode::from(error.code())
         }
     }

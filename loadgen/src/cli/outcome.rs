@@ -16,7 +16,7 @@ const FAILURES_SHARE: f64 = 0.01;
 /// [`Error::InvalidRun`] if the measurements are invalid; [`Error::Missed`] if an SLO was missed, too many requests failed, or a
 /// read was stale or corrupt.
 pub(super) fn judge(report: &Report, objectives: &[Objective]) -> Result<(), Error> {
-    if interrupt::is_asked() {
+    if interrupt::is_requested() {
         return Err(Error::Interrupted);
     }
     if !report.verdict.invalid.is_empty() {
@@ -24,7 +24,8 @@ pub(super) fn judge(report: &Report, objectives: &[Objective]) -> Result<(), Err
     }
     let mut reasons: Vec<String> =
         objectives.iter().filter_map(|objective| objective.missed(&report.total)).collect();
-    let (sum, is_judged) = (report.total.sum(None), objectives.iter().any(Objective::is_of_errors));
+    let (sum, is_judged) =
+        (report.total.sum(None), objectives.iter().any(Objective::limits_errors));
     let (failed, ended) = (sum.failed(), sum.failed() + sum.latency.len());
     let failures_max = match report.plan.kind {
         Kind::Load => 0.0,

@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use super::args::{Format, LoadArgs, RunArgs};
-use super::setup::{Choice, Wanted, folder, nodes, prepare};
+use super::setup::{Choice, PlanOptions, folder, nodes, prepare};
 use super::{outcome, show};
-use crate::console::{data, talk};
-use crate::controller::{Orders, run_plan};
+use crate::console::{data, print_message};
+use crate::controller::{RunInputs, run_plan};
 use crate::error::Error;
-use crate::plan::{Extent, Kind, Pace, Shortness};
+use crate::plan::{Extent, Kind, Pace, ShortRuns};
 use crate::report::{self, Report};
 
 /// Populates a keyspace.
@@ -21,12 +21,12 @@ pub(super) async fn load(args: LoadArgs) -> Result<(), Error> {
         None => Pace::Closed { callers: args.closed },
     };
     let nodes = nodes(&args.watch)?;
-    let (plan, control) = prepare(Wanted {
+    let (plan, control) = prepare(PlanOptions {
         kind: Kind::Load,
         pace,
         extent: Extent::Ops(args.workload.keys),
         warmup: std::time::Duration::ZERO,
-        shortness: Shortness::Forced,
+        short_runs: ShortRuns::Forced,
         spread: &args.pace,
         workload: &args.workload,
         target: &args.target,
@@ -34,8 +34,8 @@ pub(super) async fn load(args: LoadArgs) -> Result<(), Error> {
     })
     .await?;
     let events = args.watch.events;
-    let orders = Orders { plan, control, events, nodes, title: "load".to_owned() };
-    let report = run_plan(orders).await?;
+    let inputs = RunInputs { plan, control, events, nodes, title: "load".to_owned() };
+    let report = run_plan(inputs).await?;
     deliver(&report, &folder(args.output.out), args.output.output)?;
     outcome::judge(&report, &[])
 }
@@ -50,12 +50,12 @@ pub(super) async fn run(args: RunArgs) -> Result<(), Error> {
         (None, Some(callers)) => Pace::Closed { callers },
         (None, None) => return Err(Error::usage("no load: add --rate 1k, or --closed 64")),
     };
-    let wanted = Wanted::measured(&args.measured, pace)?;
+    let options = PlanOptions::measured(&args.measured, pace)?;
     let nodes = nodes(&args.watch)?;
-    let (plan, control) = prepare(wanted).await?;
+    let (plan, control) = prepare(options).await?;
     let events = args.watch.events;
-    let orders = Orders { plan, control, events, nodes, title: "run".to_owned() };
-    let report = run_plan(orders).await?;
+    let inputs = RunInputs { plan, control, events, nodes, title: "run".to_owned() };
+    let report = run_plan(inputs).await?;
     deliver(&report, &folder(args.output.out), args.output.output)?;
     outcome::judge(&report, &args.objectives)
 }
@@ -67,6 +67,6 @@ fn deliver(report: &Report, folder: &Path, format: Format) -> Result<(), Error> 
         Format::Table => data(&show::text(report))?,
         Format::Json => crate::console::json(&show::summary(report))?,
     }
-    talk(&format!("wrote {}: {}", folder.display(), files.join(" ")));
+    print_message(&format!("wrote {}: {}", folder.display(), files.join(" ")));
     Ok(())
 }

@@ -14,7 +14,7 @@ use crate::agent::connect;
 use crate::clock;
 use crate::controller::{NodeSource, check_nodes};
 use crate::error::Error;
-use crate::plan::{Answers, Extent, Kind, Pace, Plan, Shortness, Target, Workload, Writes};
+use crate::plan::{Answers, Extent, Kind, Pace, Plan, ShortRuns, Target, Workload, Writes};
 use crate::workload::keys::Distribution;
 use crate::workload::levels::Levels;
 use crate::workload::mix::{Mix, Op, ycsb};
@@ -26,19 +26,19 @@ const EPOCH_SECONDS: u64 = 1_577_836_800;
 const NO_DC: &str = "nowhere";
 
 /// The command-line settings from which a plan is built.
-pub(super) struct Wanted<'a> {
+pub(super) struct PlanOptions<'a> {
     pub(super) kind: Kind,
     pub(super) pace: Pace,
     pub(super) extent: Extent,
     pub(super) warmup: Duration,
-    pub(super) shortness: Shortness,
+    pub(super) short_runs: ShortRuns,
     pub(super) spread: &'a PaceArgs,
     pub(super) workload: &'a WorkloadArgs,
     pub(super) target: &'a TargetArgs,
     pub(super) choice: Choice,
 }
 
-impl<'a> Wanted<'a> {
+impl<'a> PlanOptions<'a> {
     /// The settings for a measured run at `pace`.
     ///
     /// # Errors
@@ -49,7 +49,7 @@ impl<'a> Wanted<'a> {
             pace,
             extent: extent(&args.extent),
             warmup: args.extent.warmup,
-            shortness: args.extent.force,
+            short_runs: args.extent.force,
             spread: &args.pace,
             workload: &args.workload,
             target: &args.target,
@@ -97,21 +97,23 @@ fn extent(args: &ExtentArgs) -> Extent {
 /// Builds the plan and, except with `--no-cluster`, connects a client for status queries.
 ///
 /// Whatever can be checked without a cluster is checked first.
-pub(super) async fn prepare(wanted: Wanted<'_>) -> Result<(Arc<Plan>, Option<Client>), Error> {
-    let known = match wanted.target.answers {
+pub(super) async fn prepare(
+    options: PlanOptions<'_>,
+) -> Result<(Arc<Plan>, Option<Client>), Error> {
+    let known = match options.target.answers {
         Answers::Generator => None,
         Answers::Cluster => {
-            let profile = find_profile(wanted.target.profile.as_deref())?;
+            let profile = find_profile(options.target.profile.as_deref())?;
             let file = ProfileFile::load(&profile)?;
             Some((profile, file))
         }
     };
     let (profile, file) = known.unzip();
-    let dcs = &wanted.target.client_dc;
+    let dcs = &options.target.client_dc;
     let first = dcs.first().cloned();
     let level = file.as_ref().and_then(|file| file.level);
-    let mut plan = draft(&wanted, profile.unwrap_or_default(), level)?;
-    let mut problems = plan.check(wanted.shortness);
+    let mut plan = draft(&options, profile.unwrap_or_default(), level)?;
+    let mut problems = plan.check(options.short_runs);
     for (place, dc) in dcs.iter().enumerate() {
         if dcs.iter().take(place).any(|other| other == dc) {
             problems.push(format!("--client-dc: `{dc}` is named twice"));
@@ -121,7 +123,7 @@ pub(super) async fn prepare(wanted: Wanted<'_>) -> Result<(Arc<Plan>, Option<Cli
         return Err(Error::Usage { problems });
     }
     let control = match &file {
-        Some(file) => Some(connect(file, first.as_deref(), wanted.target.deadline).await?),
+        Some(file) => Some(connect(file, first.as_deref(), options.target.deadline).await?),
         None => None,
     };
     if plan.target.dcs.is_empty() {
@@ -132,16 +134,16 @@ pub(super) async fn prepare(wanted: Wanted<'_>) -> Result<(Arc<Plan>, Option<Cli
     Ok((Arc::new(plan), control))
 }
 
-fn draft(wanted: &Wanted<'_>, profile: PathBuf, level: Option<Level>) -> Result<Plan, Error> {
-    let Wanted { workload, target, spread, choice, .. } = wanted;
+fn draft(options: &PlanOptions<'_>, profile: PathBuf, level: Option<Level>) -> Result<Plan, Error> {
+    let PlanOptions { workload, target, spread, choice, .. } = options;
     let default = level.unwrap_or(Level::LocalQuorum);
     let levels = Levels::new(&workload.levels, default).map_err(Error::usage)?;
     let run = clock::wall().as_secs().saturating_sub(EPOCH_SECONDS);
     Ok(Plan {
-        kind: wanted.kind,
-        pace: wanted.pace,
-        extent: wanted.extent,
-        warmup_seconds: wanted.warmup.as_secs_f64(),
+        kind: options.kind,
+        pace: options.pace,
+        extent: options.extent,
+        warmup_seconds: options.warmup.as_secs_f64(),
         inflight_max: spread.max_inflight,
         processes: spread.processes,
         workload: Workload {

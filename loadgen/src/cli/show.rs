@@ -37,7 +37,7 @@ pub(super) fn text(report: &Report) -> String {
     lines.push(String::new());
     lines.push(service(report));
     lines.push(facts(report));
-    lines.push(effort(report));
+    lines.push(resource_usage(report));
     lines.extend(failures(report));
     for event in &report.events {
         let code = event.exit_code.map_or("no exit code".to_owned(), |code| format!("exit {code}"));
@@ -195,7 +195,7 @@ fn facts(report: &Report) -> String {
     line
 }
 
-fn effort(report: &Report) -> String {
+fn resource_usage(report: &Report) -> String {
     let facts = report.total.sum(None).facts;
     let (mut spent, mut memory) = (0.0, 0);
     let pacer = match report.measured().filter_map(|interval| interval.pacer).min() {

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use atoll_client::Client;
 
 use super::args::{Format, SweepArgs};
-use super::setup::{Wanted, folder, prepare};
-use crate::console::{data, table, talk};
-use crate::controller::{Orders, run_plan};
+use super::setup::{PlanOptions, folder, prepare};
+use crate::console::{data, print_message, table};
+use crate::controller::{RunInputs, run_plan};
 use crate::error::Error;
 use crate::interrupt;
 use crate::plan::{Pace, Plan};
@@ -26,7 +26,7 @@ pub(super) async fn sweep(args: SweepArgs) -> Result<(), Error> {
     let first = args.rates.rates().first().copied().unwrap_or(1);
     let spacing = args.measured.pace.arrivals;
     let pace = Pace::Open { rate: first as f64, spacing };
-    let (plan, control) = prepare(Wanted::measured(&args.measured, pace)?).await?;
+    let (plan, control) = prepare(PlanOptions::measured(&args.measured, pace)?).await?;
     let folder = folder(args.output.out.clone());
     let mut sweep = Sweep {
         schema: SCHEMA.to_owned(),
@@ -44,14 +44,14 @@ pub(super) async fn sweep(args: SweepArgs) -> Result<(), Error> {
     {
         let plan = Plan { pace: Pace::Open { rate: rate as f64, spacing }, ..(*plan).clone() };
         let report = step(plan, control.clone(), rate).await?;
-        if interrupt::is_asked() {
+        if interrupt::is_requested() {
             return Err(Error::Interrupted);
         }
         let name = format!("step-{:02}-{rate}", sweep.steps.len() + 1);
         report::write(&report, &folder.join(&name))?;
         let step = judge(&report, rate, &args.objectives, name);
         let met = if step.missed.is_empty() { "met".to_owned() } else { step.missed.join("; ") };
-        talk(&format!("{}/s: {met}", grouped(rate)));
+        print_message(&format!("{}/s: {met}", grouped(rate)));
         sweep.steps.push(step);
         sweep.knee = knee(&judgements(&sweep.steps, args.retries));
         report::write_sweep(&sweep, &folder)?;
@@ -60,7 +60,10 @@ pub(super) async fn sweep(args: SweepArgs) -> Result<(), Error> {
         Format::Table => data(&text(&sweep))?,
         Format::Json => crate::console::json(&sweep)?,
     }
-    talk(&format!("wrote {}: sweep.json sweep.html, and a folder for each step", folder.display()));
+    print_message(&format!(
+        "wrote {}: sweep.json sweep.html, and a folder for each step",
+        folder.display()
+    ));
     match sweep.knee {
         Some(_) => Ok(()),
         None => Err(Error::Missed {
@@ -71,7 +74,7 @@ pub(super) async fn sweep(args: SweepArgs) -> Result<(), Error> {
 
 async fn step(plan: Plan, control: Option<Client>, rate: u64) -> Result<Report, Error> {
     let (plan, title) = (Arc::new(plan), format!("{}/s", grouped(rate)));
-    run_plan(Orders { plan, control, events: Vec::new(), nodes: Vec::new(), title }).await
+    run_plan(RunInputs { plan, control, events: Vec::new(), nodes: Vec::new(), title }).await
 }
 
 fn judgements(steps: &[SweepStep], retries: u8) -> Vec<(u64, Judgement)> {

@@ -11,12 +11,12 @@ use atoll_client::{Client, NodeReport, NodeState, NodeStatus};
 use crate::report::{Cluster, LinkTime};
 
 /// The timeout of a status query.
-const PATIENCE: Duration = Duration::from_secs(5);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Fetches the status of all nodes; `None` without a cluster or on failure.
-pub(super) async fn look(client: Option<&Client>) -> Option<Vec<NodeReport>> {
+pub(super) async fn fetch_status(client: Option<&Client>) -> Option<Vec<NodeReport>> {
     let client = client?;
-    tokio::time::timeout(PATIENCE, client.status()).await.ok()?.ok()
+    tokio::time::timeout(STATUS_TIMEOUT, client.status()).await.ok()?.ok()
 }
 
 /// Computes the counter differences between two status snapshots.

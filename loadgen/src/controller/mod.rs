@@ -23,7 +23,7 @@ use crate::plan::{Extent, Plan};
 use crate::report::{Event, Report, SCHEMA, Verdict};
 use crate::system;
 use merge::Merge;
-use workers::{News, Workers};
+use workers::{AgentEvent, Workers};
 
 mod cluster;
 mod workers;
@@ -32,19 +32,19 @@ mod merge;
 mod nodes;
 mod progress;
 
-pub(crate) use events::EventOrder;
+pub(crate) use events::ScheduledEvent;
 pub(crate) use nodes::{NodeSource, check as check_nodes};
 pub(crate) use workers::serve_as_agent;
 
 /// The delay between sending the start message and starting, so that all processes receive it in time.
-const AHEAD: Duration = Duration::from_millis(200);
+const START_DELAY: Duration = Duration::from_millis(200);
 
 /// The inputs of a run.
-pub(crate) struct Orders {
+pub(crate) struct RunInputs {
     pub(crate) plan: Arc<Plan>,
     /// The client for the status queries before and after the run; `None` without a cluster.
     pub(crate) control: Option<Client>,
-    pub(crate) events: Vec<EventOrder>,
+    pub(crate) events: Vec<ScheduledEvent>,
     pub(crate) nodes: Vec<NodeSource>,
     /// The prefix of the progress line.
     pub(crate) title: String,
@@ -54,12 +54,12 @@ pub(crate) struct Orders {
 ///
 /// # Errors
 /// [`Error::Client`] if a process cannot connect, [`Error::Agent`] if one fails later.
-pub(crate) async fn run_plan(orders: Orders) -> Result<Report, Error> {
-    let Orders { plan, control, events, nodes, title } = orders;
+pub(crate) async fn run_plan(inputs: RunInputs) -> Result<Report, Error> {
+    let RunInputs { plan, control, events, nodes, title } = inputs;
     let tasks = TaskTracker::new();
     let mut workers = Workers::start(&plan, &tasks).await?;
-    let before = cluster::look(control.as_ref()).await;
-    let start = clock::wall() + AHEAD;
+    let before = cluster::fetch_status(control.as_ref()).await;
+    let start = clock::wall() + START_DELAY;
     let measured = start + Duration::from_secs_f64(plan.warmup_seconds);
     workers.begin(start).await?;
     let zero = clock::instant_of(measured);
@@ -69,29 +69,29 @@ pub(crate) async fn run_plan(orders: Orders) -> Result<Report, Error> {
     let mut merge = Merge::new(plan.processes);
     let mut is_stopped = false;
     loop {
-        let news = tokio::select! {
-            news = workers.next() => news,
+        let agent_event = tokio::select! {
+            agent_event = workers.next() => agent_event,
             () = interrupt::asked(), if !is_stopped => {
                 is_stopped = true;
                 workers.stop().await;
                 continue;
             }
         };
-        let Some(news) = news else { break };
-        match news {
-            News::Interval(interval) => {
+        let Some(agent_event) = agent_event else { break };
+        match agent_event {
+            AgentEvent::Interval(interval) => {
                 if let Some(whole) = merge.add(*interval) {
                     progress.show(whole);
                 }
             }
-            News::Failed { agent, failure } => return Err(Error::Agent { agent, failure }),
+            AgentEvent::Failed { agent, failure } => return Err(Error::Agent { agent, failure }),
         }
     }
     progress.finish();
     workers.end().await?;
     let traces = watch.stop();
     let events = events.finish().await;
-    let after = cluster::look(control.as_ref()).await;
+    let after = cluster::fetch_status(control.as_ref()).await;
     tasks.close();
     tasks.wait().await;
     let cluster = cluster::compare(before, after);
@@ -112,11 +112,11 @@ fn assemble(
         last = last.max(interval.begin + interval.seconds);
     }
     let seconds = match plan.extent {
-        Extent::Seconds(seconds) if !interrupt::is_asked() => seconds,
+        Extent::Seconds(seconds) if !interrupt::is_requested() => seconds,
         Extent::Seconds(_) | Extent::Ops(_) => last,
     };
     let mut verdict = Verdict::of(plan, &total);
-    if interrupt::is_asked() {
+    if interrupt::is_requested() {
         verdict
             .warnings
             .push(format!("INTERRUPTED after {seconds:.0} s: this is a part of the run"));

@@ -4,7 +4,7 @@ use std::io::{IsTerminal, stderr};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-use crate::console::talk;
+use crate::console::print_message;
 use crate::measure::{Interval, Phase, Sample};
 use crate::plan::Plan;
 use crate::units;
@@ -47,7 +47,7 @@ impl RunProgress {
         self.since.add(&interval.sample);
         self.span += interval.seconds;
         if (interval.index + 1).is_multiple_of(LINE_SECONDS) {
-            talk(&self.line(interval, &self.since, self.span));
+            print_message(&self.line(interval, &self.since, self.span));
             self.since = Sample::default();
             self.span = 0.0;
         }

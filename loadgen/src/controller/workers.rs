@@ -34,7 +34,7 @@ use crate::measure::Interval;
 use crate::plan::Plan;
 
 /// Capacity of the message queue: four seconds of intervals from 64 processes.
-const NEWS_MAX: usize = 256;
+const MESSAGES_MAX: usize = 256;
 
 /// The first message to an agent: the plan and the agent's index.
 #[derive(Debug, Serialize, Deserialize)]
@@ -62,7 +62,7 @@ enum Line {
 
 /// An agent event that the controller must handle.
 #[derive(Debug)]
-pub(super) enum News {
+pub(super) enum AgentEvent {
     /// One agent's measurements for one second.
     Interval(Box<Interval>),
     /// An agent has failed.
@@ -80,31 +80,31 @@ pub(super) struct Workers {
 
 /// The control channel to an agent in this process or in a child.
 enum Start {
-    Inside(oneshot::Sender<Go>),
-    Outside(ChildStdin),
+    InProcess(oneshot::Sender<Go>),
+    Subprocess(ChildStdin),
 }
 
 impl Workers {
     /// Starts and connects all processes of `plan`.
     pub(super) async fn start(plan: &Arc<Plan>, tasks: &TaskTracker) -> Result<Self, Error> {
-        let (says, lines) = mpsc::channel(NEWS_MAX);
+        let (sender, lines) = mpsc::channel(MESSAGES_MAX);
         let mut workers =
             Self { lines, starts: Vec::new(), children: Vec::new(), left: plan.processes };
         if plan.processes == 1 {
             let (start, starts) = oneshot::channel();
             // Connect before spawning the task, so that a failure is returned with the SDK's original error.
             let agent = Agent::connect(Arc::clone(plan), 0).await?;
-            tasks.spawn(run_inside(agent, starts, says));
-            workers.starts.push(Start::Inside(start));
+            tasks.spawn(run_in_process(agent, starts, sender));
+            workers.starts.push(Start::InProcess(start));
             return Ok(workers);
         }
         for number in 0..plan.processes {
             let (child, stdin, stdout) = spawn(plan, number).await?;
             workers.children.push(child);
-            workers.starts.push(Start::Outside(stdin));
-            tasks.spawn(read(number, stdout, says.clone()));
+            workers.starts.push(Start::Subprocess(stdin));
+            tasks.spawn(read(number, stdout, sender.clone()));
         }
-        drop(says);
+        drop(sender);
         for _ in 0..plan.processes {
             match workers.lines.recv().await {
                 Some((_, Line::Ready)) => {}
@@ -112,9 +112,9 @@ impl Workers {
                     return Err(Error::Agent { agent, failure });
                 }
                 Some((agent, Line::Interval(_) | Line::Done)) => {
-                    return Err(Error::Agent { agent, failure: silent() });
+                    return Err(Error::Agent { agent, failure: unexpected_exit() });
                 }
-                None => return Err(Error::Agent { agent: 0, failure: silent() }),
+                None => return Err(Error::Agent { agent: 0, failure: unexpected_exit() }),
             }
         }
         Ok(workers)
@@ -126,15 +126,15 @@ impl Workers {
         let mut kept = Vec::new();
         for (number, order) in self.starts.drain(..).enumerate() {
             match order {
-                Start::Inside(told) => {
+                Start::InProcess(start_sender) => {
                     // The send fails only if the task has ended, and then it has already reported why.
-                    let _ = told.send(go);
+                    let _ = start_sender.send(go);
                 }
-                Start::Outside(mut stdin) => {
-                    tell(&mut stdin, &go)
+                Start::Subprocess(mut stdin) => {
+                    send_to_agent(&mut stdin, &go)
                         .await
                         .map_err(Error::io(format!("start process {number}")))?;
-                    kept.push(Start::Outside(stdin));
+                    kept.push(Start::Subprocess(stdin));
                 }
             }
         }
@@ -144,16 +144,16 @@ impl Workers {
     }
 
     /// The next event from any agent; `None` once all have finished.
-    pub(super) async fn next(&mut self) -> Option<News> {
+    pub(super) async fn next(&mut self) -> Option<AgentEvent> {
         while self.left > 0 {
             match self.lines.recv().await {
-                Some((_, Line::Interval(interval))) => return Some(News::Interval(interval)),
+                Some((_, Line::Interval(interval))) => return Some(AgentEvent::Interval(interval)),
                 Some((_, Line::Done)) => self.left -= 1,
                 Some((_, Line::Ready)) => {}
                 Some((agent, Line::Failed(failure))) => {
-                    return Some(News::Failed { agent, failure });
+                    return Some(AgentEvent::Failed { agent, failure });
                 }
-                None => return Some(News::Failed { agent: 0, failure: silent() }),
+                None => return Some(AgentEvent::Failed { agent: 0, failure: unexpected_exit() }),
             }
         }
         None
@@ -162,9 +162,9 @@ impl Workers {
     /// Asks all child processes to end the run early.
     pub(super) async fn stop(&mut self) {
         for start in &mut self.starts {
-            if let Start::Outside(stdin) = start {
+            if let Start::Subprocess(stdin) = start {
                 // A write error means that the process has already exited.
-                let _ = tell(stdin, &"stop").await;
+                let _ = send_to_agent(stdin, &"stop").await;
             }
         }
     }
@@ -180,13 +180,17 @@ impl Workers {
 }
 
 /// Runs an agent within this process.
-async fn run_inside(agent: Agent, starts: oneshot::Receiver<Go>, says: mpsc::Sender<(u64, Line)>) {
+async fn run_in_process(
+    agent: Agent,
+    starts: oneshot::Receiver<Go>,
+    sender: mpsc::Sender<(u64, Line)>,
+) {
     let Ok(go) = starts.await else { return };
-    let (sink, mut intervals) = mpsc::channel(NEWS_MAX);
-    let passes_on = says.clone();
+    let (sink, mut intervals) = mpsc::channel(MESSAGES_MAX);
+    let interval_sender = sender.clone();
     let forward = async move {
         while let Some(interval) = intervals.recv().await {
-            if passes_on.send((0, Line::Interval(Box::new(interval)))).await.is_err() {
+            if interval_sender.send((0, Line::Interval(Box::new(interval)))).await.is_err() {
                 return;
             }
         }
@@ -194,7 +198,7 @@ async fn run_inside(agent: Agent, starts: oneshot::Receiver<Go>, says: mpsc::Sen
     let (ended, ()) = tokio::join!(agent.run(go.start, sink), forward);
     let line = ended.map_or_else(|error| Line::Failed(error.to_failure()), |()| Line::Done);
     // The receiver is dropped if the run was aborted.
-    let _ = says.send((0, line)).await;
+    let _ = sender.send((0, line)).await;
 }
 
 /// Spawns `loadgen agent` and sends it the plan.
@@ -208,11 +212,11 @@ async fn spawn(plan: &Plan, number: u64) -> Result<(Child, ChildStdin, ChildStdo
         return Err(failed()(std::io::Error::other("it has no pipes")));
     };
     let order = Order { plan: plan.clone(), number };
-    tell(&mut stdin, &order).await.map_err(failed())?;
+    send_to_agent(&mut stdin, &order).await.map_err(failed())?;
     Ok((child, stdin, stdout))
 }
 
-async fn tell(stdin: &mut ChildStdin, document: &impl Serialize) -> std::io::Result<()> {
+async fn send_to_agent(stdin: &mut ChildStdin, document: &impl Serialize) -> std::io::Result<()> {
     let mut line = serde_json::to_vec(document)?;
     line.push(b'\n');
     stdin.write_all(&line).await?;
@@ -220,21 +224,21 @@ async fn tell(stdin: &mut ChildStdin, document: &impl Serialize) -> std::io::Res
 }
 
 /// Forwards the messages of agent `number` until it finishes, fails or closes its stdout.
-async fn read(number: u64, stdout: ChildStdout, says: mpsc::Sender<(u64, Line)>) {
+async fn read(number: u64, stdout: ChildStdout, sender: mpsc::Sender<(u64, Line)>) {
     let mut lines = BufReader::new(stdout).lines();
     loop {
         let read = lines.next_line().await;
         let text = read.ok().flatten();
         let line = text.and_then(|text| serde_json::from_str(&text).ok());
-        let line = line.unwrap_or_else(|| Line::Failed(silent()));
+        let line = line.unwrap_or_else(|| Line::Failed(unexpected_exit()));
         let is_last = matches!(line, Line::Done | Line::Failed(_));
-        if says.send((number, line)).await.is_err() || is_last {
+        if sender.send((number, line)).await.is_err() || is_last {
             return;
         }
     }
 }
 
-fn silent() -> AgentFailure {
+fn unexpected_exit() -> AgentFailure {
     AgentFailure { code: 1, words: "it ended without a word; stderr may have more".to_owned() }
 }
 
@@ -248,20 +252,20 @@ pub(crate) async fn serve_as_agent() -> Result<(), Error> {
         Ok(()) => Line::Done,
         Err(error) => Line::Failed(error.to_failure()),
     };
-    say(&line)?;
+    send_to_controller(&line)?;
     ended
 }
 
 async fn serve() -> Result<(), Error> {
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
-    let order: Order = hear(&mut lines).await?;
+    let order: Order = read_message(&mut lines).await?;
     let agent = Agent::connect(Arc::new(order.plan), order.number).await?;
-    say(&Line::Ready)?;
-    let go: Go = hear(&mut lines).await?;
-    let (sink, mut intervals) = mpsc::channel(NEWS_MAX);
+    send_to_controller(&Line::Ready)?;
+    let go: Go = read_message(&mut lines).await?;
+    let (sink, mut intervals) = mpsc::channel(MESSAGES_MAX);
     let forward = async move {
         while let Some(interval) = intervals.recv().await {
-            say(&Line::Interval(Box::new(interval)))?;
+            send_to_controller(&Line::Interval(Box::new(interval)))?;
         }
         Ok::<(), Error>(())
     };
@@ -272,18 +276,20 @@ async fn serve() -> Result<(), Error> {
     tokio::select! {
         biased;
         ended = run => ended,
-        () = obey(&mut lines) => Err(Error::io("go on")(std::io::Error::other("the run was given up"))),
+        () = listen_for_stop(&mut lines) => Err(Error::io("go on")(std::io::Error::other("the run was given up"))),
     }
 }
 
 /// Interrupts the run on any line from the controller. Returns when stdin closes.
-async fn obey(lines: &mut Lines<BufReader<Stdin>>) {
+async fn listen_for_stop(lines: &mut Lines<BufReader<Stdin>>) {
     while let Ok(Some(_)) = lines.next_line().await {
         interrupt::ask();
     }
 }
 
-async fn hear<T: for<'a> Deserialize<'a>>(lines: &mut Lines<BufReader<Stdin>>) -> Result<T, Error> {
+async fn read_message<T: for<'a> Deserialize<'a>>(
+    lines: &mut Lines<BufReader<Stdin>>,
+) -> Result<T, Error> {
     let line = lines.next_line().await.map_err(Error::io("read an order"))?;
     let line = line.ok_or_else(|| {
         Error::usage("`agent` is how loadgen starts copies of itself; use `run` or `load`")
@@ -291,7 +297,7 @@ async fn hear<T: for<'a> Deserialize<'a>>(lines: &mut Lines<BufReader<Stdin>>) -
     serde_json::from_str(&line).map_err(|error| Error::io("read an order")(error.into()))
 }
 
-fn say(line: &Line) -> Result<(), Error> {
+fn send_to_controller(line: &Line) -> Result<(), Error> {
     let mut bytes = serde_json::to_vec(line).map_err(|error| Error::Output(error.into()))?;
     bytes.push(b'\n');
     let mut out = std::io::stdout().lock();

@@ -98,7 +98,7 @@ pub(crate) enum Answers {
 
 /// Whether the minimum run length is enforced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Shortness {
+pub(crate) enum ShortRuns {
     /// The measured phase must last at least [`SECONDS_MIN`].
     Refused,
     /// Any length is allowed (`--force`).
@@ -152,11 +152,11 @@ pub(crate) struct Plan {
 
 impl Plan {
     /// Returns all problems with the plan, each with a suggested fix.
-    pub(crate) fn check(&self, shortness: Shortness) -> Vec<String> {
+    pub(crate) fn check(&self, short_runs: ShortRuns) -> Vec<String> {
         let mut problems = Vec::new();
         let seconds = self.expected_seconds();
         let is_short = seconds.is_some_and(|seconds| seconds < SECONDS_MIN);
-        if self.kind == Kind::Run && is_short && shortness == Shortness::Refused {
+        if self.kind == Kind::Run && is_short && short_runs == ShortRuns::Refused {
             problems.push(format!(
                 "the measured phase would take {:.1} s, and below {SECONDS_MIN} s percentiles are chance: measure longer, or add --force",
                 seconds.unwrap_or_default()

@@ -2,7 +2,7 @@
 
 use atoll_client::Level;
 
-use super::{Answers, Check, Extent, Kind, Pace, Plan, Shortness, Target, Workload, Writes};
+use super::{Answers, Check, Extent, Kind, Pace, Plan, ShortRuns, Target, Workload, Writes};
 use crate::arrivals::Spacing;
 use crate::workload::levels::Levels;
 
@@ -39,7 +39,7 @@ pub(crate) fn plan() -> Plan {
 #[test]
 fn a_sound_plan_has_no_problems_and_travels() {
     let plan = plan();
-    assert_eq!(plan.check(Shortness::Refused), Vec::<String>::new());
+    assert_eq!(plan.check(ShortRuns::Refused), Vec::<String>::new());
     let json = serde_json::to_string(&plan).unwrap();
     assert_eq!(serde_json::from_str::<Plan>(&json).unwrap(), plan);
 }
@@ -51,14 +51,14 @@ fn all_problems_are_named_at_once() {
     plan.inflight_max = 1;
     plan.pace = Pace::Open { rate: 1_000.0, spacing: Spacing::Poisson };
     plan.workload.lengths = "uniform:10..20".parse().unwrap();
-    let problems = plan.check(Shortness::Refused).join("\n");
+    let problems = plan.check(ShortRuns::Refused).join("\n");
     for word in ["--force", "--max-inflight 1", "--validate"] {
         assert!(problems.contains(word), "{problems}");
     }
-    assert!(!plan.check(Shortness::Forced).join("\n").contains("--force"));
+    assert!(!plan.check(ShortRuns::Forced).join("\n").contains("--force"));
     plan.pace = Pace::Closed { callers: 1 };
     plan.processes = 100;
-    let problems = plan.check(Shortness::Refused).join("\n");
+    let problems = plan.check(ShortRuns::Refused).join("\n");
     assert!(problems.contains("--closed 1") && problems.contains("--processes 100"), "{problems}");
 }
 

@@ -55,7 +55,7 @@ enum Comparison {
 
 impl Objective {
     /// Whether this objective limits the error rate.
-    pub(crate) fn is_of_errors(&self) -> bool {
+    pub(crate) fn limits_errors(&self) -> bool {
         self.metric == Metric::Errors
     }
 

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::args::{CompareArgs, Format};
-use crate::console::{self, data, table, talk};
+use crate::console::{self, data, print_message, table};
 use crate::error::Error;
 use crate::report::{self, Report};
 use crate::stats::{self, Difference, INTERVALS_MIN, Measure, Second};
@@ -42,17 +42,17 @@ struct Row {
 pub(super) fn compare(args: &CompareArgs) -> Result<(), Error> {
     let (before, after) = (report::load(&args.before)?, report::load(&args.after)?);
     for difference in differing(&before, &after) {
-        talk(&format!("note: {difference}"));
+        print_message(&format!("note: {difference}"));
     }
     let rows = rows(&before, &after, args.fail_over);
     match args.output {
         Format::Table => {
             data(&text(&rows))?;
-            talk(
+            print_message(
                 "change with its 95 % interval: moving block bootstrap over intervals of one second, 1000 resamples",
             );
             if rows.iter().any(|row| row.difference.interval.is_none()) {
-                talk(&format!(
+                print_message(&format!(
                     "no interval where a run has fewer than {INTERVALS_MIN} seconds: nothing is called worse there"
                 ));
             }

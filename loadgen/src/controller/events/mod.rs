@@ -29,7 +29,7 @@ const GRACE: Duration = Duration::from_secs(5);
 
 /// A scheduled command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct EventOrder {
+pub(crate) struct ScheduledEvent {
     /// The offset from the start of the measured phase.
     pub(crate) at: Duration,
     /// The command line, passed to `sh -c`.
@@ -44,7 +44,7 @@ pub(super) struct Events {
 }
 
 /// Starts a task for each event. Offsets are relative to `zero`.
-pub(super) fn start(orders: Vec<EventOrder>, zero: Instant) -> Events {
+pub(super) fn start(orders: Vec<ScheduledEvent>, zero: Instant) -> Events {
     let (done, tasks) = (Arc::default(), TaskTracker::new());
     let give_up = CancellationToken::new();
     for order in orders {
@@ -72,7 +72,7 @@ impl Events {
     }
 }
 
-async fn execute(order: EventOrder, zero: Instant, give_up: CancellationToken) -> Event {
+async fn execute(order: ScheduledEvent, zero: Instant, give_up: CancellationToken) -> Event {
     let since = |at: Instant| {
         let ahead = at.saturating_duration_since(zero).as_secs_f64();
         ahead - zero.saturating_duration_since(at).as_secs_f64()
@@ -100,7 +100,7 @@ async fn execute(order: EventOrder, zero: Instant, give_up: CancellationToken) -
     Event { command: order.command, due, began, ended, exit_code, output }
 }
 
-impl FromStr for EventOrder {
+impl FromStr for ScheduledEvent {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {

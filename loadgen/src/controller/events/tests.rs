@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use super::{EventOrder, start};
+use super::{ScheduledEvent, start};
 use crate::clock;
 
 #[test]
 fn texts_are_read() {
-    let order: EventOrder = "1m 30s: echo a:b ".parse().unwrap();
+    let order: ScheduledEvent = "1m 30s: echo a:b ".parse().unwrap();
     assert_eq!((order.at, order.command.as_str()), (Duration::from_secs(90), "echo a:b"));
     for text in ["", "30s", "30s:", "30:x", "x:y"] {
-        assert!(text.parse::<EventOrder>().is_err(), "{text}");
+        assert!(text.parse::<ScheduledEvent>().is_err(), "{text}");
     }
 }
 

@@ -88,7 +88,7 @@ impl Watch {
                 tokio::select! {
                     biased;
                     () = over.cancelled() => return,
-                    _ = ticks.tick() => look(&sources, zero, &mut last, &traces),
+                    _ = ticks.tick() => sample_usage(&sources, zero, &mut last, &traces),
                 }
             }
         });
@@ -102,7 +102,7 @@ impl Watch {
     }
 }
 
-fn look(
+fn sample_usage(
     sources: &[NodeSource],
     zero: Instant,
     last: &mut BTreeMap<u32, (Instant, f64)>,

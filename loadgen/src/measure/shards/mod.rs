@@ -26,9 +26,9 @@ const ERROR_BYTES_MAX: usize = 300;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wait {
     /// It started without queueing.
-    Unasked,
+    NotQueued,
     /// It was queued because of the in-flight limit.
-    ForRoom,
+    Queued,
 }
 
 /// The result of one completed request.
@@ -78,8 +78,8 @@ impl Shards {
         self.with(phase, |bins| {
             bins.rest.scheduling.record(error);
             match wait {
-                Wait::Unasked => bins.rest.pacing.record(error),
-                Wait::ForRoom => bins.rest.waited += 1,
+                Wait::NotQueued => bins.rest.pacing.record(error),
+                Wait::Queued => bins.rest.waited += 1,
             }
             bins.rest.arrivals += 1;
             bins.rest.late += u64::from(error > tolerance);

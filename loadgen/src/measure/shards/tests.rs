@@ -6,10 +6,10 @@ use crate::measure::Phase;
 #[test]
 fn what_waited_for_room_is_told_apart() {
     let shards = Shards::new(Vec::new());
-    shards.begun(Phase::Measured, (2_000, Wait::Unasked), 10_000);
-    shards.begun(Phase::Measured, (9_000, Wait::ForRoom), 10_000);
-    shards.begun(Phase::Measured, (11_000, Wait::ForRoom), 10_000);
-    shards.begun(Phase::Warmup, (1_000, Wait::Unasked), 10_000);
+    shards.begun(Phase::Measured, (2_000, Wait::NotQueued), 10_000);
+    shards.begun(Phase::Measured, (9_000, Wait::Queued), 10_000);
+    shards.begun(Phase::Measured, (11_000, Wait::Queued), 10_000);
+    shards.begun(Phase::Warmup, (1_000, Wait::NotQueued), 10_000);
     shards.dropped(Phase::Measured, 2);
     let (warmup, measured) = shards.take();
     assert_eq!((warmup.arrivals, warmup.waited, warmup.pacing.len()), (1, 0, 1));

@@ -35,7 +35,7 @@ pub(crate) fn overlap((put, put_dc): At, (get, get_dc): At) -> bool {
 
 /// Whether a reply reflects a write that it was required to see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Sight {
+pub(crate) enum Freshness {
     /// The reply contains the write, or a value that may have superseded it.
     Fresh,
     /// Only older values, or none at all.
@@ -43,11 +43,11 @@ pub(crate) enum Sight {
 }
 
 /// Checks the origins of a reply's values against the write of `writer` with `sequence`.
-pub(crate) fn judge(seen: &[Origin], writer: Writer, sequence: u64) -> Sight {
+pub(crate) fn judge(seen: &[Origin], writer: Writer, sequence: u64) -> Freshness {
     let may_supersede = |origin: &Origin| {
         let Writer { run, process } = origin.writer;
         let is_own = process == writer.process;
         run > writer.run || run == writer.run && (!is_own || origin.sequence >= sequence)
     };
-    if seen.iter().any(may_supersede) { Sight::Fresh } else { Sight::Stale }
+    if seen.iter().any(may_supersede) { Freshness::Fresh } else { Freshness::Stale }
 }

@@ -2,7 +2,7 @@
 
 use atoll_client::Level;
 
-use super::{Sight, judge, overlap};
+use super::{Freshness, judge, overlap};
 use crate::workload::value::{Origin, Writer};
 
 /// Enumerates the ways to satisfy `level`, as replica counts per datacenter, with `rf` replicas in each of `dcs` datacenters.
@@ -78,12 +78,12 @@ fn the_usual_pairs_overlap() {
 fn only_older_values_are_stale() {
     let of = |run, process, sequence| Origin { writer: Writer { run, process }, key: 1, sequence };
     let judge = |seen: &[Origin]| judge(seen, Writer { run: 7, process: 1 }, 5);
-    assert_eq!(judge(&[of(7, 1, 5)]), Sight::Fresh);
-    assert_eq!(judge(&[of(7, 1, 6)]), Sight::Fresh);
-    assert_eq!(judge(&[of(7, 1, 4)]), Sight::Stale);
-    assert_eq!(judge(&[of(7, 1, 4), of(7, 1, 9)]), Sight::Fresh);
-    assert_eq!(judge(&[of(7, 2, 1)]), Sight::Fresh, "another process of the run");
-    assert_eq!(judge(&[of(6, 1, 9)]), Sight::Stale, "an earlier run");
-    assert_eq!(judge(&[of(8, 1, 1)]), Sight::Fresh, "a later run");
-    assert_eq!(judge(&[]), Sight::Stale);
+    assert_eq!(judge(&[of(7, 1, 5)]), Freshness::Fresh);
+    assert_eq!(judge(&[of(7, 1, 6)]), Freshness::Fresh);
+    assert_eq!(judge(&[of(7, 1, 4)]), Freshness::Stale);
+    assert_eq!(judge(&[of(7, 1, 4), of(7, 1, 9)]), Freshness::Fresh);
+    assert_eq!(judge(&[of(7, 2, 1)]), Freshness::Fresh, "another process of the run");
+    assert_eq!(judge(&[of(6, 1, 9)]), Freshness::Stale, "an earlier run");
+    assert_eq!(judge(&[of(8, 1, 1)]), Freshness::Fresh, "a later run");
+    assert_eq!(judge(&[]), Freshness::Stale);
 }
