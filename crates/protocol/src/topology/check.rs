@@ -1,15 +1,15 @@
-//! From a topology file to a topology: every rule, every problem at once.
+//! Validates a topology file and builds the topology, reporting all problems at once.
 //!
-//! The only way from text to a [`Topology`]. Each `check_*` looks at one part, notes what is wrong and hands on what is
-//! usable, so that one mistake hides no other.
+//! This is the only way to build a [`Topology`] from text. Each check validates one part, records its problems and returns the
+//! valid entries, so that one mistake does not hide another.
 //!
-//! 1. Datacenters and nodes: names, uniqueness, places, addresses, capacities.
+//! 1. Datacenters and nodes: names, uniqueness, locations, addresses, capacities.
 //! 2. Replication factors against the node counts; partitions; links.
-//! 3. Nothing noted: sort everything by name and number it. The order in the file leaves no trace.
+//! 3. If there are no problems, sort everything by name and assign indices.
 //!
 //! Invariants
-//! - A topology is returned exactly when no problem was noted.
-//! - A file in any order of its entries gives the same topology.
+//! - A topology is returned if and only if no problem was recorded.
+//! - The order of the file's entries does not affect the topology.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::limits::{DCS_MAX, NODES_MAX, PARTITIONS_MAX, REPLICATION_FACTOR_MAX};
 use crate::token::Partitions;
 use crate::units::is_host_and_port;
 
-/// Replicas per datacenter where the file is silent: survives one failure with a quorum left.
+/// Default replicas per datacenter: a quorum survives one failure.
 const REPLICATION_FACTOR_DEFAULT: u8 = 3;
 
 /// Whether a node needs an address.
@@ -36,7 +36,7 @@ pub enum Addresses {
     Optional,
 }
 
-/// What the checks know so far.
+/// A validation in progress.
 struct Check<'a> {
     file: &'a TopologyFile,
     problems: Problems,
@@ -46,7 +46,7 @@ impl TopologyFile {
     /// Checks the file and numbers its datacenters and nodes; the result has epoch 1.
     ///
     /// # Errors
-    /// [`Problems`] holds all that is wrong, in the order of the file's sections.
+    /// [`Problems`] lists every problem, in the order of the file's sections.
     pub fn check(&self, addresses: Addresses) -> Result<Topology, Problems> {
         let mut check = Check { file: self, problems: Problems::default() };
         let cluster = check.name("cluster", &self.cluster);
@@ -146,7 +146,7 @@ impl Check<'_> {
         checked
     }
 
-    /// Names and written replication factors of the datacenters, by name.
+    /// Validates the datacenter names, and maps each to its position in the file.
     fn dcs(&mut self) -> BTreeMap<Name, usize> {
         if self.file.dc.is_empty() {
             self.problems.add("dc", "no datacenter", "add a [[dc]] with a name");
@@ -167,7 +167,7 @@ impl Check<'_> {
         positions
     }
 
-    /// The nodes with the names of their datacenters; their `dc` is not yet right.
+    /// Validates the nodes, and pairs each with its datacenter's name. The caller fills in the `dc` index.
     fn nodes(&mut self, addresses: Addresses) -> Vec<(Name, Node)> {
         let count = self.file.node.len();
         if count == 0 {

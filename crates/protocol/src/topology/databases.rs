@@ -37,7 +37,7 @@ pub enum IfAbsent {
     Local,
 }
 
-/// The promises of Redis that an operator has weakened. The default weakens none.
+/// The Redis guarantees that an operator has relaxed. The default relaxes none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatabaseModes {
     /// Writes of several keys.
@@ -51,7 +51,7 @@ pub struct DatabaseModes {
 /// A keyspace with a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Database {
-    /// What clients give to `SELECT`.
+    /// The number that clients pass to `SELECT`.
     pub number: u16,
     /// The keyspace.
     pub keyspace: KeyspaceId,

@@ -27,19 +27,19 @@ impl Canonical {
         self
     }
 
-    /// Adds a text.
+    /// Adds a string.
     pub(crate) fn text(&mut self, text: &str) -> &mut Self {
         self.bytes(text.as_bytes())
     }
 
-    /// Adds bytes whose meaning their own format says.
+    /// Adds opaque bytes, prefixed with their length.
     pub(crate) fn bytes(&mut self, bytes: &[u8]) -> &mut Self {
         self.number(bytes.len() as u64);
         self.0.update(bytes);
         self
     }
 
-    /// Adds a text that may be absent.
+    /// Adds an optional string.
     pub(crate) fn maybe_text(&mut self, text: Option<&str>) -> &mut Self {
         match text {
             None => self.number(0),
@@ -47,7 +47,7 @@ impl Canonical {
         }
     }
 
-    /// Adds a number that may be absent.
+    /// Adds an optional number.
     pub(crate) fn maybe_number(&mut self, number: Option<u64>) -> &mut Self {
         match number {
             None => self.number(0),

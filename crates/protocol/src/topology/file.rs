@@ -1,9 +1,9 @@
-//! The topology file as it is written: TOML in, TOML out, nothing believed yet.
+//! The unvalidated contents of a topology file, and their conversion from and to TOML.
 //!
-//! `atoll dev` fills in addresses and writes the file back; all others go on to [`TopologyFile::check`].
+//! `atoll dev` fills in addresses and writes the file back. Other callers continue with [`TopologyFile::check`].
 //!
-//! 1. `parse` reads TOML. Unknown keys and wrong types are problems with their line; TOML's parser stops at the first.
-//! 2. Texts and numbers are kept as they stand, however wrong, so that `check` can report all problems together.
+//! 1. `parse` reads TOML. It stops at the first unknown key or wrong type, and reports its line.
+//! 2. Strings and numbers are kept even if they are invalid, so that `check` can report all problems together.
 //!
 //! Invariants
 //! - `parse` of `to_toml` gives the same value.
@@ -53,9 +53,9 @@ pub struct NodeEntry {
     pub id: String,
     /// Name of its datacenter.
     pub dc: String,
-    /// What fails together with it: an availability zone, a rack, a power supply.
+    /// Its failure domain, such as an availability zone, a rack or a power supply.
     pub rack: String,
-    /// `host:port` where others reach it. `atoll dev` fills it in.
+    /// Its address, as `host:port`. `atoll dev` fills it in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
     /// Relative share of its datacenter's data, 0.01..=1000; default 1.
@@ -85,7 +85,7 @@ impl TopologyFile {
     /// Writes TOML that [`Self::parse`] reads back.
     ///
     /// # Errors
-    /// Never for a value that was parsed; TOML's own message otherwise.
+    /// Returns the TOML serializer's error. Cannot fail for a value that came from `parse`.
     pub fn to_toml(&self) -> Result<String, toml::ser::Error> {
         toml::to_string(self)
     }

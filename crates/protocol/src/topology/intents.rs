@@ -1,4 +1,4 @@
-//! What operators have asked for and is not finished yet, and losses of data that they have not acknowledged.
+//! Unfinished operator commands, and unacknowledged data losses.
 //!
 //! An operator's command is one decision of the voters (`change`). What must happen later is recorded here, so that the nodes finish it
 //! without the operator.
@@ -20,7 +20,7 @@ use super::{DatabaseEdit, PasswordEdit, Topology};
 use crate::codec;
 use crate::ids::{DcIndex, Epoch, KeyspaceId, Name, NodeIndex};
 
-/// Losses that are kept until they are acknowledged. A further one replaces the oldest.
+/// The maximum number of unacknowledged losses kept. A further one replaces the oldest.
 const LOSSES_MAX: usize = 16;
 
 /// An edit that only nodes propose, and only when all have [`Feature::Changes`](crate::wire::Feature::Changes).
@@ -114,7 +114,7 @@ impl Topology {
         self.intents.reverted.is_some() && self.intents.reverted == self.earlier_aims().next()
     }
 
-    /// The node at `index` has a share again, or was removed.
+    /// Clears the retiring mark of a node that has a capacity again, or was removed.
     pub(super) fn end_retiring(&mut self, index: NodeIndex) {
         if self.intents.retiring.contains(&index) {
             Arc::make_mut(&mut self.intents).retiring.remove(&index);
@@ -160,7 +160,7 @@ impl Topology {
         Ok(())
     }
 
-    /// Whether everything that is named exists.
+    /// Whether all referenced nodes and datacenters exist.
     pub(super) fn has_legal_intents(&self) -> bool {
         let Intents { retiring, shrinking, losses, .. } = &*self.intents;
         retiring.iter().all(|node| self.has(*node))

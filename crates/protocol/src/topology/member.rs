@@ -1,27 +1,27 @@
-//! What the cluster notes of its nodes beside their places: their data directories, and which ones were removed.
+//! Membership records: each node's data directory, and when the node was added and removed.
 //!
-//! Invariant: there is one [`Member`] for each node that there ever was.
+//! Invariant: every node has one [`Member`], including removed nodes.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Node, Topology};
 use crate::ids::{DirectoryId, Epoch, Name, NodeIndex};
 
-/// A data directory that remembers what its node has said.
+/// Identifies one generation of a node's data directory, which stores the node's votes and acknowledged writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DirectoryVersion {
     /// The directory.
     pub id: DirectoryId,
-    /// How often it was filled again after it had lost something.
+    /// Incremented whenever the directory is refilled after losing data.
     pub generation: u64,
 }
 
-/// What the cluster notes of a node.
+/// The membership record of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     /// Its data directory; `None` until the cluster has seen it.
     pub directory: Option<DirectoryVersion>,
-    /// The epoch that added it; `None` for a node of the founding file.
+    /// The epoch that added it; `None` for a node of the initial topology file.
     pub added: Option<Epoch>,
     /// The epoch that removed it.
     pub removed: Option<Epoch>,
@@ -34,31 +34,31 @@ impl Member {
     }
 }
 
-/// What changes with the epochs, beside the places of nodes.
+/// The membership state of one epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Membership {
     /// Digest of the epoch before; 0 for the first.
     pub(super) parent: u64,
-    /// By node.
+    /// Indexed by node.
     pub(super) members: Vec<Member>,
-    /// Who decides on the next epoch.
+    /// The nodes that vote on the next epoch.
     pub(super) voters: Vec<NodeIndex>,
 }
 
 impl Node {
-    /// Whether it is to hold data. It may hold some that it is handing over: [`Topology::holds_data`].
+    /// Whether the node has a nonzero capacity. A node without one may still be handing data over: see [`Topology::holds_data`].
     pub fn holds_data(&self) -> bool {
         self.capacity > 0
     }
 }
 
 impl Topology {
-    /// Whether the node at `index` replicates partitions, or is to. One that does not only coordinates requests.
+    /// Whether the node at `index` owns partitions or has a nonzero capacity. Other nodes only coordinate requests.
     pub fn holds_data(&self, index: NodeIndex) -> bool {
         self.node(index).is_some_and(|node| node.capacity > 0) || self.owns(index)
     }
 
-    /// What is noted of the node at `index`; nothing if there is none.
+    /// The membership record of the node at `index`, or an empty record for an unknown index.
     pub fn member(&self, index: NodeIndex) -> Member {
         self.membership.members.get(usize::from(index.0)).copied().unwrap_or_default()
     }

@@ -1,26 +1,26 @@
 //! The cluster as all nodes agree on it: datacenters, nodes, partitions, and the version of that agreement.
 //!
-//! Stored before it is acted on, published as an immutable snapshot, carried by its epoch in every frame.
+//! A topology is persisted before use and published as an immutable snapshot. Every frame carries the sender's epoch.
 //!
 //! 1. A file is parsed (`file.rs`) and checked (`check.rs`); every node of a new cluster computes epoch 1 from it.
-//! 2. From the topology and the replication factors in use come the tables (`tables.rs`, [`Placement`]).
-//! 3. A topology that a peer or a disk hands over is checked against the invariants again (`raw.rs`).
+//! 2. Placement tables are derived from the topology and the replication factors in use (`tables.rs`, [`Placement`]).
+//! 3. A topology received from a peer or read from disk is validated again (`raw.rs`).
 //! 4. Two nodes compare their topologies by epoch and [`Topology::digest`] (`digest.rs`).
-//! 5. [`Edit`]s make the next epoch (`edit.rs`), once the voters have decided on them ([`ballot`](crate::ballot)). It travels
-//!    and rests as a document (`document.rs`); clients get the part that they can read (`raw.rs`).
+//! 5. [`Edit`]s produce the next epoch (`edit`) once the voters have agreed on them ([`ballot`](crate::ballot)). The result is
+//!    sent and stored as a document (`document`); clients get the subset that they can decode (`raw.rs`).
 //!
 //! Invariants, of a checked file and of a decoded topology alike
-//! - Names are unique. The number of a datacenter or node is its position, and is given once: hints, and all that is kept per
-//!   node, go by it. Epoch 1 sorts datacenters by name and nodes by (datacenter, name); later epochs append.
+//! - Names are unique. The index of a datacenter or node is its position, and is never reused, because hints and other per-node
+//!   state are keyed by it. Epoch 1 sorts datacenters by name and nodes by (datacenter, name); later epochs append.
 //! - In epoch 1 every datacenter has a node and a replica. Its replication factor is at most its nodes, unless it is shrinking
 //!   (`intents.rs`).
 //! - Links join two different datacenters, lower index first, sorted, each pair once.
 //! - A node that was removed keeps its number. Its name may be given to another node.
 //!
-//! Also here: what was agreed about scaling ([`Scaling`]), because the node that decides on servers has to know it; and what has changed
-//! about keyspaces (`keyspaces.rs`), because no node may go back behind it.
+//! The topology also holds the autoscaling state ([`Scaling`]), which the node that makes scaling decisions needs, and keyspace
+//! changes (`keyspaces`), which a stale node must not revert.
 //!
-//! Absent: liveness. A topology says who belongs to the cluster, not who answers.
+//! It records membership only, not liveness.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -102,7 +102,7 @@ pub const CAPACITY_MAX: u32 = 100_000;
 
 /// One version of the cluster's description.
 ///
-/// `serde` has only the part that clients route by: the nodes that hold data. The whole is a
+/// The `serde` form contains only the nodes that hold data, which clients need for routing. The complete form is a
 /// [document](Topology::to_document).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "raw::RawTopology", into = "raw::RawTopology")]
@@ -113,7 +113,7 @@ pub struct Topology {
     dcs: Vec<Dc>,
     nodes: Vec<Node>,
     links: Vec<Link>,
-    /// In a box, so that what a client gets stays small.
+    /// Boxed to keep the client reply that contains a topology small.
     membership: Box<Membership>,
     owners: Arc<Owners>,
     factors: Arc<FactorChanges>,
@@ -144,7 +144,7 @@ pub struct Node {
     pub name: Name,
     /// Its datacenter.
     pub dc: DcIndex,
-    /// What fails together with it.
+    /// Its failure domain.
     pub rack: Name,
     /// `host:port`; absent only in files checked with [`Addresses::Optional`].
     pub address: Option<String>,
@@ -160,7 +160,7 @@ struct Link {
 }
 
 impl Topology {
-    /// The same description as another version.
+    /// Returns this topology with a different epoch.
     #[must_use]
     pub fn at_epoch(self, epoch: Epoch) -> Self {
         Self { epoch, ..self }
@@ -181,7 +181,7 @@ impl Topology {
         self.membership.parent
     }
 
-    /// What was agreed about scaling. Clients get a topology without it.
+    /// The autoscaling state, which is omitted from the topology sent to clients.
     pub fn scaling(&self) -> &Scaling {
         &self.scaling
     }
@@ -191,12 +191,12 @@ impl Topology {
         self.partitions
     }
 
-    /// The datacenters; a [`DcIndex`] is a position here, for life.
+    /// The datacenters, indexed by [`DcIndex`]. Indices never change.
     pub fn dcs(&self) -> &[Dc] {
         &self.dcs
     }
 
-    /// All nodes that there ever were; a [`NodeIndex`] is a position here, for life.
+    /// All nodes, including removed ones, indexed by [`NodeIndex`]. Indices never change.
     pub fn nodes(&self) -> &[Node] {
         &self.nodes
     }
@@ -206,7 +206,7 @@ impl Topology {
         self.dcs.get(usize::from(index.0))
     }
 
-    /// The datacenter called `name`. Cost: reads the list.
+    /// Finds a datacenter by name, with a linear search.
     pub fn dc_by_name(&self, name: &Name) -> Option<(DcIndex, &Dc)> {
         (0..).map(DcIndex).zip(&self.dcs).find(|(_, dc)| dc.name == *name)
     }
@@ -221,12 +221,12 @@ impl Topology {
         self.present().map(|(index, _)| index).collect::<Vec<_>>().into_iter()
     }
 
-    /// The node at `index`, also if it was removed.
+    /// The node at `index`, even if it was removed.
     pub fn node(&self, index: NodeIndex) -> Option<&Node> {
         self.nodes.get(usize::from(index.0))
     }
 
-    /// The node called `name`. Cost: reads the list.
+    /// Finds a current member by name, with a linear search.
     pub fn node_by_name(&self, name: &Name) -> Option<(NodeIndex, &Node)> {
         if seeded_bug(Mutant::RemovedDirectoryReturns) {
             return (0..).map(NodeIndex).zip(&self.nodes).find(|(_, node)| node.name == *name);
@@ -240,13 +240,13 @@ impl Topology {
         nodes.map(|(index, _)| index).collect::<Vec<_>>().into_iter()
     }
 
-    /// The nodes that hold data, or are to, in index order.
+    /// The nodes that hold or will hold data, in index order.
     pub fn holders(&self) -> impl Iterator<Item = NodeIndex> + Clone + use<> {
         let nodes = self.present().filter(|(index, _)| self.holds_data(*index));
         nodes.map(|(index, _)| index).collect::<Vec<_>>().into_iter()
     }
 
-    /// Those of one datacenter, in index order.
+    /// The nodes of `dc` that hold or will hold data, in index order.
     pub fn holders_in(&self, dc: DcIndex) -> impl Iterator<Item = NodeIndex> + Clone + use<> {
         let nodes = self.present().filter(|(index, node)| node.dc == dc && self.holds_data(*index));
         nodes.map(|(index, _)| index).collect::<Vec<_>>().into_iter()
@@ -259,7 +259,7 @@ impl Topology {
         link.map_or(Duration::ZERO, |link| link.rtt)
     }
 
-    /// The nodes of one datacenter that are to hold data, as [`placement::assign`] wants them.
+    /// The nodes of `dc` with a nonzero capacity, as input for [`placement::assign`].
     pub fn candidates(&self, dc: DcIndex) -> Vec<Candidate> {
         let nodes = self.present().filter(|(_, node)| node.dc == dc && node.holds_data());
         let candidate = |(index, node): (NodeIndex, &Node)| Candidate {
@@ -290,7 +290,7 @@ impl Topology {
         racks.len()
     }
 
-    /// What is legal and yet probably not meant: more replicas than racks.
+    /// Warns of settings that are valid but probably unintended: more replicas than racks.
     pub fn warnings(&self) -> Vec<Problem> {
         let mut warnings = Problems::default();
         for (index, dc) in self.dc_indices().zip(&self.dcs) {
@@ -308,7 +308,7 @@ impl Topology {
         warnings.problems
     }
 
-    /// Hash of everything in the topology, the same wherever the topology is the same.
+    /// A deterministic hash of the whole topology.
     pub fn digest(&self) -> u64 {
         let mut canonical = digest::Canonical::new();
         self.describe(&mut canonical, self.epoch, &self.nodes.iter().collect::<Vec<_>>());
@@ -339,7 +339,8 @@ impl Topology {
         canonical.finish()
     }
 
-    /// Hash of the datacenters and the nodes that hold data: what a node of a release without epochs computes from its file.
+    /// A hash of the datacenters and the nodes that hold data. It matches the digest that releases without epochs compute from
+    /// their topology file.
     pub fn founding_digest(&self) -> u64 {
         let mut canonical = digest::Canonical::new();
         let holders = self.holders().filter_map(|index| self.node(index));

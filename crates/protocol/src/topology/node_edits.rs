@@ -59,7 +59,7 @@ impl Topology {
         Ok(())
     }
 
-    /// Changes the share of a node; which one that is.
+    /// Sets a node's capacity, and returns the node's index.
     pub(super) fn weigh(&mut self, name: &Name, capacity: u32) -> Result<NodeIndex, Refusal> {
         check_capacity(capacity)?;
         let Some((index, node)) = self.node_by_name(name) else { return Err(self.unknown(name)) };
@@ -99,7 +99,7 @@ impl Topology {
         Ok(())
     }
 
-    /// Checks that `address` is one, and no other node's than that called `name`.
+    /// Checks that `address` is a valid `host:port` and is not used by any node other than `name`.
     pub(super) fn check_address(&self, name: &Name, address: &str) -> Result<(), Refusal> {
         if !is_host_and_port(address) {
             let fix = "write a host name or IP address and a port, such as `10.0.0.4:7411`";

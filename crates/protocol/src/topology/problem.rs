@@ -1,4 +1,4 @@
-//! Problems of a definition that a person wrote: all of them at once, each with its place, its values and its fix.
+//! Validation errors for user-written definitions. All are reported at once, each with its location, values and fix.
 //!
 //! Used by the topology file and by keyspace definitions; the command line prints them as they are.
 //!
@@ -13,9 +13,9 @@ use std::fmt;
 pub struct Problem {
     /// Where: a path such as `node[3].dc` (positions count from 0, as in the file), or `line 7`.
     pub path: String,
-    /// What was found there, with every value that matters.
+    /// A description of the problem, with the relevant values.
     pub found: String,
-    /// What to do about it.
+    /// The suggested fix.
     pub fix: String,
 }
 
@@ -27,7 +27,7 @@ pub struct Problems {
 }
 
 impl Problems {
-    /// Notes one problem.
+    /// Records a problem.
     pub(crate) fn add(
         &mut self,
         path: impl Into<String>,
@@ -37,7 +37,7 @@ impl Problems {
         self.problems.push(Problem { path: path.into(), found: found.into(), fix: fix.into() });
     }
 
-    /// `value` if nothing was noted, the problems otherwise.
+    /// Returns `value` if there are no problems, and the problems otherwise.
     pub(crate) fn or<T>(self, value: Option<T>) -> Result<T, Self> {
         match value {
             Some(value) if self.problems.is_empty() => Ok(value),
@@ -99,7 +99,7 @@ pub(crate) fn fix_for_unknown<'a>(
     }
 }
 
-/// Levenshtein distance: letters to insert, delete or replace. Names are short, so the square is small.
+/// Levenshtein distance: letters to insert, delete or replace. Names are short, so quadratic time is acceptable.
 fn edit_distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().take(64).collect();
     let mut costs: Vec<usize> = (0..=b.len()).collect();

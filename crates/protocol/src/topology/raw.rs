@@ -1,10 +1,10 @@
-//! A topology as clients get it, and the check of what was decoded.
+//! The client's view of a topology, and the validation of decoded topologies.
 //!
-//! Clients compute from it who holds a key. So it has the nodes that hold data, and no others; a client of any release then finds
-//! the right ones. They know no datacenter without nodes: one that has none gets a node without an address.
+//! Clients compute a key's replicas from this view. It contains only the nodes that hold data, so that clients of every release
+//! get the same result. Clients reject empty datacenters, so those get a placeholder node without an address.
 //!
-//! A file that passed `check.rs` fulfils all of this; bytes from a peer or a disk are believed only after it. Bytes that
-//! do not are an operating error, never a panic.
+//! A file that passed `check.rs` satisfies all invariants. Bytes from a peer or from disk must be validated first; a violation is
+//! an error, never a panic.
 //!
 //! Invariants: those of `mod.rs`, one entry of [`broken_rule`] each.
 
@@ -28,7 +28,7 @@ pub struct TopologyInvalid {
     pub rule: &'static str,
 }
 
-/// The shape that is encoded; checked on the way in.
+/// The serialized form, which is validated after decoding.
 #[derive(Serialize, Deserialize)]
 pub(super) struct RawTopology {
     pub(super) cluster: Name,
@@ -40,8 +40,8 @@ pub(super) struct RawTopology {
 }
 
 impl From<Topology> for RawTopology {
-    /// As releases since commit `3dc9da8` read it: sorted by name, each datacenter with a node and a replica, each node with a
-    /// capacity. Numbers are positions in this form alone.
+    /// Builds the form that releases since commit `3dc9da8` expect: sorted by name, with a node and a replica in each datacenter,
+    /// and no zero capacities. Its indices can differ from those of `topology`.
     fn from(topology: Topology) -> Self {
         let mut order: Vec<DcIndex> = topology.dc_indices().collect();
         let name_of = |dc: &DcIndex| topology.dc(*dc).map(|dc| dc.name.clone());
@@ -74,7 +74,7 @@ impl From<Topology> for RawTopology {
 }
 
 impl Node {
-    /// A node that stands for a datacenter without any, which released clients refuse.
+    /// A placeholder node for an empty datacenter, which released clients would reject.
     pub(super) fn standing_for(dc: &Dc, index: DcIndex) -> Self {
         let (name, rack) = (dc.name.clone(), dc.name.clone());
         Self { name, dc: index, rack, address: None, capacity: 100 }
@@ -82,13 +82,13 @@ impl Node {
 }
 
 impl RawTopology {
-    /// With all nodes that there ever were.
+    /// Copies `topology` with all nodes, including removed ones.
     pub(super) fn whole(topology: &Topology) -> Self {
         let Topology { cluster, epoch, partitions, dcs, nodes, links, .. } = topology.clone();
         Self { cluster, epoch, partitions, dcs, nodes, links }
     }
 
-    /// The topology, unchecked.
+    /// Builds a topology without validating it.
     pub(super) fn with(self, membership: Membership) -> Topology {
         let Self { cluster, epoch, partitions, dcs, nodes, links } = self;
         let membership = Box::new(membership);

@@ -3,8 +3,8 @@
 //! Published beside the topology; every request looks its replicas up here. Keyspaces with the same replication factor
 //! in a datacenter share a table, so that partitions, Merkle trees and streams coincide.
 //!
-//! 1. Owners that the topology has written down (`owners.rs`) are taken as they are. Others are computed from its nodes.
-//! 2. `extend` adds a pair that a new keyspace brings. Tables are shared: a copy with one more pair costs one table.
+//! 1. Owners recorded in the topology (`owners`) are used unchanged. Other tables are computed from its nodes.
+//! 2. `extend` adds the pair of a new keyspace. Copies share their tables, so only the new one is computed.
 //!
 //! Invariants
 //! - A table's nodes all belong to the pair's datacenter in the topology that it was computed from.
@@ -28,7 +28,7 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// Tables of a cluster without a past.
+    /// Builds the tables for these (datacenter, replication factor) pairs.
     pub fn compute(topology: &Topology, pairs: impl IntoIterator<Item = (DcIndex, u8)>) -> Self {
         let mut placement = Self::default();
         for (dc, replication_factor) in pairs {
@@ -52,8 +52,8 @@ impl Placement {
         self.tables.entry((dc, replication_factor)).or_insert_with(table);
     }
 
-    /// The replicas of `partition` in `dc` for keyspaces with that replication factor there, first the one that
-    /// leads. `None` when the pair has no table or there is no such partition. Cost: one map lookup.
+    /// The replicas of `partition` in `dc` at this replication factor, in preference order. `None` if the pair has no table or
+    /// the partition does not exist. Cost: one map lookup.
     pub fn replicas(
         &self,
         partition: Partition,

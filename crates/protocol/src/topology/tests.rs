@@ -90,7 +90,7 @@ fn files_survive_a_round_trip() {
     assert_eq!(topology(&text).nodes()[0].capacity, 250);
 }
 
-/// Every rule for the file as a whole: lines at its head, and what is printed.
+/// File-level validation. Each row has the lines to prepend and the expected message.
 #[test]
 fn problems_of_the_file() {
     let rows = [
@@ -148,7 +148,7 @@ fn problems_of_the_file() {
     }
 }
 
-/// Every rule for a datacenter and a node: lines of dc `ap` and of its only node, and what is printed.
+/// Datacenter and node validation. Each row has the lines of dc `ap`, those of its only node, and the expected message.
 #[test]
 fn problems_of_an_entry() {
     let node = "id = \"n\"\ndc = \"ap\"\nrack = \"a\"";
@@ -353,7 +353,7 @@ fn decoded_topologies_are_checked() {
     }
 }
 
-/// Numbers are for life: a node that comes later has the last one, whatever its name, and the data of the others stays.
+/// Indices never change: a new node gets the next index regardless of its name, and existing data stays in place.
 #[test]
 fn later_epochs_append_nodes() {
     let before = topology(SINGLE_DC);

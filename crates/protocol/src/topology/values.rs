@@ -1,6 +1,6 @@
-//! Single values of a topology file: round-trip times, and the wording of wrong numbers.
+//! Parsing and error messages for individual values of a topology file.
 //!
-//! Leaf functions of `check.rs`; each sees one value and notes nothing itself.
+//! These functions serve `check.rs`, and record no problems themselves.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::units::parse_span;
 /// Longest round-trip time of a link: more than a minute is a typing error.
 const RTT_MAX: Duration = Duration::from_secs(60);
 
-/// What is wrong with a written replication factor, and its fix.
+/// The error message and fix for an invalid replication factor.
 pub(super) fn replication_factor_problem(
     dc: &Name,
     written: i64,
@@ -31,7 +31,7 @@ pub(super) fn replication_factor_problem(
     }
 }
 
-/// The powers of two around a number that is none.
+/// The fix for an invalid partition count, which suggests the nearest powers of two.
 pub(super) fn nearest_powers(written: i64) -> String {
     let above = u32::try_from(written).ok().and_then(u32::checked_next_power_of_two);
     match above {

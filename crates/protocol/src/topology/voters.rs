@@ -1,21 +1,20 @@
-//! Who decides on the next epoch: a few nodes, spread over datacenters and racks.
+//! Selects the voters that decide on the next epoch: a few nodes, spread over datacenters and racks.
 //!
 //! 1. One voter for one or two nodes, three for up to four, five for more. The number is odd because an even one tolerates no more
 //!    failures than the odd one below it.
-//! 2. They are dealt to the datacenters in turns, the largest first, and within each to racks without a voter first.
+//! 2. Voters are assigned to datacenters round-robin, largest first. Within a datacenter, racks without a voter are preferred.
+//! 3. Voters change as nodes join and leave: the voters of an epoch need not have voted on the previous one.
 //!
-//! 3. As nodes join and leave, others are chosen: the voters of an epoch need not have voted on the one before.
-//!
-//! Invariant: the choice depends on the topology alone, so that all nodes of a new cluster make the same.
+//! Invariant: the choice depends only on the topology, so all nodes of a new cluster choose the same voters.
 
 use super::{DirectoryVersion, Edit, Member, Node, Refusal, Topology};
 use crate::ids::{DcIndex, Epoch, Name, NodeIndex};
 use crate::mutants::{Mutant, seeded_bug};
 
-/// Most voters: any two may be away.
+/// The maximum number of voters, which tolerates two failures.
 const VOTERS_MAX: usize = 5;
 
-/// Epochs that a forced change leaves out, and among how many multiples of that it draws one.
+/// A forced change skips to a multiple of this epoch number, chosen at random from the next `FORCED_CHANCES` multiples.
 const FORCED_STEP: u64 = 1_000_000;
 const FORCED_CHANCES: u64 = 1_000;
 
@@ -27,13 +26,13 @@ impl Epoch {
 }
 
 impl Topology {
-    /// Who decides on the next epoch.
+    /// The nodes that vote on the next epoch.
     pub fn voters(&self) -> &[NodeIndex] {
         &self.membership.voters
     }
 
-    /// How many voters must agree: a majority. All of them decide on the first change, which names their data directories: until
-    /// then no node can tell that a voter has forgotten what it said.
+    /// How many voters must agree: normally a majority. The first change, which records their data directories, needs all of
+    /// them, because until then a voter that has lost its votes cannot be detected.
     pub fn votes_needed(&self) -> usize {
         let voters = self.voters().len();
         if self.has_known_voters() { voters / 2 + 1 } else { voters }
@@ -44,8 +43,8 @@ impl Topology {
         self.voters().iter().all(|&voter| self.member(voter).directory.is_some())
     }
 
-    /// Whether so many voters have other data directories than those that the topology names that nothing can be decided: they may have
-    /// forgotten what they said. `present` are the directories that nodes have now, as far as that is known.
+    /// Whether too many voters have had their data directories replaced for a quorum to remain. Such voters may have lost their
+    /// votes. `present` lists the nodes' current directories, where known.
     pub fn has_forgotten(&self, present: &[(NodeIndex, DirectoryVersion)]) -> bool {
         let is_replaced = |voter: &&NodeIndex| {
             let named = self.member(**voter).directory;
@@ -55,13 +54,13 @@ impl Topology {
         self.has_known_voters() && self.voters().len() - replaced < self.votes_needed()
     }
 
-    /// The epoch that replaces this one without a vote, because `lost` nodes will never vote again. Others decide from now on.
+    /// Forces a new epoch with new voters, without a vote, because the `lost` nodes will never vote again.
     ///
-    /// Its number is so much greater that it overrules whatever the lost nodes may still decide. `chance` is a random number: two
-    /// operators who do this at once make different epochs, and the greater one stands.
+    /// The epoch jumps far enough to override anything that the lost nodes may still decide. `chance` is a random number, so that
+    /// concurrent forced changes get different epochs, and the higher one wins.
     ///
     /// # Errors
-    /// A name is none of a node, or no other node holds data.
+    /// A node name is unknown, or no remaining node holds data.
     pub fn forced(
         &self,
         lost: &[Name],
@@ -77,7 +76,7 @@ impl Topology {
         let mut next = self.after(&[Edit::Directories(directories.to_vec())])?;
         next.epoch = Epoch(era * FORCED_STEP);
         assert!(next.epoch > self.epoch, "it overrules this one");
-        // The next decision would need the vote of a node that was added and never came.
+        // Exclude nodes that were added but never started: the next decision would need their vote.
         lost.extend(next.node_indices().filter(|node| next.member(*node).never_came()));
         next.membership.voters = next.choose_voters_without(&lost);
         match next.voters().is_empty() {
@@ -112,7 +111,7 @@ impl Topology {
         self.choose_voters_without(&others)
     }
 
-    /// Replaces voters that are to hold no data any more, and adds voters as nodes join.
+    /// Replaces voters that are removed or being drained, and adds voters as nodes join.
     pub(super) fn renew_voters(&mut self, alive: &[NodeIndex]) {
         if !self.has_known_voters() {
             return;

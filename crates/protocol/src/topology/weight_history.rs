@@ -1,7 +1,7 @@
-//! What administrators have asked for: whether data may move now, and the shares that nodes had before.
+//! Operator control of rebalancing: the pause switch, and the history of node capacities.
 //!
-//! An aim is the share of each node. Where data is follows from it, so that an earlier aim brings data back as any other change of
-//! shares does.
+//! An *aim* is the list of all nodes' capacities. It determines placement, so reverting to an earlier aim moves data like any
+//! other capacity change.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::digest::Canonical;
 use super::edit::Refusal;
 use crate::ids::{Epoch, Name, NodeIndex};
 
-/// Earlier aims that are kept.
+/// The maximum number of entries in the capacity history.
 const AIMS_MAX: usize = 16;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +32,7 @@ pub(super) enum Copying {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Aim {
-    /// The last epoch that had it.
+    /// The last epoch with these capacities.
     until: Epoch,
     /// In hundredths, by node; 0 for one that was removed.
     capacities: Vec<u32>,
@@ -47,7 +47,7 @@ impl Aims {
         }
     }
 
-    /// Adds them to a digest. A topology without any keeps the digest that it had before there were aims.
+    /// Adds this state to a digest. Adds nothing for the default, so that the digest matches that of older releases.
     pub(super) fn describe(&self, canonical: &mut Canonical) {
         if *self == Self::default() {
             return;
@@ -63,7 +63,7 @@ impl Aims {
 }
 
 impl Topology {
-    /// Whether no data is copied to new owners now, because an administrator has said so.
+    /// Whether an operator has paused data transfers to new owners.
     pub fn is_paused(&self) -> bool {
         self.aims.copying == Copying::Paused
     }
@@ -74,12 +74,12 @@ impl Topology {
         }
     }
 
-    /// The last epochs in which nodes had other shares, the latest first: [`Edit::Revert`](super::Edit::Revert) returns to each.
+    /// The last epoch before each capacity change, newest first. Each is a target for [`Edit::Revert`](super::Edit::Revert).
     pub fn earlier_aims(&self) -> impl Iterator<Item = Epoch> {
         self.aims.earlier.iter().rev().map(|aim| aim.until)
     }
 
-    /// Keeps the shares of `before`, which were others.
+    /// Appends the capacities of `before` to the history.
     pub(super) fn keep_aim(&mut self, before: &Self) {
         let nodes = (0..).map(NodeIndex).zip(&before.nodes);
         let capacities =
@@ -95,11 +95,11 @@ impl Topology {
         );
     }
 
-    /// Gives nodes the shares that they had in the epoch `to`.
+    /// Restores the node capacities of the epoch `to`.
     pub(super) fn revert(&mut self, to: Epoch) -> Result<(), Refusal> {
         let earlier = &self.aims.earlier;
         let Some(aim) = earlier.iter().find(|aim| to <= aim.until).cloned() else {
-            // They have not changed since.
+            // No capacity has changed since that epoch.
             return Ok(());
         };
         if earlier.len() == AIMS_MAX && earlier.first().is_some_and(|first| to < first.until) {
@@ -119,7 +119,7 @@ impl Topology {
                 wanted.push((node.name.clone(), capacity));
             }
         }
-        // Those that hold more first, so that a datacenter never seems to have too few nodes.
+        // Apply the largest capacities first, so that no intermediate state has too few nodes in a datacenter.
         wanted.sort_by_key(|(_, capacity)| std::cmp::Reverse(*capacity));
         wanted.iter().try_for_each(|(name, capacity)| self.weigh(name, *capacity).map(drop))
     }
@@ -161,7 +161,7 @@ mod tests {
         assert_eq!(shares(&back), [100, 100, 100, 0]);
         assert_eq!(shares(&shifted.after(&[to(2)]).unwrap()), [100, 100, 100, 100]);
         assert_eq!(shares(&back.after(&[to(3)]).unwrap()), shares(&shifted), "that is undone");
-        // It names what is to be: a repeated one changes nothing.
+        // A revert is idempotent.
         assert!(back.after(&[to(1)]).unwrap().has_same_nodes(&back));
         assert_eq!(back.moves().len(), 0, "nothing was copied yet");
     }

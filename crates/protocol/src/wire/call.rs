@@ -37,9 +37,9 @@ pub trait NodeMethod: Method<Reply = Vec<NodeReply<Self::Report>>> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Effect {
-    /// It does not, and is retried like a get.
+    /// Read-only; retried like a get.
     Report,
-    /// It does, and is not retried after an unknown outcome.
+    /// Changes state; not retried after an unknown outcome.
     Command,
 }
 

@@ -9,7 +9,7 @@ use crate::directory::Presented;
 use crate::time::WallTime;
 use crate::topology::{KeyspaceSettings, SectionEdit};
 
-/// Something that not every released node understands. Numbers are never reused.
+/// A protocol capability that older releases may lack. Numbers are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Feature {
@@ -19,17 +19,17 @@ pub enum Feature {
     Traces = 1,
     /// Lists of revoked certificates.
     Revocations = 2,
-    /// Topologies that change: votes on the next epoch, and documents.
+    /// Topology changes: votes on the next epoch, and topology documents.
     Epochs = 3,
-    /// Data that moves to other nodes: topologies with owners, and messages about them.
+    /// Partition moves: topologies with recorded owners, and the related messages.
     Moves = 4,
-    /// Servers that come and go with the traffic: topologies with what was agreed about that.
+    /// Autoscaling, and topologies with its state.
     Scaling = 5,
-    /// Replicas in a new datacenter that copy from each other: which partitions one of them has copied.
+    /// Copying between the replicas of a new datacenter: queries for the partitions that a replica has already copied.
     CopiesNearby = 6,
-    /// Keyspaces whose keys lie in groups, and scans.
+    /// Keyspaces with grouped keys, and scans.
     Scans = 7,
-    /// Keyspaces that change: topologies with other settings, grants and dropped keyspaces; and lifetimes that are extended.
+    /// Topologies with changed keyspace settings, grants and dropped keyspaces; TTL extension.
     Keyspaces = 8,
     /// Votes on edits that contain [`Edit::Scatter`](crate::topology::Edit::Scatter).
     Scatter = 9,
@@ -73,14 +73,14 @@ pub enum Feature {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Features(pub u64);
 
-/// What a node says of itself first, and again whenever that changes.
+/// A node's handshake message, which it sends again whenever its state changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Introduction {
-    /// What it understands.
+    /// The features that it supports.
     pub features: Features,
     /// Its data directory.
     pub directory: Presented,
-    /// What its machine's clock says.
+    /// Its machine's wall-clock time.
     pub wall: WallTime,
 }
 
@@ -118,17 +118,17 @@ impl Feature {
 }
 
 impl Features {
-    /// None: what a node of commit `3dc9da8` understands beyond its own messages.
+    /// The empty set, as supported by a node of commit `3dc9da8`.
     pub const NONE: Self = Self(0);
 
-    /// Those of the first release that can be added to a running cluster: what every added node understands at least.
+    /// The features of the first release that could join a running cluster. Every added node supports at least these.
     pub const ADDED: Self = Self::NONE
         .with(Feature::Introductions)
         .with(Feature::Traces)
         .with(Feature::Revocations)
         .with(Feature::Epochs);
 
-    /// Those of this version.
+    /// The features of this release.
     pub const OWN: Self = Self::ADDED
         .with(Feature::Moves)
         .with(Feature::Scaling)
@@ -154,18 +154,18 @@ impl Features {
         .with(Feature::Feeds)
         .with(Feature::ReadBatches);
 
-    /// These, and `feature`.
+    /// Returns the set with `feature` added.
     #[must_use]
     pub const fn with(self, feature: Feature) -> Self {
         Self(self.0 | 1 << feature as u8)
     }
 
-    /// Whether `feature` is among them.
+    /// Whether the set contains `feature`.
     pub const fn has(self, feature: Feature) -> bool {
         self.0 >> feature as u8 & 1 == 1
     }
 
-    /// What both have.
+    /// The intersection of both sets.
     #[must_use]
     pub const fn common(self, other: Self) -> Self {
         Self(self.0 & other.0)
@@ -182,7 +182,7 @@ mod tests {
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");
-        // A later version knows more.
+        // A newer release has additional features.
         assert_eq!(Features(0x1fff_ffff).common(Features::OWN), Features::OWN);
         assert_eq!(Features(0x200_0000).common(Features::OWN), Features::NONE);
     }

@@ -85,9 +85,9 @@ impl Kind {
     }
 }
 
-/// A message that knows its family.
+/// A message type, associated with its frame kind.
 pub trait Message: Serialize + DeserializeOwned {
-    /// The family.
+    /// The kind of the frames that carry it.
     const KIND: Kind;
 
     /// Encodes the message, followed by `extensions`.
@@ -118,7 +118,8 @@ pub trait Message: Serialize + DeserializeOwned {
     }
 }
 
-/// The request id of messages that answer none. A [`Reply`] with it tells a client that the node stops: [`Failure::NotServing`].
+/// The request id of unsolicited messages. A [`Reply`] with this id tells a client that the node is shutting down:
+/// [`Failure::NotServing`].
 pub const NOTICE: u64 = 0;
 
 /// The frame header fields that the sender chooses.

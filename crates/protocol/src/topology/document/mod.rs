@@ -29,29 +29,29 @@ use super::{Node, Topology};
 use crate::codec::CodecError;
 use crate::limits::{DCS_MAX, NODES_MAX};
 
-/// What stands before everything else.
+/// The size of the version and the checksum.
 const HEADER_BYTES: usize = 9;
 
-/// Why bytes are no topology.
+/// An error from encoding or decoding a topology document.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DocumentError {
-    /// A later release has written it.
+    /// The version is unknown, probably from a newer release.
     #[error(
         "version {0} of a topology document is unknown; this release reads {oldest} to {newest}", oldest = released::VERSION, newest = sections::VERSION
     )]
     Version(u8),
-    /// They have changed since they were written.
+    /// The checksum does not match, or the document is truncated or malformed.
     #[error("the topology document is damaged")]
     Damaged,
-    /// They do not decode, or it is too large.
+    /// The body cannot be decoded, or is too large.
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// It breaks a rule.
+    /// The topology violates an invariant.
     #[error(transparent)]
     Invalid(#[from] TopologyInvalid),
 }
 
-/// The shape that is encoded.
+/// The serialized form of the nodes and their membership.
 #[derive(Serialize, Deserialize)]
 struct Document {
     topology: RawTopology,
@@ -65,7 +65,7 @@ impl Document {
 }
 
 impl Topology {
-    /// The whole topology in bytes.
+    /// Encodes the whole topology.
     ///
     /// # Errors
     /// [`DocumentError::Codec`] if it is too long for its version.
@@ -81,8 +81,8 @@ impl Topology {
         Ok(document.freeze())
     }
 
-    /// The whole topology but for what was agreed about scaling, and what has changed about keyspaces: clients of earlier releases do not
-    /// read that, and who may use a keyspace is no business of others.
+    /// Encodes the topology for clients, without scaling state, keyspace changes and later additions. Older clients cannot decode
+    /// those, and clients must not see each other's grants.
     ///
     /// # Errors
     /// As [`to_document`](Self::to_document).
@@ -90,7 +90,7 @@ impl Topology {
         Self { scaling: Arc::default(), ..self.for_operators() }.to_document()
     }
 
-    /// The whole topology but for what has changed about keyspaces, for operators: earlier releases do not read that.
+    /// Encodes the topology for operators, without keyspace changes and later additions, which older releases cannot decode.
     ///
     /// # Errors
     /// As [`to_document`](Self::to_document).
@@ -98,7 +98,7 @@ impl Topology {
         self.for_operators().to_document()
     }
 
-    /// What is left in version 3.
+    /// Returns a copy reduced to the state that version 3 can hold.
     fn for_operators(&self) -> Self {
         let mut told = Self {
             keyspaces: Arc::default(),
@@ -116,7 +116,7 @@ impl Topology {
             let nodes = u8::try_from(self.candidates(index).len()).unwrap_or(u8::MAX);
             dc.replication_factor = dc.replication_factor.min(nodes);
         }
-        // Room for the nodes that stand for empty datacenters.
+        // Leave room for the placeholder nodes of empty datacenters.
         if told.nodes.len() + DCS_MAX > NODES_MAX {
             told.drop_removed();
         }
@@ -124,8 +124,8 @@ impl Topology {
         told
     }
 
-    /// The nodes alone, in version 1, for clients of releases that never move data. These know no datacenter without a node and a
-    /// replica: one that has none gets a node without an address.
+    /// Encodes only the nodes, in version 1, for clients that predate data moves. They require a node and a replica in every
+    /// datacenter, so an empty one gets a placeholder node without an address.
     ///
     /// # Errors
     /// As [`to_document`](Self::to_document).
@@ -147,7 +147,7 @@ impl Topology {
         nodes.to_document()
     }
 
-    /// The topology in `document`.
+    /// Decodes and validates `document`.
     ///
     /// # Errors
     /// [`DocumentError`].

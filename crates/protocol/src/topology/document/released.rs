@@ -108,10 +108,10 @@ pub(super) fn decode(version: u8, rest: &[u8]) -> Result<Topology, DocumentError
     Ok(topology)
 }
 
-/// What comes before the owners.
+/// The parts that precede the owners in version 2.
 type WithOwners = (Document, FactorChanges, Aims);
 
-/// The same in version 5.
+/// The parts that precede the owners in version 5.
 type WithIntents = (((WithOwners, Scaling), KeyspaceChanges), Intents);
 
 /// The first part of a document of version 2 to 6.
@@ -138,7 +138,7 @@ fn decode_released(
     })
 }
 
-/// The two parts of a document with owners.
+/// Splits a body into its length-prefixed parts and the encoded owners.
 fn split(rest: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = rest.split_first_chunk()?;
     rest.split_at_checked(u32::from_le_bytes(*length) as usize)

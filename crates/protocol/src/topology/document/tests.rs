@@ -1,4 +1,4 @@
-//! The bytes of a document, and what is refused.
+//! Golden bytes of topology documents, and the rejection of invalid ones.
 
 use super::*;
 use crate::ballot::{Accepted, Ballot, Parent, Vote};
@@ -39,7 +39,7 @@ fn golden_bytes_of_a_document() {
     assert_eq!(Topology::from_document(&document), Ok(changed()));
 }
 
-/// One partition of two moves to a new node, and is joint. A keyspace is to have two replicas.
+/// A topology with one of two partitions in a joint move, and a keyspace changing to two replicas.
 fn moving() -> Topology {
     let add = |node: &str, address: &str| Edit::Add {
         node: name(node),

@@ -1,7 +1,6 @@
-//! From one epoch to the next: edits, and why one cannot be made.
+//! Topology edits, which produce the next epoch, and the errors that reject them.
 //!
-//! Pure, and the same on every node. Edits say what is to be, not how to get there, so that one that is repeated changes
-//! nothing.
+//! Applying edits is pure and gives the same result on every node. Edits describe the desired state, so they are idempotent.
 
 #[cfg(test)]
 mod tests;
@@ -26,13 +25,13 @@ pub enum Edit {
     Add {
         /// Its name.
         node: Name,
-        /// Its datacenter, which exists.
+        /// Its datacenter, which must exist.
         dc: Name,
         /// Its rack.
         rack: Name,
-        /// Where the others reach it, `host:port`.
+        /// Its address, as `host:port`.
         address: String,
-        /// Relative capacity in hundredths. With 0 the node holds no data, and coordinates requests. Others only for nodes with
+        /// Relative capacity in hundredths. With 0 the node holds no data and only coordinates requests. Any other value requires
         /// [`Feature::Moves`](crate::wire::Feature::Moves).
         capacity: u32,
     },
@@ -48,14 +47,14 @@ pub enum Edit {
         /// `host:port`.
         address: String,
     },
-    /// Notes which data directories nodes have.
+    /// Records the current data directories of these nodes.
     Directories(Vec<(NodeIndex, DirectoryVersion)>),
-    /// Changes how much data a node is to hold. This and what follows only for nodes with
+    /// Changes a node's share of the data. This and the following variants require
     /// [`Feature::Moves`](crate::wire::Feature::Moves).
     Weigh {
         /// Its name.
         node: Name,
-        /// Relative capacity in hundredths; with 0 it hands all of its data over.
+        /// Relative capacity in hundredths; 0 drains the node.
         capacity: u32,
     },
     /// Declares a node permanently lost. Its data is rebuilt from the remaining replicas.
@@ -65,15 +64,16 @@ pub enum Edit {
     },
     /// Starts joint quorums of the old and new owners of these partitions.
     Join(Vec<DcPartition>),
-    /// Only the new owners of these partitions count from now on. Each has been joint since the epoch beside it.
+    /// Completes these moves: quorums count only the new owners. Each partition is paired with the epoch in which it became
+    /// joint.
     Settle(Vec<(DcPartition, Epoch)>),
-    /// Only the old owners of these partitions count again.
+    /// Rolls back the joint phase of these moves: quorums count only the old owners again.
     TakeBack(Vec<(DcPartition, Epoch)>),
-    /// Changes how many replicas a keyspace has in each datacenter; in those that are missing it has none.
+    /// Changes a keyspace's replication factors. Datacenters that are not listed get no replicas.
     Replicate {
         /// The keyspace.
         keyspace: KeyspaceId,
-        /// Datacenters with the replicas that it is to have there.
+        /// The target replication factor of each datacenter.
         factors: Vec<(Name, u8)>,
     },
     /// Adds a datacenter. It has no nodes yet, and no keyspace has replicas there.
@@ -83,32 +83,31 @@ pub enum Edit {
     },
     /// Starts joint quorums of the current and next replicas of this keyspace.
     JoinKeyspace(KeyspaceId),
-    /// Only the next replicas of this keyspace count from now on. It has been joint since that epoch.
+    /// Completes the replication change that became joint in the given epoch: quorums count only the new replicas.
     SettleKeyspace(KeyspaceId, Epoch),
-    /// Only the present replicas of this keyspace count again.
+    /// Rolls back the joint phase of a keyspace: quorums count only the current replicas again.
     TakeBackKeyspace(KeyspaceId, Epoch),
     /// Pauses data transfers. Partitions with joint quorums still complete their move.
     Pause,
     /// Resumes data transfers.
     Resume,
-    /// Gives nodes the shares that they had in an earlier epoch. Nodes that came later hand their data over.
+    /// Restores the node capacities of an earlier epoch. Nodes added since then are drained.
     Revert {
-        /// That epoch.
+        /// The epoch whose capacities to restore.
         to: Epoch,
     },
-    /// Changes how a datacenter scales with its traffic. Only for nodes with
-    /// [`Feature::Scaling`](crate::wire::Feature::Scaling).
+    /// Changes a datacenter's autoscaling state. Requires [`Feature::Scaling`](crate::wire::Feature::Scaling).
     Scale {
         /// The datacenter.
         dc: Name,
-        /// What changes.
+        /// The change to apply.
         edit: ScaleEdit,
     },
     /// Changes a keyspace that exists. Only for nodes with [`Feature::Keyspaces`](crate::wire::Feature::Keyspaces).
     Keyspace {
         /// The keyspace.
         keyspace: KeyspaceId,
-        /// What changes.
+        /// The change to apply.
         edit: KeyspaceEdit,
     },
     /// Plans the moves that the other edits cause with [`Handing::Scattered`]. It is an edit because every node must compute
@@ -119,7 +118,7 @@ pub enum Edit {
 }
 
 impl Edit {
-    /// Whether it may have other nodes hold data: only nodes with [`Feature::Moves`](crate::wire::Feature::Moves) understand that.
+    /// Whether the edit can move data between nodes, and therefore requires [`Feature::Moves`](crate::wire::Feature::Moves).
     pub fn moves_data(&self) -> bool {
         match self {
             Self::Add { capacity, .. } => *capacity > 0,
@@ -147,13 +146,13 @@ impl Edit {
     }
 }
 
-/// Why a change cannot be made: what was found, and what to do.
+/// The reason why a change was rejected, with a suggested fix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{found}; {fix}")]
 pub struct Refusal {
-    /// What is in the way.
+    /// The problem.
     pub found: String,
-    /// What helps.
+    /// The suggested fix.
     pub fix: String,
 }
 
@@ -164,7 +163,7 @@ impl Refusal {
 }
 
 impl Topology {
-    /// What a cluster of this release makes of `edits`: the node that proposes them adds [`Edit::Scatter`] and some
+    /// Predicts the result of proposing `edits` in this release, where the proposer adds [`Edit::Scatter`] and some
     /// [`InternalEdit`]s. All nodes are assumed to be alive.
     ///
     /// # Errors
@@ -179,7 +178,8 @@ impl Topology {
         self.after(&[edits, &added].concat())
     }
 
-    /// The next epoch, with these edits made. Cost: where other nodes are to hold data, that of ten [`assign`](crate::placement::assign)s.
+    /// Applies `edits` and returns the next epoch. If placement changes, this costs as much as ten calls of
+    /// [`assign`](crate::placement::assign).
     ///
     /// # Errors
     /// [`Refusal`] of the first edit that cannot be made.
@@ -200,7 +200,7 @@ impl Topology {
             );
             return Err(Refusal::new(found, "repeat this in some seconds, while all nodes run"));
         }
-        // No node could read it, not even those that have decided on it, after a restart.
+        // After a restart no node could load an invalid topology, not even the voters that chose it.
         if let Some(rule) = broken_rule(&next) {
             return Err(Refusal::new(
                 format!("the topology would break a rule: {rule}"),
@@ -212,7 +212,7 @@ impl Topology {
         Ok(next)
     }
 
-    /// The same, but without a plan for the data: it tells which nodes there are, at once.
+    /// Like `after`, but plans no moves. A cheap way to find out which nodes the next epoch has.
     ///
     /// # Errors
     /// [`Refusal`] of the first edit that cannot be made.
@@ -225,7 +225,7 @@ impl Topology {
         Ok(next)
     }
 
-    /// Whether `other` says the same of all nodes, and of where data is, whatever its epoch.
+    /// Whether `other` has the same nodes, placement and settings, ignoring the epoch and the voters.
     pub fn has_same_nodes(&self, other: &Self) -> bool {
         self.nodes == other.nodes
             && self.membership.members == other.membership.members
@@ -340,14 +340,14 @@ impl Topology {
         }
     }
 
-    /// Why there is no edit of a node called `name`.
+    /// The error for an unknown node name.
     pub(crate) fn unknown(&self, name: &Name) -> Refusal {
         let known: Vec<&str> = self.present().map(|(_, node)| node.name.as_str()).collect();
         let fix = fix_for_unknown(name.as_str(), known);
         Refusal::new(format!("there is no node `{name}`"), fix)
     }
 
-    /// Why there is no edit in a datacenter called `name`.
+    /// The error for an unknown datacenter name.
     pub(crate) fn unknown_dc(&self, name: &Name) -> Refusal {
         let known = self.dcs.iter().map(|dc| dc.name.as_str());
         let fix = fix_for_unknown(name.as_str(), known);

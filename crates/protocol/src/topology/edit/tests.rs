@@ -1,4 +1,4 @@
-//! What each edit does and refuses, and what clients see of the result.
+//! The effect and validation of each edit, and the client's view of the result.
 
 use super::*;
 use crate::codec;
@@ -69,7 +69,7 @@ fn voters_with_new_directories_have_no_majority() {
         (&[0, 0, 0, 0, 0][..], false),
         (&[1, 1, 0, 0, 0], false),
         (&[1, 1, 0, 0, 1], true),
-        // What is not known may be as it was.
+        // An unknown directory is assumed to be unchanged.
         (&[1, 1], false),
     ] {
         assert_eq!(named.has_forgotten(&having(generations)), expected, "{generations:?}");

@@ -1,14 +1,15 @@
-//! Keyspaces whose replication factors are others than in their definitions, or are to be.
+//! Changes to the replication factors of existing keyspaces.
 //!
-//! 1. An edit names the factors that a keyspace is to have. Its next replicas copy the data, and count for nothing yet.
-//! 2. Then the keyspace is *joint* for some seconds: levels are met among the present replicas and among the next ones.
-//! 3. Then it is *settled*: only the next ones count. Until then the change can be taken back.
+//! 1. An edit sets the target factors. The new replicas copy the data, but do not count toward quorums yet.
+//! 2. The keyspace is *joint* for a few seconds: a request must meet its consistency level in both the current and the new
+//!    replica set.
+//! 3. The change is *settled*: only the new set counts. Until then it can be rolled back.
 //!
-//! A partition moves in the same steps (`owners.rs`). But there rows keep their length, and here they do not.
+//! A partition move has the same phases (`owners`), but keeps the number of replicas.
 //!
 //! Invariants
 //! - While a keyspace is joint, no partition and no other keyspace is: a request counts two sets of replicas at most.
-//! - What was planned before a keyspace became joint is refused for good once it has settled ([`Topology::factor_floor`]).
+//! - Once a change has settled, requests planned before its joint phase are always rejected ([`Topology::factor_floor`]).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,29 +23,29 @@ use crate::ids::{DEFAULT_KEYSPACE_ID, DcIndex, Epoch, KeyspaceId, Name};
 use crate::limits::REPLICATION_FACTOR_MAX;
 use crate::topology::digest::Canonical;
 
-/// Replicas by datacenter; there are none where it is missing.
+/// Replication factors by datacenter. A datacenter without an entry has no replicas.
 pub type Factors = BTreeMap<DcIndex, u8>;
 
-/// The factors that a keyspace is to have.
+/// A pending change of a keyspace's replication factors.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NextFactors {
-    /// These.
+    /// The target factors.
     pub factors: Factors,
-    /// Since when levels are met among both; `None` while data is copied.
+    /// The epoch in which the joint phase began; `None` while data is being copied.
     pub joint: Option<Epoch>,
 }
 
 /// The factors of one keyspace.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct KeyspaceFactors {
-    /// Those that count; `None` for those of its definition.
+    /// The factors in effect; `None` if those of the definition apply.
     now: Option<Factors>,
     next: Option<NextFactors>,
-    /// What was planned before is refused.
+    /// Requests planned before this epoch are rejected.
     floor: Epoch,
 }
 
-/// The factors of all keyspaces for which they were ever changed.
+/// The factors of every keyspace whose replication was ever changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FactorChanges(BTreeMap<KeyspaceId, KeyspaceFactors>);
 
@@ -53,7 +54,7 @@ impl FactorChanges {
         self.0.is_empty()
     }
 
-    /// Adds them to a digest. A topology without any keeps the digest that it had before there were changes.
+    /// Adds the changes to a digest. Adds nothing if there are none, so that the digest matches that of older releases.
     pub(super) fn describe(&self, canonical: &mut Canonical) {
         let describe_factors = |canonical: &mut Canonical, factors: Option<&Factors>| {
             canonical.number(factors.map_or(0, |factors| factors.len() as u64));
@@ -72,27 +73,27 @@ impl FactorChanges {
 }
 
 impl Topology {
-    /// Whether any keyspace has, or had, other factors than in its definition.
+    /// Whether the replication factors of any keyspace were ever changed.
     pub fn has_changed_factors(&self) -> bool {
         !self.factors.is_empty()
     }
 
-    /// The factors of a keyspace that count, if they are not those of its definition.
+    /// The factors in effect for a keyspace, or `None` if those of its definition apply.
     pub fn factors_of(&self, keyspace: KeyspaceId) -> Option<&Factors> {
         self.factors.0.get(&keyspace)?.now.as_ref()
     }
 
-    /// The factors that a keyspace is to have, if they are to change.
+    /// The pending replication change of a keyspace, if any.
     pub fn next_factors(&self, keyspace: KeyspaceId) -> Option<&NextFactors> {
         self.factors.0.get(&keyspace)?.next.as_ref()
     }
 
-    /// The keyspaces whose factors are to change.
+    /// All keyspaces with a pending replication change.
     pub fn factor_changes(&self) -> impl Iterator<Item = (KeyspaceId, &NextFactors)> {
         self.factors.0.iter().filter_map(|(id, factors)| Some((*id, factors.next.as_ref()?)))
     }
 
-    /// The epoch before which no request for a keyspace counts that was planned then.
+    /// Requests for `keyspace` are rejected if they were planned before the returned epoch.
     pub fn factor_floor(&self, keyspace: KeyspaceId) -> Epoch {
         self.factors.0.get(&keyspace).map_or(Epoch::default(), |factors| factors.floor)
     }
@@ -105,7 +106,7 @@ impl Topology {
         told
     }
 
-    /// Has a keyspace get other factors. Those that it has end a change that is under way.
+    /// Sets a keyspace's target factors. Requesting the factors already in effect cancels a pending change.
     pub(super) fn replicate(
         &mut self,
         keyspace: KeyspaceId,
@@ -144,7 +145,7 @@ impl Topology {
         Ok(())
     }
 
-    /// Has levels met among the present and the next replicas of a keyspace from now on, unless something else is joint.
+    /// Starts the joint phase of a keyspace, unless a partition or keyspace is already joint.
     pub(super) fn join_keyspace(&mut self, keyspace: KeyspaceId) {
         let epoch = self.epoch;
         assert!(epoch > Epoch(1), "the founding file changes no factors");

@@ -1,4 +1,4 @@
-//! Steps of a change, what is refused, and which of them exclude each other.
+//! The phases of a replication change, its validation, and the mutual exclusion of joint phases.
 
 use super::*;
 use crate::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace, KeyspaceMap};
@@ -42,7 +42,7 @@ fn a_change_goes_through_its_steps() {
     assert_eq!(joint.next_factors(ID).unwrap().joint, Some(since));
     assert_eq!(factor(&joint), 3, "both count, and the present ones are these");
 
-    // What was said of another attempt does not count.
+    // An edit for another attempt is ignored.
     let other = Edit::SettleKeyspace(ID, Epoch(since.0 - 1));
     assert!(joint.after(&[other]).unwrap().has_same_nodes(&joint));
     let back = after(&joint, Edit::TakeBackKeyspace(ID, since));
@@ -63,7 +63,7 @@ fn the_numbers_from_before_take_a_change_back() {
     assert_eq!(factor(&two), 2);
     let changing = after(&two, replicate(3));
     assert!(after(&changing, replicate(2)).has_same_nodes(&two));
-    // Another aim begins anew.
+    // A different target restarts the change.
     let joint = after(&changing, Edit::JoinKeyspace(ID));
     let other = after(&joint, replicate(1));
     assert_eq!(other.next_factors(ID).unwrap().joint, None);

@@ -1,15 +1,15 @@
-//! What was decided about keyspaces after they were created: other settings, who may use them, and which were dropped.
+//! The mutable state of keyspaces: changed settings, grants and drops.
 //!
-//! A definition never changes, and nodes learn it from each other (`keyspace`). What does change is a part of the topology: a node
-//! that was away cannot bring back what was before, because its epoch is an older one.
+//! Keyspace definitions are immutable and spread from node to node (`keyspace`). Mutable state is part of the topology, so a node
+//! that was offline cannot reintroduce stale state: its epoch is older.
 //!
 //! 1. In use: clients reach a keyspace by its name.
-//! 2. Dropped: it has no name, and its data stays until a moment that was set. Until then it can be restored.
+//! 2. Dropped: its name no longer resolves. Its data is retained until a set time, and it can be restored until then.
 //! 3. Erased: it has no replicas any more, so that every node drops its records (`crates/node/src/control/rebalance/cleanup.rs`).
 //!
 //! Invariants
 //! - The `default` keyspace is never dropped.
-//! - A keyspace that was ever granted to a client stays closed to others until it is opened: taking the last grant back opens nothing.
+//! - After its first grant, a keyspace stays closed until it is explicitly opened. Revoking the last grant does not open it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub enum Right {
 }
 
 impl Right {
-    /// The word for it in commands and reports.
+    /// The name used in commands and reports.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -78,8 +78,8 @@ impl KeyspaceEdit {
 }
 
 impl Edit {
-    /// Whether it changes a keyspace that exists: only nodes with [`Feature::Keyspaces`](crate::wire::Feature::Keyspaces)
-    /// understand that.
+    /// Whether the edit changes an existing keyspace, and therefore requires
+    /// [`Feature::Keyspaces`](crate::wire::Feature::Keyspaces).
     pub fn changes_keyspace(&self) -> bool {
         matches!(self, Self::Keyspace { .. } | Self::Internal(InternalEdit::Settings { .. }))
     }
@@ -91,60 +91,61 @@ enum Stage {
     #[default]
     InUse,
     Dropped {
-        /// The epoch that took it away.
+        /// The epoch in which it was dropped.
         since: Epoch,
-        /// How long its data stays.
+        /// The time until which its data is retained.
         until: WallTime,
     },
     Erased,
 }
 
-/// A lifetime that replaces that of the definition.
+/// A default TTL that overrides that of the definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Lifetime {
     Unlimited,
     Limited(Duration),
 }
 
-/// What was changed about one keyspace; `None` is as in its definition.
+/// The overrides of one keyspace. Where a field is `None`, the definition applies.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Changed {
     stage: Stage,
     name: Option<Name>,
     ttl: Option<Lifetime>,
     record_bytes_max: Option<u32>,
-    /// By the name in a client's certificate. `None` is open to all of them.
+    /// Grants by client name; `None` if the keyspace is open to all clients.
     grants: Option<BTreeMap<Name, Right>>,
 }
 
-/// What was changed about all keyspaces.
+/// The overrides of all keyspaces.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct KeyspaceChanges(BTreeMap<KeyspaceId, Changed>);
 
-/// A keyspace that was dropped, with its data.
+/// A dropped keyspace whose data is still retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Dropped {
-    /// The epoch that took it away.
+    /// The epoch in which it was dropped.
     pub since: Epoch,
-    /// How long its data stays.
+    /// The time until which its data is retained.
     pub until: WallTime,
 }
 
 impl Topology {
-    /// Adds them to a digest. A topology without any keeps the digest that it had before there were such changes.
+    /// Adds the keyspace changes to a digest. Adds nothing if there are none, so that the digest matches that of older releases.
     pub(super) fn describe_keyspaces(&self, canonical: &mut Canonical) {
         if !self.keyspaces.0.is_empty() {
-            // Its encoding is a released format. What is too long for it cannot be stored either.
+            // The encoding is a stable format. Ignoring an error is safe: state that is too large to encode cannot be stored
+            // either.
             canonical.bytes(&codec::encode(&*self.keyspaces).unwrap_or_default());
         }
     }
 
-    /// Whether anything was decided about keyspaces that exist.
+    /// Whether any keyspace was changed after its creation.
     pub fn has_changed_keyspaces(&self) -> bool {
         !self.keyspaces.0.is_empty()
     }
 
-    /// Whether both say the same of keyspaces.
+    /// Whether both topologies have the same keyspace changes and settings.
     pub fn has_same_keyspaces(&self, other: &Self) -> bool {
         self.keyspaces == other.keyspaces && self.settings == other.settings
     }
@@ -153,7 +154,7 @@ impl Topology {
         self.keyspaces.0.get(&keyspace)
     }
 
-    /// Whether clients reach a keyspace.
+    /// Whether a keyspace is neither dropped nor erased.
     pub fn is_in_use(&self, keyspace: KeyspaceId) -> bool {
         self.changed(keyspace).is_none_or(|changed| changed.stage == Stage::InUse)
     }
@@ -173,7 +174,7 @@ impl Topology {
         self.changed(keyspace).is_some_and(|changed| changed.stage == Stage::Erased)
     }
 
-    /// Whether the data of any keyspace is given up.
+    /// Whether any keyspace has been erased.
     pub fn has_erased(&self) -> bool {
         self.keyspaces.0.values().any(|changed| changed.stage == Stage::Erased)
     }
@@ -186,7 +187,7 @@ impl Topology {
         })
     }
 
-    /// The name of a keyspace, if it is another one than in its definition. A dropped keyspace still has the last one.
+    /// The name that overrides the one in the keyspace's definition, if any. A dropped keyspace keeps its last name.
     pub fn name_of(&self, keyspace: KeyspaceId) -> Option<&Name> {
         self.changed(keyspace)?.name.as_ref()
     }
@@ -211,7 +212,7 @@ impl Topology {
             || self.keyspaces.0.values().any(|changed| changed.grants.is_some())
     }
 
-    /// Who may use a keyspace; `None` if every client certificate may.
+    /// The grants of a keyspace; `None` if it is open to all clients.
     pub fn grants_of(&self, keyspace: KeyspaceId) -> Option<&BTreeMap<Name, Right>> {
         static NO_GRANTS: BTreeMap<Name, Right> = BTreeMap::new();
         match self.changed(keyspace) {
@@ -270,7 +271,7 @@ impl Topology {
         Ok(())
     }
 
-    /// Whether what was changed can be.
+    /// Whether all keyspace changes are valid.
     pub(super) fn has_legal_keyspaces(&self) -> bool {
         let is_legal = |(id, changed): (&KeyspaceId, &Changed)| {
             let is_kept = *id != DEFAULT_KEYSPACE_ID || changed.stage == Stage::InUse;

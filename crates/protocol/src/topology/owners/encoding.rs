@@ -1,4 +1,4 @@
-//! Owners in bytes: the last part of a topology document of version 2, and what a digest covers.
+//! The encoding of partition owners. It ends a topology document of version 2, and is also the input to the digest.
 //!
 //! ```text
 //! size field            all integers little-endian
@@ -14,7 +14,7 @@
 //!    8 epoch in which it became joint; 0 while it is copied
 //!    1 rows
 //!    … per row: 1 byte replication factor, then 2 bytes for each replica
-//!    4 owners that are gone for good
+//!    4 permanently lost owners
 //!    … 2 bytes for each, ascending
 //!    4 partitions that have replaced one of those
 //!    … 1 byte datacenter, 4 partition, 8 epoch for each, ascending
@@ -33,7 +33,7 @@ use crate::topology::Topology;
 use crate::topology::digest::Canonical;
 
 impl Owners {
-    /// Appends them to `out`.
+    /// Appends the encoded owners to `out`.
     pub(in crate::topology) fn encode(&self, out: &mut impl BufMut) {
         out.put_u32_le(count(self.tables.len()));
         for ((dc, factor), table) in &self.tables {
@@ -63,7 +63,7 @@ impl Owners {
         }
     }
 
-    /// Reads owners that fill `bytes`; `None` if these are none. Whether their nodes exist is not checked.
+    /// Decodes all of `bytes`; `None` if they are malformed. Does not check that the nodes exist.
     pub(in crate::topology) fn decode(mut bytes: &[u8], partitions: Partitions) -> Option<Self> {
         let from = &mut bytes;
         let mut tables = BTreeMap::new();
@@ -100,7 +100,7 @@ impl Owners {
         from.is_empty().then(|| Self::new(tables, moves, lost, floors))
     }
 
-    /// The same owners under other numbers.
+    /// Returns a copy with every node index mapped through `renumber`.
     pub(in crate::topology) fn renumbered(
         &self,
         partitions: Partitions,
@@ -117,7 +117,7 @@ impl Owners {
         Self::new(tables.collect(), moves, lost, self.floors.clone())
     }
 
-    /// Adds them to a digest. Topologies without any keep the digest that they had before there were owners.
+    /// Adds the owners to a digest. Adds nothing if none are recorded, so that the digest matches that of older releases.
     pub(in crate::topology) fn describe(&self, canonical: &mut Canonical) {
         if !self.is_empty() {
             let mut encoded = Vec::new();

@@ -1,15 +1,15 @@
-//! Who holds each partition, once nodes that hold data have come or gone: the owners that count, and those that follow them.
+//! The current and future owners of each partition, recorded once placement has changed.
 //!
-//! 1. As long as the data is where the topology file puts it, there is nothing here: every node computes the owners from the
-//!    topology (`tables.rs`).
-//! 2. The first edit that changes who is to hold data writes the present owners down, for every replication factor that a
-//!    keyspace may have, and what each partition changes to ([`Move`]).
-//! 3. A partition is *copied* to its new owners, which count for nothing yet. Then it is *joint*: levels are met among the old
-//!    owners and among the new ones. Then it is *settled*: only the new ones count. Until then it can be taken back.
+//! 1. While the initial placement applies, nothing is recorded: every node computes the owners from the topology (`tables.rs`).
+//! 2. The first edit that changes placement records the current owners for every possible replication factor, and a [`Move`] for
+//!    each affected partition.
+//! 3. A partition is *copied* to its new owners, which do not count toward quorums yet. It then becomes *joint*: a request must
+//!    meet its consistency level among both the old and the new owners. Finally it is *settled*: only the new owners count. Until
+//!    then the move can be rolled back.
 //!
 //! Invariants
 //! - A move replaces owners one for one ([`Handover`]), so that a row keeps its length.
-//! - An edit of a joint partition names the epoch in which it became joint: what was said of an earlier attempt does not count.
+//! - An edit of a joint partition names the epoch in which it became joint, so edits for an earlier attempt are ignored.
 
 mod encoding;
 #[cfg(test)]
@@ -29,21 +29,21 @@ use crate::token::Partition;
 /// A partition in one datacenter.
 pub type DcPartition = (DcIndex, Partition);
 
-/// One owner that follows another.
+/// The replacement of one owner by another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Handover {
-    /// Who leaves.
+    /// The old owner.
     pub from: NodeIndex,
-    /// Who comes.
+    /// The new owner.
     pub to: NodeIndex,
 }
 
-/// How a partition changes its owners.
+/// A pending change of a partition's owners.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Move {
-    /// The next owners by replication factor, where they are others.
+    /// The new owners, for each replication factor at which they differ from the current ones.
     pub(super) rows: BTreeMap<u8, Vec<NodeIndex>>,
-    /// Since when levels are met among both; `None` while it is copied.
+    /// The epoch in which the joint phase began; `None` while data is being copied.
     pub(super) joint: Option<Epoch>,
 }
 
@@ -54,22 +54,22 @@ impl Move {
     }
 }
 
-/// The owners that were written down, and what changes.
+/// The recorded owners and the pending moves.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Owners {
     /// By datacenter and replication factor.
     pub(super) tables: BTreeMap<(DcIndex, u8), Arc<Table>>,
     pub(super) moves: BTreeMap<DcPartition, Move>,
-    /// Owners that are gone for good: who follows them has to ask the others.
+    /// Permanently lost owners. Their successors must copy from the remaining replicas.
     pub(super) lost: BTreeSet<NodeIndex>,
-    /// Partitions that have replaced a lost owner, and the epoch before which no plan counts any more: a put that counted that owner
-    /// may be missing at the others.
+    /// For each partition that replaced a lost owner, the oldest epoch in which an acceptable request can have been planned. An
+    /// older put may have counted the lost owner, and be missing from the other replicas.
     pub(super) floors: BTreeMap<DcPartition, Epoch>,
-    /// Every node in a row: follows from the others.
+    /// All current and future owners, derived from `tables` and `moves`.
     holders: BTreeSet<NodeIndex>,
 }
 
-/// In short: a table has thousands of rows.
+/// Prints only counts, because a table has thousands of rows.
 impl fmt::Debug for Owners {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} tables, {} moves", self.tables.len(), self.moves.len())
@@ -77,7 +77,6 @@ impl fmt::Debug for Owners {
 }
 
 impl Owners {
-    /// These tables and moves.
     pub(super) fn new(
         tables: BTreeMap<(DcIndex, u8), Arc<Table>>,
         moves: BTreeMap<DcPartition, Move>,
@@ -89,7 +88,7 @@ impl Owners {
         owners
     }
 
-    /// Whether nothing was written down.
+    /// Whether no owners are recorded.
     pub(super) fn is_empty(&self) -> bool {
         self.tables.is_empty()
     }
@@ -120,7 +119,7 @@ impl Owners {
         handovers.any(|handover| self.lost.contains(&handover.from))
     }
 
-    /// Plans how the owners in `dc` change from those of `before` to what fits the nodes of `after`.
+    /// Plans the moves in `dc` from the placement of `before` to a placement on the nodes of `after`.
     fn plan(&mut self, before: &Topology, after: &Topology, dc: DcIndex, handing: Handing) {
         let (old, new) = (before.candidates(dc), after.candidates(dc));
         let most =
@@ -147,7 +146,7 @@ impl Owners {
                     continue;
                 }
                 if next.iter().all(|node| row.contains(node)) {
-                    // Another order moves no data.
+                    // Reordering the same owners moves no data.
                     Arc::make_mut(table).set_row(partition, next);
                     continue;
                 }
@@ -159,33 +158,33 @@ impl Owners {
 }
 
 impl Topology {
-    /// Whether any owners differ from what the nodes of the topology and the definitions of keyspaces give by themselves, or may.
+    /// Whether placement may differ from the one computed from the nodes and keyspace definitions alone.
     pub fn has_moved(&self) -> bool {
         !self.owners.is_empty() || self.has_changed_factors() || self.has_erased()
     }
 
-    /// The owners of `dc` at a replication factor, if they were written down.
+    /// The recorded owners of `dc` at a replication factor, if any.
     pub(super) fn owners(&self, dc: DcIndex, factor: u8) -> Option<&Arc<Table>> {
         self.owners.tables.get(&(dc, factor))
     }
 
-    /// The partitions that change their owners.
+    /// All pending moves.
     pub fn moves(&self) -> impl ExactSizeIterator<Item = (DcPartition, &Move)> {
         self.owners.moves.iter().map(|(place, next)| (*place, next))
     }
 
-    /// Whether a partition changes its owners in some datacenter, or some keyspace the number of its replicas.
+    /// Whether `partition` is moving in any datacenter, or any keyspace has a pending replication change.
     pub fn is_moving(&self, partition: Partition) -> bool {
         self.factor_changes().next().is_some()
             || self.dc_indices().any(|dc| self.owners.moves.contains_key(&(dc, partition)))
     }
 
-    /// How a partition changes its owners, if it does.
+    /// The pending move of `place`, if any.
     pub fn move_of(&self, place: DcPartition) -> Option<&Move> {
         self.owners.moves.get(&place)
     }
 
-    /// Who follows whom at `place`, for keyspaces of that replication factor; none if nothing changes for them.
+    /// The pending handovers of `place` for keyspaces with this replication factor.
     pub fn handovers(&self, place: DcPartition, factor: u8) -> Vec<Handover> {
         match self.owners.moves.get(&place) {
             Some(next) => self.owners.handovers(place, factor, next),
@@ -193,7 +192,7 @@ impl Topology {
         }
     }
 
-    /// The same where levels are met among both; none while they are copied.
+    /// Like `handovers`, but empty unless the move is in its joint phase.
     pub fn joint_handovers(&self, place: DcPartition, factor: u8) -> Vec<Handover> {
         match self.move_of(place).and_then(Move::joint) {
             Some(_) => self.handovers(place, factor),
@@ -201,22 +200,22 @@ impl Topology {
         }
     }
 
-    /// Whether the owner at `index` is gone for good.
+    /// Whether the owner at `index` was declared permanently lost.
     pub fn is_lost(&self, index: NodeIndex) -> bool {
         self.owners.lost.contains(&index)
     }
 
-    /// Whether an owner of `place` that is gone for good gets a successor. That one copies from the owners in all datacenters.
+    /// Whether the move of `place` replaces a lost owner. If so, the successor copies from the owners in all datacenters.
     pub fn replaces_lost(&self, place: DcPartition) -> bool {
         self.owners.replaces_lost(place)
     }
 
-    /// Notes that an owner is gone for good.
+    /// Marks an owner as permanently lost.
     pub(super) fn lose(&mut self, index: NodeIndex) {
         Arc::make_mut(&mut self.owners).lost.insert(index);
     }
 
-    /// Drops the tables of `dc` for more replicas than it has nodes with a share.
+    /// Drops the tables of `dc` whose replication factor exceeds its number of nodes with a nonzero capacity.
     pub(super) fn drop_oversized_tables(&mut self, dc: DcIndex) {
         let nodes = self.candidates(dc).len();
         let owners = Arc::make_mut(&mut self.owners);
@@ -224,14 +223,14 @@ impl Topology {
         owners.note_holders();
     }
 
-    /// Notes that an owner is not gone for good after all.
+    /// Clears an owner's lost mark.
     pub(super) fn find(&mut self, index: NodeIndex) {
         if self.is_lost(index) {
             Arc::make_mut(&mut self.owners).lost.remove(&index);
         }
     }
 
-    /// Everybody who owns `place` now or soon, whatever the replication factor.
+    /// All current and future owners of `place`, at any replication factor.
     pub fn owners_of(&self, place: DcPartition) -> BTreeSet<NodeIndex> {
         let (dc, partition) = place;
         let tables = self.owners.tables.iter().filter(|((of, _), _)| *of == dc);
@@ -239,19 +238,19 @@ impl Topology {
         present.chain(self.newcomers(place)).collect()
     }
 
-    /// Everybody who comes to `place`, whatever the replication factor.
+    /// The nodes that are becoming owners of `place`, at any replication factor.
     pub fn newcomers(&self, place: DcPartition) -> BTreeSet<NodeIndex> {
         let Some(next) = self.owners.moves.get(&place) else { return BTreeSet::new() };
         let factors = next.rows.keys();
         factors.flat_map(|&factor| self.handovers(place, factor)).map(|of| of.to).collect()
     }
 
-    /// Whether `node` may carry out a request for `place` that was planned in the epoch `planned`, for a keyspace with that
-    /// replication factor. `sealed` is the joint epoch since which it refuses older ones, if it does.
+    /// Whether `node` may execute a request for `place` that was planned in the epoch `planned`, for a keyspace with this
+    /// replication factor. If the node has sealed the partition, `sealed` is the joint epoch before which it rejects plans.
     ///
-    /// The node that plans may be far behind. What it counts must stand among the owners of today:
-    /// - a new owner answers only for those who know that it does not count alone yet;
-    /// - an old one that has handed everything over, only for those who ask the new one, too.
+    /// The coordinator's topology may be stale, but its quorum must be valid among the current owners:
+    /// - a new owner serves only coordinators that know that the partition is joint;
+    /// - an old owner that has completed its handover serves only coordinators that also contact the new owner.
     pub fn admits(
         &self,
         node: NodeIndex,
@@ -259,19 +258,19 @@ impl Topology {
         planned: Epoch,
         sealed: Option<Epoch>,
     ) -> bool {
-        // Who plans by a later topology knows better; and where nothing ever moved, all know the same.
+        // Trust a coordinator with a newer topology. If nothing has ever moved, all epochs have the same owners.
         if self.owners.is_empty() || planned > self.epoch || seeded_bug(Mutant::StalePlanAccepted) {
             return true;
         }
         debug_assert!(sealed.is_none_or(|since| since <= self.epoch), "a seal names a known epoch");
-        // A quorum of all datacenters may have counted an owner that is lost in another one.
+        // A cluster-wide quorum may have counted a lost owner in another datacenter.
         let mut floors = self.dc_indices().filter_map(|dc| self.owners.floors.get(&(dc, place.1)));
         if floors.any(|floor| planned < *floor) {
             return false;
         }
         let is_owner = match self.owners(place.0, factor) {
             Some(table) => table.row(place.1).contains(&node),
-            // Of a keyspace that came later than the last change.
+            // No recorded table: the keyspace was created after the last placement change.
             None => return true,
         };
         let joint = self.move_of(place).and_then(Move::joint);
@@ -284,8 +283,8 @@ impl Topology {
         }
     }
 
-    /// Whether `node` has handed `place` over, for keyspaces with that replication factor: what it takes from now on does not reach
-    /// the new owner. `sealed` is as for [`admits`](Self::admits).
+    /// Whether `node` has handed `place` over at this replication factor, so that writes it accepts now would not reach the new
+    /// owner. `sealed` is as for [`admits`](Self::admits).
     pub fn has_handed_over(
         &self,
         node: NodeIndex,
@@ -301,17 +300,17 @@ impl Topology {
         leaves && joint.is_some() && joint == sealed
     }
 
-    /// Whether the node at `index` is in the row of a partition, now or soon.
+    /// Whether the node at `index` is a recorded current or future owner of any partition.
     pub(super) fn owns(&self, index: NodeIndex) -> bool {
         self.owners.holders.contains(&index)
     }
 
-    /// Plans moves wherever other nodes are to hold data than `before`. What is joint is taken back: it begins again.
+    /// Replans the moves of every datacenter whose candidates differ from `before`. Its joint moves return to the copy phase.
     pub(super) fn plan_moves(&mut self, before: &Self, handing: Handing) {
         let changed: Vec<DcIndex> =
             self.dc_indices().filter(|&dc| self.candidates(dc) != before.candidates(dc)).collect();
         if changed.is_empty() {
-            // A node without partitions is no lost owner. Its document would not say so, and have another digest.
+            // A node without partitions must not stay marked as lost: decoding drops the mark, which would change the digest.
             if !self.owners.lost.is_subset(&self.owners.holders) {
                 Arc::make_mut(&mut self.owners).note_holders();
             }
@@ -326,11 +325,11 @@ impl Topology {
         self.owners = Arc::new(owners);
     }
 
-    /// Has levels met among old and new owners of `places` from now on.
+    /// Starts the joint phase of `places`.
     pub(super) fn join_owners(&mut self, places: &[DcPartition]) {
         let epoch = self.epoch;
         assert!(epoch > Epoch(1), "the founding file has no moves");
-        // A request counts two sets of replicas at most. The next attempt comes soon.
+        // A request can count at most two replica sets. The edit will be retried shortly.
         if self.is_keyspace_joint() {
             return;
         }
@@ -342,7 +341,7 @@ impl Topology {
         }
     }
 
-    /// Ends moves: from now on only the new owners count, or only the old ones.
+    /// Ends the joint phase of these moves, by settling them or rolling them back.
     pub(super) fn end_moves(&mut self, joint: &[(DcPartition, Epoch)], end: MoveEnd) {
         let owners = Arc::make_mut(&mut self.owners);
         for (place, since) in joint {
@@ -370,11 +369,11 @@ impl Topology {
     }
 }
 
-/// How a joint partition goes on.
+/// The outcome of a joint phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MoveEnd {
-    /// Its new owners have all that the old ones had.
+    /// The new owners have all the data and take over.
     Settled,
-    /// It is copied again.
+    /// The move returns to the copy phase.
     TakenBack,
 }

@@ -33,7 +33,7 @@ pub struct PasswordHash(pub [u8; 32]);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PasswordId(pub u32);
 
-/// What an operator sees of a password.
+/// A password's metadata, as shown to operators.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PasswordReport {
     /// The client name that grants refer to.

@@ -1,4 +1,4 @@
-//! A datacenter of a topology, as the rules of scaling see it.
+//! Builds the autoscaler's view of a datacenter.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,12 +6,12 @@ use crate::ids::{DcIndex, Name, NodeIndex};
 use crate::scale::{DcScaling, Group, Kind, Server, Signals, Stage};
 use crate::topology::Topology;
 
-/// Bytes a second that a server copies beside requests, if none has measured it: a quarter of what a gigabit brings.
+/// The assumed copy rate of a server under load if none was measured, in bytes per second: a quarter of 1 Gbit/s.
 const COPY_RATE: u64 = 30_000_000;
 
 impl Topology {
-    /// The datacenter `dc`, for which `agreed` stands here, as its nodes have `told`. A keyspace has `replicas` there at
-    /// most.
+    /// Builds the autoscaler's input for `dc` from its scaling state and its nodes' signals. `replicas` is the highest
+    /// replication factor of any keyspace there.
     pub fn scaling_group(
         &self,
         dc: DcIndex,
@@ -54,7 +54,7 @@ impl Topology {
         let mean = rates.iter().sum::<u64>().checked_div(rates.len() as u64);
         let moves = self.moves().len() > 0 || self.factor_changes().next().is_some();
         let is_drained = |index| self.node(index).is_some_and(|node| !node.holds_data());
-        // Clients go on asking a server for some seconds after it has handed everything over.
+        // Clients keep sending requests to a server for a few seconds after it has been drained.
         let leaves = |index| self.holds_data(index) || agreed.server_of(index).is_some();
         let of_leaving = told.iter().filter(|(index, _)| is_drained(**index) && leaves(**index));
         Group {

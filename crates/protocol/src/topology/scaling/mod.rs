@@ -1,4 +1,4 @@
-//! What was agreed about scaling, as a part of the topology.
+//! The autoscaling state in the topology.
 
 mod group;
 mod steps;
@@ -15,17 +15,18 @@ use crate::scale::{DcScaling, ScaleEdit, Scaling};
 pub use steps::Provided;
 
 impl Edit {
-    /// Whether it is about scaling: only nodes with [`Feature::Scaling`](crate::wire::Feature::Scaling) understand that.
+    /// Whether this is an autoscaling edit, which requires [`Feature::Scaling`](crate::wire::Feature::Scaling).
     pub fn scales(&self) -> bool {
         matches!(self, Self::Scale { .. })
     }
 }
 
 impl Topology {
-    /// Adds it to a digest. A topology without any keeps the digest that it had before there was scaling.
+    /// Adds the autoscaling state to a digest. Adds nothing if it is empty, so that the digest matches that of older releases.
     pub(super) fn describe_scaling(&self, canonical: &mut Canonical) {
         if *self.scaling != Scaling::default() {
-            // Its encoding is a released format. What is too long for it cannot be stored either.
+            // The encoding is a stable format. Ignoring an error is safe: state that is too large to encode cannot be stored
+            // either.
             canonical.bytes(&codec::encode(&*self.scaling).unwrap_or_default());
         }
     }

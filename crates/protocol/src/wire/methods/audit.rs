@@ -11,11 +11,11 @@ use crate::wire::{Effect, Method, NodeMethod, NodeReply, Rule};
 #[non_exhaustive]
 #[serde(default)]
 pub struct GetAudit {
-    /// Which records.
+    /// The filter that records must match.
     pub filter: AuditFilter,
     /// Only records before this [position](AuditRecord::position).
     pub before: Option<(String, String)>,
-    /// The most records of each node.
+    /// The maximum number of records per node.
     pub limit: usize,
 }
 

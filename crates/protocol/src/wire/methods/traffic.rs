@@ -61,12 +61,12 @@ pub struct KeyTraffic {
 }
 
 impl RequestCounts {
-    /// Those that were not admitted.
+    /// The number of requests that were not admitted.
     pub fn refused(&self) -> u64 {
         self.denied + self.rate_limited + self.over_share
     }
 
-    /// Those that arrived.
+    /// The total number of requests received.
     pub fn total(&self) -> u64 {
         self.reads + self.writes + self.refused()
     }

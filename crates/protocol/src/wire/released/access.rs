@@ -7,12 +7,12 @@ use crate::change::Change;
 use crate::ids::Name;
 use crate::topology::{Edit, Right};
 
-/// What a node checks before it carries out a request.
+/// The authorization rule and category of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Access<'a> {
     /// Who may send it.
     pub rule: Rule<'a>,
-    /// What it is about.
+    /// The request's category.
     pub class: Class,
 }
 
@@ -23,11 +23,11 @@ pub enum Rule<'a> {
     Anyone,
     /// Clients with this right to the keyspace of this name.
     Grant(&'a Name, Right),
-    /// Admins only; with the operation in words, for the refusal.
+    /// Admins only. Contains the operation's description for the error message.
     Admin(&'static str),
 }
 
-/// What a request is about.
+/// The category of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
     /// It reads or writes records.
@@ -41,7 +41,7 @@ pub enum Class {
 const TOPOLOGY: Rule<'static> = Rule::Admin("changing the topology");
 
 impl Request {
-    /// Who may send this request, and what it is about.
+    /// The authorization rule and category of this request.
     pub fn access(&self) -> Access<'_> {
         let data =
             |keyspace, right| Access { rule: Rule::Grant(keyspace, right), class: Class::Data };

@@ -24,7 +24,7 @@ use crate::topology::{Edit, KeyspaceEdit, PasswordHash, PasswordReport, Right, T
 use crate::trace::TraceContext;
 use crate::version::{Dot, Timestamp};
 
-/// What a client asks.
+/// A request from a client to a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
     /// Read a key.
@@ -33,7 +33,7 @@ pub enum Request {
     Put(PutRequest),
     /// The topology and the keyspaces, for routing.
     Cluster,
-    /// The state of every node, gathered by the one that is asked.
+    /// The status of every node, collected by the receiver.
     Status,
     /// The state of one key at every replica.
     Explain {
@@ -44,73 +44,71 @@ pub enum Request {
     },
     /// Create a keyspace. Needs an admin certificate.
     CreateKeyspace(KeyspaceRequest),
-    /// Change or show the emulated faults of the node that is asked. Needs an admin certificate.
+    /// Change or show the receiver's injected faults. Needs an admin certificate.
     Fault(FaultCommand),
-    /// The storage engine of every node, gathered by the one that is asked.
+    /// The storage statistics of every node, collected by the receiver.
     Storage,
-    /// Carry out a command on the anti-entropy of every node, and tell of it. Beyond `Status` it needs an admin.
+    /// Run an anti-entropy command on every node, and report their status. All commands except `Status` need an admin.
     Repair(RepairCommand),
-    /// Carry out a command on the hints of every node, and tell of them. Beyond `List` it needs an admin.
+    /// Run a hinted handoff command on every node, and report their hints. All commands except `List` need an admin.
     Hints(HintsCommand),
-    /// The deletions that wait to be purged, by node.
+    /// The tombstones awaiting purge, by node.
     Tombstones,
-    /// What is not as it should be, by node.
+    /// The active health conditions, by node.
     Conditions,
-    /// What every node does in the background, and what it has counted.
+    /// The background workers and counters of every node.
     Activity,
-    /// Where every node listens beside its QUIC socket.
+    /// The non-QUIC listeners of every node.
     Listeners,
-    /// What the asked node understands beyond the messages of the first release.
+    /// The features that the receiver supports.
     Features,
     /// [`Get`](Request::Get) as a part of a trace. Only for nodes with [`Feature::Traces`](super::Feature::Traces).
     TracedGet(TraceContext, GetRequest),
     /// [`Put`](Request::Put) as a part of a trace. Only for nodes with [`Feature::Traces`](super::Feature::Traces).
     TracedPut(TraceContext, PutRequest),
-    /// What is revoked, and have all nodes refuse it.
+    /// Distribute certificate revocation lists to all nodes, and report the revoked certificates.
     Revocations {
-        /// More signed lists, PEM. They need an admin certificate; empty if there are none.
+        /// Signed lists to add, as PEM, or empty. Adding needs an admin certificate.
         lists: String,
     },
-    /// All nodes, as releases read them that never move data.
+    /// The topology's nodes, in the format of releases that predate data moves.
     Topology,
     /// Change the topology; answered like [`Topology`](Self::Topology). Needs an admin certificate.
     ChangeTopology(Vec<Edit>),
-    /// Have other nodes vote on the topology from now on. Needs an admin certificate.
+    /// Replace the topology's voters by force. Needs an admin certificate.
     ReplaceVoters {
-        /// Nodes that are gone for good.
+        /// Permanently lost nodes.
         lost: Vec<Name>,
     },
-    /// The whole topology once it has these changes, if any; these need an admin certificate.
+    /// Apply these edits, if any, and return the topology. Edits need an admin certificate.
     EditTopology(Vec<Edit>),
-    /// [`EditTopology`](Self::EditTopology), answered with what was agreed about scaling, too.
+    /// Like [`EditTopology`](Self::EditTopology), but the reply includes the autoscaling state.
     EditTopologyWithScaling(Vec<Edit>),
-    /// How datacenters scale now.
+    /// The autoscaling status of the datacenters.
     Scaling,
     /// A page of the keys of a keyspace. Only for nodes with [`Feature::Scans`](super::Feature::Scans).
     Scan(ScanRequest),
-    /// [`CreateKeyspace`](Self::CreateKeyspace) where keys lie in groups. Only for nodes with
-    /// [`Feature::Scans`](super::Feature::Scans).
+    /// [`CreateKeyspace`](Self::CreateKeyspace) with grouped keys. Requires [`Feature::Scans`](super::Feature::Scans).
     CreateGroupedKeyspace(KeyspaceRequest, Grouping),
-    /// Keyspaces with who may use them, and those that were dropped. This and what follows only for nodes with
+    /// List the keyspaces, including dropped ones, with their grants. This and the following variants require
     /// [`Feature::Keyspaces`](super::Feature::Keyspaces).
     Keyspaces,
     /// Change a keyspace, or restore a dropped one with [`KeyspaceEdit::Name`]. Needs an admin certificate, or a grant to administer it.
     ChangeKeyspace {
         /// Its name.
         keyspace: Name,
-        /// What changes.
+        /// The change to apply.
         edit: KeyspaceEdit,
     },
-    /// Take a keyspace away from clients; answered like [`ChangeKeyspace`](Self::ChangeKeyspace). Repeated, it changes only how long the
-    /// data stays.
+    /// Drop a keyspace; answered like [`ChangeKeyspace`](Self::ChangeKeyspace). Repeating it changes only the retention period.
     DropKeyspace {
         /// Its name.
         keyspace: Name,
         /// How long it can be restored.
         keep: Duration,
     },
-    /// Read a key, and let its values live for so long from now on at least; answered like [`Get`](Self::Get). As many replicas as the level
-    /// names hold the longer life then.
+    /// Read a key, and extend its values' TTL to at least this duration; answered like [`Get`](Self::Get). The new expiry is
+    /// stored on as many replicas as the consistency level requires.
     Touch(GetRequest, Duration),
     /// Carry out an operator's command. Only for nodes with [`Feature::Changes`](super::Feature::Changes).
     Change(Change),
@@ -155,7 +153,7 @@ pub struct GetRequest {
     pub key: Bytes,
     /// How many replicas must answer.
     pub level: Level,
-    /// The context that the answer must have seen at least: what the client's session saw of this key.
+    /// The session's context for this key, which the result must cover.
     pub at_least: Option<Bytes>,
 }
 
@@ -174,20 +172,20 @@ pub struct PutRequest {
     pub body: PutBody,
     /// Time until the value expires; `None` takes the keyspace's default.
     pub ttl: Option<Duration>,
-    /// Who may acknowledge.
+    /// Whether fallback nodes may acknowledge.
     pub quorum: QuorumKind,
-    /// The context that the coordinator must have seen at least before it writes: what the client's session saw of this
-    /// key. It supersedes nothing.
+    /// The session's context for this key, which the coordinator's record must cover before it writes. Unlike `context`, it
+    /// supersedes no versions.
     pub at_least: Option<Bytes>,
 }
 
-/// Who may acknowledge a put.
+/// Which nodes count toward a put's consistency level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum QuorumKind {
-    /// Replicas of the key alone.
+    /// Only the key's replicas.
     #[default]
     Strict,
-    /// Other nodes of a replica's datacenter as well, which keep the write for a replica that is away.
+    /// Also fallbacks: nodes that store the write for an unreachable replica in their datacenter.
     Sloppy,
 }
 
@@ -198,7 +196,7 @@ pub enum PutBody {
     Value,
     /// A deletion mark.
     Tombstone,
-    /// The frame's payload, which expires at this moment whatever `ttl` says. Only for nodes with
+    /// The frame's payload, with an absolute expiry time that overrides `ttl`. Requires
     /// [`Feature::Keyspaces`](super::Feature::Keyspaces).
     ValueUntil(WallTime),
     /// The frame's payload with this type, and with this expiry if there is one. Only for nodes with
@@ -232,12 +230,12 @@ pub struct KeyspaceReport {
     pub dropped_until: Option<WallTime>,
 }
 
-/// What a client is answered.
+/// A node's reply to a client.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
     /// The put reached its level.
     Put(Acknowledged),
-    /// What was read. The payload holds the values one after the other.
+    /// The result of a get. The payload holds the concatenated values.
     Get {
         /// Context of the answer: pass it to the put that follows.
         context: Bytes,
@@ -252,18 +250,18 @@ pub enum Reply {
     Status(Vec<NodeReport>),
     /// The state of one key.
     Explain(Explanation),
-    /// The keyspace stands; the number of nodes that already know it.
+    /// The keyspace was created.
     KeyspaceCreated {
-        /// Nodes that know it, the asked one included.
+        /// The number of nodes that already know it, including the replying node.
         known_by: u16,
     },
-    /// The node's emulated faults, as lines for people.
+    /// The node's injected faults, as human-readable lines.
     Faults(Vec<String>),
     /// The request failed.
     Failed(Failure),
     /// One report on storage per node of the topology.
     Storage(Vec<StorageReport>),
-    /// The anti-entropy of every node.
+    /// The anti-entropy status of every node.
     Repair(Vec<RepairReport>),
     /// The hints of every node.
     Hints(Vec<HintsReport>),
@@ -273,7 +271,7 @@ pub enum Reply {
     Conditions(Vec<ConditionsReport>),
     /// The answer to [`Request::Activity`].
     Activity(Vec<ActivityReport>),
-    /// Where every node listens beside its QUIC socket.
+    /// The non-QUIC listeners of every node.
     Listeners(Vec<ListenersReport>),
     /// The answer to [`Request::Features`].
     Features(Features),
@@ -283,18 +281,18 @@ pub enum Reply {
     /// [`Request::EditTopologyWithScaling`], that [without scaling](Topology::to_client_document) after [`Request::EditTopology`], and
     /// that [of nodes alone](Topology::to_document_of_nodes) after [`Request::Topology`] and the other changes.
     Topology,
-    /// How each datacenter scales that does, as far as its nodes answer.
+    /// The status of each autoscaled datacenter, based on the nodes that responded.
     Scaling(Vec<ScalingStatus>),
-    /// A page of a scan. The payload has the values of all items one after the other.
+    /// A page of a scan. The payload holds the concatenated values of all items.
     Page {
-        /// Keys with a value, in the order of the scan. There may be none although the scan goes on.
+        /// Keys with a value, in scan order. May be empty even if more pages follow.
         items: Vec<ScanItem>,
-        /// Where it goes on; `None` at its end.
+        /// The cursor for the next page; `None` after the last.
         cursor: Option<Bytes>,
-        /// Stored keys that were looked at.
+        /// The number of stored keys examined.
         examined: u64,
     },
-    /// Those that the client may see after [`Request::Keyspaces`], the changed one after [`Request::ChangeKeyspace`].
+    /// The keyspaces visible to the client for [`Request::Keyspaces`], or the changed keyspace for [`Request::ChangeKeyspace`].
     Keyspaces(Vec<KeyspaceReport>),
     /// The answer to [`Request::Change`]. After a change, the payload is the [topology](Topology::to_operator_document).
     Changed(Result<ChangeReport, Rejection>),
@@ -336,7 +334,7 @@ pub struct ChangeReport {
 pub struct Acknowledged {
     /// Context that covers the write: pass it to the put that follows.
     pub context: Bytes,
-    /// Different values of the key as its coordinator knows them, this write included; above 1 there are siblings.
+    /// The number of distinct values at the coordinator, including this write. More than 1 means that there are siblings.
     pub siblings: u16,
     /// Replicas that hold the write durably.
     pub acked: u16,
@@ -390,7 +388,7 @@ pub struct ReplicaReport {
     pub dc: Name,
     /// Its rack.
     pub rack: Name,
-    /// What it holds.
+    /// The key's state on this replica.
     pub state: ReplicaState,
     /// Smoothed round-trip time from the node that was asked; `None` for itself or when not connected.
     pub rtt: Option<Duration>,
@@ -408,11 +406,11 @@ pub enum ReplicaState {
         /// Digest of the record: equal digests mean equal records.
         digest: u128,
     },
-    /// Nothing.
+    /// The replica has no record of the key.
     Absent,
     /// The replica is unreachable, or its read failed.
     Unreachable {
-        /// Why.
+        /// The error message.
         reason: String,
     },
 }

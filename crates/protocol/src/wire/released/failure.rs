@@ -82,7 +82,7 @@ pub enum Failure {
     NotServing {
         /// The node.
         node: Name,
-        /// Why.
+        /// A human-readable reason.
         reason: String,
     },
     /// A replica could not read its storage and no other replica was available.
@@ -94,11 +94,11 @@ pub enum Failure {
     /// An internal error. A write may have been applied.
     #[error("internal error: {detail}")]
     Internal {
-        /// What happened.
+        /// The error message.
         detail: String,
     },
-    /// The session has seen more of the key than the replicas that answered hold. Nothing older is returned, and
-    /// nothing was written.
+    /// The replicas that answered are behind the session's version of the key. No stale value is returned, and nothing was
+    /// written.
     #[error(
         "the session has seen more of this key than the {answered} replica(s) that answered hold; nothing older is \
          returned; retry, or wait until the datacenter that has it can be reached"
@@ -143,7 +143,7 @@ pub enum Invalid {
     /// The topology cannot satisfy the level, even with all nodes alive.
     #[error("the topology cannot satisfy the level: {detail}")]
     Level {
-        /// Which clause, needed and available.
+        /// The unmet requirement, with the numbers of needed and available replicas.
         detail: String,
     },
     /// The context is damaged or belongs to another key.
@@ -164,7 +164,7 @@ pub enum Invalid {
     /// The keyspace definition does not fit the topology, or the name is taken.
     #[error("{detail}")]
     Keyspace {
-        /// Every problem.
+        /// A description of all problems.
         detail: String,
     },
     /// The message could not be understood.

@@ -22,16 +22,16 @@ use crate::serial::Vote;
 use crate::time::WallTime;
 use crate::trace::TraceContext;
 
-/// What a node asks another.
+/// A request from one node to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PeerRequest {
-    /// The record of a key, unless what the sender knows covers it.
+    /// Read the record of a key. The reply omits it if the sender's version covers it.
     Read {
         /// Keyspace.
         keyspace: KeyspaceId,
         /// Key.
         key: Bytes,
-        /// What the sender knows already.
+        /// The version that the sender already has.
         known: Option<Known>,
     },
     /// Join the record in the payload into the receiver's, durably.
@@ -48,61 +48,62 @@ pub enum PeerRequest {
         /// The datacenter that `LOCAL` means: the one of the node that the client asked.
         local: DcIndex,
     },
-    /// The state of the asked node.
+    /// The receiver's status.
     Status,
     /// Keyspaces to merge.
     Keyspaces(KeyspaceMap),
-    /// The storage engine of the asked node.
+    /// The receiver's storage statistics.
     Storage,
     /// Compare or repair replicas.
     Tree(RepairRequest),
-    /// Carry out an operator's command, and tell of the asked node's anti-entropy.
+    /// Run an operator's command, and report the receiver's anti-entropy status.
     Repairs(RepairCommand),
-    /// Take what the asked node missed.
+    /// Offer or deliver writes that the receiver missed.
     Handoff(HandoffRequest),
-    /// Carry out an operator's command, and tell of the asked node's hints.
+    /// Run an operator's command, and report the receiver's hints.
     Hints(HintsCommand),
-    /// Agree on what may be forgotten, and forget it.
+    /// Agree on purge frontiers, and purge tombstones.
     Purge(PurgeRequest),
-    /// The deletions that the asked node looks after.
+    /// The purge status of the partitions that the receiver coordinates.
     Tombstones,
-    /// Who the sender is beyond its name, on every new connection and whenever that changes.
+    /// The sender's handshake, sent on every new connection and whenever its state changes.
     Introduce(Introduction),
-    /// Another process is connected to the sender as the asked node.
+    /// Another process is connected to the sender under the receiver's identity.
     ClaimedTwice {
         /// Where it connected from.
         address: String,
     },
-    /// What is not as it should be with the asked node.
+    /// The receiver's active health conditions.
     Conditions,
-    /// What the asked node does in the background, and what it has counted.
+    /// The receiver's background workers and counters.
     Activity,
-    /// Where the asked node listens beside its QUIC socket.
+    /// The receiver's non-QUIC listeners.
     Listeners,
-    /// Answer at once: the sender measures how long a message takes. A node of a version that does not know it answers, too.
+    /// A ping that measures round-trip time. Releases that do not know this request also send a reply.
     Probe,
     /// [`Read`](PeerRequest::Read) as a part of a trace. Only for nodes with [`Feature::Traces`](super::Feature::Traces).
     TracedRead {
-        /// The span that asks.
+        /// The parent span.
         trace: TraceContext,
         /// Keyspace.
         keyspace: KeyspaceId,
         /// Key.
         key: Bytes,
-        /// What the sender knows already.
+        /// The version that the sender already has.
         known: Option<Known>,
     },
     /// [`Forward`](PeerRequest::Forward) as a part of a trace. Only for nodes with
     /// [`Feature::Traces`](super::Feature::Traces).
     TracedForward {
-        /// The span that asks.
+        /// The parent span.
         trace: TraceContext,
         /// The client's request.
         request: PutRequest,
         /// The datacenter that `LOCAL` means.
         local: DcIndex,
     },
-    /// Refuse what is on these lists. Unasked only for nodes with [`Feature::Revocations`](super::Feature::Revocations).
+    /// Install these certificate revocation lists. Sent automatically only to nodes with
+    /// [`Feature::Revocations`](super::Feature::Revocations).
     Revocations {
         /// The lists of the sender, PEM; empty if there are none.
         lists: String,
@@ -111,14 +112,14 @@ pub enum PeerRequest {
     Ballot(BallotRequest),
     /// The newest topology of the asked node. Only for nodes with [`Feature::Epochs`](super::Feature::Epochs).
     Topology,
-    /// About partitions that change their owners. Only for nodes with [`Feature::Moves`](super::Feature::Moves).
+    /// A request about partition moves. Requires [`Feature::Moves`](super::Feature::Moves).
     Moves(MoveRequest),
-    /// About scaling. Only for nodes with [`Feature::Scaling`](super::Feature::Scaling).
+    /// An autoscaling request. Requires [`Feature::Scaling`](super::Feature::Scaling).
     Scale(ScaleRequest),
     /// The keys of a range. Only for nodes with [`Feature::Scans`](super::Feature::Scans).
     Range(RangeRequest),
-    /// [`Repair`](PeerRequest::Repair) with values that live longer than before. Refused by a node whose clock is past `before`. Only for
-    /// nodes with [`Feature::Keyspaces`](super::Feature::Keyspaces).
+    /// A [`Repair`](PeerRequest::Repair) that extends TTLs. Rejected if the receiver's clock is past `before`. Requires
+    /// [`Feature::Keyspaces`](super::Feature::Keyspaces).
     Extend {
         /// Keyspace.
         keyspace: KeyspaceId,
@@ -130,16 +131,16 @@ pub enum PeerRequest {
     /// Fetch the topology whose epoch this frame names from its sender; answered with [`PeerReply::Noted`] once it is stored. Only
     /// for nodes with [`Feature::Keyspaces`](super::Feature::Keyspaces).
     FetchTopology,
-    /// Whether this third node answers the asked one now. This and what follows only for nodes with
+    /// Asks whether the receiver can reach this third node. This and the following variants require
     /// [`Feature::Changes`](super::Feature::Changes).
     Reach(NodeIndex),
-    /// What the nodes understand that the asked one knows of.
+    /// The features of each node, as known to the receiver.
     Features,
     /// Propose this change of a serial key.
     Propose {
         /// The change.
         request: SerialRequest,
-        /// The keyspace that its name means to the sender.
+        /// The id to which the sender resolved the keyspace name.
         keyspace: KeyspaceId,
         /// How often it has been forwarded.
         hops: u8,
@@ -153,7 +154,7 @@ pub enum PeerRequest {
     Call(Call),
 }
 
-/// What a node answers another.
+/// A node's reply to another node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PeerReply {
     /// The record; it is the payload.
@@ -166,17 +167,17 @@ pub enum PeerReply {
     Repaired,
     /// The answer to a forwarded put.
     Forwarded(Acknowledged),
-    /// The state of the asked node.
+    /// The replying node's status.
     Status(NodeStatus),
     /// The keyspaces of the asked node after merging.
     Keyspaces(KeyspaceMap),
     /// The request failed at the asked node.
     Failed(Failure),
-    /// The storage engine of the asked node.
+    /// The replying node's storage statistics.
     Storage(StorageStatus),
     /// The answer to [`PeerRequest::Tree`].
     Tree(RepairReply),
-    /// The anti-entropy of the asked node.
+    /// The replying node's anti-entropy status.
     Repairs(RepairStatus),
     /// The answer to [`PeerRequest::Handoff`].
     Handoff(HandoffReply),
@@ -189,19 +190,19 @@ pub enum PeerReply {
     },
     /// The answer to [`PeerRequest::Purge`].
     Purge(PurgeReply),
-    /// The deletions that the asked node looks after.
+    /// The purge status of the partitions that the replying node coordinates.
     Tombstones(TombstonesStatus),
-    /// Who the asked node is, and what it makes of the sender's data directory. From here on it counts no acknowledgement of
-    /// an earlier directory that is not complete.
+    /// The replying node's handshake, and its verdict on the requester's data directory. From now on it ignores acknowledgements
+    /// from an earlier, incomplete directory.
     Introduced {
-        /// The asked node.
+        /// The replying node's handshake.
         introduction: Introduction,
-        /// What it makes of the sender.
+        /// The verdict on the requester's data directory.
         verdict: Verdict,
     },
-    /// Understood; also the answer to [`PeerRequest::Probe`].
+    /// An acknowledgement without data; also the answer to [`PeerRequest::Probe`].
     Noted,
-    /// What is not as it should be with the asked node; at most [`CONDITIONS_MAX`](super::CONDITIONS_MAX).
+    /// The replying node's active health conditions; at most [`CONDITIONS_MAX`](super::CONDITIONS_MAX).
     Conditions(Vec<Condition>),
     /// The answer to [`PeerRequest::Activity`].
     Activity(Activity),
@@ -209,7 +210,7 @@ pub enum PeerReply {
     Listeners(Vec<ListenerStatus>),
     /// The answer to [`PeerRequest::Revocations`].
     Revocations {
-        /// The lists that the asked node goes by now, PEM; empty if there are none.
+        /// The lists now in effect on the replying node, as PEM; empty if there are none.
         lists: String,
     },
     /// The answer to [`PeerRequest::Ballot`].
@@ -239,18 +240,18 @@ pub enum PeerReply {
 pub struct Known {
     /// Its digest.
     pub digest: u128,
-    /// Itself, without its values.
+    /// The record without its values.
     pub version: RecordVersion,
 }
 
-/// What a node tells another, without an answer.
+/// A one-way message between nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PeerNotice {
     /// Apply the record in the payload durably, forward it, and tell `coordinator`.
     Apply {
         /// The coordinator's id of the operation.
         operation: OperationId,
-        /// Who is told.
+        /// The node that receives the acknowledgement.
         coordinator: NodeIndex,
         /// Keyspace.
         keyspace: KeyspaceId,
@@ -259,11 +260,11 @@ pub enum PeerNotice {
         /// Neighbours that the receiver forwards to; empty for a direct copy.
         relay_to: Vec<NodeIndex>,
     },
-    /// The sender's fate of an `Apply` or a `Hold`.
+    /// Reports the outcome of an `Apply` or a `Hold`.
     Applied {
         /// The coordinator's id of the operation.
         operation: OperationId,
-        /// What became of it at the sender.
+        /// The outcome at the sender.
         outcome: ApplyOutcome,
     },
     /// Once a second to every connected peer.
@@ -272,7 +273,7 @@ pub enum PeerNotice {
     Hold {
         /// The coordinator's id of the operation.
         operation: OperationId,
-        /// Who is told.
+        /// The node that receives the acknowledgement.
         coordinator: NodeIndex,
         /// The replica that it is for.
         owner: NodeIndex,
@@ -281,18 +282,18 @@ pub enum PeerNotice {
         /// Key.
         key: Bytes,
     },
-    /// The sender does not wait any more for the reply to its request on this link.
+    /// Cancels a request on this link: the sender no longer waits for the reply.
     Cancel {
         /// The request's id.
         request: u64,
     },
     /// [`Apply`](PeerNotice::Apply) as a part of a trace. Only for nodes with [`Feature::Traces`](super::Feature::Traces).
     TracedApply {
-        /// The span that sends it.
+        /// The parent span.
         trace: TraceContext,
         /// The coordinator's id of the operation.
         operation: OperationId,
-        /// Who is told.
+        /// The node that receives the acknowledgement.
         coordinator: NodeIndex,
         /// Keyspace.
         keyspace: KeyspaceId,
@@ -303,14 +304,14 @@ pub enum PeerNotice {
     },
     /// The answer to an `Apply` of a serial key. With a vote for a promise, the payload is the replica's record, if it has a cell.
     Voted {
-        /// The offer.
+        /// The id of the `Apply` that this answers.
         operation: OperationId,
         /// The vote.
         vote: Vote,
     },
 }
 
-/// What became of a record at one replica.
+/// The outcome of a write at one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ApplyOutcome {
     /// It is durable.
@@ -319,16 +320,16 @@ pub enum ApplyOutcome {
     Refused,
 }
 
-/// Digests of what all nodes should agree on, and the nodes that the sender does not hear.
+/// Digests of the cluster metadata, and the nodes that the sender has not heard from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gossip {
-    /// Random number that the sender drew when its process started: another one means that it was restarted.
+    /// A random id chosen at process start. A change means that the sender has restarted.
     pub boot: u64,
     /// Digest of the sender's topology.
     pub topology: u64,
     /// Digest of the sender's keyspaces.
     pub keyspaces: u64,
-    /// Nodes that the sender itself has not heard of for too long.
+    /// Nodes that the sender has not heard from directly for too long.
     pub silent: Vec<NodeIndex>,
 }
 

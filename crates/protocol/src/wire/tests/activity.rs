@@ -1,4 +1,4 @@
-//! What a node tells of its background work.
+//! Samples of the reports on background workers.
 
 use super::super::{Activity, ActivityReport, CounterStatus, Unit, WorkerError, WorkerStatus};
 use super::name;

@@ -1,4 +1,4 @@
-//! Messages about keyspaces that exist, and lives that are extended.
+//! Samples of the messages for keyspace changes and TTL extension.
 
 use std::time::Duration;
 

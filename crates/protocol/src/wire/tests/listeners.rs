@@ -1,4 +1,4 @@
-//! Where nodes listen.
+//! Samples of the listener reports.
 
 use super::super::{ADMIN_LISTENER, ListenerStatus, ListenersReport};
 use super::name;

@@ -230,7 +230,7 @@ fn status() -> NodeStatus {
     }
 }
 
-/// As large as a node may make it, with a different number everywhere.
+/// A storage status of the maximum size, with a distinct number in every field.
 fn storage() -> StorageStatus {
     let mut last = 0;
     let mut next = || {
@@ -612,7 +612,7 @@ fn check<M: Message + PartialEq + std::fmt::Debug>(messages: &[M]) {
         assert_eq!(&frame.payload[..], b"payload");
         assert_eq!(from_frame::<M>(&frame).as_ref(), Ok(message));
         numbers.insert(u32::from_le_bytes(*frame.meta.first_chunk().unwrap()));
-        // Every cut of the small ones; large ones are cut at their ends, where the interesting bytes are.
+        // Truncate small messages at every length, and large ones only near their ends, where the interesting bytes are.
         let meta = &frame.meta;
         for length in (0..meta.len()).filter(|&at| at < 400 || at + 100 > meta.len()) {
             assert!(codec::decode::<M>(&meta[..length]).is_err(), "{message:?} cut at {length}");
@@ -651,7 +651,7 @@ fn every_message_survives_and_every_cut_of_it_is_refused() {
     check(&peer_notices());
 }
 
-/// Families within a family: the messages above have every variant of these, too.
+/// The samples also cover every variant of the nested message enums.
 #[test]
 fn messages_within_messages_are_complete() {
     check_variants(&repair_requests());
@@ -683,7 +683,7 @@ fn messages_within_messages_are_complete() {
     check_variants(&failures().into_iter().filter_map(invalid).collect::<Vec<_>>());
 }
 
-/// The bytes of the hot messages: nodes of different builds talk to each other.
+/// Pins the encoding of hot-path messages, which nodes of different builds exchange.
 #[test]
 fn golden_bytes_of_hot_messages() {
     let hex = |bytes: Bytes| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
@@ -705,7 +705,7 @@ fn golden_bytes_of_hot_messages() {
     assert_eq!(hex(codec::encode(&Request::Get(get)).unwrap()), expected.concat());
 }
 
-/// Old nodes and new ones go on understanding each other: whatever is added stands at the end.
+/// New variants must be appended, so that old and new nodes stay compatible.
 #[test]
 fn variants_keep_their_numbers() {
     let first = |bytes: Bytes| u32::from_le_bytes(*bytes.first_chunk().unwrap());
@@ -739,7 +739,7 @@ fn golden_bytes_of_a_storage_report() {
     assert_eq!(status.len(), (8 + LEVELS_MAX * 16) + (8 + 5 * 68) + 36 * 8);
 }
 
-/// The largest topology, the longest names, everybody up or everybody silent with the longest reason.
+/// The worst case: the largest topology and the longest names, with all nodes up or all failing with the longest reason.
 #[test]
 fn storage_reports_of_the_largest_cluster_fit_a_frame() {
     let longest = || name(&"n".repeat(NAME_BYTES_MAX));
@@ -818,7 +818,7 @@ fn failures_read_well() {
     assert_eq!(unknown.to_string(), expected);
 }
 
-/// Decodes bytes as a message of one family, and forgets what comes of it.
+/// Decodes bytes as a message of one family, and discards the result.
 type Decode = fn(&[u8]);
 
 /// Every message above as bytes, with the decoder of its family. [`check`] sees to it that no variant is missing.
@@ -833,7 +833,7 @@ static ENCODED: LazyLock<Vec<(Decode, Bytes)>> = LazyLock::new(|| {
 });
 
 proptest! {
-    /// Random bytes behind the number of each variant, and behind that of each message within a message.
+    /// Random bytes after each variant tag, including the tags of nested messages.
     #[test]
     fn random_bytes_never_panic(tail in prop::collection::vec(any::<u8>(), 0..200)) {
         for (decode, message) in ENCODED.iter() {

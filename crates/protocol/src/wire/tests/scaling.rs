@@ -1,4 +1,4 @@
-//! Messages about scaling, and edits of what was agreed about it.
+//! Samples of the autoscaling messages and edits.
 
 use std::time::Duration;
 

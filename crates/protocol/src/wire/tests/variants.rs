@@ -1,4 +1,4 @@
-//! How many variants an enum has, asked of what serde derives for it: no number here has to follow the enum.
+//! Counts an enum's variants through its serde implementation, so that tests need no hard-coded counts.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ pub(super) fn count<T: DeserializeOwned>() -> usize {
     }
 }
 
-/// A deserializer that holds no data: it refuses with the number of variants that it was asked for.
+/// A deserializer that always fails, with an error that carries the number of variants.
 struct Counter;
 
 #[derive(Debug)]

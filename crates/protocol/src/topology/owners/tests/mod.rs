@@ -1,4 +1,4 @@
-//! Moves as a cluster makes them, whatever comes first.
+//! Partition moves under edits in any order.
 
 mod model;
 
@@ -38,7 +38,7 @@ fn places(topology: &Topology) -> Vec<DcPartition> {
     topology.moves().map(|(place, _)| place).collect()
 }
 
-/// Names the data directory of each node.
+/// Records a data directory for each node.
 fn named(topology: &Topology) -> Topology {
     let directory = DirectoryVersion { id: DirectoryId(1), generation: 0 };
     let all = topology.node_indices().map(|node| (node, directory)).collect();
@@ -49,7 +49,7 @@ fn in_joint(topology: &Topology) -> Vec<(DcPartition, Epoch)> {
     topology.moves().filter_map(|(place, next)| Some((place, next.joint()?))).collect()
 }
 
-/// Moves everything.
+/// Completes all pending moves.
 fn settled(topology: &Topology) -> Topology {
     let joint = topology.after(&[Edit::Join(places(topology))]).unwrap();
     joint.after(&[Edit::Settle(in_joint(&joint))]).unwrap()
@@ -119,7 +119,7 @@ fn the_least_is_moved() {
     assert_eq!(moved, 256 / 2, "the new node takes half of what its rack has");
 }
 
-/// Nodes of different releases compute the same owners: what a release gives here, each later one has to give, too.
+/// Nodes of different releases must compute the same owners, so these results must never change.
 #[test]
 fn owners_are_a_format() {
     let grown = founded().after(&[add(0), add(1), add(2)]).unwrap();
@@ -132,7 +132,7 @@ fn owners_are_a_format() {
     );
 }
 
-/// What was said of an earlier attempt does not count.
+/// An edit for an earlier attempt is ignored.
 #[test]
 fn a_partition_settles_only_if_it_has_been_joint_since_then() {
     let grown = founded().after(&[add(0)]).unwrap();
@@ -146,7 +146,7 @@ fn a_partition_settles_only_if_it_has_been_joint_since_then() {
     for edit in [Edit::Settle(vec![old]), Edit::TakeBack(vec![old])] {
         assert!(again.after(&[edit]).unwrap().has_same_nodes(&again));
     }
-    // Another change has all moves begin again.
+    // Another placement change restarts all moves.
     let more = again.after(&[add(1)]).unwrap();
     assert!(more.moves().all(|(_, next)| next.joint().is_none()));
 }
@@ -179,7 +179,7 @@ fn an_owner_hands_over_when_it_seals() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
-    /// Nodes come, go and change their share while data moves: rows stay legal, and in the end all is where it should be.
+    /// Nodes join, leave and change capacity during moves. Rows stay valid, and the placement converges.
     #[test]
     fn changes_in_any_order_end(steps in prop::collection::vec((0..5u8, 0..6usize, any::<u64>()), 1..24)) {
         let mut topology = founded();

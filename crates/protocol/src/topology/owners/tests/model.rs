@@ -1,10 +1,10 @@
-//! All states of one partition that moves: however far behind anybody is, no get misses what was acknowledged.
+//! An exhaustive model check of one partition move: no get misses an acknowledged write, however stale any node's topology is.
 //!
-//! 1. A [`Model`] is made from real topologies. Whom a request asks, who counts as one replica, and who serves whom
-//!    ([`Topology::admits`]) comes from there.
+//! 1. A [`Model`] is built from real topologies, which determine the replicas that a request contacts, the pairs that count as
+//!    one replica, and the requests that each replica accepts ([`Topology::admits`]).
 //! 2. There is one put. Gets come one after another.
-//! 3. A [`Step`] is what may happen next; [`Model::take`] has the rules. There is no time: what is late may be so for ever.
-//! 4. [`Model::explore`] takes every step in every state, nearest states first, so that the trace to a fault is a shortest one.
+//! 3. A [`Step`] is a state transition, defined by [`Model::take`]. There is no clock, so any step can be delayed indefinitely.
+//! 4. [`Model::explore`] searches breadth-first, so it finds a shortest counterexample.
 //!
 //! A [`Mistake`] breaks one rule, to show that the model notices.
 
@@ -27,45 +27,45 @@ enum Kind {
     Get,
 }
 
-/// What may happen next.
+/// A state transition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     /// The voters decide on the next epoch.
     Decide,
     /// A node hears of the next epoch.
     Learn(NodeIndex),
-    /// An owner refuses from now on what was planned before the partition became joint.
+    /// An owner starts rejecting requests planned before the joint phase.
     Seal(NodeIndex),
     /// A new owner copies what an old one holds.
     Copy(Handover),
-    /// A node drops what is not its own any more, and first forgets that it is sealed.
+    /// A former owner clears its seal and drops its data.
     Drop(NodeIndex),
-    /// A coordinator begins, and plans by this epoch.
+    /// A coordinator starts a request, planned in this epoch.
     Plan(Kind, Time),
     /// A replica is read. If the coordinator has the record, the replica stores it.
     Ask(Kind, NodeIndex),
-    /// A quorum has done it: the client gets its answer.
+    /// A quorum has responded, and the client gets its reply.
     Answer(Kind),
     /// The get fails.
     GiveUp,
 }
 
-/// A rule that is broken.
+/// A deliberately injected protocol bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mistake {
     /// A new owner copies before the old one refuses older plans.
     CopiedBeforeSeal,
     /// A new owner counts alone before it has copied everything.
     SettledIncomplete,
-    /// While the partition is joint, such requests do without the new owners.
+    /// During the joint phase, requests of this kind ignore the new owners.
     OldOwnersSuffice(Kind),
     /// Replicas serve every plan.
     StalePlanServed,
-    /// A request says the newest epoch, not that of its plan.
+    /// A request carries the newest epoch instead of the epoch of its plan.
     NewestEpochSent,
 }
 
-/// Some of the nodes.
+/// A set of nodes, as a bit mask.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 struct Nodes(u8);
 
@@ -93,7 +93,7 @@ struct Replica {
     known: Time,
     /// The joint epoch since which it refuses older plans; 0 for none, as the first is not joint.
     sealed: Time,
-    /// From whom it has copied everything in the epoch that it knows.
+    /// The nodes from which it has completed a copy in its current epoch.
     copied: Nodes,
     has_record: bool,
 }
@@ -101,10 +101,10 @@ struct Replica {
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 struct Request {
     planned: Time,
-    /// Whether a client knew of the record before.
+    /// Whether the record was acknowledged or returned to a client before this request began.
     must_find: bool,
     answered: Nodes,
-    /// Those of them that hold the record.
+    /// The responders that hold the record.
     holding: Nodes,
 }
 
@@ -112,7 +112,7 @@ struct Request {
 struct State {
     decided: Time,
     replicas: [Replica; NODES.len()],
-    /// The put and a get, if they are under way.
+    /// The put and the get in flight, if any.
     requests: [Option<Request>; 2],
     /// Whether the put was acknowledged, or a get returned its record.
     is_promised: bool,
@@ -124,18 +124,18 @@ impl State {
     }
 }
 
-/// What an epoch says of the partition.
+/// The partition's placement in one epoch.
 struct View {
     owners: Nodes,
-    /// Those that are to follow them.
+    /// The future owners.
     coming: Nodes,
-    /// Those that are gone for good.
+    /// The permanently lost owners.
     lost: Nodes,
-    /// Who copies from whom, if the partition is joint.
+    /// The required copies, if the partition is joint.
     copies: Vec<Handover>,
-    /// Who counts as one replica, once all of them have done what is asked.
+    /// Groups of nodes that each count as one replica once all their members have responded.
     seats: Vec<Nodes>,
-    /// Who serves, if it knows this epoch: by the epoch since which it is sealed, and that in which the request was planned.
+    /// The nodes that accept a request while in this epoch, indexed by their seal epoch and the request's plan epoch.
     serving: Vec<Vec<Nodes>>,
 }
 
@@ -156,7 +156,7 @@ impl View {
             let following = joint.iter().filter(|of| of.from == *owner).map(|of| of.to);
             Nodes::of(following.chain([*owner]))
         };
-        // Who follows an owner that is lost asks all the others.
+        // The successor of a lost owner copies from all other owners.
         let copies = |&Handover { from, to }: &Handover| {
             let is_lost = known.is_lost(from);
             let sources = row.iter().filter(move |&&node| (node == from) != is_lost);
@@ -186,11 +186,11 @@ struct Model {
     mistake: Option<Mistake>,
 }
 
-/// An edit of a partition, and the present epoch.
+/// Builds an edit from the partition and the current epoch.
 type NextEdit = fn(Vec<(DcPartition, Epoch)>) -> Edit;
 
 impl Model {
-    /// A partition in which `moved` owners are to be others after the edits in `first`, and what becomes of it.
+    /// Models a partition in which the edits `first` replace `moved` owners, followed by the edits `then`.
     fn new(first: &[Edit], (moved, factor): (usize, u8), then: &[NextEdit]) -> Self {
         let text = include_str!("../../../../../../topology/single-dc.toml");
         let founded = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
@@ -210,7 +210,7 @@ impl Model {
             steps.extend((0..).take(views.len()).map(|time| Step::Plan(kind, time)));
             steps.extend(NODES.map(|node| Step::Ask(kind, node)));
         }
-        // The other nodes serve every plan, as long as they know no more than at first.
+        // The other nodes stay in the first epoch, in which they accept every plan.
         for copy in views.iter().flat_map(|view| &view.copies) {
             steps.push(Step::Copy(*copy));
             for node in [copy.from, copy.to] {
@@ -277,7 +277,7 @@ impl Model {
         let (time, View { copies, .. }) = (state.decided, self.view(state.decided));
         state.decided += 1;
         let Some(next) = self.views.get(usize::from(state.decided)) else { return false };
-        // No node has to be complete if the move is taken back.
+        // A rollback does not require any copy to be complete.
         let mut needed = copies.iter().filter(|copy| next.owners.has(copy.to));
         needed.all(|copy| {
             let Replica { known, copied, .. } = *state.replica(copy.to);
@@ -294,7 +294,7 @@ impl Model {
         let sent = if self.has(Mistake::NewestEpochSent) { state.decided } else { request.planned };
         let serving = self.view(known).serving[usize::from(sealed)][usize::from(sent)];
         let serves = serving.has(node) || self.has(Mistake::StalePlanServed);
-        // What a lost owner did, it did before the second epoch.
+        // A lost owner responds only before the second epoch.
         let is_lost = state.decided > 0 && self.view(state.decided).lost.has(node);
         if done.has(node) || !is_asked || !serves || is_lost {
             return false;
@@ -325,7 +325,7 @@ impl Model {
     fn explore(&self) -> Result<usize, Vec<Step>> {
         let misses = |get: Request| get.must_find && get.holding == Nodes::default();
         let mut seen = HashSet::from([State::default()]);
-        // Each with the position of the state before, and the step from there.
+        // Each state is stored with its predecessor's index and the step that led to it.
         let mut reached = vec![(State::default(), None)];
         for position in 0.. {
             let Some(&(state, _)) = reached.get(position) else { break };
@@ -351,7 +351,7 @@ impl Model {
     }
 }
 
-/// Has `new-1` take over from `eu-1`, and so on.
+/// The edits that replace `eu-1` with `new-1`, and so on for `count` nodes.
 fn replace(count: usize) -> Vec<Edit> {
     let name = |text: String| Name::new(&text).unwrap();
     let edits = |number| {
@@ -367,7 +367,7 @@ fn join(places: Vec<(DcPartition, Epoch)>) -> Edit {
     Edit::Join(places.into_iter().map(|(place, _)| place).collect())
 }
 
-/// The number of states, none of which is wrong.
+/// Returns the number of reachable states, or panics with a counterexample.
 fn explore(first: &[Edit], moved: (usize, u8), then: &[NextEdit]) -> usize {
     let found = Model::new(first, moved, then).explore();
     found.unwrap_or_else(|trace| panic!("{moved:?}: a get misses the record: {trace:?}"))

@@ -1,11 +1,11 @@
-//! What comes next for the servers of a datacenter: from the request to the end.
+//! The lifecycle of autoscaled servers, from request to termination.
 //!
-//! 1. A server that was asked for and runs joins the cluster, and gets its share of the data.
-//! 2. One that leaves hands its data over (`Stage::Leaving`). Once it has none, its node is removed: only then may the machine end.
-//! 3. One that does not run in time is given up.
-//! 4. One that its provider takes back leaves, too.
+//! 1. Once a requested server is running, it joins the cluster and gets its share of the data.
+//! 2. A departing server is drained (`Stage::Leaving`), and then its node is removed. Only then may the machine be terminated.
+//! 3. A server that does not start in time is abandoned.
+//! 4. A server that its provider reclaims also leaves.
 //!
-//! Pure: the node that carries this out forgets nothing when it dies, and two of them at once do no harm.
+//! The functions are pure, so no state is lost if the executing node crashes, and two nodes can safely run them concurrently.
 
 use std::time::Duration;
 
@@ -15,31 +15,31 @@ use crate::scale::{DcScaling, ElasticServer, ScaleEdit, Stage};
 use crate::time::WallTime;
 use crate::topology::{Edit, Node, Topology};
 
-/// Longest time from a request to a server that runs.
+/// The timeout for a requested server to start.
 const START_MAX: Duration = Duration::from_mins(10);
 
-/// The same however hasty the rules are: a machine takes minutes to start in any cloud.
+/// The minimum start timeout under accelerated rules: a machine takes minutes to start in any cloud.
 const START_MAX_LEAST: Duration = Duration::from_mins(5);
 
 /// Share of the data of a new node, in hundredths.
 const ORDINARY: u32 = 100;
 
-/// A server that runs or starts, as its provider tells.
+/// A running or starting server, as reported by its provider.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Provided {
     /// The number of the request for it.
     pub request: u64,
     /// Its node.
     pub node: Name,
-    /// Where the others reach it, `host:port`.
+    /// Its address, as `host:port`.
     pub address: String,
-    /// Whether its provider takes it back, and waits for its node to leave.
+    /// Whether the provider is reclaiming the machine and waiting for its node to leave.
     pub is_ending: bool,
 }
 
 impl Topology {
-    /// The changes that are due for the servers of `dc`: each is made as a whole, and none needs another one. `provided` is the last
-    /// answer of its provider, if there is any.
+    /// The changes that are due for the servers of `dc`. Each is atomic and independent of the others. `provided` is the
+    /// provider's latest response, if any.
     pub fn due_changes(
         &self,
         dc: &Name,
@@ -65,7 +65,7 @@ fn due_changes(
             Stage::Joined(node) | Stage::Leaving(node) if !topology.has(node) => {
                 Some(vec![scale(dc, ScaleEdit::Release { request, at: now })])
             }
-            // Its node has never said anything.
+            // The cluster has never heard from this node.
             Stage::Joined(node)
                 if is_late(agreed, server, now) && topology.member(node).directory.is_none() =>
             {
@@ -80,14 +80,15 @@ fn due_changes(
                 let leave = ScaleEdit::Leave { requests: vec![request], at: now, why };
                 Some(vec![Edit::Weigh { node: name, capacity: 0 }, scale(dc, leave)])
             }
-            // An operator has given it a share again, by a revert for example. While it leaves, no other server can.
+            // An operator restored its capacity, for example with a revert. Drain it again: until it has left, no other server
+            // can.
             Stage::Leaving(node)
                 if topology.node(node).is_some_and(Node::holds_data)
                     && !seeded_bug(Mutant::LeaverKeepsShare) =>
             {
                 Some(vec![Edit::Weigh { node: name_of(topology, node)?, capacity: 0 }])
             }
-            // An operator may have taken its data away, too.
+            // A joined server may have been drained by an operator.
             Stage::Joined(node) | Stage::Leaving(node) if !topology.holds_data(node) => {
                 let remove = Edit::Remove { node: name_of(topology, node)? };
                 Some(vec![remove, scale(dc, ScaleEdit::Release { request, at: now })])
@@ -108,7 +109,7 @@ fn scale(dc: &Name, edit: ScaleEdit) -> Edit {
     Edit::Scale { dc: dc.clone(), edit }
 }
 
-/// What is due for a server that was ordered, and of which its provider has `told` this.
+/// The next change for an ordered server, given the provider's report on it.
 fn due_for_order(
     (dc, agreed): (&Name, &DcScaling),
     server: &ElasticServer,

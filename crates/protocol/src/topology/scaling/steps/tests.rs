@@ -1,4 +1,4 @@
-//! Servers from the request to the end, with scalers that die, are late, or know old topologies.
+//! The server lifecycle, with autoscalers that crash, lag or use stale topologies.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +46,7 @@ fn advance(topology: &Topology, told: Option<&[Provided]>, now: WallTime) -> Top
     changes.iter().fold(topology.clone(), |topology, change| topology.after(change).unwrap())
 }
 
-/// All data at its new owners.
+/// Completes all pending moves.
 fn settled(topology: Topology) -> Topology {
     let places: Vec<_> = topology.moves().map(|(place, _)| place).collect();
     if places.is_empty() {
@@ -142,7 +142,7 @@ fn servers_that_do_not_run_in_time_are_given_up() {
     let late = advance(&ordered, Some(&told), at(10));
     let (index, _) = late.node_by_name(&name("eu-s2")).unwrap();
     assert_eq!(stages(&late), [Stage::Unwanted, Stage::Joined(index)]);
-    // Its machine was there, its node never was.
+    // The machine started, but its node never did.
     let silent = advance(&late, Some(&told), at(20));
     assert_eq!(stages(&silent), [Stage::Leaving(index)], "the first one has ended");
     assert!(!silent.holds_data(index), "nothing was copied yet");
@@ -155,12 +155,12 @@ fn servers_that_do_not_run_in_time_are_given_up() {
     assert_eq!(stages(&advance(&started, Some(&told), at(20))), [Stage::Joined(index)]);
 }
 
-/// A provider that does what it is told, by anybody and in any order.
+/// A mock provider that executes requests from any node, in any order.
 #[derive(Default)]
 struct Machines(BTreeMap<u64, Provided>);
 
 impl Machines {
-    /// What somebody with `topology` asks for; the answer may never arrive.
+    /// Executes the request of an autoscaler that has `topology`. The response may be lost.
     fn apply(&mut self, topology: &Topology) -> Vec<Provided> {
         let agreed = topology.scaling().of(&eu()).unwrap();
         for server in &agreed.servers {
@@ -169,7 +169,7 @@ impl Machines {
                 _ => _ = self.0.entry(server.request).or_insert_with(|| provided(server.request)),
             }
         }
-        // What was asked for again by a scaler that did not know that it had ended.
+        // Remove machines that a stale autoscaler requested again after their termination.
         let is_known = |request| agreed.servers.iter().any(|server| server.request == request);
         self.0.retain(|request, _| *request > agreed.ordered || is_known(*request));
         self.0.values().cloned().collect()
